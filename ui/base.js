@@ -27,20 +27,24 @@ export const link = (...path) => base + path.map(enc).join('/');
 // A link to a thing by its name, and one that is a row of a list.
 export const ref = (kind, name, props) => h('a', { href: link(kind, name), ...props }, name), row = (kind, name) => ref(kind, name, { 'data-row': true });
 export const keyLink = key => /(^|\/)\.\.?(\/|$)/.test(key) ? link('keys', key) : link('keys', key).replace(/%2F/g, '/');
-export const here = () => ({ path: decodeURI(location.pathname.slice(base.length)), query: new URLSearchParams(location.search) });
+export const here = () => ({ path: location.pathname.slice(base.length), query: new URLSearchParams(location.search) });
 export const where = (key, value) => { const { query } = here(); value === '' ? query.delete(key) : query.set(key, value); return location.pathname + (query.size ? '?' + query : ''); };
-export const go = (href, replace) => { history[replace ? 'replaceState' : 'pushState'](null, '', href); dispatchEvent(new Event('moved')); };
+export const go = (href, replace) => {
+  const from = location.pathname; history[replace ? 'replaceState' : 'pushState'](null, '', href); dispatchEvent(new Event('moved'));
+  if (from !== location.pathname) { $('main').focus(); scrollTo(0, 0); }
+};
 export const choices = (key, list, now) => list.map(([value, word]) => h('a', { href: where(key, value), current: value === now }, word));
 export const field = (label, props) => h('input', { placeholder: label, label, autocomplete: 'off', spellcheck: 'false', ...props });
-export const search = label => field(label, { id: 'q', type: 'search', value: here().query.get('q') || '', input: e => go(where('q', e.target.value), true) });
+const seek = e => e.isComposing || go(where('q', e.target.value), true);
+export const search = label => field(label, { id: 'q', type: 'search', value: here().query.get('q') || '', input: seek, compositionend: seek });
 
 // What the agent has told: rows by their keys, or in their order.
-export const live = { at: 0, phase: 'begin', version: 0, skew: 0, instances: new Map(), nodes: new Map(), troubles: [], changes: [], state: {} };
+export const live = { at: Date.now(), phase: 'begin', version: 0, skew: 0, instances: new Map(), nodes: new Map(), troubles: [], changes: [], state: {} };
 export const agent = { dc: '', domain: 'consul' };
 export const instances = () => [...live.instances.values()];
 export const rowKey = i => `${i.Node.replace(/%/g, '%25').replace(/\//g, '%2F')}/${i.ID}`;
 // Without a leader, or without an answer, nothing can be written.
-export const blocked = () => live.phase !== 'live' || !live.state.Leader;
+export const blocked = () => live.phase !== 'live' || !!live.state.LeaderlessSince;
 
 // Requests, with the token of this tab.
 export const request = (url, options = {}) => {
@@ -59,7 +63,7 @@ export const need = (url, version = live.version) => {
   if (known.version !== version && !known.busy) {
     if (answers.size > 40) answers.clear();
     answers.set(url, known); known.busy = true;
-    send('GET', url + (url.includes('?') ? '&stale' : '?stale')).then(reply => { known.reply = reply; }, () => {}).finally(() => { known.version = version; known.busy = false; draw(); });
+    send('GET', url + (url.includes('?') ? '&stale' : '?stale')).then(reply => { known.reply = reply; known.version = version; draw(); }, () => {}).finally(() => { known.busy = false; });
   }
   return known.reply?.ok ? known.reply.value : known.reply && null;
 };

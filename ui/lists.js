@@ -1,5 +1,5 @@
 // Services, nodes and changes: the lists, and a page for each thing.
-import { a, absent, agent, ago, at, boxes, byState, changes, choices, copy, count, enc, group, h, instances, last, link, live, mark, more, need, p, q, row, s, search, seconds, stateOf, strip, table, trouble, where, worst } from './base.js';
+import { a, absent, agent, ago, at, boxes, byState, changes, choices, copy, count, enc, group, h, instances, last, link, live, mark, more, need, p, q, ref, row, s, search, seconds, stateOf, strip, table, trouble, where, worst } from './base.js';
 
 const SHOWN = 200; // a list that is longer says so
 const none = (what, to) => p(`No ${what} fits. `, a(link(to), 'Show all'));
@@ -7,8 +7,6 @@ const none = (what, to) => p(`No ${what} fits. `, a(link(to), 'Show all'));
 const FARE = ['Address', 'Last hour', 'Since', '*What its checks say'];
 const fare = (i, kind, name) => [[mark(i.Status), ' ', row(kind, name), i.ID !== i.Service && q(' ', i.ID)], copy(at(i)), strip(i), ago(i.Since), i.Check && h('pre', !i.Check.ServiceID && q('the node: '), i.Check.Output)];
 const past = name => h('section', h('h2', 'What has changed'), changes(need(`/v1/changes?since=24h&limit=50&about=${enc(name)}`)));
-// The agent that has a service must be asked to take it out of service.
-const maintenance = (node, id) => p('To take it out of service, on ', node, ': ', copy(`lictor maint -enable${id ? ` -service=${id}` : ''}`));
 
 function services(query) {
   const text = (query.get('q') || '').toLowerCase(), state = query.get('state') || '', fits = i => [i.Service, i.Node, at(i), ...i.Tags].some(word => word.toLowerCase().includes(text));
@@ -22,41 +20,30 @@ function services(query) {
     })) : none('service', 'services'), more(shown, SHOWN, 'services')];
 }
 
-// Left what asks, right what is asked for.
-function who(name, found) {
-  const [askers, asked] = [found?.Downstreams, found?.Upstreams].map(list => (list || []).map(x => x.Name)), all = instances();
-  if (!askers.length && !asked.length) return '';
-  const tall = Math.max(askers.length, asked.length) * 42, mid = tall / 2 - 15, y = (n, list) => tall / 2 - list.length * 21 + n * 42 + 6;
-  const box = (x, y, word, self = '') => s('a' + self, { href: link('services', word) }, s('rect', { x, y, width: 156, height: 30, rx: 6 }), s('g', { transform: `translate(${x + 9} ${y + 7})` }, mark(worst(all.filter(i => i.Service === word)))), s('text', { x: x + 33, y: y + 20 }, word.slice(0, 16)));
-  const line = (x, a, b) => s('path', { d: `M${x} ${a + 15}C${x + 25} ${a + 15} ${x + 25} ${b + 15} ${x + 49} ${b + 15}` });
-  return [h('h2', 'Who asks for whom'), s('svg.who', { viewBox: `0 0 570 ${tall}`, role: 'group', label: `${name} is asked for by ${askers.join(', ') || 'no service'} and asks for ${asked.join(', ') || 'none'}` },
-    askers.map((w, n) => [line(157, y(n, askers), mid), box(1, y(n, askers), w)]), box(207, mid, name, '.self'), asked.map((w, n) => [line(364, mid, y(n, asked)), box(413, y(n, asked), w)]))];
-}
+// Left what asks for a service, right what it asks for.
+const who = (name, [left, right]) => {
+  const side = list => h('div', list.map(x => h('p', mark(worst(instances().filter(i => i.Service === x.Name))), ' ', ref('services', x.Name))));
+  return left?.length || right?.length ? [h('h2', 'Who asks for whom'), h('div.who', left?.length ? [side(left), '→'] : '', h('b', name), right?.length ? ['→', side(right)] : '')] : '';
+};
 
 function service(name) {
   const on = instances().filter(i => i.Service === name), bad = on.filter(i => i.Status !== 'passing'), path = enc(name);
   if (!on.length) return absent('service', name);
-  const checks = need(`/v1/health/checks/${path}`), several = checks?.length > on.length;
+  const checks = need(`/v1/health/checks/${path}`), several = checks?.length > on.length, asks = need(`/v1/internal/ui/service-topology/${path}?kind=`);
   return [h('h1', name), p(bad.length ? `${bad.length} of ${count(on.length, 'instance')} not well` : `${count(on.length, 'instance')}, all well`),
     h('p.names', copy(`${name}.service.${agent.domain}`), copy(`${location.origin}/v1/health/service/${path}?passing`)),
     table(['Instance', ...FARE], on.sort((a, b) => byState(a, b) || a.Node.localeCompare(b.Node)).slice(0, SHOWN).map(i => fare(i, 'nodes', i.Node))), more(on, SHOWN, 'instances'),
-    h('div.split.even', h('div', who(name, need(`/v1/internal/ui/service-topology/${path}?kind=`)),
-      several && [h('h2.gap', 'All its checks'), table(['', '', '*'], checks.slice(0, SHOWN).map(c => [[mark(c.Status), ' ', c.Name], q(c.Node), last(c.Output)]))], maintenance(on[0].Node, on[0].ID)), past(name))];
+    h('div.split.even', h('div', who(name, [asks?.Downstreams, asks?.Upstreams]),
+      several && [h('h2.gap', 'All its checks'), table(['', '', '*'], checks.slice(0, SHOWN).map(c => [[mark(c.Status), ' ', c.Name], q(c.Node), last(c.Output)]))]), past(name))];
 }
 
 // Round trips, as the agents estimate them, in milliseconds.
 const trip = (a, b) => { const flat = Math.hypot(...a.Vec.map((x, n) => x - b.Vec[n])) + a.Height + b.Height, whole = flat + a.Adjustment + b.Adjustment; return 1000 * (whole > 0 ? whole : flat); };
-// Two directions at right angles: to the furthest point, and to what is furthest from that line.
-function axes(points) {
-  const dot = (a, b) => a.reduce((sum, x, d) => sum + x * b[d], 0), furthest = list => { const to = list.reduce((a, b) => Math.hypot(...b) > Math.hypot(...a) ? b : a), long = Math.hypot(...to) || 1; return to.map(x => x / long); };
-  const one = furthest(points), two = furthest(points.map(x => x.map((v, d) => v - dot(x, one) * one[d])));
-  return x => [dot(x, one), dot(x, two)];
-}
 const own = name => live.troubles.find(t => t.Kind === 'node' && t.Node === name)?.Status || 'passing';
 // The ring is the true distance; the angle only says who is near whom.
 function map(from, places) {
-  const centre = places.get(from), away = place => place.Vec.map((x, d) => x - centre.Vec[d]), flat = axes([...places.values()].map(away));
-  let dots = [...places].map(([name, place], n) => { const [x, y] = flat(away(place)); return { names: [name], far: name === from ? 0 : trip(centre, place), angle: x || y ? Math.atan2(y, x) : n * 2.4 }; });
+  const centre = places.get(from), away = place => place.Vec.map((x, d) => x - centre.Vec[d]);
+  let dots = [...places].map(([name, place], n) => { const [x, y] = away(place); return { names: [name], far: name === from ? 0 : trip(centre, place), angle: x || y ? Math.atan2(y, x) : n * 2.4 }; });
   if (dots.length > 60) dots = [...group(dots, d => `${Math.round(d.far / 0.3)} ${Math.round(d.angle * 4)}`).values()].map(near => ({ ...near[0], names: near.flatMap(d => d.names) }));
   const most = Math.max(...dots.map(d => d.far), 0.1), scale = ms => 250 * Math.log1p(ms / 0.25) / Math.log1p(most / 0.25);
   return s('svg.map', { viewBox: '-300 -285 600 570', role: 'group', label: 'Nodes by their distance from ' + from },
@@ -85,7 +72,7 @@ function node(name) {
     table(['Service', ...FARE], instances().filter(i => i.Node === name).sort(byState).slice(0, SHOWN).map(i => fare(i, 'services', i.Service))),
     h('div.split.even', h('div', h('h2', 'Its own checks'), checks?.length ? checks.map(c => h('p', mark(c.Status), ' ', c.Name, q(' ', last(c.Output)))) : p('It has none.'),
       sessions?.length ? [h('h2.gap', 'Sessions'), sessions.map(x => h('p', copy(x.ID), q(` ${x.Name} ${x.TTL} ${x.Behavior}`)))] : '',
-      h('p.gap', Object.entries(found.Meta || {}).map(([key, value]) => value && h('span.tag', `${key} = ${value}`))), gossip && maintenance(name)), past(name))];
+      h('p.gap', Object.entries(found.Meta || {}).map(([key, value]) => value && h('span.tag', `${key} = ${value}`))), gossip && p('To take it out of service, run on it: ', copy('lictor maint -enable'), ', for one service with ', h('code', '-service=ID'))), past(name))];
 }
 
 // What came together stands together.
@@ -93,12 +80,12 @@ const KINDS = [['', 'Everything'], ['check', 'Checks'], ['service', 'Services'],
 const line = (list, span) => {
   const x = age => 1190 - Math.min(1, age / span) * 1100;
   return s('svg.time', { viewBox: '0 0 1210 142', 'aria-hidden': true },
-    [0, 1, 2, 3, 4, 5, 6].map(n => n * span / 6).map(age => [s('path', { d: `M${x(age)} 4V120` }), s('text', { x: x(age), y: 137, 'text-anchor': 'middle' }, age ? age < 5400 ? `${Math.round(age / 60)} min` : `${age / 3600} h` : 'now')]),
+    [0, 1, 2, 3, 4, 5, 6].map(n => n * span / (span > 600 ? 6 : 5)).filter(age => age <= span).map(age => [s('path', { d: `M${x(age)} 4V120` }), s('text', { x: x(age), y: 137, 'text-anchor': 'middle' }, age ? age < 5400 ? `${Math.round(age / 60)} min` : `${age / 3600} h` : 'now')]),
     KINDS.slice(1).map(([kind, word], n) => [s('text', { y: n * 24 + 18 }, word), list.filter(c => c.Kind === kind).slice(0, 400).map(c => s('circle.' + stateOf(c), { cx: x(seconds(c.Time)), cy: n * 24 + 14, r: 5 }))]));
 };
 function change(query) {
   const since = SPANS[query.get('since')] ? query.get('since') : '10m', kind = query.get('kind') || '', about = query.get('about') || '';
-  const list = need(`/v1/changes?limit=1000&since=${since}&kind=${kind}&about=${enc(about)}`);
+  const lists = (kind ? [kind] : KINDS.slice(1).map(k => k[0])).map(k => need(`/v1/changes?limit=400&since=${since}&kind=${k}&about=${enc(about)}`)), list = lists.every(Boolean) && lists.flat().sort((a, b) => b.Index - a.Index);
   return [h('h1', 'What has changed'), h('div.bar', choices('since', [['10m', '10 minutes'], ['1h', '1 hour'], ['24h', '1 day']], since), q('|'), choices('kind', KINDS, kind),
     about && h('a', { href: where('about', ''), current: true }, `only ${about} ×`)), list && line(list, SPANS[since]), changes(list)];
 }

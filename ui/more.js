@@ -4,6 +4,7 @@ import { $, a, agent, ago, at, changes, copy, count, done, enc, field, go, group
 function cluster() {
   const { Leader: leader, Servers: servers = [], FailureTolerance: spare, Missing: missing, LeaderlessSince: since } = live.state, slow = servers.find(x => x.State === 'trails'), heir = leader && servers.find(x => x.State === 'follows' && x.Voter);
   const members = need('/v1/agent/members') || [], told = need('/v1/changes?kind=server&limit=50'), fact = (n, word) => p(h('b', n), word), most = Math.max(100, ...servers.map(x => x.Behind));
+  if (!servers.length) return [h('h1', 'Cluster'), p('This token may not see the servers.')];
   return [h('h1', leader ? `${leader} leads` : 'No server leads', slow && `, ${slow.Node} trails`),
     h('div.facts', fact(`${servers.filter(x => ['leads', 'follows'].includes(x.State)).length} of ${servers.length}`, 'servers are well'), fact(leader ? spare : missing, leader ? 'more may fail before writes stop' : 'more must come back before writes go on'),
       leader ? fact(ago(told?.find(c => c.To === 'leads')?.Time), 'since the leader last changed') : fact(ago(since), 'without a leader'), fact(`${members.filter(m => m.Status === 1).length} of ${members.length}`, 'members alive')),
@@ -22,19 +23,19 @@ function access([kind, id]) {
     const x = need(`/v1/acl/${kind}/${enc(id)}`) || {};
     return [p(a(link('access'), 'All of access control')), h('h1', x.Name || x.Description || id), p(x.Name && x.Description), h('p.names', copy(id)), x.Rules != null ? h('pre.value', x.Rules) : h('p', policies(x), (x.Roles || []).map(r => h('span.tag', r.Name)), (x.ServiceIdentities || []).map(s => h('span.tag', 'service ', s.ServiceName)))];
   }
-  const own = need('/v1/acl/token/self'), use = e => { e.preventDefault(); const value = $('token').value.trim(); value ? sessionStorage.setItem('lictor-token', value) : sessionStorage.removeItem('lictor-token'); dispatchEvent(new Event('token')); };
+  const own = need('/v1/acl/token/self'), use = e => { e.preventDefault(); const value = $('token').value.trim(); value ? sessionStorage.setItem('lictor-token', value) : sessionStorage.removeItem('lictor-token'); location.reload(); };
   return [h('h1', 'Access'), p(own ? `This tab speaks as ${own.Description || own.AccessorID}.` : 'This tab has no valid token.', ' A token is kept until the tab is closed.'),
     h('form.bar', { submit: use }, field('Secret; empty for none', { id: 'token', type: 'password' }), h('button.main', 'Use it')),
-    h('div.split.even', h('section', h('h2', 'Tokens'), list('/v1/acl/tokens?stale', t => [a(link('access', 'token', t.AccessorID), t.Description || t.AccessorID), policies(t)])),
-      h('section', h('h2', 'Policies'), list('/v1/acl/policies?stale', x => [a(link('access', 'policy', x.ID), x.Name), q(x.Description)]),
-        h('h2.gap', 'Sessions'), list('/v1/session/list?stale', x => [x.Name || x.ID, ref('nodes', x.Node)])))];
+    h('div.split.even', h('section', h('h2', 'Tokens'), list('/v1/acl/tokens', t => [a(link('access', 'token', t.AccessorID), t.Description || t.AccessorID), policies(t)])),
+      h('section', h('h2', 'Policies'), list('/v1/acl/policies', x => [a(link('access', 'policy', x.ID), x.Name), q(x.Description)]),
+        h('h2.gap', 'Sessions'), list('/v1/session/list', x => [x.Name || x.ID, ref('nodes', x.Node)])))];
 }
 export const views = { cluster, access };
 
 // Find anything: one list of all names and addresses.
 export async function find() {
   let found = [], chosen = 0, keys = [];
-  const box = $('find'), pick = t => { box.close(); go(t.href); $('main').focus(); }, list = h('ul', { id: 'find-list', role: 'listbox', label: 'Found' });
+  const box = $('find'), pick = t => { box.close(); go(t.href); }, list = h('ul', { id: 'find-list', role: 'listbox', label: 'Found' });
   const look = () => {
     const text = input.value.toLowerCase().trim(), all = instances(), thing = (kind, name, href, text = '', Status, more = '') => ({ kind, name, href, text, Status, more });
     const things = [...[...group(all, i => i.Service)].map(([name, on]) => thing('service', name, link('services', name), `${name}.service.${agent.domain}`, worst(on))),

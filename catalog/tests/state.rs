@@ -179,17 +179,18 @@ fn the_journal_tells_what_changed_and_nothing_else() {
     scene.apply(Command::Deregister(Deregister::Node("n1".into())));
     let all = scene.journal(None, None, 0);
     let kinds: Vec<&str> = all.iter().map(|event| event.split(' ').next().expect("a word")).collect();
-    assert_eq!(kinds, ["Node", "Key", "Key", "Key", "Check", "Node", "Service"], "{all:#?}");
+    assert_eq!(kinds, ["Node", "Key", "Key", "Check", "Node", "Service"], "{all:#?}");
     assert!(!all.concat().contains("hunter2"), "values are not told");
     assert_eq!(scene.journal(None, Some("WEB"), 0).len(), 2);
     assert_eq!(scene.journal(None, Some("app/"), 0).len(), 2);
     assert_eq!(scene.journal(Some(EventKind::Check), None, 0).len(), 1);
-    assert_eq!(scene.journal(None, None, before + 1).len(), 4);
+    assert_eq!(scene.journal(None, None, before + 1).len(), 3);
     for number in 0..3000 {
         scene.apply(Command::Kv(set("busy", &number.to_string())));
     }
     assert_eq!(scene.journal(Some(EventKind::Key), None, 0).len(), 2000);
     assert_eq!(scene.journal(Some(EventKind::Check), None, 0).len(), 1, "busy keys do not drive it out");
+    assert_eq!(scene.journal(None, None, 0).len(), 5, "and are told once among all else");
     let mut early = Scene::new(3);
     early.checked("web on n1: ready fails");
     assert_eq!(early.journal(None, None, 0), [""; 0], "earlier levels have none");

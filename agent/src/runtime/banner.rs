@@ -20,6 +20,9 @@ pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
     line("Datacenter", &resolved.datacenter);
     line("Role", &role(resolved));
     line("HTTP", &list(&resolved.addresses.http));
+    if let Some(HttpAddr::Tcp(address)) = resolved.addresses.http.first().filter(|_| resolved.ui.enabled) {
+        line("Web page", &format!("http://{}{}", local(*address), resolved.ui.path));
+    }
     line("DNS", &list(&resolved.addresses.dns));
     line("Gossip", &reached(resolved.addresses.serf_lan, resolved.addresses.advertise));
     if resolved.server {
@@ -123,6 +126,7 @@ mod tests {
       Datacenter: dc1
             Role: server, forms a cluster alone, everything in memory
             HTTP: 127.0.0.1:8500
+        Web page: http://127.0.0.1:8500/ui/
              DNS: 127.0.0.1:8600
           Gossip: 127.0.0.1:8301
              RPC: 127.0.0.1:8300

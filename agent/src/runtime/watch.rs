@@ -30,6 +30,10 @@ const LEFT_MAX: usize = 64;
 const LEFT_ROWS_MAX: usize = 1 << 20;
 /// Maximum number of queued answers for one stream.
 const ANSWERS_MAX: usize = 8;
+/// Size of an answer beyond which a stream rests for another second, and the maximum number of these. A large answer takes much
+/// work to write and to compare.
+const BYTES_A_SECOND: usize = 128 << 10;
+const REST_MAX: usize = 10;
 /// How long a leader may take to say how the servers are.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without events after which a comment is sent.
@@ -130,11 +134,12 @@ pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<
     Ok(Events { slot, streams: Arc::clone(&dispatcher.streams), news, beat, _tasks: tasks })
 }
 
-/// Waits for the next whole second of the agent's clock: streams that rest all look again at the same moment, and share the
-/// answer.
-async fn rest() {
+/// Waits after an answer of this size, at least to the next whole second of the agent's clock: streams that rest all look again at
+/// the same moment, and share the answer.
+async fn rest(bytes: usize) {
     const SECOND: u64 = 1_000_000_000;
-    tokio::time::sleep(Duration::from_nanos(SECOND - clock::now().0 % SECOND)).await;
+    let span = SECOND * (1 + bytes / BYTES_A_SECOND).min(REST_MAX) as u64;
+    tokio::time::sleep(Duration::from_nanos(span - clock::now().0 % span)).await;
 }
 
 /// Looks at a watch that cannot be waited for, as long as its stream is open.
@@ -155,7 +160,7 @@ async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: 
             last = Some(reply.body.clone());
             room.send(News::Answer(number, reply));
         }
-        rest().await;
+        rest(0).await;
     }
 }
 
@@ -186,10 +191,11 @@ async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream
                 break;
             };
             let Ok(room) = stream.try_reserve() else { break };
+            let size = reply.body.len();
             room.send(News::Answer(number, reply));
             index = risen;
             if watch.shape.is_broad() {
-                rest().await;
+                rest(size).await;
             }
         }
     }

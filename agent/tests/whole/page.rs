@@ -78,13 +78,15 @@ async fn readers_find_what_they_came_for() {
 
     // From a name to an address, and from an address to its service, by keyboard.
     browser.press("/");
+    browser.until("document.getElementById('find').open");
     browser.write("payme");
-    browser.shows("payments on shop-1");
+    browser.until("document.querySelector('#find li').innerText.startsWith('payments')");
     browser.press("Enter");
     browser.shows("payments.service.consul");
     browser.press("/");
+    browser.until("document.getElementById('find').open");
     browser.write("10.20.1.51:81");
-    browser.shows("web on shop-3");
+    browser.until("document.querySelector('#find li').innerText.startsWith('web on shop-3')");
     browser.press("Escape");
     assert_eq!(browser.clicks, 0);
 
@@ -106,7 +108,7 @@ async fn readers_find_what_they_came_for() {
     // Without a majority there is no leader, and the page says since when.
     let other = (1..3).find(|at| *at != frozen).unwrap();
     servers[other].kill();
-    browser.shows("No server leads for ");
+    browser.shows("No server leads since ");
     browser.shows("payments");
     browser.picture(&pictures().join("no-leader.png"));
     browser.open(&servers[0].url("/ui/cluster"));
@@ -162,7 +164,11 @@ fn every_view_is_pictured(server: &Agent, browser: &mut Browser) {
         for (name, path) in views {
             browser.open(&server.url(&format!("/ui/{path}")));
             browser.until("document.querySelector('h1') && !document.querySelector('.bone')");
-            assert_eq!(browser.value("document.documentElement.scrollWidth > innerWidth"), false, "{name} on a {look}");
+            assert_eq!(
+                browser.value(&format!("document.documentElement.scrollWidth > {}", size.0)),
+                false,
+                "{name} on a {look}"
+            );
             assert_eq!(browser.value("document.querySelectorAll('h1').length"), 1, "{name}");
             browser.picture(&pictures().join(format!("{name}-{look}.png")));
         }

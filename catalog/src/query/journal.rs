@@ -5,6 +5,7 @@ use crate::acl::Authorizer;
 use crate::model::{Event, EventKind, Index, JournalEntry, folded};
 use crate::store::Store;
 use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// The entries that are wanted, the newest first.
@@ -12,10 +13,18 @@ pub(super) fn entries(store: &Store, wanted: &JournalQuery, may: &dyn Authorizer
     let JournalQuery { since_ms, kind, about, limit } = wanted;
     let kinds = EventKind::ALL.into_iter().filter(|any| kind.is_none_or(|kind| kind == *any));
     let about = about.as_deref().map(folded);
+    let every_write = kind.is_some() || about.is_some();
     let of_kind = |kind| {
+        let mut keys = HashSet::new();
         let recent = store.journal.of(kind).filter(|entry| entry.unix_ms >= *since_ms);
         let meant = recent.filter(|entry| about.as_deref().is_none_or(|about| is_about(&entry.event, about)));
-        meant.filter(|entry| is_seen(&entry.event, may)).take(*limit)
+        let seen = meant.filter(|entry| is_seen(&entry.event, may));
+        // A key that is written all the time would drive out all else.
+        let told = seen.filter(move |entry| match &entry.event {
+            Event::Key { key, .. } => every_write || keys.insert(Arc::clone(key)),
+            _ => true,
+        });
+        told.take(*limit)
     };
     let mut found: Vec<_> = kinds.flat_map(of_kind).cloned().collect();
     // Entries of one kind are in order already, and stay so.

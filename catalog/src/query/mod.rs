@@ -176,7 +176,7 @@ pub enum Query {
     Acl(AclQuery),
 }
 
-/// Which entries of the journal are wanted.
+/// Which entries of the journal are wanted. Without `kind` and `about`, only the last write of each key is among them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct JournalQuery {
     /// Only what happened since then, in ms since 1970.

@@ -16,7 +16,8 @@
 //! | `members` | `agent/members` | name |
 //! | `state` | `status/servers` | field; its row is the value |
 //!
-//! What `instances`, `troubles` and `changes` show may change many times a second: they are told at most once a second.
+//! What `instances`, `troubles` and `changes` show may change many times a second: they are told at most once a second, large
+//! ones less often.
 //! `members` and `state` are looked at once a second. With `stale`, all of these begin with what any server knows, and go on
 //! with what the leader says, while there is one.
 //!

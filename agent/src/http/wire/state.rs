@@ -49,7 +49,7 @@ pub(in crate::http) struct WireStanding<'a> {
     /// The check that is worst, unless all pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     check: Option<Reason<'a>>,
-    /// The last changes of status of the check that decides, the oldest first.
+    /// The last changes of status of the check that decides, the oldest first; left out if there is only that of `Since`.
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<Vec<Moment>>,
 }
@@ -110,7 +110,7 @@ impl<'a> WireStanding<'a> {
             status: status.as_str(),
             since: standing.since_ms().map(rfc3339).unwrap_or_default(),
             check: check.as_deref().filter(|check| check.status != Status::Passing).map(reason),
-            history: with_history.then(|| history.iter().map(Moment::from).collect()),
+            history: (with_history && history.len() > 1).then(|| history.iter().map(Moment::from).collect()),
         }
     }
 }
