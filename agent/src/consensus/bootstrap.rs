@@ -9,7 +9,7 @@
 //! Sans-IO: what must be persisted comes out as [`Output::Persist`], and nothing that depends on it happens before
 //! [`Bootstrap::persisted`]. It never decides anything for a server that already has state.
 
-use super::{EngineId, Member, Members, encode};
+use super::{EngineId, Member, Members, decode, encode};
 use crate::rng::Rng;
 use crate::time::Instant;
 use bytes::Bytes;
@@ -75,21 +75,11 @@ impl Message {
     /// `None` for anything that is not such a message.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let message = decode(bytes)?;
+        let message = decode(FORMAT, bytes)?;
         match &message {
             Self::Promised { proposal, .. } if proposal.members.len() > EXPECT_MAX => None,
             _ => Some(message),
         }
-    }
-}
-
-fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
-    match bytes.split_first() {
-        Some((&FORMAT, rest)) => match postcard::take_from_bytes(rest) {
-            Ok((value, [])) => Some(value),
-            _ => None,
-        },
-        _ => None,
     }
 }
 
@@ -153,7 +143,7 @@ impl Bootstrap {
     /// [`BadPromise`] when the recovered `promise` cannot be read.
     pub fn new(me: Member, expect: usize, promise: Option<&[u8]>) -> Result<Self, BadPromise> {
         let promise: Promise = match promise {
-            Some(bytes) => decode(bytes).ok_or(BadPromise)?,
+            Some(bytes) => decode(FORMAT, bytes).ok_or(BadPromise)?,
             None => Promise::default(),
         };
         let mut bootstrap = Self {

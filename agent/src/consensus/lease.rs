@@ -7,7 +7,7 @@
 //! transfer.
 
 use super::Status;
-use super::raft::{ELECTION_TICKS, MULTIPLIER_MAX};
+use super::config::{ELECTION_TICKS, MULTIPLIER_MAX};
 use crate::time::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,9 +2,9 @@
 
 use super::bootstrap::{BadPromise, Bootstrap, Candidate, Message as BootstrapMessage, Output};
 use super::raft::codec::{Entry, Handle, Vote};
-use super::raft::{Config, Raft, bootstrap};
+use super::raft::{Raft, bootstrap};
 use super::store::Recovered;
-use super::{BadEnvelope, Engine, EngineId, Envelope, Index, Member, Members, Peer, Refused, Snapshot};
+use super::{BadEnvelope, Config, Engine, EngineId, Envelope, Index, Member, Members, Peer, Refused, Snapshot};
 use crate::malformed::property::{Seeds, Verdict, survives};
 use crate::rng::Rng;
 use crate::time::Instant;

@@ -24,6 +24,7 @@
 //! the state is dropped.
 
 pub mod bootstrap;
+mod config;
 #[cfg(unix)]
 pub mod file;
 pub mod lease;
@@ -35,12 +36,14 @@ pub mod store;
 #[allow(clippy::unwrap_used, reason = "an unwrap that fails is a test that fails")]
 mod tests;
 
+pub use config::Config;
 pub use lictor_catalog::Index;
 
 use crate::rng::Rng;
 use bytes::Bytes;
+use config::{ASKS_MAX, MEMBERS_MAX, TURN_BYTES_MAX, UNWRITTEN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use uuid::Uuid;
 
@@ -93,6 +96,12 @@ impl Members {
     pub fn is_voter(&self, peer: Peer) -> bool {
         self.voters.iter().any(|member| member.engine == peer)
     }
+
+    /// Whether there is a voter, and every member has an id of its own.
+    fn is_sane(&self) -> bool {
+        let ids: BTreeSet<Peer> = self.all().map(|member| member.engine).filter(|id| id.0 != 0).collect();
+        !self.voters.is_empty() && ids.len() == self.all().count() && ids.len() <= MEMBERS_MAX
+    }
 }
 
 /// A message between two engines. Opaque: only an engine of the same kind can read it.
@@ -122,13 +131,9 @@ impl Envelope {
     /// # Errors
     /// [`BadEnvelope`] when the bytes are of another format or damaged.
     pub fn decode(bytes: &[u8]) -> Result<Self, BadEnvelope> {
-        match bytes.split_first() {
-            Some((&FORMAT, rest)) => match postcard::take_from_bytes(rest) {
-                Ok((envelope, [])) => Ok(envelope),
-                _ => Err(BadEnvelope::Damaged),
-            },
-            Some((&format, _)) => Err(BadEnvelope::Format(format)),
-            None => Err(BadEnvelope::Damaged),
+        match bytes.first() {
+            Some(&format) if format != FORMAT => Err(BadEnvelope::Format(format)),
+            _ => decode(FORMAT, bytes).ok_or(BadEnvelope::Damaged),
         }
     }
 
@@ -158,6 +163,14 @@ impl Envelope {
 /// The postcard form of `value` behind a first byte that names the format.
 fn encode<T: Serialize>(format: u8, value: &T) -> Bytes {
     postcard::to_extend(value, vec![format]).expect("memory takes every value of our own types").into()
+}
+
+/// Reads what [`encode`] wrote, and nothing else.
+fn decode<'a, T: Deserialize<'a>>(format: u8, bytes: &'a [u8]) -> Option<T> {
+    match postcard::take_from_bytes(bytes.strip_prefix(&[format])?) {
+        Ok((value, [])) => Some(value),
+        _ => None,
+    }
 }
 
 /// Refers to the state at one index. The state itself is sent and stored separately.
@@ -334,9 +347,29 @@ pub struct Status {
     pub progress: BTreeMap<Peer, Index>,
 }
 
+/// Why an engine cannot start from what was recovered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecoverError {
+    #[error("log record {0} cannot be read by this version: run the version that wrote it, or empty the directory")]
+    Record(u64),
+    #[error(
+        "the snapshot's record cannot be read by this version: run the version that wrote it, or empty the directory"
+    )]
+    Snapshot,
+    #[error("the vote's record cannot be read by this version: run the version that wrote it, or empty the directory")]
+    Vote,
+    #[error(
+        "log, snapshot and commit index contradict each other: empty the directory, the server joins again as a new one"
+    )]
+    Contradiction,
+    #[error("an engine id of zero was given")]
+    Id,
+}
+
 /// Creates a server's engine from the content of its log store, which is empty on a server that waits to be added. The
 /// host is given this function at its start; nothing else depends on the kind of engine.
-pub type Make = fn(&store::Recovered, &raft::Config, Rng) -> Result<Box<dyn Engine + Send>, raft::RecoverError>;
+pub type Make = fn(&store::Recovered, &Config, Rng) -> Result<Box<dyn Engine + Send>, RecoverError>;
 
 /// One replicated log. No clock, socket or disk inside: effects come out of [`Engine::ready`].
 pub trait Engine {

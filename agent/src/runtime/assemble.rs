@@ -28,8 +28,8 @@ use super::world::World;
 use super::{clock, core, dependencies, follow, keyring, manager, meter, statsd, storage};
 use crate::agent::{self, Agent, Parts};
 use crate::config::Resolved;
-use crate::consensus::raft;
 use crate::consensus::store::Storage;
+use crate::consensus::{self, raft};
 use crate::effect::{Ending, Job};
 use crate::facts::Facts;
 use crate::forward;
@@ -303,10 +303,10 @@ fn role_config(config: &Resolved, me: Uuid) -> RoleConfig {
         rpc: SocketAddr::new(config.addresses.advertise, config.ports.server),
         expect: config.bootstrap_expect,
         engine: raft::make,
-        raft: raft::Config {
+        consensus: consensus::Config {
             multiplier: config.raft.multiplier.unwrap_or(1),
             trailing_entries: usize::try_from(config.raft.trailing_logs).unwrap_or(usize::MAX),
-            ..raft::Config::default()
+            ..consensus::Config::default()
         },
         reap_after: config.reconnect_timeout,
         autopilot: config.autopilot.clone(),

@@ -32,7 +32,7 @@ impl Solo {
         let snapshot = Some(raft::bootstrap(&members));
         let found = Recovered { engine: EngineId(1), snapshot, ..Recovered::default() };
         let mut rng = Rng::new(seed);
-        let config = raft::Config::default();
+        let config = crate::consensus::Config::default();
         let now = Instant(1_000_000_000);
         let engine = Raft::new(&found, config, rng.split()).expect("it fits together");
         let replica = Replica::new(Box::new(engine), Lease::new(TICK, 1), Store::default(), &mut rng, now);

@@ -17,7 +17,7 @@ use crate::consensus::bootstrap::{BadPromise, Bootstrap, Candidate, Message as B
 use crate::consensus::lease::Lease;
 use crate::consensus::raft;
 use crate::consensus::store::Recovered;
-use crate::consensus::{Engine, EngineId, Envelope, Make, Member as Voter, Members, Write};
+use crate::consensus::{self, Engine, EngineId, Envelope, Make, Member as Voter, Members, Write};
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::gossip::{Member, MemberStatus};
 use crate::rng::Rng;
@@ -59,7 +59,7 @@ pub struct RoleConfig {
     /// How many servers bootstrap together; 0: this one only joins.
     pub expect: u32,
     pub engine: Make,
-    pub raft: raft::Config,
+    pub consensus: consensus::Config,
     pub reap_after: Duration,
     /// Autopilot settings until an operator stores others.
     pub autopilot: Autopilot,
@@ -71,7 +71,7 @@ pub struct RoleConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CannotStart {
     #[error(transparent)]
-    Engine(#[from] raft::RecoverError),
+    Engine(#[from] consensus::RecoverError),
     #[error(transparent)]
     Promise(#[from] BadPromise),
 }
@@ -137,8 +137,8 @@ impl Role {
         let replica = match cluster {
             None => None,
             Some(_) => {
-                let engine = (config.engine)(found, &config.raft, rng.split())?;
-                Some(replica(engine, store, &config.raft, &mut rng, now))
+                let engine = (config.engine)(found, &config.consensus, rng.split())?;
+                Some(replica(engine, store, &config.consensus, &mut rng, now))
             }
         };
         let electorate = Electorate::new(config.me, config.reap_after);
@@ -303,10 +303,10 @@ impl Role {
         // Writes are stored in order: nothing of the engine's can be durable before this is.
         effects.push(Effect::Store(Job { batch: FOUNDED, writes, sync: true, state: None }));
         let held = Recovered { engine: self.engine, snapshot, ..Recovered::default() };
-        match (self.config.engine)(&held, &self.config.raft, self.rng.split()) {
+        match (self.config.engine)(&held, &self.config.consensus, self.rng.split()) {
             Ok(engine) => {
                 self.cluster = Some(cluster);
-                self.replica = Some(replica(engine, Store::default(), &self.config.raft, &mut self.rng, now));
+                self.replica = Some(replica(engine, Store::default(), &self.config.consensus, &mut self.rng, now));
                 self.tell_replica();
                 tracing::info!(%cluster, "now part of the cluster");
             }
@@ -624,7 +624,7 @@ fn no_leader(ticket: Ticket) -> Effect {
 fn replica(
     engine: Box<dyn Engine + Send>,
     store: Store,
-    config: &raft::Config,
+    config: &consensus::Config,
     rng: &mut Rng,
     now: Instant,
 ) -> Replica {

@@ -9,7 +9,7 @@ use super::task::{Asked, Task};
 use crate::agent::{self, Agent, Parts};
 use crate::config::{self, Resolved};
 use crate::consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage};
-use crate::consensus::{EngineId, raft};
+use crate::consensus::{self, EngineId};
 use crate::effect::{Job, Ticket};
 use crate::event::Event;
 use crate::facts::Facts;
@@ -55,7 +55,7 @@ pub struct Node {
     pub ip: IpAddr,
     pub server: bool,
     pub expect: u32,
-    pub raft: raft::Config,
+    pub consensus: consensus::Config,
     pub session_ttl_exact: bool,
     pub disk: ByteDisk,
     /// Stored records of local state, by name.
@@ -221,7 +221,7 @@ impl Node {
             rpc: self.rpc_address(),
             expect: self.expect,
             engine: bug::engine(self.bug),
-            raft: self.raft.clone(),
+            consensus: self.consensus.clone(),
             reap_after: REAP_AFTER,
             autopilot: Autopilot::default(),
             unix_ms_at_zero: 0,

@@ -7,7 +7,7 @@ use super::invariant;
 use super::node::Node;
 use super::world::{MS, SECOND, Setup, World};
 use crate::call::Method;
-use crate::consensus::raft;
+use crate::consensus::Config;
 use crate::gossip::MemberStatus;
 use crate::rng::Rng;
 use lictor_catalog::Status;
@@ -55,9 +55,9 @@ impl Plan {
         let setup = Setup::new(self.seed, self.servers, self.clients);
         let session_ttl_exact = self.seed.is_multiple_of(2);
         // With half of the seeds, servers that lag behind are sent a snapshot at once.
-        let trailing_entries = if self.seed.is_multiple_of(2) { 0 } else { raft::Config::default().trailing_entries };
-        let raft = raft::Config { log_bytes_max: LOG_BYTES_MAX, trailing_entries, ..setup.raft };
-        let mut world = World::started(Setup { bug: self.bug, raft, session_ttl_exact, ..setup });
+        let trailing_entries = if self.seed.is_multiple_of(2) { 0 } else { Config::default().trailing_entries };
+        let consensus = Config { log_bytes_max: LOG_BYTES_MAX, trailing_entries, ..setup.consensus };
+        let mut world = World::started(Setup { bug: self.bug, consensus, session_ttl_exact, ..setup });
         world.supervised = true;
         world.install_time = if self.seed.is_multiple_of(3) { 0 } else { INSTALL_TIME };
         let mut storm = Storm::new(self.seed, world, Vec::new());

@@ -13,7 +13,7 @@ use super::task::Origin;
 use super::trace::Trace;
 use crate::agent::TURN_INTERVAL_MAX;
 use crate::call::Method;
-use crate::consensus::raft;
+use crate::consensus;
 use crate::effect::Effect;
 use crate::event::Event;
 use crate::rng::Rng;
@@ -33,7 +33,7 @@ pub struct Setup {
     pub servers: usize,
     pub clients: usize,
     /// Configuration of each server's engine.
-    pub raft: raft::Config,
+    pub consensus: consensus::Config,
     /// Maximum error of the clocks' rates, in parts per billion.
     pub drift: u64,
     /// States are hashed whenever the index is a multiple of this.
@@ -51,7 +51,7 @@ impl Setup {
             seed,
             servers,
             clients,
-            raft: raft::Config { log_bytes_max: 1 << 20, ..raft::Config::default() },
+            consensus: consensus::Config { log_bytes_max: 1 << 20, ..consensus::Config::default() },
             drift: 5_000_000,
             hash_every: 4,
             session_ttl_exact: false,
@@ -463,7 +463,7 @@ fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng)
         ip: ip(at),
         server,
         expect: u32::try_from(expect).unwrap_or(0),
-        raft: setup.raft.clone(),
+        consensus: setup.consensus.clone(),
         session_ttl_exact: setup.session_ttl_exact,
         disk: ByteDisk::default(),
         records: BTreeMap::new(),

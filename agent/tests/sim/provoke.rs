@@ -329,7 +329,7 @@ fn false_alarm(world: &World) -> Option<String> {
 /// Logs are compacted again and again, and servers lose power.
 pub(crate) fn restarts_from_snapshots(seed: u64, bug: Option<Bug>) -> Ran {
     let mut setup = setup(seed, 3, 0, bug);
-    setup.raft.log_bytes_max = 2 << 10;
+    setup.consensus.log_bytes_max = 2 << 10;
     let mut scene = Scene::new(setup);
     for round in 0..60 {
         let node = scene.below(3);

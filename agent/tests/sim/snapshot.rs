@@ -6,7 +6,7 @@ use lictor_agent::sim::{SECOND, Setup, World};
 
 fn written(seed: u64) -> Setup {
     let mut setup = Setup::new(seed, 3, 0);
-    setup.raft.log_bytes_max = 4 << 10;
+    setup.consensus.log_bytes_max = 4 << 10;
     setup
 }
 

@@ -3,7 +3,7 @@
 //! The `raft` crate speaks protobuf. Nothing protobuf leaves or enters this process: every type is mirrored here, checked
 //! when it comes in, and a configuration change inside an entry is taken apart and put together again locally.
 
-use crate::consensus::encode;
+use crate::consensus::{MEMBERS_MAX, encode};
 use bytes::Bytes;
 use protobuf::Message as _;
 use raft::eraftpb as pb;
@@ -13,8 +13,6 @@ use uuid::Uuid;
 
 /// First byte of every record in the log store.
 const FORMAT: u8 = 1;
-/// Maximum number of servers in one configuration.
-const MEMBERS_MAX: usize = 256;
 
 /// Which node holds which log store.
 pub type Names = BTreeMap<u64, Uuid>;
@@ -421,13 +419,7 @@ impl Vote {
 }
 
 fn decode<'a, T: Deserialize<'a>>(record: &'a [u8]) -> Result<T, Malformed> {
-    match record.split_first() {
-        Some((&FORMAT, rest)) => match postcard::take_from_bytes(rest) {
-            Ok((value, [])) => Ok(value),
-            _ => Err(Malformed),
-        },
-        _ => Err(Malformed),
-    }
+    crate::consensus::decode(FORMAT, record).ok_or(Malformed)
 }
 
 #[cfg(test)]

@@ -1,24 +1,16 @@
 //! Guards against traps of the engine: messages on which it would stop the process, elections that it cannot win yet,
 //! and its own RNG.
 
-use super::{ASKS_MAX, ELECTION_TICKS, Raft};
-use crate::consensus::{Index, Refused};
+use super::Raft;
+use crate::consensus::{ASKS_MAX, Index, Refused, UNWRITTEN_BYTES_MAX};
 use raft::StateRole;
 use raft::eraftpb as pb;
 use raft::eraftpb::MessageType;
 
-/// Maximum size of the entries that wait for a follower's disk. Beyond it appends are dropped, and the leader sends
-/// them again.
-const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of ticks that count as one for a candidate whose voters have slow disks.
 const CANDIDACY_TICKS_MAX: u64 = 8;
 
 impl Raft {
-    /// The shortest election timeout, in ticks.
-    pub(super) fn election_ticks(&self) -> usize {
-        (ELECTION_TICKS * self.config.multiplier) as usize
-    }
-
     /// Whether a message may reach the engine. `Ok(false)` drops a valid message that must not be handled now.
     pub(super) fn admit(&self, message: &pb::Message) -> Result<bool, Refused> {
         let raft = &self.node.raft;
@@ -139,8 +131,8 @@ impl Raft {
         let now = (self.node.raft.state, self.node.raft.term);
         if self.drawn_for != now {
             self.drawn_for = now;
-            let ticks = self.election_ticks();
-            self.timeout = ticks + usize::try_from(self.rng.below(ticks as u64)).unwrap_or(0);
+            let ticks = self.config.election_ticks();
+            self.timeout = (ticks + self.rng.below(ticks)) as usize;
         }
         self.node.raft.set_randomized_election_timeout(self.timeout);
     }

@@ -11,12 +11,12 @@ mod start;
 mod storage;
 mod turn;
 
-pub use start::{RecoverError, bootstrap, make};
+pub use start::{bootstrap, make};
 
+use super::{ASKS_MAX, COMMAND_BYTES_MAX, Config, Content, LogEnd, Status};
 use super::{
     Batch, Claim, Committed, Engine, EngineId, Envelope, Index, Member, Members, News, Peer, Ready, Refused, Snapshot,
 };
-use super::{COMMAND_BYTES_MAX, Content, LogEnd, Status};
 use crate::rng::Rng;
 use bytes::Bytes;
 use codec::{Change, ChangeKind, Conf, Handle, Names, Vote};
@@ -24,33 +24,6 @@ use raft::eraftpb as pb;
 use raft::{RawNode, SnapshotStatus, StateRole};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use storage::Memory;
-
-/// Number of ticks between two heartbeats of a leader.
-pub const HEARTBEAT_TICKS: u32 = 2;
-/// Minimum number of ticks that a follower waits before it stands for election. It waits less than twice as many.
-pub const ELECTION_TICKS: u32 = 10;
-/// Maximum of [`Config::multiplier`].
-pub const MULTIPLIER_MAX: u32 = 100;
-/// Maximum number of read-index requests that wait on a leader.
-const ASKS_MAX: usize = 4096;
-
-/// How a Raft engine is set up.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// Stretches heartbeats and elections alike (Consul's `raft_multiplier`).
-    pub multiplier: u32,
-    /// Size of the log since the last snapshot, in bytes, beyond which [`Engine::needs_compaction`] is true.
-    pub log_bytes_max: usize,
-    /// Maximum number of entries that a compaction leaves to peers that lag (Consul's `raft_trailing_logs`). They take at most
-    /// half of `log_bytes_max`.
-    pub trailing_entries: usize,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self { multiplier: 1, log_bytes_max: 32 << 20, trailing_entries: 10_240 }
-    }
-}
 
 /// One Raft server. See [`Engine`] for the calls.
 pub struct Raft {
@@ -62,7 +35,7 @@ pub struct Raft {
     timeout: usize,
     drawn_for: (StateRole, u64),
     /// Ticks for which vote requests are dropped after a restart.
-    deaf: u32,
+    deaf: u64,
     names: Names,
     /// Configurations by the index from which they hold, the one at the last snapshot first.
     confs: VecDeque<(u64, Conf, Names)>,
@@ -305,8 +278,7 @@ impl Raft {
         let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect::<BTreeSet<u64>>();
         let (voters, learners) = (ids(&wished.voters), ids(&wished.learners));
         let names: Names = wished.all().map(|member| (member.engine.0, member.node)).collect();
-        let count = wished.all().count();
-        if voters.is_empty() || names.contains_key(&0) || names.len() != count || count > 256 {
+        if !wished.is_sane() {
             return Err(Refused::Malformed);
         }
         let now = self.conf();

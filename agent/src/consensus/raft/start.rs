@@ -1,11 +1,11 @@
 //! Starting a Raft engine: from what the log store recovered, or as one of the first servers of a new cluster.
 
+use super::Raft;
 use super::codec::{Conf, Entry, Handle, Vote};
 use super::outgoing::APPEND_BYTES_MAX;
 use super::storage::{Memory, Trailing};
-use super::{Config, ELECTION_TICKS, HEARTBEAT_TICKS, MULTIPLIER_MAX, Raft};
 use crate::consensus::store::Recovered;
-use crate::consensus::{Engine, EngineId, Index, Members, Snapshot};
+use crate::consensus::{Config, Engine, EngineId, Index, Members, RecoverError, Snapshot, TURN_BYTES_MAX};
 use crate::rng::Rng;
 use bytes::Bytes;
 use raft::eraftpb as pb;
@@ -16,28 +16,6 @@ use std::collections::{BTreeMap, VecDeque};
 const APPENDS_MAX: usize = 64;
 /// Maximum size of the proposals that wait for agreement.
 const UNAGREED_BYTES_MAX: u64 = 64 << 20;
-/// Maximum size of what one turn hands out.
-const TURN_BYTES_MAX: u64 = 4 << 20;
-
-/// Why an engine cannot start from what was recovered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum RecoverError {
-    #[error("log record {0} cannot be read by this version: run the version that wrote it, or empty the directory")]
-    Record(u64),
-    #[error(
-        "the snapshot's record cannot be read by this version: run the version that wrote it, or empty the directory"
-    )]
-    Snapshot,
-    #[error("the vote's record cannot be read by this version: run the version that wrote it, or empty the directory")]
-    Vote,
-    #[error(
-        "log, snapshot and commit index contradict each other: empty the directory, the server joins again as a new one"
-    )]
-    Contradiction,
-    #[error("an engine id of zero was given")]
-    Id,
-}
 
 /// The state in which every first server of a cluster starts: a snapshot at index 1, with these members and an empty
 /// catalog. Written by [`Write::Install`](crate::consensus::Write::Install) with no chunks, beside the cluster id.
@@ -84,22 +62,20 @@ impl Raft {
         let restarted = !entries.is_empty() || vote.is_some();
         let mut log = covered(&found.trailing, base);
         log.extend(entries);
-        let trailing = Trailing { entries: config.trailing_entries, bytes: config.log_bytes_max / 2 };
+        let trailing = Trailing { entries: config.trailing_entries, bytes: config.trailing_bytes() };
         let memory = Memory::new(hard.clone(), handle.clone(), log, trailing);
-        let multiplier = config.multiplier.clamp(1, MULTIPLIER_MAX);
-        let node =
-            RawNode::new(&settings(id, base.0, multiplier), memory, &slog::Logger::root(slog::Discard, slog::o!()))
-                .map_err(|_refused| RecoverError::Contradiction)?;
+        let node = RawNode::new(&settings(id, base.0, &config), memory, &slog::Logger::root(slog::Discard, slog::o!()))
+            .map_err(|_refused| RecoverError::Contradiction)?;
         let names = handle.iter().flat_map(|handle| handle.names.iter().copied()).collect();
         let mut raft = Self {
             id: id.0,
             node,
             rng,
-            config: Config { multiplier, ..config },
             timeout: 0,
             // Differs from the current state, so that the first timeout is drawn.
             drawn_for: (StateRole::Leader, u64::MAX),
-            deaf: if restarted { ELECTION_TICKS * multiplier + 1 } else { 0 },
+            deaf: if restarted { config.election_ticks() + 1 } else { 0 },
+            config,
             confs: VecDeque::from([(
                 base.0,
                 handle.as_ref().map(|handle| handle.conf.clone()).unwrap_or_default(),
@@ -174,11 +150,11 @@ fn hard_state(vote: Option<Vote>, base: (u64, u64), length: u64) -> Result<pb::H
     Ok(hard)
 }
 
-fn settings(id: EngineId, applied: u64, multiplier: u32) -> raft::Config {
+fn settings(id: EngineId, applied: u64, config: &Config) -> raft::Config {
     raft::Config {
         id: id.0,
-        election_tick: (ELECTION_TICKS * multiplier) as usize,
-        heartbeat_tick: (HEARTBEAT_TICKS * multiplier) as usize,
+        election_tick: config.election_ticks() as usize,
+        heartbeat_tick: config.heartbeat_ticks() as usize,
         applied,
         max_size_per_msg: APPEND_BYTES_MAX as u64,
         max_inflight_msgs: APPENDS_MAX,
@@ -187,7 +163,7 @@ fn settings(id: EngineId, applied: u64, multiplier: u32) -> raft::Config {
         read_only_option: ReadOnlyOption::Safe,
         batch_append: true,
         max_uncommitted_size: UNAGREED_BYTES_MAX,
-        max_committed_size_per_ready: TURN_BYTES_MAX,
+        max_committed_size_per_ready: TURN_BYTES_MAX as u64,
         ..raft::Config::default()
     }
 }

@@ -3,8 +3,8 @@
 
 use super::record;
 use super::{CHUNKS, Identity, LOG, LogStore, META, row};
-use crate::consensus::raft::{Config, Raft, bootstrap};
-use crate::consensus::{EngineId, Member, Members};
+use crate::consensus::raft::{Raft, bootstrap};
+use crate::consensus::{Config, EngineId, Member, Members};
 use crate::malformed::property::{Seeds, Verdict};
 use crate::rng::Rng;
 use redb::backends::InMemoryBackend;

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::consensus::file::FileBackend;
-use crate::consensus::raft::{Config, Raft, bootstrap};
-use crate::consensus::{Committed, Engine as _, Index, Member, Members};
+use crate::consensus::raft::{Raft, bootstrap};
+use crate::consensus::{Committed, Config, Engine as _, Index, Member, Members};
 use crate::rng::Rng;
 use redb::{ReadableTableMetadata as _, StorageBackend};
 use std::path::{Path, PathBuf};

@@ -2,9 +2,11 @@
 //! synced. Safety is asserted at every event.
 
 use crate::consensus::lease::Lease;
-use crate::consensus::raft::{Config, Raft, bootstrap};
+use crate::consensus::raft::{Raft, bootstrap};
 use crate::consensus::store::Recovered;
-use crate::consensus::{Batch, Committed, Engine, EngineId, Envelope, Index, Member, Members, News, Snapshot, Write};
+use crate::consensus::{
+    Batch, Committed, Config, Engine, EngineId, Envelope, Index, Member, Members, News, Snapshot, Write,
+};
 use crate::rng::Rng;
 use crate::time::Instant;
 use bytes::Bytes;

@@ -160,9 +160,9 @@ impl Role {
     /// The recovered state is on the disk: this server leads from here.
     pub(super) fn recovered(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let Some(Recovering { ticket, prospect, held, store }) = self.recovering.take() else { return };
-        match (self.config.engine)(&held, &self.config.raft, self.rng.split()) {
+        match (self.config.engine)(&held, &self.config.consensus, self.rng.split()) {
             Ok(engine) => {
-                self.replica = Some(replica(engine, store, &self.config.raft, &mut self.rng, now));
+                self.replica = Some(replica(engine, store, &self.config.consensus, &mut self.rng, now));
                 self.was_settled = false;
                 if let Some(cluster) = self.cluster {
                     self.bootstrap.joined(cluster);

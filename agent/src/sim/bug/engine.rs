@@ -1,7 +1,7 @@
 //! A Raft engine that breaks one of Raft's rules or one of lictor's own.
 
 use super::Bug;
-use crate::consensus::raft::{self, ELECTION_TICKS, Raft};
+use crate::consensus::raft::{self, Raft};
 use crate::consensus::{Batch, Claim, Engine, Envelope, Index, Make, Members, News, Peer, Ready, Refused, Status};
 use bytes::Bytes;
 
@@ -28,7 +28,7 @@ pub(in crate::sim) fn engine(bug: Option<Bug>) -> Make {
         }
         Some(Bug::VoteInsideLease) => |found, config, rng| {
             let mut engine = raft::make(found, config, rng)?;
-            for _ in 0..=ELECTION_TICKS * config.multiplier {
+            for _ in 0..=config.election_ticks() {
                 engine.tick();
             }
             Ok(engine)
