@@ -1,6 +1,8 @@
 //! Agents as processes, for examples with their own cluster. They run the program `lictor` on addresses of 127.0.0.0/8,
 //! where the default ports are free, with data and logs in a temporary directory. Every process ends with the value
 //! that started it. This talks to agents over HTTP, like any client, and uses none of their internals.
+//!
+//! With `LICTOR_CONSENSUS=paxos` in the environment, the servers run Paxos.
 
 use reqwest::Client;
 use std::fs::{self, File};
@@ -117,6 +119,7 @@ impl Cluster {
         let (ip, dir) = (self.ip(host), self.dir.join(name));
         let mut all = vec!["agent".to_owned(), format!("-node={name}"), format!("-bind={ip}"), format!("-client={ip}")];
         all.push(format!("-data-dir={}", dir.display()));
+        all.extend(std::env::var("LICTOR_CONSENSUS").map(|name| format!("-hcl=consensus = {name:?}")));
         all.extend_from_slice(args);
         Agent { ip, name: name.to_owned(), dir, program: self.program.clone(), args: all, child: None }
     }

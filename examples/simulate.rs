@@ -5,6 +5,7 @@
 //! cargo run --release --example simulate -- --seeds 1000     # as many as asked, on all cores
 //! cargo run --release --example simulate -- --seed 17        # one, with its plan of faults
 //! cargo run --release --example simulate -- --speed          # how fast 3 servers and 20 agents are, on one core
+//! LICTOR_CONSENSUS=paxos cargo run --release --example simulate
 //! ```
 //!
 //! `--first SEED` sets the first seed, `--threads N` the number of threads, and `--bug NAME` injects a known bug into
@@ -13,6 +14,7 @@
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
 use lictor_agent::call::Method;
+use lictor_agent::consensus::Algorithm;
 use lictor_agent::sim::{Bug, MS, Mode, Plan, SECOND, Setup, Storm, World, broken};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -23,6 +25,7 @@ use std::time::{Duration, Instant};
 const USAGE: &str = "usage: simulate [--seeds N] [--first SEED] [--seed SEED] [--threads N] [--bug NAME] [--speed]";
 
 struct Wishes {
+    algorithm: Algorithm,
     first: u64,
     count: u64,
     threads: usize,
@@ -33,7 +36,9 @@ struct Wishes {
 impl Wishes {
     fn parse(mut words: impl Iterator<Item = String>) -> Result<Self, String> {
         let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let mut wishes = Self { first: 1, count: 100, threads, bug: None, speed: false };
+        let named = |name: String| Algorithm::named(&name).ok_or("LICTOR_CONSENSUS is raft or paxos");
+        let algorithm = std::env::var("LICTOR_CONSENSUS").map_or(Ok(Algorithm::Raft), named)?;
+        let mut wishes = Self { algorithm, first: 1, count: 100, threads, bug: None, speed: false };
         while let Some(word) = words.next() {
             if word == "--speed" {
                 wishes.speed = true;
@@ -73,8 +78,8 @@ struct Totals {
 /// A storm with its violations, or the message of a panic.
 type Ended = Result<(Storm, Vec<(&'static str, String)>), String>;
 
-fn run(seed: u64, bug: Option<Bug>) -> Ended {
-    let run = || Plan { bug, ..Plan::of(seed) }.run();
+fn run(seed: u64, &Wishes { algorithm, bug, .. }: &Wishes) -> Ended {
+    let run = || Plan { bug, ..Plan::of(algorithm, seed) }.run();
     let storm = catch_unwind(AssertUnwindSafe(run)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
@@ -83,21 +88,21 @@ fn run(seed: u64, bug: Option<Bug>) -> Ended {
     Ok((storm, broken))
 }
 
-fn replay(seed: u64, bug: Option<Bug>) -> String {
+fn replay(seed: u64, &Wishes { algorithm, bug, .. }: &Wishes) -> String {
     let bug = bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
-    format!("cargo run --release --example simulate -- --seed {seed}{bug}")
+    format!("LICTOR_CONSENSUS={algorithm} cargo run --release --example simulate -- --seed {seed}{bug}")
 }
 
 impl Totals {
     fn add(&mut self, seed: u64, wishes: &Wishes, ended: Ended) {
         self.storms += 1;
-        let plan = Plan::of(seed);
+        let plan = Plan::of(wishes.algorithm, seed);
         let size = format!("seed {seed} ({} servers, {} client agents)", plan.servers, plan.clients);
         let (storm, broken) = match ended {
             Ok(ended) => ended,
             Err(panic) => {
                 self.failures += 1;
-                println!("{size} panicked: {panic}\nreplay: {}", replay(seed, wishes.bug));
+                println!("{size} panicked: {panic}\nreplay: {}", replay(seed, wishes));
                 return;
             }
         };
@@ -116,7 +121,7 @@ impl Totals {
             for (name, problem) in broken {
                 println!("  broken: {name}: {problem}");
             }
-            println!("replay: {}", replay(seed, wishes.bug));
+            println!("replay: {}", replay(seed, wishes));
         }
     }
 
@@ -146,7 +151,7 @@ fn storms(wishes: &Wishes) -> bool {
                 loop {
                     let seed = next.lock().expect("no thread panics while it draws").next();
                     let Some(seed) = seed else { return };
-                    let ended = run(seed, wishes.bug);
+                    let ended = run(seed, wishes);
                     let mut totals = totals.lock().expect("no thread panics while it counts");
                     totals.add(seed, wishes, ended);
                     if totals.storms.is_multiple_of(50) {
@@ -162,9 +167,9 @@ fn storms(wishes: &Wishes) -> bool {
 }
 
 /// Measures a healthy cluster: every agent has a service with a check, and clients read and write 20 times a second.
-fn speed() {
+fn speed(algorithm: Algorithm) {
     const SPAN: u64 = 120 * SECOND;
-    let mut world = World::started(Setup::new(1, 3, 20));
+    let mut world = World::started(Setup::new(algorithm, 1, 3, 20));
     world.run_until(30 * SECOND, |world| world.leader().is_some());
     for node in 0..23 {
         let body = format!(r#"{{"Name":"web","ID":"web-{node}","Port":80,"Check":{{"TTL":"1h","Status":"passing"}}}}"#);
@@ -203,7 +208,7 @@ fn main() -> ExitCode {
         }
     };
     if wishes.speed {
-        speed();
+        speed(wishes.algorithm);
         return ExitCode::SUCCESS;
     }
     if storms(&wishes) { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -56,6 +56,8 @@ pub struct Prospect {
     pub to_empty: Vec<String>,
     /// The last index of the log here: what comes up to it is not lost.
     pub index: u64,
+    /// The cluster runs Paxos, and would go on with Raft.
+    pub leaves_paxos: bool,
     /// Fingerprint of this situation, which the confirmation has to repeat.
     pub confirm: String,
 }

@@ -4,6 +4,7 @@
 //! A view is published once per committed batch, before the batch's requests are answered, and never changes
 //! afterwards.
 
+use crate::consensus::Algorithm;
 use crate::gossip::{Member, UserEvent};
 use crate::time::Instant;
 use lictor_catalog::model::{CheckId, NodeName, ServerState, ServiceId};
@@ -18,6 +19,8 @@ use uuid::Uuid;
 #[derive(Clone, Debug, Default)]
 pub struct View {
     pub store: Store,
+    /// What this server's cluster runs, once it has one.
+    pub algorithm: Option<Algorithm>,
     /// The leader, if there is one.
     pub leader: Option<Leader>,
     /// Whether this server leads.

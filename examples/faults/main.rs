@@ -5,6 +5,7 @@
 //! cargo build --release && cargo run --release --example faults -- [--servers 3|5] [--runs N] [--seconds N] [--seed N]
 //! cargo run --release --example faults -- --paused-rounds 200
 //! cargo run --release --example faults -- --disk
+//! LICTOR_CONSENSUS=paxos cargo run --release --example faults
 //! ```
 //!
 //! Each run has its own cluster and the next seed. After a violation, the history and the servers' directory are kept,

@@ -13,7 +13,7 @@ use super::tls::TlsConfig;
 use super::unix::UnixSockets;
 use super::{audit, auto_config, debug, dns, rules, tls, ui, unbuilt};
 use crate::ca::settings::{BadSigning, provided_by, read as read_signing};
-use crate::consensus::COMMAND_BYTES_MAX;
+use crate::consensus::{Algorithm, COMMAND_BYTES_MAX};
 use crate::json::Object;
 use crate::origin::Origins;
 use lictor_catalog::Autopilot;
@@ -180,7 +180,7 @@ impl Settings<'_> {
             self.autopilot().err(),
             rules::write_from(self).err(),
             self.check_config().err(),
-            self.raft().err(),
+            self.raft(unused).err(),
             self.tls(server, unused).err(),
             audit::read(self).err(),
             ui::read(self).err(),
@@ -285,8 +285,15 @@ impl Settings<'_> {
         }
     }
 
-    fn raft(&self) -> Result<RaftConfig, ConfigError> {
+    fn raft(&self, warnings: &mut Vec<String>) -> Result<RaftConfig, ConfigError> {
+        let algorithm = self.text("consensus").and_then(Algorithm::named).unwrap_or_default();
+        let priority = self.number32("leader_priority", 0, 0)?;
+        if priority > 0 && algorithm == Algorithm::Raft {
+            warnings.push("leader_priority has no effect without consensus = \"paxos\"".to_owned());
+        }
         Ok(RaftConfig {
+            algorithm,
+            priority,
             multiplier: match self.number("performance.raft_multiplier", 0, 0, 10)? {
                 0 => None,
                 multiplier => u32::try_from(multiplier).ok(),
@@ -436,7 +443,7 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         log: settings.log()?,
         pid_file: settings.path("pid_file"),
         check_config: settings.check_config()?,
-        raft: settings.raft()?,
+        raft: settings.raft(&mut warnings)?,
         limits: settings.limits()?,
         dns_config,
         locality: locality.clone(),

@@ -8,6 +8,7 @@ use super::tls::TlsConfig;
 use super::ui::UiConfig;
 use super::unix::UnixSockets;
 use crate::checks::CheckSpec;
+use crate::consensus::Algorithm;
 use crate::gossip::Key;
 use crate::local::ServiceSpec;
 use crate::metrics::Telemetry;
@@ -278,6 +279,8 @@ pub struct HttpConfig {
 /// Timing and log of consensus.
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
+    pub algorithm: Algorithm,
+    pub priority: u32,
     /// `None` selects lictor's own timing.
     pub multiplier: Option<u32>,
     pub snapshot_threshold: u64,

@@ -201,6 +201,7 @@ const TABLE: &[Row] = rows! {
     "connect.enable_serverless_plugin" Boolean Unused("false") "Mesh for AWS Lambda.";
     "connect.enabled" Boolean Works("true") "Serves roots and signs certificates for services.";
     "connect.test_ca_leaf_root_change_spread" Duration Moot("0s") "For tests of Consul.";
+    "consensus" OneOf("raft paxos") Works("raft") "[Engine](consensus.md) of the servers. Chosen at the bootstrap.";
     "consul.coordinate.update_batch_size" Number Moot("128") "Coordinates in one write.";
     "consul.coordinate.update_max_batches" Number Moot("5") "Writes of coordinates in one period.";
     "consul.coordinate.update_period" Duration Moot("5s") "Pause between writes of coordinates.";
@@ -275,6 +276,7 @@ const TABLE: &[Row] = rows! {
     "http_config.response_headers" TextMap Works("") "Headers for every answer.";
     "http_config.use_cache" Boolean Unused("true") "Lets clients ask for cached answers.";
     "key_file" Text Works("") "Old name of `tls.defaults.key_file`.";
+    "leader_priority" Number Works("0") "With Paxos, elections [prefer](consensus.md#priorities) servers with a higher number.";
     "leave_on_terminate" Boolean Works("true") "Leaves the cluster on SIGTERM. Servers: `false`.";
     "license_path" Text Unused("") "License file (Consul Enterprise).";
     "limits.http_max_conns_per_client" Number Works("200") "HTTP connections from one address; 0 is no limit.";

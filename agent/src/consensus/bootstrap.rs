@@ -2,14 +2,14 @@
 //!
 //! Among exactly `bootstrap_expect` servers without state, the one with the lowest node id proposes the members and a
 //! random cluster id; its proposal is also its promise. Every member durably promises at most one proposal and sends
-//! that promise to all others. A server starts once it has the promises of all members, or receives a message from a
-//! Raft engine of that cluster. One durable refusal by a member ends a proposal, since its promises can never be
+//! that promise to all others. A server starts once it has the promises of all members, or receives a message from an
+//! engine of that cluster. One durable refusal by a member ends a proposal, since its promises can never be
 //! complete again, and releases every server that promised it.
 //!
 //! Sans-IO: what must be persisted comes out as [`Output::Persist`], and nothing that depends on it happens before
 //! [`Bootstrap::persisted`]. It never decides anything for a server that already has state.
 
-use super::{EngineId, Member, Members, decode, encode};
+use super::{Algorithm, EngineId, Member, Members, decode, encode};
 use crate::rng::Rng;
 use crate::time::Instant;
 use bytes::Bytes;
@@ -38,6 +38,8 @@ pub struct Candidate {
     pub node: Uuid,
     pub engine: EngineId,
     pub expect: usize,
+    /// What it is configured with.
+    pub algorithm: Algorithm,
     /// The cluster that the server already belongs to.
     pub cluster: Option<Uuid>,
 }
@@ -100,7 +102,7 @@ pub enum Output {
     },
     /// Store this as [`Write::Promise`](super::Write::Promise), synced, then call [`Bootstrap::persisted`].
     Persist(Bytes),
-    /// Write the cluster id, the [`bootstrap`](super::raft::bootstrap) snapshot of these members and no promise in one
+    /// Write the cluster id, the [`bootstrap`](Algorithm::bootstrap) snapshot of these members and no promise in one
     /// synced batch, and start the engine. Keep passing messages in: servers that lag are still answered.
     Start {
         cluster: Uuid,
@@ -118,6 +120,7 @@ pub struct BadPromise;
 pub struct Bootstrap {
     me: Member,
     expect: usize,
+    algorithm: Algorithm,
     promise: Promise,
     /// The promise is being written to disk; nothing else is decided meanwhile.
     saving: bool,
@@ -141,7 +144,7 @@ impl Bootstrap {
     ///
     /// # Errors
     /// [`BadPromise`] when the recovered `promise` cannot be read.
-    pub fn new(me: Member, expect: usize, promise: Option<&[u8]>) -> Result<Self, BadPromise> {
+    pub fn new(me: Member, expect: usize, algorithm: Algorithm, promise: Option<&[u8]>) -> Result<Self, BadPromise> {
         let promise: Promise = match promise {
             Some(bytes) => decode(FORMAT, bytes).ok_or(BadPromise)?,
             None => Promise::default(),
@@ -149,6 +152,7 @@ impl Bootstrap {
         let mut bootstrap = Self {
             me,
             expect,
+            algorithm,
             promise,
             saving: false,
             promises: BTreeSet::new(),
@@ -178,7 +182,8 @@ impl Bootstrap {
         }
         if self.promise.promised.is_none() && self.obstacle().is_none() && self.is_lowest() {
             let members = if self.expect == 1 { vec![self.me] } else { self.expected_members() };
-            self.promise.promised = Some(Proposal { cluster: rng.uuid(), proposer: self.me.node, members });
+            let cluster = self.algorithm.cluster_id(rng.uuid(), members.len());
+            self.promise.promised = Some(Proposal { cluster, proposer: self.me.node, members });
             self.save(&mut out);
         } else if now >= self.repeat_at {
             self.repeat_at = now + REPEAT;
@@ -211,7 +216,7 @@ impl Bootstrap {
         out
     }
 
-    /// A Raft message of this cluster arrived: its members have started.
+    /// A message of an engine of this cluster arrived: its members have started.
     pub fn heard(&mut self, cluster: Uuid) -> Vec<Output> {
         let mut out = Vec::new();
         if !self.saving && self.promise.promised.as_ref().is_some_and(|bound| bound.cluster == cluster) {
@@ -277,11 +282,14 @@ impl Bootstrap {
 
     /// Why the servers that gossip shows cannot form a first cluster.
     fn obstacle(&self) -> Option<String> {
+        let clusters = || self.candidates.values().filter_map(|other| Some((other.node, other.cluster?)));
+        if let Some(mismatch) = clusters().find_map(|(_, cluster)| self.algorithm.fits(cluster).err()) {
+            return Some(format!("this server is refused: {mismatch}"));
+        }
         if self.expect == 0 {
             return Some("bootstrap_expect is not set: waiting to be added by a cluster".to_owned());
         }
-        if let Some((other, cluster)) = self.candidates.values().find_map(|other| Some((other, other.cluster?))) {
-            let node = other.node;
+        if let Some((node, cluster)) = clusters().next() {
             return Some(format!("server {node} belongs to cluster {cluster} already: waiting to be added by it"));
         }
         if self.expect == 1 {
@@ -291,6 +299,12 @@ impl Bootstrap {
             return Some(format!(
                 "server {} has bootstrap_expect {}, this one {}: set them equal",
                 other.node, other.expect, self.expect
+            ));
+        }
+        if let Some(other) = self.candidates.values().find(|other| other.algorithm != self.algorithm) {
+            return Some(format!(
+                "server {} has consensus = \"{}\", this one \"{}\": set them equal",
+                other.node, other.algorithm, self.algorithm
             ));
         }
         let (found, expect) = (self.candidates.len(), self.expect);
@@ -360,6 +374,10 @@ impl Bootstrap {
         // This server's view of the candidates may only lag: the proposal will be sent again.
         if self.obstacle().is_some() || self.expected_members() != proposal.members {
             return;
+        }
+        // The servers were configured otherwise when it was made.
+        if self.algorithm.fits(cluster).is_err() {
+            return self.refuse(cluster, out);
         }
         self.promises = BTreeSet::from([by]);
         self.promise.promised = Some(proposal);
@@ -440,7 +458,13 @@ mod tests {
     }
 
     fn candidate(id: u64, expect: usize) -> Candidate {
-        Candidate { node: member(id).node, engine: member(id).engine, expect, cluster: None }
+        Candidate {
+            node: member(id).node,
+            engine: member(id).engine,
+            expect,
+            algorithm: Algorithm::Raft,
+            cluster: None,
+        }
     }
 
     /// Servers that reach each other unless they are down, with disks that write at once.
@@ -457,7 +481,7 @@ mod tests {
 
     impl Town {
         fn new(ids: &[u64], expect: usize) -> Self {
-            let new = |id: &u64| (*id, Bootstrap::new(member(*id), expect, None).unwrap());
+            let new = |id: &u64| (*id, Bootstrap::new(member(*id), expect, Algorithm::Raft, None).unwrap());
             Self {
                 servers: ids.iter().map(new).collect(),
                 disks: BTreeMap::new(),
@@ -505,7 +529,7 @@ mod tests {
 
         fn restart(&mut self, id: u64, expect: usize) {
             let promise = self.disks.get(&id).cloned().flatten();
-            self.servers.insert(id, Bootstrap::new(member(id), expect, promise.as_deref()).unwrap());
+            self.servers.insert(id, Bootstrap::new(member(id), expect, Algorithm::Raft, promise.as_deref()).unwrap());
             self.down.remove(&id);
         }
     }
@@ -548,6 +572,9 @@ mod tests {
             assert!(town.started.is_empty() && town.disks.is_empty(), "{reason}");
             assert!(town.servers[&2].waiting().unwrap().contains(reason), "{:?}", town.servers[&2].waiting());
         };
+        check(Candidate { algorithm: Algorithm::Paxos, ..candidate(4, 3) }, r#"consensus = "paxos", this one "raft""#);
+        let of_paxos = Some(Algorithm::Paxos.cluster_id(Uuid::max(), 3));
+        check(Candidate { cluster: of_paxos, ..candidate(4, 3) }, r#""raft", but its cluster runs "paxos""#);
         check(Candidate { cluster: Some(Uuid::max()), ..candidate(4, 3) }, "belongs to cluster");
         check(candidate(4, 3), "4 servers are here, but bootstrap_expect is 3");
         check(candidate(3, 5), "set them equal");
@@ -590,7 +617,7 @@ mod tests {
         assert!(town.started.is_empty());
         // A new third server forms a cluster with the other two; the old proposer then learns that its proposal is
         // dead.
-        town.servers.insert(4, Bootstrap::new(member(4), 3, None).unwrap());
+        town.servers.insert(4, Bootstrap::new(member(4), 3, Algorithm::Raft, None).unwrap());
         for _ in 0..4 {
             town.round(&[candidate(2, 3), candidate(3, 3), candidate(4, 3)]);
         }
@@ -613,7 +640,7 @@ mod tests {
         town.round(&all);
         town.mute.clear();
         let emptied = Member { engine: EngineId(999), node: member(3).node };
-        town.servers.insert(3, Bootstrap::new(emptied, 3, None).unwrap());
+        town.servers.insert(3, Bootstrap::new(emptied, 3, Algorithm::Raft, None).unwrap());
         let new = [all[0], all[1], Candidate { engine: emptied.engine, ..all[2] }];
         for _ in 0..3 {
             town.round(&new);
@@ -626,13 +653,13 @@ mod tests {
     fn who_belongs_to_a_cluster_refuses_every_other_proposal_and_vouches_for_his_own() {
         let members = vec![member(1), member(2)];
         let foreign = Proposal { cluster: Uuid::from_u128(9), proposer: member(1).node, members };
-        let mut joined = Bootstrap::new(member(2), 2, None).unwrap();
+        let mut joined = Bootstrap::new(member(2), 2, Algorithm::Raft, None).unwrap();
         joined.poll(Instant(0), &[candidate(1, 2), candidate(2, 2)], &mut Rng::new(1));
         joined.joined(Uuid::from_u128(8));
         let asked = Message::Promised { proposal: foreign.clone(), by: member(1), answer: false };
         let refused = Message::Refused { cluster: foreign.cluster, by: member(2) };
         assert_eq!(joined.receive(asked.clone()), [Output::Send { to: member(1).node, message: refused.clone() }]);
-        let mut emptied = Bootstrap::new(member(1), 2, None).unwrap();
+        let mut emptied = Bootstrap::new(member(1), 2, Algorithm::Raft, None).unwrap();
         emptied.promise.promised = Some(foreign.clone());
         emptied.count_own();
         emptied.receive(refused);

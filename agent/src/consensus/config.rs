@@ -26,11 +26,13 @@ pub struct Config {
     /// Maximum number of entries that a compaction leaves to peers that lag (Consul's `raft_trailing_logs`). They take at most
     /// half of `log_bytes_max`.
     pub trailing_entries: usize,
+    /// Paxos only: of the servers that can be elected, the one with the highest priority is.
+    pub priority: u32,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Self { multiplier: 1, log_bytes_max: 32 << 20, trailing_entries: 10_240 }
+        Self { multiplier: 1, log_bytes_max: 32 << 20, trailing_entries: 10_240, priority: 0 }
     }
 }
 

@@ -4,7 +4,9 @@ use super::bootstrap::{BadPromise, Bootstrap, Candidate, Message as BootstrapMes
 use super::raft::codec::{Entry, Handle, Vote};
 use super::raft::{Raft, bootstrap};
 use super::store::Recovered;
-use super::{BadEnvelope, Config, Engine, EngineId, Envelope, Index, Member, Members, Peer, Refused, Snapshot};
+use super::{
+    Algorithm, BadEnvelope, Config, Engine, EngineId, Envelope, Index, Member, Members, Peer, Refused, Snapshot,
+};
 use crate::malformed::property::{Seeds, Verdict, survives};
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -136,7 +138,8 @@ pub(crate) fn records() -> Seeds {
 pub(crate) fn bootstrap_message(bytes: &[u8]) -> Verdict {
     let message = BootstrapMessage::decode(bytes).ok_or("no bootstrap message of this format")?;
     survives(&message, BootstrapMessage::encode, |bytes| BootstrapMessage::decode(bytes).ok_or(()));
-    let mut server = Bootstrap::new(member(1), 3, None).map_err(|BadPromise| BadPromise.to_string())?;
+    let mut server =
+        Bootstrap::new(member(1), 3, Algorithm::Raft, None).map_err(|BadPromise| BadPromise.to_string())?;
     let candidates: Vec<Candidate> = (1..=3).map(candidate).collect();
     server.poll(Instant(1), &candidates[..2], &mut Rng::new(1));
     for now in [2, 60_000_000_000] {
@@ -149,7 +152,7 @@ pub(crate) fn bootstrap_message(bytes: &[u8]) -> Verdict {
 }
 
 pub(crate) fn bootstrap_messages() -> Seeds {
-    let mut first = Bootstrap::new(member(1), 3, None).expect("there is no promise to read");
+    let mut first = Bootstrap::new(member(1), 3, Algorithm::Raft, None).expect("there is no promise to read");
     let candidates: Vec<Candidate> = (1..=3).map(candidate).collect();
     let mut said = first.poll(Instant(1), &candidates, &mut Rng::new(1));
     said.extend(first.persisted());
@@ -163,12 +166,13 @@ pub(crate) fn bootstrap_messages() -> Seeds {
 
 /// A persisted bootstrap promise.
 pub(crate) fn promise(bytes: &[u8]) -> Verdict {
-    let mut server = Bootstrap::new(member(1), 3, Some(bytes)).map_err(|bad: BadPromise| bad.to_string())?;
+    let mut server =
+        Bootstrap::new(member(1), 3, Algorithm::Raft, Some(bytes)).map_err(|bad: BadPromise| bad.to_string())?;
     let candidates: Vec<Candidate> = (1..=3).map(candidate).collect();
     for now in [1, 60_000_000_000] {
         for output in server.poll(Instant(now), &candidates, &mut Rng::new(1)) {
             if let Output::Persist(record) = output {
-                Bootstrap::new(member(1), 3, Some(&record)).expect("what it writes it reads");
+                Bootstrap::new(member(1), 3, Algorithm::Raft, Some(&record)).expect("what it writes it reads");
             }
         }
         said_in_bounds(&server.persisted());
@@ -178,7 +182,7 @@ pub(crate) fn promise(bytes: &[u8]) -> Verdict {
 }
 
 pub(crate) fn promises() -> Seeds {
-    let mut first = Bootstrap::new(member(1), 3, None).expect("there is no promise to read");
+    let mut first = Bootstrap::new(member(1), 3, Algorithm::Raft, None).expect("there is no promise to read");
     let candidates: Vec<Candidate> = (1..=3).map(candidate).collect();
     let persisted = first.poll(Instant(1), &candidates, &mut Rng::new(1)).into_iter().find_map(|output| match output {
         Output::Persist(record) => Some(record.to_vec()),
@@ -196,10 +200,16 @@ fn member(id: u64) -> Member {
 }
 
 fn candidate(id: u64) -> Candidate {
-    Candidate { node: Uuid::from_u128(id.into()), engine: EngineId(id), expect: 3, cluster: None }
+    Candidate {
+        node: Uuid::from_u128(id.into()),
+        engine: EngineId(id),
+        expect: 3,
+        algorithm: Algorithm::Raft,
+        cluster: None,
+    }
 }
 
-fn members(count: u64) -> Members {
+pub(super) fn members(count: u64) -> Members {
     Members { voters: (1..=count).map(member).collect(), learners: Vec::new() }
 }
 
@@ -209,10 +219,10 @@ fn engine(id: u64, count: u64) -> Raft {
     Raft::new(&found, Config::default(), Rng::new(id)).expect("a fresh start")
 }
 
-type Said = Vec<(Peer, Peer, Envelope)>;
+pub(super) type Said = Vec<(Peer, Peer, Envelope)>;
 
 /// Runs an engine until it has nothing left to send or store. Returns its messages.
-fn turns(engine: &mut Raft) -> Vec<(Peer, Envelope)> {
+fn turns(engine: &mut impl Engine) -> Vec<(Peer, Envelope)> {
     let mut said = Vec::new();
     for _ in 0..TURNS {
         let Some(ready) = engine.ready() else { return said };
@@ -225,7 +235,7 @@ fn turns(engine: &mut Raft) -> Vec<(Peer, Envelope)> {
     panic!("an engine that does not come to rest");
 }
 
-fn deliver(engines: &mut [Raft], record: &mut Said) {
+pub(super) fn deliver(engines: &mut [impl Engine], record: &mut Said) {
     let mut post = VecDeque::new();
     for _ in 0..TURNS {
         for (from, engine) in (1..).zip(engines.iter_mut()) {
@@ -265,7 +275,7 @@ fn trio() -> Vec<Raft> {
 }
 
 /// Makes a proposal, then lets time pass.
-fn lives_on(engine: &mut Raft) {
+pub(super) fn lives_on(engine: &mut impl Engine) {
     turns(engine);
     let _ = engine.propose(Bytes::from_static(b"command"));
     for _ in 0..TICKS {

@@ -1,4 +1,4 @@
-//! One replicated log behind a sans-IO interface.
+//! One replicated log behind a sans-IO interface, with two engines: [`raft`] and [`paxos`].
 //!
 //! This module defines the types that the rest of the agent uses for consensus: the peers, what a turn of the engine
 //! asks for ([`Ready`]), what goes to disk ([`Write`]) and what was agreed ([`Committed`]). It exposes no terms, votes
@@ -23,6 +23,7 @@
 //! transaction, and it replaces the store when [`Committed::Snapshot`] comes out. Otherwise the message was stale, and
 //! the state is dropped.
 
+mod algorithm;
 pub mod bootstrap;
 mod config;
 #[cfg(unix)]
@@ -30,12 +31,14 @@ pub mod file;
 pub mod lease;
 #[cfg(feature = "malformed")]
 pub(crate) mod malformed;
+pub mod paxos;
 pub mod raft;
 pub mod store;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "an unwrap that fails is a test that fails")]
 mod tests;
 
+pub use algorithm::{Algorithm, Mismatch};
 pub use config::Config;
 pub use lictor_catalog::Index;
 
@@ -97,6 +100,13 @@ impl Members {
         self.voters.iter().any(|member| member.engine == peer)
     }
 
+    fn sorted(&self) -> Self {
+        let mut sorted = self.clone();
+        sorted.voters.sort_unstable();
+        sorted.learners.sort_unstable();
+        sorted
+    }
+
     /// Whether there is a voter, and every member has an id of its own.
     fn is_sane(&self) -> bool {
         let ids: BTreeSet<Peer> = self.all().map(|member| member.engine).filter(|id| id.0 != 0).collect();
@@ -111,6 +121,7 @@ pub struct Envelope(Content);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 enum Content {
     Raft(Box<raft::codec::Message>),
+    Paxos(Box<paxos::codec::Message>),
 }
 
 /// Bytes that are not a message.
@@ -137,26 +148,32 @@ impl Envelope {
         }
     }
 
-    /// Whether it may be large. Large messages keep their order among themselves; all others may overtake them, so that
-    /// a heartbeat need not wait.
+    /// Whether it may be large, or must not overtake one that is. These messages keep their order among themselves; all
+    /// others may overtake them, so that a heartbeat need not wait.
     #[must_use]
     pub fn is_bulk(&self) -> bool {
-        let Content::Raft(message) = &self.0;
-        message.is_append()
+        match &self.0 {
+            Content::Raft(message) => message.is_append(),
+            Content::Paxos(message) => message.is_ordered(),
+        }
     }
 
     /// Total size of its entries in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
-        let Content::Raft(message) = &self.0;
-        message.size()
+        match &self.0 {
+            Content::Raft(message) => message.size(),
+            Content::Paxos(message) => message.size(),
+        }
     }
 
     /// The index whose encoded state must be sent beside this message.
     #[must_use]
     pub fn needs_state(&self) -> Option<Index> {
-        let Content::Raft(message) = &self.0;
-        message.snapshot.as_ref().map(|snapshot| Index(snapshot.index))
+        match &self.0 {
+            Content::Raft(message) => message.snapshot.as_ref().map(|snapshot| Index(snapshot.index)),
+            Content::Paxos(message) => message.needs_state(),
+        }
     }
 }
 
@@ -187,6 +204,8 @@ pub struct Snapshot {
 pub enum Write {
     /// Contiguous log records. They replace everything stored from the first one's index on.
     Append(Vec<(u64, Bytes)>),
+    /// Removes the log records from this index on.
+    Truncate(u64),
     /// What the engine has promised to its peers. `guard`: losing this record could elect two leaders, so it is
     /// committed in two phases.
     Vote { record: Bytes, guard: bool },
@@ -292,7 +311,7 @@ pub enum Refused {
 /// entry that the other one has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
-    epoch: u64,
+    epoch: u128,
     index: u64,
 }
 
@@ -325,6 +344,7 @@ pub struct Claim {
 /// The engine's current state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
+    pub algorithm: Algorithm,
     pub leader: Option<Peer>,
     pub leading: bool,
     /// Rises with every change of leadership.
@@ -368,8 +388,8 @@ pub enum RecoverError {
 }
 
 /// Creates a server's engine from the content of its log store, which is empty on a server that waits to be added. The
-/// host is given this function at its start; nothing else depends on the kind of engine.
-pub type Make = fn(&store::Recovered, &Config, Rng) -> Result<Box<dyn Engine + Send>, RecoverError>;
+/// host is given this function at its start, so that the simulator can inject bugs.
+pub type Make = fn(Algorithm, &store::Recovered, &Config, Rng) -> Result<Box<dyn Engine + Send>, RecoverError>;
 
 /// One replicated log. No clock, socket or disk inside: effects come out of [`Engine::ready`].
 pub trait Engine {
@@ -432,7 +452,7 @@ pub trait Engine {
     fn peer(&mut self, peer: Peer, news: News);
 
     /// For an operator's recovery from a permanently lost quorum: see [`Claim`]. Changes nothing here; the host must
-    /// replace this engine with one created from the claim.
+    /// replace this engine with a Raft engine that is created from the claim.
     fn claim(&self, members: &Members) -> Option<Claim>;
 
     fn status(&self) -> Status;

@@ -17,7 +17,8 @@ mod rpc;
 
 pub use property::{Seeds, Verdict};
 
-use crate::{cli, config, consensus, gossip, http, local, time};
+use crate::consensus::{self, paxos};
+use crate::{cli, config, gossip, http, local, time};
 
 /// A decoder with its property.
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +87,8 @@ pub static DECODERS: &[Decoder] = &[
     decoder("local_record", local::malformed::record, local::malformed::records, 128, 256),
     decoder("lock_sequencer", catalog::sequencer, by_hand, 16, 64),
     decoder("log_row", consensus::malformed::log_row, consensus::malformed::log_rows, 4096, 64),
+    decoder("paxos_envelope", paxos::malformed::envelope, paxos::malformed::envelopes, 1024, 512),
+    decoder("paxos_record", paxos::malformed::record, paxos::malformed::records, 512, 512),
     decoder("query_template", catalog::template, by_hand, 4096, 4096),
     decoder("raft_envelope", consensus::malformed::envelope, consensus::malformed::envelopes, 1024, 256),
     decoder("raft_record", consensus::malformed::record, consensus::malformed::records, 512, 256),

@@ -29,7 +29,7 @@ use super::{clock, core, dependencies, follow, keyring, manager, meter, statsd, 
 use crate::agent::{self, Agent, Parts};
 use crate::config::Resolved;
 use crate::consensus::store::Storage;
-use crate::consensus::{self, raft};
+use crate::consensus::{self, Algorithm};
 use crate::effect::{Ending, Job};
 use crate::facts::Facts;
 use crate::forward;
@@ -302,10 +302,12 @@ fn role_config(config: &Resolved, me: Uuid) -> RoleConfig {
         datacenter: config.datacenter.clone(),
         rpc: SocketAddr::new(config.addresses.advertise, config.ports.server),
         expect: config.bootstrap_expect,
-        engine: raft::make,
+        algorithm: config.raft.algorithm,
+        engine: Algorithm::make,
         consensus: consensus::Config {
             multiplier: config.raft.multiplier.unwrap_or(1),
             trailing_entries: usize::try_from(config.raft.trailing_logs).unwrap_or(usize::MAX),
+            priority: config.raft.priority,
             ..consensus::Config::default()
         },
         reap_after: config.reconnect_timeout,

@@ -6,8 +6,8 @@
 pub mod operate;
 pub mod recovery;
 mod sessions;
+mod strangers;
 
-use super::lineage;
 use super::reconcile::Reconciler;
 use super::replica::{Diverging, Peer, Replica};
 use super::reports::Reports;
@@ -15,9 +15,8 @@ use super::tags::{OwnServer, ServerTags};
 use super::voters::{Electorate, Progress, keeps_quorum};
 use crate::consensus::bootstrap::{BadPromise, Bootstrap, Candidate, Message as BootstrapMessage, Output};
 use crate::consensus::lease::Lease;
-use crate::consensus::raft;
 use crate::consensus::store::Recovered;
-use crate::consensus::{self, Engine, EngineId, Envelope, Make, Member as Voter, Members, Write};
+use crate::consensus::{self, Algorithm, EngineId, Envelope, Make, Member as Voter, Members, Write};
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::gossip::{Member, MemberStatus};
 use crate::rng::Rng;
@@ -58,6 +57,8 @@ pub struct RoleConfig {
     pub rpc: SocketAddr,
     /// How many servers bootstrap together; 0: this one only joins.
     pub expect: u32,
+    /// What a cluster that this server bootstraps or joins must have chosen.
+    pub algorithm: Algorithm,
     pub engine: Make,
     pub consensus: consensus::Config,
     pub reap_after: Duration,
@@ -67,6 +68,28 @@ pub struct RoleConfig {
     pub unix_ms_at_zero: u64,
 }
 
+impl RoleConfig {
+    /// A replica with the engine that the cluster runs, started from what the log store holds.
+    fn replica(
+        &self,
+        cluster: Uuid,
+        held: &Recovered,
+        store: Store,
+        rng: &mut Rng,
+        now: Instant,
+    ) -> Result<Replica, consensus::RecoverError> {
+        let running = Algorithm::of(cluster);
+        if (self.algorithm, running) == (Algorithm::Paxos, Algorithm::Raft) {
+            tracing::warn!(
+                "this cluster runs Raft although consensus = \"paxos\": it was bootstrapped or recovered by one server alone; \
+                 for Paxos, bootstrap a cluster of several servers and restore a snapshot there"
+            );
+        }
+        let engine = (self.engine)(running, held, &self.consensus, rng.split())?;
+        Ok(Replica::new(engine, Lease::new(super::replica::TICK, self.consensus.multiplier), store, rng, now))
+    }
+}
+
 /// The content of the log store is not usable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CannotStart {
@@ -74,6 +97,8 @@ pub enum CannotStart {
     Engine(#[from] consensus::RecoverError),
     #[error(transparent)]
     Promise(#[from] BadPromise),
+    #[error(transparent)]
+    Algorithm(#[from] consensus::Mismatch),
 }
 
 /// Why there is no cluster yet, since when, and whether it was logged.
@@ -130,17 +155,12 @@ impl Role {
         let (engine, cluster) = (found.engine, found.cluster);
         let me = Voter { engine, node: config.me };
         let expect = if cluster.is_some() { 0 } else { config.expect as usize };
-        let mut bootstrap = Bootstrap::new(me, expect, found.promise.as_deref())?;
+        let mut bootstrap = Bootstrap::new(me, expect, config.algorithm, found.promise.as_deref())?;
         if let Some(cluster) = cluster {
             bootstrap.joined(cluster);
         }
-        let replica = match cluster {
-            None => None,
-            Some(_) => {
-                let engine = (config.engine)(found, &config.consensus, rng.split())?;
-                Some(replica(engine, store, &config.consensus, &mut rng, now))
-            }
-        };
+        cluster.map_or(Ok(()), |cluster| config.algorithm.fits(cluster))?;
+        let replica = cluster.map(|cluster| config.replica(cluster, found, store, &mut rng, now)).transpose()?;
         let electorate = Electorate::new(config.me, config.reap_after);
         Ok(Self {
             config,
@@ -175,6 +195,7 @@ impl Role {
             engine: self.engine,
             cluster: self.cluster,
             expect: self.config.expect,
+            algorithm: self.config.algorithm,
             bootstrap: self.config.expect == 1,
             leaving: self.leaving,
             log_end: self.log_end(),
@@ -210,26 +231,6 @@ impl Role {
         self.tell_replica();
     }
 
-    /// Servers of another cluster are members of the same gossip, but never peers: warn the operator.
-    fn name_strangers(&self, members: &[Member]) {
-        let Some(ours) = self.cluster else { return };
-        for member in members {
-            let theirs = ServerTags::of(member).and_then(|tags| tags.cluster).filter(|theirs| *theirs != ours);
-            // Of two generations of one cluster, the older was given up, and reports that itself.
-            let recovered = |theirs| lineage::supersedes(theirs, ours) || lineage::supersedes(ours, theirs);
-            let Some(theirs) = theirs.filter(|theirs| !recovered(*theirs)) else { continue };
-            let before = self.members.iter().find(|old| old.id == member.id).and_then(ServerTags::of);
-            if before.and_then(|tags| tags.cluster) != Some(theirs) {
-                tracing::warn!(
-                    "server {} at {} belongs to cluster {theirs}, this one to {ours}: they were bootstrapped apart and stay \
-                     two; empty the data directory of one of them to let it join the other, or correct its retry_join",
-                    member.name,
-                    member.address
-                );
-            }
-        }
-    }
-
     fn tell_replica(&mut self) {
         let datacenter = &self.config.datacenter;
         let peers = self
@@ -250,7 +251,13 @@ impl Role {
     fn candidate(&self, member: &Member) -> Option<Candidate> {
         let tags = ServerTags::of(member).filter(|tags| tags.datacenter == self.config.datacenter)?;
         matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect).then_some(())?;
-        Some(Candidate { node: member.id, engine: tags.engine?, expect: tags.expect as usize, cluster: tags.cluster })
+        Some(Candidate {
+            node: member.id,
+            engine: tags.engine?,
+            expect: tags.expect as usize,
+            algorithm: tags.algorithm,
+            cluster: tags.cluster,
+        })
     }
 
     /// A message of the engine, from a peer of this cluster. Dropped while a recovery is being written, since the
@@ -272,7 +279,7 @@ impl Role {
         {
             let outputs = self.bootstrap.heard(cluster);
             self.carry_out(outputs, now, effects);
-            if self.replica.is_none() && !self.bootstrap.is_bound() {
+            if self.replica.is_none() && !self.bootstrap.is_bound() && self.config.algorithm.fits(cluster).is_ok() {
                 // The leader of this cluster has added this server as a learner.
                 self.found(cluster, None, now, effects);
             }
@@ -296,19 +303,19 @@ impl Role {
 
     /// Begins to take part in a cluster: as one of its first members, or, without members, as one that waits to be added.
     fn found(&mut self, cluster: Uuid, members: Option<&Members>, now: Instant, effects: &mut Vec<Effect>) {
-        let snapshot = members.map(raft::bootstrap);
+        let snapshot = members.map(|members| Algorithm::of(cluster).bootstrap(members));
         let mut writes = vec![Write::Cluster(cluster), Write::Promise(None)];
         writes.extend(snapshot.clone().map(Write::Install));
         effects.push(Effect::Cluster(cluster));
         // Writes are stored in order: nothing of the engine's can be durable before this is.
         effects.push(Effect::Store(Job { batch: FOUNDED, writes, sync: true, state: None }));
         let held = Recovered { engine: self.engine, snapshot, ..Recovered::default() };
-        match (self.config.engine)(&held, &self.config.consensus, self.rng.split()) {
-            Ok(engine) => {
+        match self.config.replica(cluster, &held, Store::default(), &mut self.rng, now) {
+            Ok(replica) => {
                 self.cluster = Some(cluster);
-                self.replica = Some(replica(engine, Store::default(), &self.config.consensus, &mut self.rng, now));
+                self.replica = Some(replica);
                 self.tell_replica();
-                tracing::info!(%cluster, "now part of the cluster");
+                tracing::info!(%cluster, consensus = %Algorithm::of(cluster), "now part of the cluster");
             }
             Err(error) => tracing::error!("the consensus engine does not start: {error}"),
         }
@@ -619,16 +626,6 @@ fn alive(members: &[Member], voter: &Voter) -> bool {
 
 fn no_leader(ticket: Ticket) -> Effect {
     Effect::Answer { ticket, answer: Answer::Unserved(Unserved::NoLeader) }
-}
-
-fn replica(
-    engine: Box<dyn Engine + Send>,
-    store: Store,
-    config: &consensus::Config,
-    rng: &mut Rng,
-    now: Instant,
-) -> Replica {
-    Replica::new(engine, Lease::new(super::replica::TICK, config.multiplier), store, rng, now)
 }
 
 /// The configured autopilot settings, unless some are stored already. Defaults need no entry.

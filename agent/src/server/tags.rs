@@ -1,7 +1,7 @@
-//! The tags of servers in gossip: Consul's, and six of lictor's (`engine`, `cluster`, `expect`, `level`, and at times
-//! `leaving` and `log_end`).
+//! The tags of servers in gossip: Consul's, and seven of lictor's (`engine`, `cluster`, `expect`, `level`, and at times
+//! `consensus`, `leaving` and `log_end`).
 
-use crate::consensus::{EngineId, LogEnd};
+use crate::consensus::{Algorithm, EngineId, LogEnd};
 use crate::gossip::Member;
 use crate::view::{CONSUL_LEVEL, VERSION};
 use std::collections::BTreeMap;
@@ -19,6 +19,8 @@ pub struct ServerTags {
     pub cluster: Option<Uuid>,
     /// 0: it does not bootstrap.
     pub expect: u32,
+    /// What it is configured with.
+    pub algorithm: Algorithm,
     /// The highest feature level that it supports.
     pub level: u32,
     /// It wants to leave, and waits to be removed from the voters.
@@ -48,6 +50,7 @@ pub struct OwnServer {
     pub engine: EngineId,
     pub cluster: Option<Uuid>,
     pub expect: u32,
+    pub algorithm: Algorithm,
     pub bootstrap: bool,
     pub leaving: bool,
     pub log_end: Option<LogEnd>,
@@ -84,6 +87,9 @@ impl Own<'_> {
             if server.expect > 0 {
                 tell("expect", server.expect.to_string());
             }
+            if server.algorithm != Algorithm::default() {
+                tell("consensus", server.algorithm.to_string());
+            }
             if server.bootstrap {
                 tell("bootstrap", "1".to_owned());
             }
@@ -112,6 +118,7 @@ impl ServerTags {
             engine: tag("engine").and_then(|hex| u64::from_str_radix(hex, 16).ok()).map(EngineId),
             cluster: tag("cluster").and_then(|id| id.parse().ok()),
             expect: tag("expect").and_then(|count| count.parse().ok()).unwrap_or_default(),
+            algorithm: tag("consensus").and_then(Algorithm::named).unwrap_or_default(),
             level: tag("level").and_then(|level| level.parse().ok()).unwrap_or_default(),
             leaving: tag("leaving").is_some(),
             log_end: tag("log_end").and_then(LogEnd::parse),

@@ -193,7 +193,7 @@ impl Electorate {
 fn add_newcomers(wish: &mut Members, servers: &BTreeMap<Uuid, (&Member, ServerTags)>, cluster: Uuid) {
     let known: BTreeSet<EngineId> = wish.all().map(|voter| voter.engine).collect();
     for (&node, (member, tags)) in servers {
-        let fits = tags.cluster.is_none_or(|theirs| theirs == cluster);
+        let fits = tags.cluster.is_none_or(|theirs| theirs == cluster) && tags.algorithm.fits(cluster).is_ok();
         if let Some(engine) = tags.engine
             && member.status == MemberStatus::Alive
             && !tags.leaving

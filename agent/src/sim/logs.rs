@@ -5,14 +5,14 @@
 //! equal up to an index exactly when their chains are equal there.
 
 use super::world::World;
-use crate::consensus::Write;
-use crate::consensus::raft::codec::Entry as Record;
+use crate::consensus::paxos::codec::Record as _;
+use crate::consensus::{Write, paxos, raft};
 use crate::server::replica::Replica;
 use crate::server::role::Role;
 use crate::view::View;
+use ::raft::eraftpb::EntryType;
 use bytes::Bytes;
 use lictor_catalog::{Command, Entry};
-use raft::eraftpb::EntryType;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A position in a log.
@@ -99,6 +99,7 @@ impl Logs {
     pub(super) fn write(&mut self, node: usize, write: &Write) {
         match write {
             Write::Append(records) => self.append(node, records),
+            Write::Truncate(from) => drop(self.of.entry(node).or_default().records.split_off(from)),
             Write::Install(snapshot) => {
                 let base = self.base(snapshot.index.0);
                 self.of.insert(node, Log { base, records: BTreeMap::new() });
@@ -120,7 +121,7 @@ impl Logs {
         log.records.split_off(first);
         for (index, record) in records {
             let Some(before) = index.checked_sub(1).and_then(|before| log.position(before)) else { return };
-            let Ok(term) = Record::decode(record).map(|record| record.term) else { return };
+            let Some((term, _)) = read(record) else { return };
             let chain =
                 (before.chain ^ u64::from(crc32c::crc32c(record))).wrapping_mul(0x0100_0000_01b3).rotate_left(17);
             let position = Position { index: *index, term, chain };
@@ -179,9 +180,16 @@ impl World {
     }
 }
 
+/// The epoch of a record of either engine, and its command if it is one.
+fn read(record: &[u8]) -> Option<(u64, Option<Bytes>)> {
+    if let Some(entry) = paxos::codec::Entry::decode(record) {
+        return Some((entry.ballot.into(), entry.command().cloned()));
+    }
+    let entry = raft::codec::Entry::decode(record).ok()?.into_engine().ok()?;
+    let plain = entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
+    Some((entry.term, plain.then_some(entry.data)))
+}
+
 fn entry(record: &[u8]) -> Option<Entry> {
-    let record = Record::decode(record).ok()?.into_engine().ok()?;
-    let data = record.get_data();
-    let plain = record.get_entry_type() == EntryType::EntryNormal && !data.is_empty();
-    plain.then(|| Entry::decode(data).ok())?
+    Entry::decode(&read(record)?.1?).ok()
 }

@@ -9,7 +9,7 @@ use super::task::{Asked, Task};
 use crate::agent::{self, Agent, Parts};
 use crate::config::{self, Resolved};
 use crate::consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage};
-use crate::consensus::{self, EngineId};
+use crate::consensus::{self, Algorithm, EngineId};
 use crate::effect::{Job, Ticket};
 use crate::event::Event;
 use crate::facts::Facts;
@@ -55,6 +55,7 @@ pub struct Node {
     pub ip: IpAddr,
     pub server: bool,
     pub expect: u32,
+    pub algorithm: Algorithm,
     pub consensus: consensus::Config,
     pub session_ttl_exact: bool,
     pub disk: ByteDisk,
@@ -220,6 +221,7 @@ impl Node {
             datacenter: DATACENTER.to_owned(),
             rpc: self.rpc_address(),
             expect: self.expect,
+            algorithm: self.algorithm,
             engine: bug::engine(self.bug),
             consensus: self.consensus.clone(),
             reap_after: REAP_AFTER,

@@ -7,7 +7,7 @@ use super::invariant;
 use super::node::Node;
 use super::world::{MS, SECOND, Setup, World};
 use crate::call::Method;
-use crate::consensus::Config;
+use crate::consensus::{Algorithm, Config};
 use crate::gossip::MemberStatus;
 use crate::rng::Rng;
 use lictor_catalog::Status;
@@ -28,6 +28,7 @@ const INSTALL_TIME: u64 = 5 * SECOND;
 /// The parameters of a storm.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
+    pub algorithm: Algorithm,
     pub seed: u64,
     pub servers: usize,
     pub clients: usize,
@@ -40,19 +41,19 @@ pub struct Plan {
 impl Plan {
     /// The plan of a seed. Every tenth has 5 servers and 20 client agents, the others are smaller.
     #[must_use]
-    pub fn of(seed: u64) -> Self {
+    pub fn of(algorithm: Algorithm, seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x0091_a27e);
         let (servers, clients) = match seed % 10 {
             0 => (5, 20),
             _ => ([3, 3, 3, 4, 5][usize::try_from(rng.below(5)).unwrap_or(0)], 1 + rng.below(5)),
         };
-        Self { seed, servers, clients: usize::try_from(clients).unwrap_or(1), rage: 40 * SECOND, bug: None }
+        Self { algorithm, seed, servers, clients: usize::try_from(clients).unwrap_or(1), rage: 40 * SECOND, bug: None }
     }
 
     /// Runs the whole storm.
     #[must_use]
     pub fn run(self) -> Storm {
-        let setup = Setup::new(self.seed, self.servers, self.clients);
+        let setup = Setup::new(self.algorithm, self.seed, self.servers, self.clients);
         let session_ttl_exact = self.seed.is_multiple_of(2);
         // With half of the seeds, servers that lag behind are sent a snapshot at once.
         let trailing_entries = if self.seed.is_multiple_of(2) { 0 } else { Config::default().trailing_entries };

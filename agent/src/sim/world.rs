@@ -13,7 +13,7 @@ use super::task::Origin;
 use super::trace::Trace;
 use crate::agent::TURN_INTERVAL_MAX;
 use crate::call::Method;
-use crate::consensus;
+use crate::consensus::{self, Algorithm};
 use crate::effect::Effect;
 use crate::event::Event;
 use crate::rng::Rng;
@@ -32,6 +32,7 @@ pub struct Setup {
     pub seed: u64,
     pub servers: usize,
     pub clients: usize,
+    pub algorithm: Algorithm,
     /// Configuration of each server's engine.
     pub consensus: consensus::Config,
     /// Maximum error of the clocks' rates, in parts per billion.
@@ -46,11 +47,12 @@ pub struct Setup {
 
 impl Setup {
     #[must_use]
-    pub fn new(seed: u64, servers: usize, clients: usize) -> Self {
+    pub fn new(algorithm: Algorithm, seed: u64, servers: usize, clients: usize) -> Self {
         Self {
             seed,
             servers,
             clients,
+            algorithm,
             consensus: consensus::Config { log_bytes_max: 1 << 20, ..consensus::Config::default() },
             drift: 5_000_000,
             hash_every: 4,
@@ -101,7 +103,7 @@ pub(super) enum Happening {
         body: Bytes,
     },
     /// An unreachable peer may be tried again.
-    Rest(crate::consensus::EngineId),
+    Rest(consensus::EngineId),
     /// Starts a process if none is running then.
     Start,
 }
@@ -463,6 +465,7 @@ fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng)
         ip: ip(at),
         server,
         expect: u32::try_from(expect).unwrap_or(0),
+        algorithm: setup.algorithm,
         consensus: setup.consensus.clone(),
         session_ttl_exact: setup.session_ttl_exact,
         disk: ByteDisk::default(),

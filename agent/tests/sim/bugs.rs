@@ -4,6 +4,8 @@
 
 use crate::plain;
 use crate::provoke::{self, Ran, Violation};
+use crate::replay;
+use lictor_agent::consensus::Algorithm;
 use lictor_agent::sim::{Bug, Plan, World, broken};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -22,8 +24,13 @@ const PLAIN: [(&str, Holds); 3] = [
 ];
 
 /// Where a bug shows: the situation, the number of seeds to try, and the invariant that reports it.
-const fn case(bug: Bug) -> (Situation, u64, &'static str) {
+fn case(bug: Bug) -> (Situation, u64, &'static str) {
     match bug {
+        // No two servers have the same ballot, whatever they forget.
+        Bug::VoteNotPersisted if replay::algorithm() == Algorithm::Paxos => {
+            (provoke::power_cut_after_a_vote, 4, "deposed")
+        }
+        Bug::AckBeforeSync if replay::algorithm() == Algorithm::Paxos => (storm, 12, "state_machine"),
         Bug::VoteNotPersisted => (provoke::power_cut_after_a_vote, 4, "election"),
         Bug::AckBeforeSync => (storm, 12, "election"),
         Bug::StaleReadIndex => (provoke::paused_leader, 3, "fresh_reads"),
@@ -42,7 +49,7 @@ const fn case(bug: Bug) -> (Situation, u64, &'static str) {
 }
 
 fn storm(seed: u64, bug: Option<Bug>) -> Ran {
-    Ran { storm: Plan { bug, ..Plan::of(seed) }.run(), violated: None, dense: false }
+    Ran { storm: Plan { bug, ..Plan::of(replay::algorithm(), seed) }.run(), violated: None, dense: false }
 }
 
 /// The result of a run.
@@ -74,9 +81,9 @@ fn outcome(situation: Situation, seed: u64, bug: Option<Bug>) -> Outcome {
 fn told(bug: Bug, seed: u64, Outcome { trace, violations, plan }: &Outcome) -> String {
     let violations: Vec<String> = violations.iter().map(|(name, words)| format!("{name}: {words}")).collect();
     let (name, violations, plan) = (bug.name(), violations.join("\n  "), plan.join("\n  "));
+    let replay = replay::command(seed, "bugs::");
     format!(
-        "seed {seed} with {name}, trace {trace:016x}:\n  {violations}\n  {plan}\n\
-         replay: LICTOR_SEED={seed} LICTOR_BUG={name} cargo test -p lictor-agent --test sim bugs:: -- --nocapture"
+        "seed {seed} with {name}, trace {trace:016x}:\n  {violations}\n  {plan}\nreplay: LICTOR_BUG={name} {replay}"
     )
 }
 
@@ -84,7 +91,7 @@ fn told(bug: Bug, seed: u64, Outcome { trace, violations, plan }: &Outcome) -> S
 fn wanted() -> Option<(Bug, u64)> {
     let name = std::env::var("LICTOR_BUG").ok()?;
     let bug = Bug::named(&name).unwrap_or_else(|| panic!("LICTOR_BUG is one of {:?}", Bug::ALL.map(Bug::name)));
-    Some((bug, crate::replay::seeds(1)[0]))
+    Some((bug, replay::seeds(1)[0]))
 }
 
 fn caught(bug: Bug) {
@@ -160,7 +167,10 @@ fn a_lease_during_a_transfer() {
 
 #[test]
 fn an_election_while_a_snapshot_is_installed() {
-    caught(Bug::ElectionWhileInstalling);
+    // The trap is in the crate that Raft is built on.
+    if replay::algorithm() == Algorithm::Raft {
+        caught(Bug::ElectionWhileInstalling);
+    }
 }
 
 #[test]
@@ -187,9 +197,9 @@ fn situations_are_safe_without_bugs() {
         ("cut_off_while_handing_over", provoke::cut_off_while_handing_over),
     ];
     for (name, situation) in situations {
-        for seed in crate::replay::seeds(4) {
+        for seed in replay::seeds(4) {
             let Outcome { violations, plan, .. } = outcome(situation, seed, None);
-            let replay = crate::replay::command(seed, "bugs::situations");
+            let replay = replay::command(seed, "bugs::situations");
             assert!(violations.is_empty(), "{name}: {violations:?}\n  {}\nreplay: {replay}", plan.join("\n  "));
         }
     }

@@ -49,7 +49,7 @@ pub(crate) fn value(world: &mut World, node: usize, key: &str) -> Option<String>
 #[test]
 fn a_registration_at_a_client_is_seen_everywhere() {
     replay::each(3, "cluster", |seed| {
-        let mut world = settled(Setup::new(seed, 3, 2));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 2));
         let body = r#"{"Name":"web","Port":80}"#;
         let reply = world.answer(3, Method::Put, "/v1/agent/service/register", body, 5 * SECOND).expect("an answer");
         assert_eq!(reply.status, 200);
@@ -63,7 +63,7 @@ fn a_registration_at_a_client_is_seen_everywhere() {
 fn a_dead_leader_is_replaced_and_no_acknowledged_write_is_lost() {
     let mut times = Vec::new();
     for seed in replay::seeds(10) {
-        let mut world = settled(Setup::new(seed, 3, 1));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 1));
         let keys: Vec<String> = (0..10).map(|n| format!("k{n}")).collect();
         let first = world.history.len();
         for key in &keys {

@@ -3,13 +3,14 @@
 use crate::cluster::{first_acked, settled, value};
 use crate::replay;
 use lictor_agent::call::Method;
+use lictor_agent::consensus::Algorithm;
 use lictor_agent::sim::{Ended, Kind, MS, SECOND, Setup, World};
 use std::collections::BTreeMap;
 
 #[test]
 fn acknowledged_writes_survive_a_crash_of_all_servers() {
     replay::each(6, "disk", |seed| {
-        let mut world = settled(Setup::new(seed, 3, 0));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 0));
         for round in 0..4 {
             let first = world.history.len();
             for n in 0..20 {
@@ -42,11 +43,12 @@ fn acknowledged_writes_survive_a_crash_of_all_servers() {
     });
 }
 
-/// The server hears the leader but stores nothing new, so its answers must not count as fresh.
+/// The server hears the leader but stores nothing new, so with Raft its answers must not count as fresh. With
+/// Paxos it applies what the others have decided.
 #[test]
 fn a_server_with_a_full_disk_says_how_old_its_answers_are() {
     replay::each(2, "disk::a_server_with", |seed| {
-        let mut world = settled(Setup::new(seed, 3, 0));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 0));
         let leader = world.leader().expect("it leads");
         let full = (0..3).find(|at| *at != leader).expect("three servers");
         world.nodes[full].disk.fill(true);
@@ -60,7 +62,11 @@ fn a_server_with_a_full_disk_says_how_old_its_answers_are() {
             header.and_then(|(_, value)| value.parse::<u64>().ok()).expect("an age in ms")
         };
         let old = age(&mut world);
-        assert!((8_000..11_000).contains(&old), "{old} ms");
+        let shown = world.answer(full, Method::Get, "/v1/kv/key?stale&raw", "", SECOND).expect("an answer").body;
+        match replay::algorithm() {
+            Algorithm::Raft => assert!((8_000..11_000).contains(&old), "{old} ms"),
+            Algorithm::Paxos => assert!(old < 500 && shown == "v39", "{shown:?} after {old} ms"),
+        }
         world.nodes[full].disk.fill(false);
         world.run(3 * SECOND);
         let young = age(&mut world);
@@ -73,7 +79,7 @@ fn a_server_with_a_full_disk_says_how_old_its_answers_are() {
 #[test]
 fn servers_with_slow_disks_find_a_leader_and_keep_it() {
     replay::each(4, "disk::servers_with_slow_disks", |seed| {
-        let mut world = World::new(Setup::new(seed, 3, 0));
+        let mut world = World::new(Setup::new(replay::algorithm(), seed, 3, 0));
         for at in 0..3 {
             // Two syncs of 300 ms.
             world.nodes[at].disk.slow_down(600 * MS);
@@ -89,7 +95,7 @@ fn servers_with_slow_disks_find_a_leader_and_keep_it() {
 #[test]
 fn writes_go_on_with_one_server_away_and_one_slow_disk() {
     replay::each(4, "disk::writes_go_on", |seed| {
-        let mut world = settled(Setup::new(seed, 3, 0));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 0));
         let leader = world.leader().expect("it leads");
         let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
         world.crash(others[0], false);

@@ -45,7 +45,7 @@ hold! {
 fn equal_seeds_have_equal_traces() {
     for seed in replay::twice() {
         let first = replay::trace(seed);
-        let world = Plan::of(seed).run().world;
+        let world = Plan::of(replay::algorithm(), seed).run().world;
         assert_eq!(first, (world.trace.hash(), world.trace.events), "{}", replay::command(seed, "equal_seeds"));
         assert!(first.1 > 10_000, "a storm in which {} things happen is none", first.1);
     }
@@ -57,8 +57,10 @@ fn the_fixed_set_holds_large_storms_and_every_fault() {
     if std::env::var("LICTOR_SEED").is_ok() || std::env::var("LICTOR_SEEDS").is_ok() {
         return;
     }
-    let large =
-        replay::seeds(replay::STORMS).into_iter().map(Plan::of).any(|plan| plan.servers >= 5 && plan.clients >= 20);
+    let large = replay::seeds(replay::STORMS)
+        .into_iter()
+        .map(|seed| Plan::of(replay::algorithm(), seed))
+        .any(|plan| plan.servers >= 5 && plan.clients >= 20);
     assert!(large, "no storm has 5 servers and 20 client agents");
     let struck = replay::faults();
     let missing: Vec<&str> = lictor_agent::sim::fault_names().filter(|name| !struck.contains(*name)).collect();

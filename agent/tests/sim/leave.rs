@@ -34,7 +34,7 @@ fn ask(world: &mut World, node: usize, method: Method, target: &str) -> Reply {
 #[test]
 fn a_leader_that_leaves_leaves_no_gap() {
     replay::each(6, "leave", |seed| {
-        let mut world = settled(Setup::new(seed, 3, 1));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 1));
         let leader = world.leader().expect("it leads");
         let (from, begun) = (world.history.len(), world.now);
         for n in 0..400 {
@@ -58,7 +58,7 @@ fn a_leader_that_leaves_leaves_no_gap() {
 #[test]
 fn one_after_the_other_may_leave_until_one_is_left() {
     replay::each(4, "leave", |seed| {
-        let mut world = settled(Setup::new(seed, 3, 0));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 0));
         for left in [2, 1] {
             let leaver = (0..3).rev().find(|at| world.process(*at).is_some()).expect("a server runs");
             world.call(leaver, Method::Put, "/v1/agent/leave", "");
@@ -73,7 +73,7 @@ fn one_after_the_other_may_leave_until_one_is_left() {
 #[test]
 fn leadership_goes_where_it_is_sent_and_a_dead_server_is_removed() {
     replay::each(4, "leave", |seed| {
-        let mut world = settled(Setup::new(seed, 3, 1));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 1));
         let leader = world.leader().expect("it leads");
         let heir = (0..3).find(|at| *at != leader).expect("three servers");
         let target = format!("/v1/operator/raft/transfer-leader?id={}", world.nodes[heir].id);
@@ -104,7 +104,7 @@ fn leadership_goes_where_it_is_sent_and_a_dead_server_is_removed() {
 
 #[test]
 fn without_whom_there_is_no_quorum_is_not_removed() {
-    let mut world = settled(Setup::new(5, 3, 0));
+    let mut world = settled(Setup::new(replay::algorithm(), 5, 3, 0));
     let leader = world.leader().expect("it leads");
     let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
     // One server is dead, but still counts as a voter: the other one must stay.
@@ -131,7 +131,7 @@ fn recover(world: &mut World, at: usize) -> Reply {
 #[test]
 fn the_last_survivor_goes_on_and_those_given_up_do_no_harm() {
     replay::each(3, "leave", |seed| {
-        let mut world = settled(Setup::new(seed, 3, 1));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 1));
         let survivor = usize::try_from(seed % 3).expect("small");
         for n in 0..20 {
             world.put(3, &format!("k{n}"), "kept");
@@ -176,7 +176,7 @@ fn the_last_survivor_goes_on_and_those_given_up_do_no_harm() {
 #[test]
 fn the_staler_survivor_refuses_and_the_fresher_recovers() {
     replay::each(3, "leave", |seed| {
-        let mut world = settled(Setup::new(seed, 5, 0));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 5, 0));
         let leader = world.leader().expect("it leads");
         let others: Vec<usize> = (0..5).filter(|at| *at != leader).collect();
         let (stale, fresh, lost) = (others[0], others[1], [leader, others[2], others[3]]);
@@ -216,7 +216,7 @@ fn the_staler_survivor_refuses_and_the_fresher_recovers() {
 #[test]
 fn envelopes_of_the_old_cluster_do_not_disturb_a_recovery_that_the_disk_delays() {
     replay::each(3, "leave", |seed| {
-        let mut world = settled(Setup::new(seed, 5, 0));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 5, 0));
         // After a restart the promises of the bootstrap are forgotten.
         for at in 0..5 {
             world.crash(at, true);
@@ -249,7 +249,7 @@ fn envelopes_of_the_old_cluster_do_not_disturb_a_recovery_that_the_disk_delays()
 
 #[test]
 fn a_majority_that_lived_out_of_sight_goes_on_serving() {
-    let mut world = settled(Setup::new(7, 3, 0));
+    let mut world = settled(Setup::new(replay::algorithm(), 7, 3, 0));
     let leader = world.leader().expect("it leads");
     let alone = (0..3).find(|at| *at != leader).expect("three servers");
     let rest: Vec<usize> = (0..3).filter(|at| *at != alone).collect();

@@ -47,7 +47,7 @@ fn gone(world: &mut World, session: Uuid, most: u64) -> Option<u64> {
 #[test]
 fn an_exact_ttl_is_kept_to_a_tenth() {
     for (exact, least, most) in [(true, 10 * SECOND, 11 * SECOND), (false, 20 * SECOND, 22 * SECOND)] {
-        let setup = Setup { session_ttl_exact: exact, drift: 0, ..Setup::new(7, 3, 1) };
+        let setup = Setup { session_ttl_exact: exact, drift: 0, ..Setup::new(replay::algorithm(), 7, 3, 1) };
         let mut world = settled(setup);
         let body = r#"{"TTL":"10s","NodeChecks":[]}"#;
         let (asked, kept) = (world.now, opened(&mut world, 3, body));
@@ -71,7 +71,8 @@ fn an_exact_ttl_is_kept_to_a_tenth() {
 #[test]
 fn no_election_shortens_a_session() {
     replay::each(4, "no_election", |seed| {
-        let mut world = settled(Setup { session_ttl_exact: true, drift: 0, ..Setup::new(seed, 3, 1) });
+        let mut world =
+            settled(Setup { session_ttl_exact: true, drift: 0, ..Setup::new(replay::algorithm(), seed, 3, 1) });
         let begun = world.now;
         let session = opened(&mut world, 3, r#"{"TTL":"10s","NodeChecks":[]}"#);
         assert!(locks(&mut world, 3, session));
@@ -94,7 +95,7 @@ fn no_election_shortens_a_session() {
 #[test]
 fn a_lock_passes_to_another_when_its_holder_dies() {
     replay::each(4, "a_lock_passes", |seed| {
-        let mut world = settled(Setup::new(seed, 3, 2));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 2));
         let node = |world: &World, at: usize| {
             let leader = world.leader().and_then(|leader| world.process(leader));
             leader.is_some_and(|leader| leader.view.store.check(&format!("client-{at}"), "serfHealth").is_some())
@@ -136,7 +137,7 @@ fn a_lock_passes_to_another_when_its_holder_dies() {
 fn storms_try_locks() {
     let mut seen = BTreeSet::new();
     for seed in replay::seeds(4) {
-        let world = Plan::of(seed).run().world;
+        let world = Plan::of(replay::algorithm(), seed).run().world;
         for op in &world.history {
             let acked = match &op.ended {
                 Some((_, Ended::Acked(acked))) => *acked,

@@ -1,5 +1,5 @@
 //! Simulated clusters: storms, in which every invariant is checked, and defined situations. A failed test prints the
-//! command that replays its seed.
+//! command that replays its seed. `LICTOR_CONSENSUS=paxos` runs all of it with the other engine.
 
 mod bugs;
 mod cluster;
@@ -8,6 +8,7 @@ mod invariants;
 mod leave;
 mod locks;
 mod one_server;
+mod partial;
 mod plain;
 mod provoke;
 mod rename;

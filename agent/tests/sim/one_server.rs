@@ -1,5 +1,6 @@
 //! One server: a service is registered, checked, and found through HTTP and DNS.
 
+use crate::replay;
 use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use lictor_agent::call::Method;
@@ -28,7 +29,7 @@ fn passing(world: &mut World) -> usize {
 
 #[test]
 fn registered_checked_resolved() {
-    let mut world = World::started(Setup::new(1, 1, 0));
+    let mut world = World::started(Setup::new(replay::algorithm(), 1, 1, 0));
     assert!(world.run_until(10 * SECOND, |world| world.leader() == Some(0)), "one server leads itself");
     world.net.endpoints.insert("http://10.0.0.9/health".to_owned(), Endpoint::Open);
     let body = r#"{"Name":"web","Port":80,"Address":"10.0.0.9",

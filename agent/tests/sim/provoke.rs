@@ -3,7 +3,9 @@
 //! hold.
 
 use crate::cluster::settled;
+use crate::replay;
 use lictor_agent::call::Method;
+use lictor_agent::consensus::Status;
 use lictor_agent::gossip::MemberStatus;
 use lictor_agent::rng::Rng;
 use lictor_agent::sim::{Bug, Ended, MS, Mode, SECOND, Setup, Storm, World};
@@ -71,7 +73,7 @@ impl Scene {
 }
 
 fn setup(seed: u64, servers: usize, clients: usize, bug: Option<Bug>) -> Setup {
-    Setup { bug, ..Setup::new(seed, servers, clients) }
+    Setup { bug, ..Setup::new(replay::algorithm(), seed, servers, clients) }
 }
 
 /// One-way partitions and short power failures among three or five servers, which change faster than an election takes,
@@ -105,17 +107,18 @@ pub(crate) fn restless_elections(seed: u64, bug: Option<Bug>) -> Ran {
     scene.over()
 }
 
+fn status(world: &World, at: usize) -> Status {
+    let replica = world.process(at).and_then(|process| process.agent.role()?.replica());
+    replica.map(|replica| replica.status().clone()).unwrap_or_default()
+}
+
 /// The elected server other than the old leader, whether or not it is ready.
 fn elected(world: &World, old: usize) -> Option<usize> {
-    let leads = |at: &usize| {
-        let replica = world.process(*at).and_then(|process| process.agent.role()?.replica());
-        replica.is_some_and(|replica| replica.status().leading)
-    };
-    (0..world.nodes.len()).filter(|at| *at != old).find(leads)
+    (0..world.nodes.len()).find(|at| *at != old && status(world, *at).leading)
 }
 
 /// The leader is cut off and another server is elected. At that moment the server that voted for it loses power, and
-/// the new leader is cut off too.
+/// the new leader is cut off too. The old one must not go on as if nothing had happened.
 pub(crate) fn power_cut_after_a_vote(seed: u64, bug: Option<Bug>) -> Ran {
     let mut scene = Scene::new(setup(seed, 3, 0, bug));
     for _ in 0..4 {
@@ -134,7 +137,15 @@ pub(crate) fn power_cut_after_a_vote(seed: u64, bug: Option<Bug>) -> Ran {
         scene.world.net.partition(&[&[new], &[old, voter]]);
         scene.world.crash(voter, true);
         scene.world.start(voter);
+        let (before, epoch) = (status(&scene.world, old), status(&scene.world, new).epoch);
+        scene.write(old);
         scene.world.run(4 * SECOND);
+        let after = status(&scene.world, old);
+        if after.epoch < epoch && after.committed > before.last {
+            let words = format!("server {old} goes on in epoch {} after an election for epoch {epoch}", after.epoch);
+            scene.violated = Some(("deposed", words));
+            break;
+        }
         scene.world.net.cut.clear();
         scene.world.run(3 * SECOND);
     }

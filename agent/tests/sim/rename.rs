@@ -13,7 +13,7 @@ type Machine = fn(&World) -> usize;
 
 /// A cluster of three servers and two clients in which this machine owns a service.
 fn cluster(seed: u64, node: impl Fn(&World) -> usize) -> (World, usize, String) {
-    let mut world = settled(Setup::new(seed, 3, 2));
+    let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 2));
     let node = node(&world);
     let reply = world.answer(node, Method::Put, "/v1/agent/service/register", r#"{"Name":"web"}"#, 5 * SECOND);
     assert_eq!(reply.expect("an answer").status, 200);
@@ -70,7 +70,7 @@ fn a_renamed_machine_that_dies_is_not_passing_under_any_name() {
 #[test]
 fn emptied_machines_of_the_same_names_are_known_at_once() {
     replay::each(5, "rename", |seed| {
-        let mut world = settled(Setup::new(seed, 3, 4));
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 4));
         for node in 3..6 {
             world.crash(node, false);
             world.wipe(node);

@@ -1,5 +1,6 @@
 //! Seeds, their storms, and the report of a failure.
 
+use lictor_agent::consensus::Algorithm;
 use lictor_agent::sim::{Plan, Storm, broken};
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,6 +15,12 @@ const LEARNT: [u64; 8] = [38, 67, 76, 162, 185, 382, 608, 776];
 /// Number of storms in a normal run.
 pub(crate) const STORMS: u64 = 20;
 
+/// The engine given by `LICTOR_CONSENSUS`, or Raft.
+pub(crate) fn algorithm() -> Algorithm {
+    let named = |name: String| Algorithm::named(&name).expect("LICTOR_CONSENSUS is raft or paxos");
+    std::env::var("LICTOR_CONSENSUS").map(named).unwrap_or_default()
+}
+
 /// The seed given by `LICTOR_SEED`, or the first `count` seeds.
 pub(crate) fn seeds(count: u64) -> Vec<u64> {
     match std::env::var("LICTOR_SEED").ok().and_then(|seed| seed.parse().ok()) {
@@ -27,7 +34,10 @@ pub(crate) fn seeds(count: u64) -> Vec<u64> {
 
 /// The command that replays a seed.
 pub(crate) fn command(seed: u64, test: &str) -> String {
-    format!("LICTOR_SEED={seed} cargo test -p lictor-agent --test sim {test} -- --nocapture")
+    let algorithm = algorithm();
+    format!(
+        "LICTOR_CONSENSUS={algorithm} LICTOR_SEED={seed} cargo test -p lictor-agent --test sim {test} -- --nocapture"
+    )
 }
 
 /// Runs `check` for every seed. A failure reports its seed and the command that replays it.
@@ -60,7 +70,7 @@ fn run(seed: u64) -> Ended {
     };
     let panicked =
         |_| Ended { seed, trace: (0, 0), plan: "it panicked".to_owned(), faults: Vec::new(), broken: Vec::new() };
-    catch_unwind(|| ended(Plan::of(seed).run())).unwrap_or_else(panicked)
+    catch_unwind(|| ended(Plan::of(algorithm(), seed).run())).unwrap_or_else(panicked)
 }
 
 /// The results of all storms, which run once for all invariants.
@@ -74,7 +84,7 @@ fn storms() -> &'static [Ended] {
             let run = 1..=seeds.len() as u64;
             seeds.extend(LEARNT.into_iter().filter(|learnt| !run.contains(learnt)));
         }
-        seeds.sort_by_key(|seed| std::cmp::Reverse(Plan::of(*seed).clients));
+        seeds.sort_by_key(|seed| std::cmp::Reverse(Plan::of(algorithm(), *seed).clients));
         let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get).min(8);
         let todo = Mutex::new(seeds.into_iter());
         let done = Mutex::new(Vec::new());

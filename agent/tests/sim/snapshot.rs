@@ -5,7 +5,7 @@ use crate::replay;
 use lictor_agent::sim::{SECOND, Setup, World};
 
 fn written(seed: u64) -> Setup {
-    let mut setup = Setup::new(seed, 3, 0);
+    let mut setup = Setup::new(replay::algorithm(), seed, 3, 0);
     setup.consensus.log_bytes_max = 4 << 10;
     setup
 }

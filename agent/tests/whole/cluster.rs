@@ -21,6 +21,8 @@ pub struct Cluster {
     prefix: [u8; 3],
     pub dir: PathBuf,
     pub http: reqwest::Client,
+    /// The value of `consensus` for agents that are made from now on; at first that of `LICTOR_CONSENSUS`.
+    pub consensus: Option<String>,
 }
 
 /// One running agent; killed when dropped.
@@ -53,7 +55,7 @@ impl Cluster {
         let dir = std::env::temp_dir().join(format!("lictor-test-{}-{}-{}", std::process::id(), prefix[1], prefix[2]));
         fs::create_dir_all(&dir).expect("the temporary directory is writable");
         let http = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(30)).build().expect("a client");
-        Self { prefix, dir, http }
+        Self { prefix, dir, http, consensus: std::env::var("LICTOR_CONSENSUS").ok() }
     }
 
     pub fn ip(&self, host: u8) -> Ipv4Addr {
@@ -69,6 +71,7 @@ impl Cluster {
         all.push(format!("-client={ip}"));
         all.push(format!("-node={name}"));
         all.push(format!("-data-dir={}", dir.display()));
+        all.extend(self.consensus.iter().map(|name| format!("-hcl=consensus = {name:?}")));
         all.extend(args.iter().map(|&arg| arg.to_owned()));
         let mut agent = Agent { ip, dir, name: name.to_owned(), child: None, args: all };
         agent.start();

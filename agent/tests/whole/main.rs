@@ -1,4 +1,5 @@
 //! The whole binary over real sockets and a real disk, at its default ports on addresses of 127.0.0.0/8.
+//! `LICTOR_CONSENSUS=paxos` runs all of it with the other engine.
 #![expect(unreachable_pub, reason = "a test binary has no outside")]
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -12,6 +13,7 @@ mod checks;
 mod cli;
 mod cluster;
 mod connect;
+mod consensus;
 mod coordinates;
 mod dashboard;
 mod debug;

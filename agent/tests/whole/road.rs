@@ -284,6 +284,8 @@ async fn the_last_of_three_servers_is_recovered_by_one_command() {
     let confirm = shown.split_whitespace().last().unwrap().to_owned();
     let (code, done, problem) = lictor(Some(&servers[0]), &["operator", "raft", "recover", &confirm]);
     assert!(code == 0 && done.contains("this server leads"), "{done}{problem}");
+    let paxos = cluster.consensus.as_deref() == Some("paxos");
+    assert_eq!([&shown, &done].map(|said| said.contains("goes on with Raft")), [paxos; 2], "{shown}{done}");
     assert_eq!(cluster.put(&servers[0], "/v1/kv/new", "1").await.unwrap(), (200, "true".to_owned()));
     let (status, body) = cluster.get(&servers[0], "/v1/kv/kept?raw&consistent").await.unwrap();
     assert_eq!((status, body.as_str()), (200, "yes"));

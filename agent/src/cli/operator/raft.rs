@@ -78,6 +78,8 @@ struct Prospect {
     to_empty: Vec<String>,
     index: u64,
     confirm: String,
+    #[serde(default)]
+    leaves_paxos: bool,
 }
 
 pub(crate) fn recover(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
@@ -103,8 +105,15 @@ pub(crate) fn recover(matches: &ArgMatches, world: &World) -> Result<Output, Fai
     for survivor in &prospect.to_empty {
         done += &format!("Empty the directory raft in the data directory of {survivor} and start it again.\n");
     }
+    if prospect.leaves_paxos {
+        done += LEAVES_PAXOS;
+    }
     Ok(Output::text(done))
 }
+
+/// What is said before and after the recovery of a cluster that runs Paxos.
+const LEAVES_PAXOS: &str =
+    "A server that is left alone goes on with Raft. For Paxos, restore a snapshot in a new cluster.\n";
 
 fn plan(prospect: &Prospect) -> String {
     let mut text =
@@ -114,6 +123,10 @@ fn plan(prospect: &Prospect) -> String {
     }
     for server in &prospect.to_empty {
         text += &format!("  to empty:  {server} (alive, stops by itself, joins anew with an empty directory raft)\n");
+    }
+    if prospect.leaves_paxos {
+        text += "\n";
+        text += LEAVES_PAXOS;
     }
     text + "\nWhat only the servers that are given up had acknowledged is lost. They must not come back with their old data;\n\
             should they, they stop as soon as they see this one.\n"

@@ -480,8 +480,7 @@ mod tests {
     proptest! {
         #[test]
         fn foreign_bytes_are_refused_not_trusted(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            if let Ok(envelope) = Envelope::decode(&bytes) {
-                let crate::consensus::Content::Raft(message) = envelope.0;
+            if let Ok(Envelope(crate::consensus::Content::Raft(message))) = Envelope::decode(&bytes) {
                 let _ = message.into_engine(1, 2);
             }
             let _ = Entry::decode(&bytes);

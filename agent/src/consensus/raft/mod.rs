@@ -11,9 +11,9 @@ mod start;
 mod storage;
 mod turn;
 
-pub use start::{bootstrap, make};
+pub(crate) use start::{bootstrap, succeed};
 
-use super::{ASKS_MAX, COMMAND_BYTES_MAX, Config, Content, LogEnd, Status};
+use super::{ASKS_MAX, Algorithm, COMMAND_BYTES_MAX, Config, Content, LogEnd, Status};
 use super::{
     Batch, Claim, Committed, Engine, EngineId, Envelope, Index, Member, Members, News, Peer, Ready, Refused, Snapshot,
 };
@@ -101,7 +101,7 @@ impl Engine for Raft {
     }
 
     fn step(&mut self, from: Peer, envelope: Envelope) -> Result<(), Refused> {
-        let Content::Raft(message) = envelope.0;
+        let Content::Raft(message) = envelope.0 else { return Err(Refused::Malformed) };
         let message = message.into_engine(from.0, self.id).map_err(|codec::Malformed| Refused::Malformed)?;
         self.hear(&message);
         let step = self.admit(&message);
@@ -228,6 +228,7 @@ impl Engine for Raft {
             BTreeMap::new()
         };
         Status {
+            algorithm: Algorithm::Raft,
             leader: (raft.leader_id != 0).then_some(EngineId(raft.leader_id)),
             leading,
             epoch: raft.term,
@@ -235,7 +236,7 @@ impl Engine for Raft {
             told: Index(self.told.max(raft.raft_log.committed)),
             applied: Index(raft.raft_log.applied()),
             last: Index(raft.raft_log.last_index()),
-            end: LogEnd { epoch: raft.raft_log.last_term(), index: raft.raft_log.last_index() },
+            end: LogEnd { epoch: raft.raft_log.last_term().into(), index: raft.raft_log.last_index() },
             members: self.members(&self.conf()),
             changing: self.changing(),
             settled: raft.apply_to_current_term(),

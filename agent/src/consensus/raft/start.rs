@@ -5,7 +5,7 @@ use super::codec::{Conf, Entry, Handle, Vote};
 use super::outgoing::APPEND_BYTES_MAX;
 use super::storage::{Memory, Trailing};
 use crate::consensus::store::Recovered;
-use crate::consensus::{Config, Engine, EngineId, Index, Members, RecoverError, Snapshot, TURN_BYTES_MAX};
+use crate::consensus::{Claim, Config, EngineId, Index, Member, Members, RecoverError, Snapshot, TURN_BYTES_MAX};
 use crate::rng::Rng;
 use bytes::Bytes;
 use raft::eraftpb as pb;
@@ -17,27 +17,24 @@ const APPENDS_MAX: usize = 64;
 /// Maximum size of the proposals that wait for agreement.
 const UNAGREED_BYTES_MAX: u64 = 64 << 20;
 
-/// The state in which every first server of a cluster starts: a snapshot at index 1, with these members and an empty
-/// catalog. Written by [`Write::Install`](crate::consensus::Write::Install) with no chunks, beside the cluster id.
-///
-/// Since the log starts above zero, every later server receives a snapshot, and with it the members. None replays the
-/// log from its beginning, which does not name them.
-#[must_use]
-pub fn bootstrap(members: &Members) -> Snapshot {
-    let mut voters: Vec<u64> = members.voters.iter().map(|member| member.engine.0).collect();
-    voters.sort_unstable();
-    let mut names: Vec<_> = members.voters.iter().map(|member| (member.engine.0, member.node)).collect();
-    names.sort_unstable();
-    let handle = Handle { index: 1, term: 1, conf: Conf { voters, ..Conf::default() }, names };
-    Snapshot { index: Index(1), members: members.clone(), engine: handle.encode() }
+/// See [`Algorithm::bootstrap`](crate::consensus::Algorithm::bootstrap).
+pub(crate) fn bootstrap(members: &Members) -> Snapshot {
+    beginning(members, Index(1), 1)
 }
 
-/// Creates a Raft engine: the [`Make`](crate::consensus::Make) of this kind.
-///
-/// # Errors
-/// [`RecoverError`] when the parts do not fit together.
-pub fn make(found: &Recovered, config: &Config, rng: Rng) -> Result<Box<dyn Engine + Send>, RecoverError> {
-    Ok(Box::new(Raft::new(found, config.clone(), rng)?))
+/// What a Raft engine starts from that goes on where a log of any kind ends. `epoch`: the last one of that log's engine.
+pub(crate) fn succeed(members: &Members, last: Index, epoch: u64, commands: Vec<(Index, Bytes)>) -> Claim {
+    let vote = Vote { term: epoch, vote: 0, commit: last.0 };
+    Claim { commands, snapshot: beginning(members, last, epoch), vote: vote.encode() }
+}
+
+/// A snapshot that no log leads to.
+fn beginning(members: &Members, index: Index, term: u64) -> Snapshot {
+    let sorted = members.sorted();
+    let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect();
+    let conf = Conf { voters: ids(&sorted.voters), learners: ids(&sorted.learners), ..Conf::default() };
+    let names = sorted.all().map(|member| (member.engine.0, member.node)).collect();
+    Snapshot { index, members: members.clone(), engine: Handle { index: index.0, term, conf, names }.encode() }
 }
 
 impl Raft {

@@ -1,9 +1,9 @@
 //! One turn of the engine: its effects in the order that keeps them safe (`ready`), and what follows once they are on the
 //! disk (`stored`).
 
-use super::codec::{Change, Conf, Entry, Handle, Vote};
-use super::{Agreed, Committed, Queued, Raft};
-use crate::consensus::{Batch, Claim, Envelope, Index, Member, Members, Peer, Ready, Snapshot, Write};
+use super::codec::{Change, Entry, Handle, Vote};
+use super::{Agreed, Committed, Queued, Raft, succeed};
+use crate::consensus::{Batch, Claim, Envelope, Index, Members, Peer, Ready, Snapshot, Write};
 use bytes::Bytes;
 use raft::eraftpb as pb;
 use raft::{GetEntriesContext, StateRole};
@@ -231,13 +231,7 @@ impl Raft {
         };
         let commands = tail.into_iter().filter(|entry| !is_change(entry) && !entry.data.is_empty());
         let commands = commands.map(|entry| (Index(entry.index), entry.data)).collect();
-        let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect();
-        let conf = Conf { voters: ids(&members.voters), learners: ids(&members.learners), ..Conf::default() };
-        let names = members.all().map(|member| (member.engine.0, member.node)).collect();
-        let handle = Handle { index: last, term: log.last_term(), conf, names };
-        let snapshot = Snapshot { index: Index(last), members: members.clone(), engine: handle.encode() };
-        let vote = Vote { commit: last, ..Vote::of(&self.node.raft.hard_state()) };
-        Some(Claim { commands, snapshot, vote: vote.encode() })
+        Some(succeed(members, Index(last), self.node.raft.term, commands))
     }
 
     pub(super) fn on_stored(&mut self, batch: u64) -> Vec<(Peer, Envelope)> {

@@ -219,6 +219,7 @@ impl LogStore {
             for write in batch {
                 match write {
                     Write::Append(records) => append(&mut log, records)?,
+                    Write::Truncate(from) => log.retain_in(*from.., |_, _| false)?,
                     Write::Vote { record, .. } => put(&mut meta, row::VOTE, record)?,
                     Write::Promise(Some(promise)) => put(&mut meta, row::PROMISE, promise)?,
                     Write::Promise(None) => {
@@ -252,7 +253,7 @@ fn is_guarded(write: &Write) -> bool {
     match write {
         Write::Vote { guard, .. } => *guard,
         Write::Promise(_) | Write::Cluster(_) | Write::Install(_) => true,
-        Write::Append(_) | Write::Compact(_) | Write::Forget(_) => false,
+        Write::Append(_) | Write::Truncate(_) | Write::Compact(_) | Write::Forget(_) => false,
     }
 }
 

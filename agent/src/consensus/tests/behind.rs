@@ -2,7 +2,7 @@
 
 use super::world::World;
 use super::{led, level, settled};
-use crate::consensus::{Engine as _, EngineId, Index};
+use crate::consensus::{Algorithm, EngineId, Index};
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -18,9 +18,8 @@ fn write(world: &mut World, leader: u64, count: usize) {
     }
 }
 
-#[test]
-fn a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state() {
-    let (mut world, leader) = led(400, &ALL, &[]);
+fn a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state(algorithm: Algorithm) {
+    let (mut world, leader) = led(algorithm, 400, &ALL, &[]);
     world.compact_at = 5;
     let [away, other] = followers(leader);
     write(&mut world, leader, 20);
@@ -31,6 +30,7 @@ fn a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state() {
     assert_eq!(world.states_sent, 0, "trailing entries suffice");
 
     // They are there after a restart too, and on whichever server leads then.
+    world.run(100);
     world.crash(away);
     write(&mut world, leader, 6);
     for id in [leader, other] {
@@ -52,10 +52,9 @@ fn a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state() {
     world.assert_survived(&ALL);
 }
 
-#[test]
-fn a_server_that_installs_a_state_survives_the_loss_of_its_leader() {
+fn a_server_that_installs_a_state_survives_the_loss_of_its_leader(algorithm: Algorithm) {
     for seed in 0..10 {
-        let (mut world, leader) = led(420 + seed, &ALL, &[]);
+        let (mut world, leader) = led(algorithm, 420 + seed, &ALL, &[]);
         (world.compact_at, world.install_ms) = (5, 3_000);
         let [away, other] = followers(leader);
         world.crash(away);
@@ -85,10 +84,9 @@ fn a_server_that_installs_a_state_survives_the_loss_of_its_leader() {
     }
 }
 
-#[test]
-fn slow_disks_elect_a_leader_and_keep_it() {
+fn slow_disks_elect_a_leader_and_keep_it(algorithm: Algorithm) {
     for seed in 0..10 {
-        let mut world = World::new(440 + seed, &ALL, &[]);
+        let mut world = World::new(algorithm, 440 + seed, &ALL, &[]);
         // Two syncs of 300 ms for a vote, and the same for entries.
         world.slow_disks = ALL.map(|id| (id, 600)).into();
         assert!(world.run_until(30_000, settled), "seed {seed}: no leader");
@@ -101,10 +99,9 @@ fn slow_disks_elect_a_leader_and_keep_it() {
     }
 }
 
-#[test]
-fn writes_go_on_with_one_slow_follower() {
+fn writes_go_on_with_one_slow_follower(algorithm: Algorithm) {
     for seed in 0..10 {
-        let (mut world, leader) = led(460 + seed, &ALL, &[]);
+        let (mut world, leader) = led(algorithm, 460 + seed, &ALL, &[]);
         let [away, slow] = followers(leader);
         world.slow_disks.insert(slow, 1_200);
         world.crash(away);
@@ -122,9 +119,8 @@ fn writes_go_on_with_one_slow_follower() {
     }
 }
 
-#[test]
-fn what_a_follower_missed_comes_in_envelopes_of_a_bounded_size() {
-    let (mut world, leader) = led(480, &ALL, &[]);
+fn what_a_follower_missed_comes_in_envelopes_of_a_bounded_size(algorithm: Algorithm) {
+    let (mut world, leader) = led(algorithm, 480, &ALL, &[]);
     let [away, _] = followers(leader);
     world.crash(away);
     for _ in 0..300 {
@@ -140,4 +136,12 @@ fn what_a_follower_missed_comes_in_envelopes_of_a_bounded_size() {
     let command = world.propose_long(leader, 5 << 20).expect("led");
     assert!(world.run_until(1_000, |world| world.acked.contains(&command) && level(world, &ALL)));
     world.assert_survived(&ALL);
+}
+
+with_each_engine! {
+    a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state
+    a_server_that_installs_a_state_survives_the_loss_of_its_leader
+    slow_disks_elect_a_leader_and_keep_it
+    writes_go_on_with_one_slow_follower
+    what_a_follower_missed_comes_in_envelopes_of_a_bounded_size
 }

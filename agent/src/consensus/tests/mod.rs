@@ -1,17 +1,35 @@
 //! Whole clusters of engines under one seed.
 
+/// Makes a test for each engine of each of these functions.
+macro_rules! with_each_engine {
+    ($($test:ident)*) => {
+        $(mod $test {
+            #[test]
+            fn raft() {
+                super::$test(super::Algorithm::Raft);
+            }
+
+            #[test]
+            fn paxos() {
+                super::$test(super::Algorithm::Paxos);
+            }
+        })*
+    };
+}
+
 mod behind;
+mod paxos;
 mod world;
 
-use crate::consensus::{Engine as _, EngineId, Refused};
+use crate::consensus::{Algorithm, EngineId, Refused};
 use world::{World, members};
 
 fn settled(world: &World) -> bool {
     world.leader().is_some_and(|id| world.servers[&id].engine.as_ref().is_some_and(|engine| engine.status().settled))
 }
 
-fn led(seed: u64, voters: &[u64], spares: &[u64]) -> (World, u64) {
-    let mut world = World::new(seed, voters, spares);
+fn led(algorithm: Algorithm, seed: u64, voters: &[u64], spares: &[u64]) -> (World, u64) {
+    let mut world = World::new(algorithm, seed, voters, spares);
     assert!(world.run_until(10_000, settled), "no leader");
     let leader = world.leader().unwrap();
     (world, leader)
@@ -23,9 +41,8 @@ fn level(world: &World, ids: &[u64]) -> bool {
     ids.iter().all(|id| world.servers[id].applied == world.servers[&leader].applied)
 }
 
-#[test]
-fn a_single_server_leads_at_once() {
-    let mut world = World::new(1, &[1], &[]);
+fn a_single_server_leads_at_once(algorithm: Algorithm) {
+    let mut world = World::new(algorithm, 1, &[1], &[]);
     assert!(world.run_until(100, settled), "within two ticks");
     let command = world.propose(1).expect("led");
     world.run(20);
@@ -36,9 +53,8 @@ fn a_single_server_leads_at_once() {
     world.assert_survived(&[1]);
 }
 
-#[test]
-fn three_servers_survive_the_loss_of_their_leader() {
-    let (mut world, leader) = led(2, &[1, 2, 3], &[]);
+fn three_servers_survive_the_loss_of_their_leader(algorithm: Algorithm) {
+    let (mut world, leader) = led(algorithm, 2, &[1, 2, 3], &[]);
     for _ in 0..10 {
         world.propose(leader).expect("led");
     }
@@ -54,9 +70,8 @@ fn three_servers_survive_the_loss_of_their_leader() {
     world.assert_survived(&[1, 2, 3]);
 }
 
-#[test]
-fn a_partitioned_leader_steps_down_and_answers_no_read() {
-    let (mut world, leader) = led(3, &[1, 2, 3], &[]);
+fn a_partitioned_leader_steps_down_and_answers_no_read(algorithm: Algorithm) {
+    let (mut world, leader) = led(algorithm, 3, &[1, 2, 3], &[]);
     world.run(500);
     let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     world.partition(&[&[leader], &others]);
@@ -74,14 +89,13 @@ fn a_partitioned_leader_steps_down_and_answers_no_read() {
     let epoch = world.engine(new).status().epoch;
     world.cut.clear();
     assert!(world.run_until(5_000, |world| level(world, &[1, 2, 3])));
-    assert_eq!(world.engine(new).status().epoch, epoch, "pre-vote keeps the leader when the other comes back");
+    assert_eq!(world.engine(new).status().epoch, epoch, "the leader stays when the other comes back");
     assert!(world.acked.contains(&kept) && !world.acked.contains(&lost));
     world.assert_survived(&[1, 2, 3]);
 }
 
-#[test]
-fn reads_are_fresh_on_leader_and_follower() {
-    let (mut world, leader) = led(4, &[1, 2, 3], &[]);
+fn reads_are_fresh_on_leader_and_follower(algorithm: Algorithm) {
+    let (mut world, leader) = led(algorithm, 4, &[1, 2, 3], &[]);
     let follower = if leader == 1 { 2 } else { 1 };
     world.propose(leader).expect("led");
     world.run(200);
@@ -93,9 +107,8 @@ fn reads_are_fresh_on_leader_and_follower() {
     assert!(world.servers.get_mut(&leader).unwrap().lease.until(&status).is_some(), "heartbeats renew the lease");
 }
 
-#[test]
-fn a_learner_is_added_promoted_and_replaces_a_voter() {
-    let (mut world, leader) = led(5, &[1, 2, 3], &[4, 5]);
+fn a_learner_is_added_promoted_and_replaces_a_voter(algorithm: Algorithm) {
+    let (mut world, leader) = led(algorithm, 5, &[1, 2, 3], &[4, 5]);
     for _ in 0..20 {
         world.propose(leader).expect("led");
     }
@@ -128,9 +141,8 @@ fn a_learner_is_added_promoted_and_replaces_a_voter() {
     world.assert_survived(&rest);
 }
 
-#[test]
-fn leadership_is_handed_over_and_the_lease_ends() {
-    let (mut world, leader) = led(6, &[1, 2, 3], &[]);
+fn leadership_is_handed_over_and_the_lease_ends(algorithm: Algorithm) {
+    let (mut world, leader) = led(algorithm, 6, &[1, 2, 3], &[]);
     world.run(500);
     let to = if leader == 1 { 2 } else { 1 };
     assert_eq!(world.engine(leader).transfer(EngineId(9)), Err(Refused::Unsupported));
@@ -143,10 +155,9 @@ fn leadership_is_handed_over_and_the_lease_ends() {
     assert_eq!(world.engine(leader).propose("late".into()), Err(Refused::NotLeader(Some(EngineId(to)))));
 }
 
-#[test]
-fn a_leader_removes_itself_while_a_batch_is_being_written() {
+fn a_leader_removes_itself_while_a_batch_is_being_written(algorithm: Algorithm) {
     for seed in 0..20 {
-        let (mut world, leader) = led(100 + seed, &[1, 2, 3], &[]);
+        let (mut world, leader) = led(algorithm, 100 + seed, &[1, 2, 3], &[]);
         world.fsync_ms = 40;
         world.run(300);
         let rest: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
@@ -165,10 +176,9 @@ fn a_leader_removes_itself_while_a_batch_is_being_written() {
     }
 }
 
-#[test]
-fn the_only_voter_left_waits_for_its_disk() {
+fn the_only_voter_left_waits_for_its_disk(algorithm: Algorithm) {
     for seed in 0..20 {
-        let (mut world, leader) = led(200 + seed, &[1, 2], &[]);
+        let (mut world, leader) = led(algorithm, 200 + seed, &[1, 2], &[]);
         world.fsync_ms = 400;
         let rest = if leader == 1 { 2 } else { 1 };
         for _ in 0..200 {
@@ -183,9 +193,8 @@ fn the_only_voter_left_waits_for_its_disk() {
     }
 }
 
-#[test]
-fn a_laggard_gets_the_snapshot_and_survives_an_election_after_it() {
-    let (mut world, leader) = led(7, &[1, 2, 3], &[]);
+fn a_laggard_gets_the_snapshot_and_survives_an_election_after_it(algorithm: Algorithm) {
+    let (mut world, leader) = led(algorithm, 7, &[1, 2, 3], &[]);
     world.compact_at = 20;
     let behind = if leader == 1 { 2 } else { 1 };
     world.crash(behind);
@@ -203,10 +212,9 @@ fn a_laggard_gets_the_snapshot_and_survives_an_election_after_it() {
     world.assert_survived(&[1, 2, 3]);
 }
 
-#[test]
-fn a_restarted_server_elects_nobody_inside_a_lease_it_may_have_given() {
+fn a_restarted_server_elects_nobody_inside_a_lease_it_may_have_given(algorithm: Algorithm) {
     for seed in 0..10 {
-        let (mut world, leader) = led(300 + seed, &[1, 2, 3], &[]);
+        let (mut world, leader) = led(algorithm, 300 + seed, &[1, 2, 3], &[]);
         world.run(1_000);
         let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
         // One has not heard from the leader for almost an election timeout; the other has just restarted and knows no
@@ -224,9 +232,8 @@ fn a_restarted_server_elects_nobody_inside_a_lease_it_may_have_given() {
     }
 }
 
-#[test]
-fn too_much_unagreed_is_refused() {
-    let (mut world, leader) = led(9, &[1, 2, 3], &[]);
+fn too_much_unagreed_is_refused(algorithm: Algorithm) {
+    let (mut world, leader) = led(algorithm, 9, &[1, 2, 3], &[]);
     world.partition(&[&[1], &[2], &[3]]);
     let command = bytes::Bytes::from(vec![7; 1 << 20]);
     let taken = (0..100).take_while(|_| world.engine(leader).propose(command.clone()).is_ok()).count();
@@ -236,9 +243,10 @@ fn too_much_unagreed_is_refused() {
 }
 
 /// Twenty seconds of all kinds of faults, then none: all servers must catch up and have every acknowledged command.
-fn storm(seed: u64) -> u64 {
-    let mut world = World::new(seed, &[1, 2, 3, 4, 5], &[6]);
+fn storm(algorithm: Algorithm, seed: u64) -> u64 {
+    let mut world = World::new(algorithm, seed, &[1, 2, 3, 4, 5], &[6]);
     world.loss_percent = 5;
+    world.repeat_percent = seed % 2 * 10;
     world.fsync_ms = 10;
     world.compact_at = 40;
     for step in 0..400 {
@@ -299,9 +307,23 @@ fn storm(seed: u64) -> u64 {
     world.trace_hash()
 }
 
-#[test]
-fn storms_leave_what_was_agreed_and_replay_alike() {
+fn storms_leave_what_was_agreed_and_replay_alike(algorithm: Algorithm) {
     for seed in 0..20 {
-        assert_eq!(storm(seed), storm(seed), "seed {seed} replays");
+        assert_eq!(storm(algorithm, seed), storm(algorithm, seed), "seed {seed} replays");
     }
+}
+
+with_each_engine! {
+    a_single_server_leads_at_once
+    three_servers_survive_the_loss_of_their_leader
+    a_partitioned_leader_steps_down_and_answers_no_read
+    reads_are_fresh_on_leader_and_follower
+    a_learner_is_added_promoted_and_replaces_a_voter
+    leadership_is_handed_over_and_the_lease_ends
+    a_leader_removes_itself_while_a_batch_is_being_written
+    the_only_voter_left_waits_for_its_disk
+    a_laggard_gets_the_snapshot_and_survives_an_election_after_it
+    a_restarted_server_elects_nobody_inside_a_lease_it_may_have_given
+    too_much_unagreed_is_refused
+    storms_leave_what_was_agreed_and_replay_alike
 }

@@ -2,10 +2,9 @@
 //! synced. Safety is asserted at every event.
 
 use crate::consensus::lease::Lease;
-use crate::consensus::raft::{Raft, bootstrap};
 use crate::consensus::store::Recovered;
 use crate::consensus::{
-    Batch, Committed, Config, Engine, EngineId, Envelope, Index, Member, Members, News, Snapshot, Write,
+    Algorithm, Batch, Committed, Config, Engine, EngineId, Envelope, Index, Member, Members, News, Snapshot, Write,
 };
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -34,6 +33,7 @@ impl Content {
                 self.log.split_off(&records[0].0);
                 self.log.extend(records.iter().cloned());
             }
+            Write::Truncate(from) => drop(self.log.split_off(from)),
             Write::Vote { record, .. } => self.vote = Some(record.clone()),
             Write::Install(snapshot) => {
                 self.log.clear();
@@ -50,7 +50,7 @@ impl Content {
 
 pub(super) struct Server {
     pub(super) member: Member,
-    pub(super) engine: Option<Raft>,
+    pub(super) engine: Option<Box<dyn Engine + Send>>,
     life: u64,
     written: Content,
     synced: Content,
@@ -75,6 +75,7 @@ enum Event {
 }
 
 pub(super) struct World {
+    algorithm: Algorithm,
     pub(super) now: u64,
     seq: u64,
     events: BTreeMap<(u64, u64), Event>,
@@ -82,6 +83,8 @@ pub(super) struct World {
     pub(super) rng: Rng,
     pub(super) cut: BTreeSet<(u64, u64)>,
     pub(super) loss_percent: u64,
+    /// Percentage of messages that arrive a second time, up to two seconds later.
+    pub(super) repeat_percent: u64,
     pub(super) fsync_ms: u64,
     pub(super) compact_at: usize,
     /// The configuration of engines that start from now on.
@@ -112,8 +115,9 @@ pub(super) fn members(voters: &[u64], learners: &[u64]) -> Members {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, voters: &[u64], spares: &[u64]) -> Self {
+    pub(super) fn new(algorithm: Algorithm, seed: u64, voters: &[u64], spares: &[u64]) -> Self {
         let mut world = Self {
+            algorithm,
             now: 1000,
             seq: 0,
             events: BTreeMap::new(),
@@ -121,6 +125,7 @@ impl World {
             rng: Rng::new(seed),
             cut: BTreeSet::new(),
             loss_percent: 0,
+            repeat_percent: 0,
             fsync_ms: 2,
             compact_at: 1000,
             config: Config { trailing_entries: 10, ..Config::default() },
@@ -135,7 +140,7 @@ impl World {
             next_command: 0,
             hash: DefaultHasher::new(),
         };
-        let first = bootstrap(&members(voters, &[]));
+        let first = algorithm.bootstrap(&members(voters, &[]));
         for id in voters.iter().chain(spares) {
             let mut content = Content::default();
             if voters.contains(id) {
@@ -214,15 +219,15 @@ impl World {
             log: log.into_iter().collect(),
             ..Recovered::default()
         };
-        let engine = Raft::new(&found, self.config.clone(), rng);
+        let engine = self.algorithm.make(&found, &self.config, rng);
         server.engine = Some(engine.expect("what was synced can be started from"));
         server.lease = Lease::new(Duration::from_millis(TICK), 1);
         server.disk_free_at = self.now;
         self.pump(id);
     }
 
-    pub(super) fn engine(&mut self, id: u64) -> &mut Raft {
-        self.servers.get_mut(&id).unwrap().engine.as_mut().expect("running")
+    pub(super) fn engine(&mut self, id: u64) -> &mut dyn Engine {
+        self.servers.get_mut(&id).unwrap().engine.as_deref_mut().expect("running")
     }
 
     /// The leader with the highest epoch.
@@ -345,7 +350,8 @@ impl World {
         self.trace(&(from, to, crc32c::crc32c(&bytes)));
         self.largest_envelope = self.largest_envelope.max(bytes.len());
         let envelope = Envelope::decode(&bytes).expect("our own message");
-        self.engine(to).step(EngineId(from), envelope).expect("a valid message is never refused");
+        let stepped = self.engine(to).step(EngineId(from), envelope);
+        assert_eq!(stepped, Ok(()), "a valid message is never refused: {:?}", Envelope::decode(&bytes));
         self.pump(to);
     }
 
@@ -379,6 +385,10 @@ impl World {
             }
             let state = index.map(|index| self.servers[&from].states[&index.0].clone());
             self.states_sent += u64::from(state.is_some());
+            if self.repeat_percent > 0 && self.rng.below(100) < self.repeat_percent {
+                let later = self.now + self.rng.below(2_000);
+                self.at(later, Event::Envelope { from, to: to.0, envelope: envelope.clone(), state: state.clone() });
+            }
             self.at(self.now + delay, Event::Envelope { from, to: to.0, envelope, state });
         }
     }

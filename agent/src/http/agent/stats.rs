@@ -1,5 +1,6 @@
 //! `Stats` of `agent/self`, which `info` shows on the command line: sections with keys and values, all of them text.
 
+use crate::consensus::Algorithm;
 use crate::gossip::MemberStatus;
 use crate::http::Context;
 use crate::time::format_duration;
@@ -86,6 +87,7 @@ fn raft(context: &Context<'_>) -> BTreeMap<&'static str, String> {
         ("applied_index", applied.clone()),
         ("caught_up", view.caught_up.to_string()),
         ("commit_index", applied),
+        ("consensus", view.algorithm.map_or("none", Algorithm::name).to_owned()),
         ("fsm_pending", "0".to_owned()),
         ("last_contact", last_contact),
         ("last_log_index", last.0.to_string()),

@@ -1,5 +1,5 @@
 //! Requests of an agent to servers: calls on shared connections (`lines.rs`), and two long-lived streams of messages to
-//! each Raft peer. One of them carries log entries, so that heartbeats do not wait behind them.
+//! each consensus peer. One of them carries log entries, so that heartbeats do not wait behind them.
 
 use super::lines::{CALLS_MAX, Class, Lines, Link};
 use super::{Frames, frame, whole};
@@ -51,7 +51,7 @@ const CHUNKS_MAX: usize = 8;
 pub(super) type Payload = UnsyncBoxBody<Bytes, Infallible>;
 pub(super) type Sender = SendRequest<Payload>;
 
-/// A Raft peer, and whether the stream to it carries bulk ([`Envelope::is_bulk`]).
+/// A consensus peer, and whether the stream to it carries bulk ([`Envelope::is_bulk`]).
 type Way = (EngineId, bool);
 
 /// A request by its path. It is encoded when the server turns out to have that path.

@@ -4,12 +4,12 @@
 //! far its log reaches ([`LogEnd`]); one that has less than another living server refuses, and every server refuses
 //! while a majority is alive. Writes that only the lost servers had are lost. The cluster goes on under the id of its
 //! next generation ([`lineage`]), so that the others, when they come back with their old logs, stop instead of electing
-//! a second leader.
+//! a second leader. It goes on with Raft, as every cluster does that begins with one server.
 //!
 //! It never starts by itself: an operator confirms exactly the situation that was shown.
 
-use super::{RECOVERED, Recovered, Role, no_leader, replica};
-use crate::consensus::{LogEnd, Member as Voter, Members, Write};
+use super::{RECOVERED, Recovered, Role, no_leader};
+use crate::consensus::{Algorithm, LogEnd, Member as Voter, Members, Write};
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::gossip::MemberStatus;
 use crate::order::{CannotRecover, Prospect};
@@ -98,6 +98,7 @@ impl Role {
             given_up: lost.iter().map(name).collect(),
             to_empty: others.into_iter().map(name).collect(),
             index: status.last.0,
+            leaves_paxos: status.algorithm == Algorithm::Paxos,
             confirm: format!("{:08x}", crc32c::crc32c(situation.as_bytes())),
         })
     }
@@ -128,7 +129,8 @@ impl Role {
             let entry = Entry::decode(command).map_err(|_unreadable| CannotRecover::Busy)?;
             store.apply(*index, &entry);
         }
-        let cluster = lineage::next(cluster, self.rng.uuid());
+        let cluster =
+            Algorithm::chosen_by(cluster).cluster_id(lineage::next(cluster, self.rng.uuid()), members.voters.len());
         let (snapshot, vote) = (claim.snapshot, claim.vote);
         let writes = vec![
             Write::Cluster(cluster),
@@ -160,14 +162,13 @@ impl Role {
     /// The recovered state is on the disk: this server leads from here.
     pub(super) fn recovered(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let Some(Recovering { ticket, prospect, held, store }) = self.recovering.take() else { return };
-        match (self.config.engine)(&held, &self.config.consensus, self.rng.split()) {
-            Ok(engine) => {
-                self.replica = Some(replica(engine, store, &self.config.consensus, &mut self.rng, now));
+        let Some(cluster) = self.cluster else { return };
+        match self.config.replica(cluster, &held, store, &mut self.rng, now) {
+            Ok(replica) => {
+                self.replica = Some(replica);
                 self.was_settled = false;
-                if let Some(cluster) = self.cluster {
-                    self.bootstrap.joined(cluster);
-                }
-                effects.extend(self.cluster.map(Effect::Cluster));
+                self.bootstrap.joined(cluster);
+                effects.push(Effect::Cluster(cluster));
                 self.tell_replica();
                 effects.push(Effect::Answer { ticket, answer: Answer::Recovery(Ok(prospect)) });
             }

@@ -1,12 +1,15 @@
-//! A Raft engine that breaks one of Raft's rules or one of lictor's own.
+//! An engine that breaks one of its algorithm's rules or one of lictor's own.
 
 use super::Bug;
-use crate::consensus::raft::{self, Raft};
-use crate::consensus::{Batch, Claim, Engine, Envelope, Index, Make, Members, News, Peer, Ready, Refused, Status};
+use crate::consensus::raft::Raft;
+use crate::consensus::{
+    Algorithm, Batch, Claim, Engine, Envelope, Index, Make, Members, News, Peer, Ready, Refused, Status,
+};
 use bytes::Bytes;
 
-struct Careless {
-    inner: Raft,
+struct Careless<E: ?Sized> {
+    inner: Box<E>,
+    tick: fn(&mut E),
     bug: Bug,
     batch: Batch,
     /// The last index confirmed by a quorum, and the requests that get it again.
@@ -17,37 +20,45 @@ struct Careless {
 /// The constructor of a node's engine.
 pub(in crate::sim) fn engine(bug: Option<Bug>) -> Make {
     match bug {
-        Some(Bug::StaleReadIndex) => {
-            |found, config, rng| Ok(careless(Bug::StaleReadIndex, Raft::new(found, config.clone(), rng)?))
-        }
-        Some(Bug::LeaseInTransfer) => {
-            |found, config, rng| Ok(careless(Bug::LeaseInTransfer, Raft::new(found, config.clone(), rng)?))
-        }
-        Some(Bug::ElectionWhileInstalling) => {
-            |found, config, rng| Ok(careless(Bug::ElectionWhileInstalling, Raft::new(found, config.clone(), rng)?))
-        }
-        Some(Bug::VoteInsideLease) => |found, config, rng| {
-            let mut engine = raft::make(found, config, rng)?;
+        Some(Bug::StaleReadIndex) => |algorithm, found, config, rng| {
+            Ok(careless(Bug::StaleReadIndex, algorithm.make(found, config, rng)?, Engine::tick))
+        },
+        Some(Bug::LeaseInTransfer) => |algorithm, found, config, rng| {
+            Ok(careless(Bug::LeaseInTransfer, algorithm.make(found, config, rng)?, Engine::tick))
+        },
+        Some(Bug::ElectionWhileInstalling) => |algorithm, found, config, rng| match algorithm {
+            Algorithm::Raft => {
+                let raft = Box::new(Raft::new(found, config.clone(), rng)?);
+                Ok(careless(Bug::ElectionWhileInstalling, raft, tick_while_installing))
+            }
+            Algorithm::Paxos => algorithm.make(found, config, rng),
+        },
+        Some(Bug::VoteInsideLease) => |algorithm, found, config, rng| {
+            let mut engine = algorithm.make(found, config, rng)?;
             for _ in 0..=config.election_ticks() {
                 engine.tick();
             }
             Ok(engine)
         },
-        _ => raft::make,
+        _ => Algorithm::make,
     }
 }
 
-fn careless(bug: Bug, inner: Raft) -> Box<dyn Engine + Send> {
-    Box::new(Careless { inner, bug, batch: Batch(0), confirmed: None, again: Vec::new() })
+fn careless<E: Engine + Send + ?Sized + 'static>(bug: Bug, inner: Box<E>, tick: fn(&mut E)) -> Box<dyn Engine + Send> {
+    Box::new(Careless { inner, tick, bug, batch: Batch(0), confirmed: None, again: Vec::new() })
 }
 
-impl Engine for Careless {
+fn tick_while_installing(raft: &mut Raft) {
+    if raft.installs() {
+        raft.node.tick();
+    } else {
+        raft.tick();
+    }
+}
+
+impl<E: Engine + ?Sized> Engine for Careless<E> {
     fn tick(&mut self) {
-        if self.bug == Bug::ElectionWhileInstalling && self.inner.installs() {
-            self.inner.node.tick();
-        } else {
-            self.inner.tick();
-        }
+        (self.tick)(&mut self.inner);
     }
 
     fn step(&mut self, from: Peer, envelope: Envelope) -> Result<(), Refused> {

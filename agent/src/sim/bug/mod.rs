@@ -21,7 +21,8 @@ use uuid::Uuid;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
     /// The log store keeps the term but forgets the vote, so a restarted server votes a second time. Raft's paper
-    /// (§5.2, figure 2) requires both on stable storage before the answer.
+    /// (§5.2, figure 2) requires both on stable storage before the answer. With Paxos it forgets the promise (*Paxos Made
+    /// Simple*, §2.5).
     VoteNotPersisted,
     /// Batches are reported as stored before they are synced. LazyFS showed such losses in seven systems; etcd
     /// #14370 is a lost acknowledged write.
@@ -48,7 +49,7 @@ pub enum Bug {
     /// reads (Raft's dissertation, §6.4.1).
     LeaseInTransfer,
     /// A server that has lost its leader stands for election before the snapshot it received is on disk: raft 0.7.0
-    /// stops the process.
+    /// stops the process. Paxos has no such trap.
     ElectionWhileInstalling,
     /// A compaction stores the state of the previous one, so the snapshot is older than its index.
     SnapshotOfEarlier,

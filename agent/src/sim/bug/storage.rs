@@ -2,6 +2,7 @@
 
 use super::Bug;
 use crate::consensus::Write;
+use crate::consensus::paxos::codec::{self as paxos, Record as _};
 use crate::consensus::raft::codec::Vote;
 use crate::consensus::store::{LogStore, State, States, Storage, WriteError};
 
@@ -59,9 +60,10 @@ impl Storage for Forgetful {
 fn without_vote(write: Write) -> Write {
     match write {
         Write::Vote { record, guard } => {
-            let record = match Vote::decode(&record) {
-                Ok(vote) => Vote { vote: 0, ..vote }.encode(),
-                Err(_) => record,
+            let record = match (Vote::decode(&record), paxos::Vote::decode(&record)) {
+                (Ok(vote), _) => Vote { vote: 0, ..vote }.encode(),
+                (_, Some(vote)) if vote.accepted > 0 => paxos::Vote { promised: vote.accepted, ..vote }.encode(),
+                _ => record,
             };
             Write::Vote { record, guard }
         }

@@ -1,0 +1,99 @@
+//! Which server proposes. Paxos is safe with any number of proposers; this only sees to it that there is one.
+//!
+//! The rule is that of Omni-Paxos's ballot leader election: a server can be elected if it reaches a majority, whatever
+//! its log. Servers without a leader tell the voters so. One that exchanges this with a majority stands, unless it
+//! hears of another with a higher rank. A server that is cut off raises no ballot, and disturbs nothing on its return.
+//!
+//! The crate's own election is not used: its clock cannot wait for a lease, and it would keep a proposer whose disk is
+//! full for ever.
+
+use super::Paxos;
+use super::codec::{BALLOT_MAX, Ballot, Body, Header, Rank, Standing};
+use super::proposer::Proposer;
+use crate::consensus::Peer;
+use std::collections::BTreeMap;
+
+/// Number of decided entries that a server may lack when it stands. With more, it learns them first, and one that has
+/// them is elected meanwhile if it can be.
+const LAG_MAX: u64 = 1024;
+
+#[derive(Debug, Default)]
+pub(super) struct Election {
+    /// The tick from which this server is without a leader, unless it hears of a proposer before.
+    due: u64,
+    /// Since when it could be elected.
+    eligible: Option<u64>,
+    /// What other members without a leader have said last, with their promise and the tick.
+    others: BTreeMap<Peer, (Standing, Ballot, u64)>,
+}
+
+impl Paxos {
+    pub(super) fn postpone_election(&mut self) {
+        self.election.due = self.now + self.config.election_ticks();
+        self.election.eligible = None;
+    }
+
+    pub(super) const fn is_leaderless(&self) -> bool {
+        self.proposer.is_none() && self.now >= self.election.due
+    }
+
+    pub(super) fn on_leaderless(&mut self, from: Peer, header: Header, standing: Standing) {
+        if self.configuration.members.node(from).is_none() {
+            return;
+        }
+        self.election.others.insert(from, (standing, header.ballot, self.now));
+        let own = self.log.vote;
+        if self.leads() && header.ballot > own.promised {
+            // It has promised a proposer that failed, and can follow only a higher ballot.
+            self.stand(header.ballot, Some(own.promised));
+        } else if standing.hears && header.decided > own.decided + LAG_MAX {
+            self.lacks(from);
+        }
+    }
+
+    pub(super) fn tick_election(&mut self) {
+        let (now, timeout) = (self.now, self.config.election_ticks());
+        self.election.others.retain(|_, (.., at)| now <= *at + timeout / 2);
+        if !self.is_leaderless() || self.configuration.members.node(self.me).is_none() {
+            return;
+        }
+        let rank = self.rank();
+        self.election.eligible = rank.map(|_| self.election.eligible.unwrap_or(now));
+        // The others lose their leader at about the same time, and need a moment to tell their ranks.
+        let waited = self.election.eligible.is_some_and(|since| now >= since + timeout / 3);
+        let others = self.election.others.values();
+        if waited && others.clone().all(|(standing, ..)| standing.rank < rank) {
+            let highest = others.map(|(_, ballot, _)| *ballot).max();
+            return self.stand(highest.unwrap_or(0), None);
+        }
+        for voter in self.configuration.members.voters.clone() {
+            if voter.engine != self.me {
+                let hears = self.election.others.contains_key(&voter.engine);
+                self.send(voter.engine, Body::Leaderless(Standing { hears, rank }));
+            }
+        }
+    }
+
+    /// `None` unless this server could be elected now.
+    fn rank(&self) -> Option<Rank> {
+        let hears = |peer| self.election.others.get(&peer).is_some_and(|(standing, ..)| standing.hears);
+        let connected = self.configuration.majority(|peer| peer == self.me || hears(peer));
+        let fit = self.configuration.members.is_voter(self.me) && self.disk.is_idle() && !self.learner.is_behind();
+        (connected && fit).then_some(Rank {
+            priority: self.config.priority,
+            decided: self.log.vote.decided,
+            peer: self.me,
+        })
+    }
+
+    /// Proposes with this server's next ballot that is above its own promise and above `known`.
+    pub(super) fn stand(&mut self, known: Ballot, succeeds: Option<Ballot>) {
+        let higher = known.max(self.log.vote.promised) + 1..=BALLOT_MAX;
+        let mut round = higher.take(self.configuration.members.voters.len());
+        if let Some(ballot) = round.find(|ballot| self.configuration.owner(*ballot) == Some(self.me)) {
+            self.flush();
+            self.log.vote.promised = ballot;
+            self.prepare(Proposer::default(), succeeds);
+        }
+    }
+}
