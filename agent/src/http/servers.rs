@@ -20,6 +20,8 @@ pub(super) struct Servers<'a> {
     leader: &'a str,
     /// Since when there is no leader; empty while there is one.
     leaderless_since: String,
+    /// When the server that answers last heard its leader. It moves on each second while all is well.
+    last_contact: String,
     /// How many servers may fail before nothing can be written.
     failure_tolerance: usize,
     /// How many servers must come back before anything can be written.
@@ -82,8 +84,7 @@ pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Rep
     let seen = all.iter().filter(|(server, _)| context.speaker.may.node_read(&server.name));
     let leader = seen.clone().find(|(_, state)| *state == ServerState::Leads);
     let age = u64::try_from(view.age(context.now).as_millis()).unwrap_or(u64::MAX);
-    // Whole seconds, so that the answer stays the same as long as nothing changes.
-    let since_ms = context.unix_ms.saturating_sub(age) / 1000 * 1000;
+    let since_ms = context.unix_ms.saturating_sub(age);
     let shown = |(server, state): &(&'a Server, ServerState)| {
         let (state, behind) = wire::server_state(*state);
         Shown { id: server.id, node: &server.name, voter: server.voter, state, behind }
@@ -91,6 +92,7 @@ pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Rep
     let answer = Servers {
         leader: leader.map_or("", |(server, _)| &server.name),
         leaderless_since: if known_leader { String::new() } else { wire::rfc3339(since_ms) },
+        last_contact: wire::rfc3339(since_ms),
         failure_tolerance,
         // A server that lags may be unwell, and still be one of the majority.
         missing: if known_leader { 0 } else { lacking },
