@@ -368,7 +368,7 @@ fn the_authorizer_is_asked_for_each_row() {
         Rows::Txn(result) => result.map_or(0, |rows| rows.len()),
         Rows::Acl(rows) => rows.len(),
         Rows::Transitions(changes) => changes.map_or(0, |changes| changes.len()),
-        Rows::Standings(rows) => rows.len(),
+        Rows::Standings(found) => found.rows.len(),
         Rows::Troubles(rows) => rows.len(),
         Rows::Journal(rows) => rows.len(),
     };
@@ -386,7 +386,7 @@ fn the_authorizer_is_asked_for_each_row() {
         assert_eq!([count(nodes(name)), count(health(name)), count(checks(name))], [seen; 3]);
     }
     assert_eq!(count(Query::HealthState { state: None, meta: vec![] }), 1);
-    assert_eq!(count(Query::Standings { passing: false }), 1);
+    assert_eq!(count(Query::Standings { passing: false, after: None }), 1);
     assert_eq!(["open/1", "shut/1"].map(|key| count(Query::KvGet { key: key.to_owned() })), [1, 0]);
     assert_eq!(["a", "b"].map(|node| count(Query::SessionsOfNode { node: node.to_owned() })), [1, 0]);
     assert_eq!([1, 2].map(|id| count(Query::Session { id: Uuid::from_u128(id) })), [1, 0]);

@@ -3,7 +3,7 @@
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::command::{Command, Deregister, Entry, KvCommand, Register};
 use lictor_catalog::model::{Dependency, EventKind, Node, ServerState};
-use lictor_catalog::query::{Asker, Cause, JournalQuery, Rows, Standing, Trouble};
+use lictor_catalog::query::{Asker, Cause, JournalQuery, Rows, Standing, Standings, Trouble};
 use lictor_catalog::{
     AllowAll, Authorizer, Check, Index, Outcome, Query, Restore, RestoreCommand, Service, Status, Store,
 };
@@ -54,6 +54,17 @@ impl Scene {
         let node = Node { name: node.into(), ..Node::default() };
         let register = Register { node, skip_node_update: false, service, checks: vec![check] };
         assert_eq!(self.apply(Command::Register(Box::new(register))), Outcome::Done, "{text}");
+    }
+
+    fn restore(&mut self, saved: &Store) {
+        let rows = saved.tables().map(Into::into).collect();
+        for step in [
+            RestoreCommand::Begin { id: 1 },
+            RestoreCommand::Stage { id: 1, number: 0, rows },
+            RestoreCommand::Commit { id: 1, count: 1 },
+        ] {
+            assert_eq!(self.apply(Command::Restore(step)), Outcome::Done);
+        }
     }
 
     fn troubles(&self) -> Vec<Trouble> {
@@ -146,10 +157,11 @@ fn an_instance_shows_the_check_that_decides_and_since_when() {
     scene.checked("web on n1: fast passes");
     scene.checked("web on n1: ready passes");
     let standing = |scene: &Scene| -> (Status, String, u64) {
-        let Rows::Standings(mut all) = Query::Standings { passing: false }.run(&scene.store, &AllowAll).1 else {
+        let Rows::Standings(mut all) = Query::Standings { passing: false, after: None }.run(&scene.store, &AllowAll).1
+        else {
             panic!("no standings")
         };
-        let Standing { instance, check, history } = all.remove(0);
+        let Standing { instance, check, history } = all.rows.remove(0);
         let since = history.last().map_or(0, |last| (ZERO + scene.time_ms - last.unix_ms) / 1000);
         (instance.status(), check.map(|check| check.name.clone()).unwrap_or_default(), since)
     };
@@ -160,8 +172,31 @@ fn an_instance_shows_the_check_that_decides_and_since_when() {
     assert_eq!(standing(&scene), (Status::Critical, "ready".to_owned(), 2), "the first of the worst");
     scene.checked("web on n1: ready passes");
     assert_eq!(standing(&scene), (Status::Critical, "disk".to_owned(), 1));
-    let passing = Query::Standings { passing: true }.run(&scene.store, &AllowAll).1;
-    assert_eq!(passing, Rows::Standings(Vec::new()));
+    let passing = Query::Standings { passing: true, after: None }.run(&scene.store, &AllowAll).1;
+    assert_eq!(passing, Rows::Standings(Standings::default()));
+}
+
+#[test]
+fn only_services_that_have_changed_are_told_again_unless_one_may_be_gone() {
+    let mut scene = Scene::new(4);
+    for on in ["web on n1", "web on n2", "db on n3", "mail on n4"] {
+        scene.checked(&format!("{on}: ready passes"));
+    }
+    let saved = scene.store.without_staging();
+    let mut after = None;
+    let mut told = |scene: &Scene| {
+        let (index, rows) = Query::Standings { passing: false, after }.run(&scene.store, &AllowAll);
+        let Rows::Standings(Standings { rows, partial }) = rows else { panic!("no standings") };
+        assert!(after.replace(index) < Some(index), "the index rises");
+        (rows.len(), partial)
+    };
+    assert_eq!(told(&scene), (4, false));
+    scene.checked("n1: disk fails");
+    assert_eq!(told(&scene), (2, true));
+    scene.apply(Command::Deregister(Deregister::Node("n3".into())));
+    assert_eq!(told(&scene), (3, false));
+    scene.restore(&saved);
+    assert_eq!(told(&scene), (4, false));
 }
 
 #[test]
@@ -202,14 +237,7 @@ fn a_restore_undoes_rows_and_not_what_has_happened() {
     scene.checked("web on n1: ready passes");
     let saved = scene.store.without_staging();
     scene.checked("web on n1: ready fails");
-    let rows = saved.tables().map(Into::into).collect();
-    for step in [
-        RestoreCommand::Begin { id: 1 },
-        RestoreCommand::Stage { id: 1, number: 0, rows },
-        RestoreCommand::Commit { id: 1, count: 1 },
-    ] {
-        assert_eq!(scene.apply(Command::Restore(step)), Outcome::Done);
-    }
+    scene.restore(&saved);
     assert_eq!((scene.wrong().len(), scene.journal(Some(EventKind::Check), None, 0).len()), (0, 1));
     let mut restore = Restore::new();
     scene.store.chunks().for_each(|chunk| restore.feed(&chunk).expect("sound"));

@@ -2,6 +2,9 @@
 
 use super::Call;
 
+/// The header of an answer that has only the instances of the services that have changed.
+pub const PARTIAL: &str = "x-lictor-partial";
+
 /// The layout of rows in a body, and the fields that make up their key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {

@@ -42,7 +42,9 @@ fn instances(context: &Context<'_>, call: &Call, rest: &str, native: bool) -> Re
 pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let filter = options::filter(call, shape::HEALTH)?.map(Arc::new);
     let form = if call.params.has("history") { Form::History } else { Form::Plain };
-    let query = Query::Standings { passing: options::passing(call)? };
+    // A filter may drop the last row of a service, which only a whole answer shows.
+    let seen = options::blocking(context.facts, call)?.filter(|_| call.params.has("partial") && filter.is_none());
+    let query = Query::Standings { passing: options::passing(call)?, after: seen.map(|seen| seen.min_index) };
     options::read_as(context, call, query, Encoding { form, filter, ..Encoding::default() })
 }
 

@@ -118,7 +118,7 @@ pub static ROUTES: &[Route] = &[
     ),
     get("/v1/health/services", Filtered, Catalog, health::services).says(
         "All instances of all services, each with the reason for its status; an addition to Consul's API",
-        &[p::READ, p::FILTER, p::PASSING, p::PAST],
+        &[p::READ, p::FILTER, p::PASSING, p::PAST, p::PARTIAL],
         list::<WireStanding<'_>>(),
     ),
     get("/v1/health/troubles", Filtered, Catalog, health::troubles).says(

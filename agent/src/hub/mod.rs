@@ -361,7 +361,7 @@ impl Hub {
 
     /// What tells two answers apart whose index alone does not.
     fn print(&self, key: &Key, filtered: bool, encoded: &Encoded) -> Option<u64> {
-        needs_print(key, filtered).then(|| self.hasher.hash_one((encoded.status, &encoded.body)))
+        needs_print(key, filtered).then(|| self.hasher.hash_one(encoded))
     }
 
     /// Evaluates a group once, and answers the members that have not seen the current answer.
@@ -380,7 +380,7 @@ impl Hub {
         let mut print = None;
         if needs_print(&key, filtered) {
             let encoded = encoded.insert(encode());
-            print = Some(self.hasher.hash_one((encoded.status, &encoded.body)));
+            print = Some(self.hasher.hash_one(&*encoded));
         }
         if group.changed.is_none() || print.is_none() || group.print != print {
             group.changed = Some(index);

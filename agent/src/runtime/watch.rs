@@ -30,10 +30,14 @@ const LEFT_MAX: usize = 64;
 const LEFT_ROWS_MAX: usize = 1 << 20;
 /// Maximum number of queued answers for one stream.
 const ANSWERS_MAX: usize = 8;
-/// Size of an answer beyond which a stream rests for another second, and the maximum number of these. A large answer takes much
-/// work to write and to compare.
-const BYTES_A_SECOND: usize = 128 << 10;
-const REST_MAX: usize = 10;
+/// Time between two looks at a watch that cannot be waited for.
+const POLL: Duration = Duration::from_secs(1);
+/// The rest after an answer about the whole catalog: short enough for a change to be shown within a second.
+const REST: Duration = Duration::from_millis(500);
+/// Size of an answer for which a stream rests once more, and the maximum number of rests. A large answer takes much work to
+/// write and to compare.
+const BYTES_A_REST: usize = 1 << 20;
+const RESTS_MAX: usize = 20;
 /// How long a leader may take to say how the servers are.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without events after which a comment is sent.
@@ -134,11 +138,10 @@ pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<
     Ok(Events { slot, streams: Arc::clone(&dispatcher.streams), news, beat, _tasks: tasks })
 }
 
-/// Waits after an answer of this size, at least to the next whole second of the agent's clock: streams that rest all look again at
-/// the same moment, and share the answer.
-async fn rest(bytes: usize) {
-    const SECOND: u64 = 1_000_000_000;
-    let span = SECOND * (1 + bytes / BYTES_A_SECOND).min(REST_MAX) as u64;
+/// Waits for the next multiple of a span on the agent's clock: streams that rest all look again at the same moment, and share the
+/// answer.
+async fn rest(span: Duration) {
+    let span = span.as_nanos() as u64;
     tokio::time::sleep(Duration::from_nanos(span - clock::now().0 % span)).await;
 }
 
@@ -160,7 +163,7 @@ async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: 
             last = Some(reply.body.clone());
             room.send(News::Answer(number, reply));
         }
-        rest(0).await;
+        rest(POLL).await;
     }
 }
 
@@ -169,8 +172,10 @@ async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream
     // What all servers must know at once is told by the leader, while there is one: another may lag.
     let next = if watch.shape.is_broad() { watch.fresh() } else { watch.read.clone() };
     let mut pause = PAUSE_MIN;
+    let secret = || dispatcher.speakers.secret_for(watch.read.secret());
     loop {
         let Ok(room) = stream.reserve().await else { return };
+        let begun_with = secret();
         let mut index = match read(&dispatcher, &watch.read, None).await {
             Ok((index, reply)) => {
                 room.send(News::Answer(number, reply));
@@ -184,8 +189,8 @@ async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream
             }
         };
         pause = PAUSE_MIN;
-        // Until the client reads too slowly, or a read fails.
-        loop {
+        // Until the client reads too slowly, a read fails, or the agent speaks for it with another token, which may see other rows.
+        while secret() == begun_with {
             let Ok((risen, reply)) = read(&dispatcher, &next, Some(index)).await else {
                 tokio::time::sleep(PAUSE_MIN).await;
                 break;
@@ -195,7 +200,7 @@ async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream
             room.send(News::Answer(number, reply));
             index = risen;
             if watch.shape.is_broad() {
-                rest(size).await;
+                rest(REST * (1 + size / BYTES_A_REST).min(RESTS_MAX) as u32).await;
             }
         }
     }

@@ -110,6 +110,8 @@ pub enum Query {
     Standings {
         /// Only instances all of whose checks pass.
         passing: bool,
+        /// The index of an answer that the reader has: services that have not changed since may be left out.
+        after: Option<Index>,
     },
     /// What is wrong.
     Troubles,
@@ -207,7 +209,7 @@ pub enum Rows {
     /// The changes of a check's status, the oldest first; `None` when there is no such check.
     Transitions(Option<Vec<Transition>>),
     /// Instances with the reasons for their status, by service, node and id.
-    Standings(Vec<Standing>),
+    Standings(Standings),
     /// What is wrong, the worst first.
     Troubles(Vec<Trouble>),
     /// Entries of the journal, the newest first.
@@ -287,7 +289,7 @@ impl Query {
             Self::History { node, check } => with(nodes::history(store, node, check, may), Rows::Transitions),
             Self::HealthChecks { service, meta } => with(health::checks(store, service, meta, may), Rows::Checks),
             Self::HealthState { state, meta } => with(health::state(store, *state, meta, may), Rows::Checks),
-            Self::Standings { passing } => with(standing::all(store, *passing, may), Rows::Standings),
+            Self::Standings { passing, after } => with(standing::all(store, *passing, *after, may), Rows::Standings),
             Self::Troubles => with(troubles::all(store, may), Rows::Troubles),
             Self::Journal(wanted) => with(journal::entries(store, wanted, may), Rows::Journal),
             Self::Coordinates => with(coordinates::all(store, may), Rows::Coordinates),
@@ -367,7 +369,7 @@ pub use acl::{AclBy, AclQuery, HIDDEN, Linked, WantedTokens};
 pub use dependencies::Asker;
 pub use dump::NodeDump;
 pub use prepared::{Executed, Execution, execute, resolve};
-pub use standing::Standing;
+pub use standing::{Standing, Standings};
 pub use troubles::{Cause, Trouble};
 
 /// The index of the last change of a service: of its instances, their nodes, or the checks of both.

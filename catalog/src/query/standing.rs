@@ -1,6 +1,6 @@
 //! How instances stand: each with its status, since when it has had it, and the check that says so.
 
-use super::{Instance, health, may_read_instance};
+use super::{Instance, health, may_read_instance, services};
 use crate::acl::Authorizer;
 use crate::model::{Check, Index, Status, Transition, folded};
 use crate::store::Store;
@@ -26,15 +26,45 @@ impl Standing {
     }
 }
 
-/// Every instance, by service, node and id.
-pub(super) fn all(store: &Store, only_passing: bool, may: &dyn Authorizer) -> (Index, Vec<Standing>) {
-    let index = store.nodes.index.max(store.services.index).max(store.checks.index);
-    let seen = store.services.by_name().filter(|(_, service)| may_read_instance(may, service));
-    let standings = seen.filter_map(|(_, service)| {
-        let instance = health::instance(store, store.node(&service.node)?, service);
-        (!only_passing || instance.status() == Status::Passing).then(|| standing(store, instance))
-    });
-    (index, standings.collect())
+/// Instances by service, node and id.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Standings {
+    /// The instances.
+    pub rows: Vec<Standing>,
+    /// Whether services without a row are as they were, rather than gone.
+    pub partial: bool,
+}
+
+/// The last change of any node, instance or check.
+pub(super) fn index(store: &Store) -> Index {
+    store.nodes.index.max(store.services.index).max(store.checks.index).max(store.services.extinct)
+}
+
+/// Every instance, or those of the services that have changed after an index, if they tell the whole difference.
+pub(super) fn all(store: &Store, only_passing: bool, after: Option<Index>, may: &dyn Authorizer) -> (Index, Standings) {
+    let of = |name: &str| {
+        let seen = services::rows(store, name).filter(|(_, service)| may_read_instance(may, service));
+        let instances = seen.map(|(node, service)| health::instance(store, node, service));
+        let wanted = instances.filter(|instance| !only_passing || instance.status() == Status::Passing);
+        wanted.map(|instance| standing(store, instance))
+    };
+    let names = store.services.names();
+    let changed = |after: Index| {
+        let mut rows = Vec::new();
+        for (name, _) in names.iter().filter(|(_, row)| row.index > after) {
+            let before = rows.len();
+            rows.extend(of(name));
+            // No row can say that a service has lost its last one.
+            if rows.len() == before && store.services.of_name(name).any(|service| may.service_read(&service.name)) {
+                return None;
+            }
+        }
+        Some(Standings { rows, partial: true })
+    };
+    let whole = || Standings { rows: names.keys().flat_map(|name| of(name)).collect(), partial: false };
+    // Services that are gone, and rights that have changed, leave no index on a service.
+    let after = after.filter(|after| *after >= store.services.extinct.max(store.acl().index()));
+    (index(store), after.and_then(changed).unwrap_or_else(whole))
 }
 
 fn standing(store: &Store, instance: Instance) -> Standing {

@@ -2,7 +2,7 @@
 
 use super::dependencies::{Asker, askers};
 use super::may_read;
-use super::standing::since_ms;
+use super::standing::{self, since_ms};
 use crate::acl::Authorizer;
 use crate::model::{
     Check, EventKind, Index, Node, NodeName, SERF_HEALTH, ServerState, Service, ServiceName, Status, folded,
@@ -57,16 +57,15 @@ impl Cause {
 
 /// All that is wrong, the worst first, then the newest.
 pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) {
-    let index = store.nodes.index.max(store.services.index).max(store.checks.index);
-    let index = index.max(store.dependencies.index).max(store.journal.index_of(EventKind::Server));
+    let index = standing::index(store).max(store.dependencies.index).max(store.journal.index_of(EventKind::Server));
     // What is in maintenance was taken out of service on purpose.
     let fails = |check: &Check| check.status != Status::Passing && !check.id.is_maintenance();
-    let failing = || store.checks.iter().filter(|check| fails(check) && may_read(may, check));
+    let failing: Vec<_> = store.checks.iter().filter(|check| fails(check) && may_read(may, check)).collect();
     let lost: BTreeSet<Arc<str>> =
-        failing().filter(|check| is_gossips(check)).map(|check| check.node.folded()).collect();
+        failing.iter().filter(|check| is_gossips(check)).map(|check| check.node.folded()).collect();
     let mut troubles = Vec::new();
     let mut of_services: BTreeMap<(Arc<str>, &str), Vec<&Arc<Check>>> = BTreeMap::new();
-    for check in failing() {
+    for check in failing {
         // What a lost node said last is no news of its own.
         if !is_gossips(check) && lost.contains(&*folded(&check.node)) {
             continue;

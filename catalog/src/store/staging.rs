@@ -8,7 +8,7 @@
 use super::apply::Change;
 use super::restore::Builder;
 use super::{Damaged, Refusal, Store};
-use crate::command::RestoreCommand;
+use crate::command::{JOURNAL_LEVEL, RestoreCommand};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -115,6 +115,10 @@ impl Store {
         }
         store.succeed(self);
         store.restored = Some(id);
+        if store.feature_level >= JOURNAL_LEVEL {
+            // Any service may be gone. As rows keep their indexes, nothing else tells readers of differences so.
+            store.services.extinct = store.services.extinct.max(change.index);
+        }
         *self = store;
         change.touch_all();
         Ok(())

@@ -217,7 +217,7 @@ proptest! {
     #[test]
     fn no_news_is_slept_through(log in short_log(40)) {
         let journal = JournalQuery { since_ms: 0, kind: None, about: None, limit: usize::MAX };
-        let standings = [false, true].map(|passing| Query::Standings { passing });
+        let standings = [false, true].map(|passing| Query::Standings { passing, after: None });
         let queries: Vec<Query> = standings.into_iter().chain([Query::Troubles, Query::Journal(journal)]).collect();
         let mut store = Store::default();
         store.apply(Index(1), &Entry { time_ms: 0, id: 0, command: Command::FeatureLevel(4) });
@@ -235,6 +235,30 @@ proptest! {
             before = after;
         }
         prop_assert!(restored(&store) == store);
+    }
+
+    /// A reader that is told only of the services that have changed knows what the whole answer says.
+    #[test]
+    fn differences_add_up_to_all_instances(log in short_log(60), passing in any::<bool>(), step in 1usize..4) {
+        let ask = |store: &Store, after| match (Query::Standings { passing, after }).run(store, &AllowAll) {
+            (index, Rows::Standings(found)) => (Some(index), found),
+            other => panic!("{other:?}"),
+        };
+        let mut store = Store::default();
+        store.apply(Index(1), &Entry { time_ms: 0, id: 0, command: Command::FeatureLevel(4) });
+        let (mut after, mut known) = ask(&store, None);
+        for entries in log.chunks(step) {
+            for entry in entries {
+                store.apply(Index(store.index().0 + 1), entry);
+            }
+            let (index, told) = ask(&store, after);
+            let names: Vec<_> = told.rows.iter().map(|row| row.instance.service.name.folded()).collect();
+            known.rows.retain(|row| told.partial && !names.contains(&row.instance.service.name.folded()));
+            known.rows.extend(told.rows);
+            known.rows.sort_by_key(|row| row.instance.service.name.folded());
+            prop_assert_eq!(&known, &ask(&store, None).1);
+            after = index;
+        }
     }
 
     /// What a prepared query finds is what the naive model finds, in whatever order; a part knows as much as the whole, and

@@ -208,6 +208,11 @@ pub const PASSING: &[Param] =
     &[Param::new("passing", Switch, "Only instances whose checks all pass, including those of the node.").refused(400)];
 /// Of instances, also the past.
 pub const PAST: &[Param] = &[Param::new("history", Flag, "With the last 50 changes of status.")];
+pub const PARTIAL: &[Param] = &[Param::new(
+    "partial",
+    Flag,
+    "Services that have not changed since `index` may be left out; `X-Lictor-Partial` then says so.",
+)];
 /// Which changes are wanted.
 pub const CHANGES: &[Param] = &[
     Param::new("since", Span, "Only what has changed in this time, as in `10m`.").refused(400),

@@ -5,11 +5,12 @@
 //! feed stores no rows and no events: its size depends on the keys.
 
 use crate::call::Reply;
-use crate::call::subscription::{Position, Shape, Subscription, Watch};
+use crate::call::subscription::{PARTIAL, Position, Shape, Subscription, Watch};
+use lictor_catalog::model::folded;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -39,6 +40,8 @@ struct Row {
     known: Known,
     /// Number of the event that sent it.
     number: u64,
+    /// The hash of the name of its service, if it is one of all instances: a partial answer speaks only of some services.
+    service: Option<u64>,
 }
 
 /// Why a snapshot is sent.
@@ -142,6 +145,13 @@ impl Feed {
         let mut out = String::new();
         let hasher = &self.hasher;
         let print = |row: &RawValue| Known::As(hasher.hash_one(row.get()));
+        let shape = told.watch.shape;
+        let service = |row: &RawValue| service(shape, row.get()).map(|name| hasher.hash_one(folded(&name)));
+        let sent = |row: &RawValue, number| Row { known: print(row), number, service: service(row) };
+        let only: Option<BTreeSet<_>> = reply.header(PARTIAL).map(|_| rows.values().map(|row| service(row)).collect());
+        if only.is_some() && told.begun.is_err() {
+            return Err(Strange);
+        }
         let changed: Vec<(&String, &&RawValue)> = rows
             .iter()
             .filter(|(key, row)| told.rows.get(*key).is_none_or(|known| known.known != print(row)))
@@ -149,11 +159,12 @@ impl Feed {
         let gone: Vec<&String> = told
             .rows
             .iter()
+            .filter(|(_, row)| only.as_ref().is_none_or(|only| only.contains(&row.service)))
             .filter(|(key, row)| row.known != Known::Gone && !rows.contains_key(*key))
             .map(|(key, _)| key)
             .collect();
         let different = changed.len() + gone.len();
-        let much = different > CHANGES_MAX && different * 2 > rows.len() + gone.len();
+        let much = only.is_none() && different > CHANGES_MAX && different * 2 > rows.len() + gone.len();
         let ordered = told.watch.shape.is_ordered() && different > 0;
         let reason = told.begun.err().or_else(|| much.then_some(Reason::Much));
         let reason = reason.or_else(|| ordered.then_some(Reason::Order));
@@ -165,7 +176,7 @@ impl Feed {
             });
             told.begun = Ok(self.last);
             let number = self.last;
-            told.rows = rows.iter().map(|(key, row)| (key.clone(), Row { known: print(row), number })).collect();
+            told.rows = rows.iter().map(|(key, row)| (key.clone(), sent(row, number))).collect();
             self.gone.retain(|(_, of, _)| *of != watch);
             return Ok(out);
         }
@@ -175,7 +186,7 @@ impl Feed {
             event(&mut out, (self.stream, self.last), "delete", &told.watch.name, |data| {
                 let _ = write!(data, ",\"Key\":{}", quoted(&key));
             });
-            told.rows.insert(key.clone(), Row { known: Known::Gone, number: self.last });
+            told.rows.insert(key.clone(), Row { known: Known::Gone, number: self.last, service: None });
             self.gone.push_back((self.last, watch, key));
         }
         for (key, row) in changed {
@@ -183,7 +194,7 @@ impl Feed {
             event(&mut out, (self.stream, self.last), "set", &told.watch.name, |data| {
                 let _ = write!(data, ",\"Key\":{},\"Row\":{}", quoted(key), row.get());
             });
-            told.rows.insert(key.clone(), Row { known: print(row), number: self.last });
+            told.rows.insert(key.clone(), sent(row, self.last));
         }
         self.forget();
         Ok(out)
@@ -229,6 +240,18 @@ fn rows(shape: Shape, body: &[u8]) -> Option<BTreeMap<String, &RawValue>> {
     }
     let rows: Vec<&RawValue> = serde_json::from_slice(body).ok()?;
     rows.into_iter().map(|row| Some((key(shape, row.get())?, row))).collect()
+}
+
+/// The service of a row in the list of all instances.
+fn service(shape: Shape, row: &str) -> Option<Cow<'_, str>> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Instance<'a> {
+        #[serde(borrow)]
+        service: Cow<'a, str>,
+    }
+    let instance: Instance<'_> = (shape == Shape::Instances).then(|| serde_json::from_str(row))?.ok()?;
+    Some(instance.service)
 }
 
 /// The key of a row.

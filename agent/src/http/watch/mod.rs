@@ -16,7 +16,7 @@
 //! | `members` | `agent/members` | name |
 //! | `state` | `status/servers` | field; its row is the value |
 //!
-//! What `instances`, `troubles` and `changes` show may change many times a second: they are told at most once a second, large
+//! What `instances`, `troubles` and `changes` show may change many times a second: they are told at most twice a second, large
 //! ones less often.
 //! `members` and `state` are looked at once a second. With `stale`, all of these begin with what any server knows, and go on
 //! with what the leader says, while there is one.
@@ -163,7 +163,10 @@ fn watch(context: &Context<'_>, call: &Call, options: &Params, kind: &str, value
     let mut params = options.clone();
     match kind {
         "kv" => params.push("recurse", ""),
-        "instances" => params.push("history", ""),
+        "instances" => {
+            params.push("history", "");
+            params.push("partial", "");
+        }
         "changes" => params.push("limit", CHANGES_MAX.to_string()),
         _ => {}
     }

@@ -1,5 +1,5 @@
 use super::feed::{Feed, Strange};
-use crate::call::subscription::{Position, Shape, Subscription, Watch};
+use crate::call::subscription::{PARTIAL, Position, Shape, Subscription, Watch};
 use crate::call::{Call, Method, Params, Reply};
 
 fn call(path: &str) -> Call {
@@ -194,6 +194,22 @@ fn rows_whose_order_matters_are_told_together() {
     assert_eq!(told("[1,2]"), [""; 0]);
     assert_eq!(told("[2,1]"), [r#"2 snapshot {"Watch":"troubles","Reason":"order","Rows":[2,1]}"#]);
     assert_eq!(told("[]"), [r#"3 snapshot {"Watch":"troubles","Reason":"order","Rows":[]}"#]);
+}
+
+#[test]
+fn a_partial_answer_leaves_other_services_alone() {
+    let instances = |rows: &[(&str, &str)]| {
+        let rows = rows.iter().map(|(service, id)| serde_json::json!({"Node": "n", "Service": service, "ID": id}));
+        Reply::json(rows.collect::<serde_json::Value>().to_string())
+    };
+    let partial = |rows| instances(rows).with(PARTIAL, "true");
+    let mut feed = Feed::new(0xab, Subscription { watches: vec![watch("x", Shape::Instances)], last: None });
+    assert_eq!(feed.answered(0, &partial(&[])), Err(Strange), "it cannot be the first");
+    let mut told = |reply| events(&feed.answered(0, &reply).expect("rows"));
+    told(instances(&[("db", "1"), ("web", "2"), ("Web", "3")]));
+    assert_eq!(told(partial(&[])), [""; 0]);
+    assert_eq!(told(partial(&[("web", "2")])), [r#"2 delete {"Watch":"x","Key":"n/3"}"#]);
+    assert_eq!(told(instances(&[("web", "2")])), [r#"3 delete {"Watch":"x","Key":"n/1"}"#]);
 }
 
 #[test]

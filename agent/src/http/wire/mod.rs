@@ -83,7 +83,7 @@ use bytes::Bytes;
 use serde::{Serialize, Serializer};
 
 /// The body of a read, ready to be sent any number of times, with its status and headers.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Encoded {
     pub status: u16,
     /// Absent when there is no body.

@@ -83,7 +83,7 @@ fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter: &str) -> E
         Rows::Checks(checks) => go::to_vec(&CheckList(checks), pretty, checks.len() * ROW + 2),
         Rows::Transitions(None) => return Encoded::no("there is no such check on this node"),
         Rows::Transitions(Some(changes)) => go::to_vec(&Each(changes.iter().map(WireTransition::from)), pretty, ROW),
-        Rows::Standings(standings) => state::standings(standings, encoding),
+        Rows::Standings(standings) => return state::standings(standings, encoding),
         Rows::Troubles(troubles) => state::troubles(troubles, pretty),
         Rows::Journal(entries) => state::journal(entries, pretty),
         Rows::Coordinates(rows) if rows.is_empty() && matches!(query, Query::Coordinate { .. }) => {
@@ -192,7 +192,7 @@ fn filtered(query: &Query, mut rows: Rows, filter: &Filter, datacenter: &str) ->
             instances.retain(|instance| filter.keeps(&CatalogService::of(instance, datacenter)));
         }
         Rows::Checks(checks) => checks.retain(|check| filter.keeps(&WireCheck::from(&**check))),
-        Rows::Standings(rows) => rows.retain(|row| filter.keeps(&HealthEntry::of(&row.instance, datacenter))),
+        Rows::Standings(found) => found.rows.retain(|row| filter.keeps(&HealthEntry::of(&row.instance, datacenter))),
         // Filtered while the answer is built.
         Rows::Dump(_) => {}
         Rows::Services(_)

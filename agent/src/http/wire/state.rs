@@ -1,10 +1,11 @@
 //! How things stand: instances with the reasons for their status, what is wrong, and what has changed.
 
 use super::date::rfc3339;
-use super::{Each, go};
+use super::{Each, Encoded, go};
+use crate::call::subscription::PARTIAL;
 use crate::call::{Encoding, Form};
 use lictor_catalog::model::{Check, Event, JournalEntry, Node, ServerState, Service, Status, Transition, Turn};
-use lictor_catalog::query::{Asker, Cause, Standing, Trouble};
+use lictor_catalog::query::{Asker, Cause, Standing, Standings, Trouble};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::Arc;
@@ -16,10 +17,11 @@ const OUTPUT_MAX: usize = 2048;
 /// Rough size in bytes of a row.
 const ROW: usize = 512;
 
-pub(super) fn standings(rows: &[Standing], encoding: &Encoding) -> Vec<u8> {
+pub(super) fn standings(Standings { rows, partial }: &Standings, encoding: &Encoding) -> Encoded {
     let with_history = encoding.form == Form::History;
     let shown = Each(rows.iter().map(|standing| WireStanding::of(standing, with_history)));
-    go::to_vec(&shown, encoding.pretty, rows.len() * ROW + 2)
+    let body = go::to_vec(&shown, encoding.pretty, rows.len() * ROW + 2);
+    Encoded { headers: if *partial { &[(PARTIAL, "true")] } else { &[] }, ..Encoded::json(body) }
 }
 
 pub(super) fn troubles(rows: &[Trouble], pretty: bool) -> Vec<u8> {
