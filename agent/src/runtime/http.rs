@@ -231,7 +231,9 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
     if facts.config.ui.enabled && !head.uri.path().starts_with("/v1/") {
         let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let (method, known) = (Method::parse(head.method.as_str()), header(header::IF_NONE_MATCH));
-        if let Some(reply) = Box::pin(page::answer(&facts.config.ui, method, head.uri.path(), known)).await {
+        if let Some(reply) =
+            Box::pin(page::answer(&facts.config.ui, &page::about(&facts.config), method, head.uri.path(), known)).await
+        {
             return respond(answer::finish(reply, facts), wants_gzip(header(header::ACCEPT_ENCODING)));
         }
     }

@@ -4,7 +4,7 @@
 //! Addresses of Consul's page lead to the same things.
 
 use crate::call::{Method, Reply};
-use crate::config::UiConfig;
+use crate::config::{Resolved, UiConfig};
 use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
@@ -31,8 +31,16 @@ const VIEWS: [&str; 6] = ["services", "nodes", "keys", "changes", "cluster", "ac
 /// Maximum size of a file in the directory, in bytes.
 const SIZE_MAX: u64 = 16 << 20;
 
+/// What the page must know before it has a token, as attributes of its document. Neither name can hold a quote.
+#[must_use]
+pub fn about(config: &Resolved) -> String {
+    let (datacenter, domain) = (&config.datacenter, config.dns_config.domain.trim_end_matches('.'));
+    let acl = if config.acl.enabled { "on" } else { "" };
+    format!(r#"data-dc="{datacenter}" data-domain="{domain}" data-acl="{acl}""#)
+}
+
 /// Answers a request for the page; `None` if it is for something else. `known`: the version that the browser has.
-pub async fn answer(config: &UiConfig, method: Method, path: &str, known: &str) -> Option<Reply> {
+pub async fn answer(config: &UiConfig, about: &str, method: Method, path: &str, known: &str) -> Option<Reply> {
     let reads = matches!(method, Method::Get | Method::Head);
     if !config.enabled || !reads {
         return None;
@@ -48,7 +56,7 @@ pub async fn answer(config: &UiConfig, method: Method, path: &str, known: &str) 
             None => built_in(rest),
         },
     };
-    let content = if name == DOCUMENT { moved(&content, &config.path) } else { content };
+    let content = if name == DOCUMENT { filled(&content, &config.path, about) } else { content };
     Some(shown(&name, &content, known))
 }
 
@@ -97,9 +105,9 @@ async fn read(path: &Path) -> Option<Vec<u8>> {
     tokio::fs::read(path).await.ok()
 }
 
-/// The document with the addresses of its files, for a page that is not where it is by default.
-fn moved(document: &[u8], path: &str) -> Cow<'static, [u8]> {
-    let text = String::from_utf8_lossy(document);
+/// The document with the addresses of its files, and what it must know about the agent.
+fn filled(document: &[u8], path: &str, about: &str) -> Cow<'static, [u8]> {
+    let text = String::from_utf8_lossy(document).replace("data-agent", about);
     Cow::Owned(text.replace("\"/ui/", &format!("\"{path}")).into_bytes())
 }
 
@@ -137,7 +145,7 @@ mod tests {
     }
 
     async fn get(config: &UiConfig, path: &str) -> Option<(u16, String, String)> {
-        let reply = answer(config, Method::Get, path, "").await?;
+        let reply = answer(config, "", Method::Get, path, "").await?;
         let of = |name| reply.header(name).unwrap_or_default().to_owned();
         let body = String::from_utf8(reply.body.to_vec()).expect("text");
         Some((reply.status, of("content-type") + &of("location"), body))
@@ -170,7 +178,7 @@ mod tests {
             ("dc1/acls/tokens/1", "access"),
             ("dc1/intentions", ""),
         ] {
-            let reply = answer(&config(), Method::Get, &format!("/ui/{theirs}"), "").await.expect("an answer");
+            let reply = answer(&config(), "", Method::Get, &format!("/ui/{theirs}"), "").await.expect("an answer");
             let to = reply.header("location").map(str::to_owned);
             assert_eq!((reply.status, to), (307, Some(format!("/ui/{ours}"))), "{theirs}");
         }
@@ -178,9 +186,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_browser_keeps_what_has_not_changed() {
-        let first = answer(&config(), Method::Get, "/ui/page.css", "").await.expect("a file");
+        let first = answer(&config(), "", Method::Get, "/ui/page.css", "").await.expect("a file");
         let version = first.header("etag").expect("a version");
-        let again = answer(&config(), Method::Get, "/ui/page.css", version).await.expect("a file");
+        let again = answer(&config(), "", Method::Get, "/ui/page.css", version).await.expect("a file");
         assert_eq!((again.status, again.body.len()), (304, 0));
         assert_eq!(first.header("content-security-policy"), Some(POLICY));
     }
