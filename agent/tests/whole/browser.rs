@@ -50,6 +50,9 @@ impl Browser {
             "--disable-background-networking",
             "--disable-component-update",
             "--disable-sync",
+            "--disable-dev-shm-usage",
+            "--no-proxy-server",
+            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
             "--lang=en",
         ]);
         command.arg(format!("--user-data-dir={}", profile.display()));
@@ -72,8 +75,7 @@ impl Browser {
         });
         let (session, profile) = (String::new(), profile.to_owned());
         let mut browser = Self { child, orders, answers, session, next: 0, clicks: 0, messages: Vec::new(), profile };
-        let targets = browser.order("Target.getTargets", json!({}));
-        let page = targets["targetInfos"].as_array().unwrap().iter().find(|target| target["type"] == "page").unwrap();
+        let page = browser.order("Target.createTarget", json!({"url": "about:blank"}));
         let attached = browser.order("Target.attachToTarget", json!({"targetId": page["targetId"], "flatten": true}));
         browser.session = attached["sessionId"].as_str().unwrap().to_owned();
         for domain in ["Runtime.enable", "Log.enable", "Page.enable"] {
@@ -83,6 +85,12 @@ impl Browser {
     }
 
     fn order(&mut self, method: &str, params: Value) -> Value {
+        let answer = self.attempt(method, params);
+        assert!(answer["error"].is_null(), "{method}: {answer}");
+        answer["result"].clone()
+    }
+
+    fn attempt(&mut self, method: &str, params: Value) -> Value {
         self.next += 1;
         let mut order = json!({"id": self.next, "method": method, "params": params});
         if !self.session.is_empty() {
@@ -92,8 +100,7 @@ impl Browser {
         loop {
             let answer = self.answers.recv_timeout(TIMEOUT).unwrap_or_else(|_| panic!("no answer to {method}"));
             if answer["id"] == self.next {
-                assert!(answer["error"].is_null(), "{method}: {answer}");
-                return answer["result"].clone();
+                return answer;
             }
             self.listen(&answer);
         }
@@ -120,7 +127,9 @@ impl Browser {
     /// Opens an address, as if it was typed.
     pub fn open(&mut self, url: &str) {
         self.clicks = 0;
+        self.value("window.left = true");
         self.order("Page.navigate", json!({"url": url}));
+        self.until("!window.left && document.readyState === 'complete'");
     }
 
     /// The value of an expression of the page.
@@ -131,15 +140,17 @@ impl Browser {
         answer["result"]["value"].clone()
     }
 
-    /// Waits until an expression is true.
+    /// Waits until an expression is true. A look may fail meanwhile: an element is not there yet, or the page is being replaced.
     pub fn until(&mut self, expression: &str) {
-        let mut rounds = 0;
-        while self.value(&format!("Boolean({expression})")) != true {
-            let shown = self.value("document.body?.innerText");
-            assert!(rounds < ROUNDS_MAX, "{expression} did not come true; the page shows {shown}");
-            rounds += 1;
-            self.value("new Promise(done => setTimeout(done, 20))");
+        let look = format!("new Promise(done => setTimeout(done, 20)).then(() => !!({expression})).catch(() => false)");
+        for _ in 0..ROUNDS_MAX {
+            let answer = self.attempt("Runtime.evaluate", json!({"expression": look, "awaitPromise": true}));
+            if answer["result"]["result"]["value"] == true {
+                return;
+            }
         }
+        let shown = self.value("document.body?.innerText");
+        panic!("{expression} did not come true; the page shows {shown}, the console {:?}", self.messages);
     }
 
     /// Waits until the page shows a text.
@@ -147,20 +158,23 @@ impl Browser {
         self.until(&format!("document.body?.innerText.includes({})", Value::from(text)));
     }
 
-    /// Clicks on the first link, button or row that has this text.
+    /// Clicks on the first link or button that has this text, once it can be used.
     pub fn click(&mut self, text: &str) {
         let found = format!(
-            "[...document.querySelectorAll('a, button, li')].find(e => e.textContent.trim().startsWith({}) && e.offsetParent)",
+            "[...document.querySelectorAll('a, button:enabled')].find(e => e.textContent.trim().startsWith({}) && e.offsetParent)",
             Value::from(text)
         );
-        self.until(&found);
-        let place = self.value(&format!(
-            "(e => {{ e.scrollIntoView({{ block: 'center' }}); const b = e.getBoundingClientRect(); \
-             return [b.x + Math.min(b.width / 2, 20), b.y + b.height / 2]; }})({found})"
-        ));
-        for kind in ["mouseMoved", "mousePressed", "mouseReleased"] {
-            let button = if kind == "mouseMoved" { "none" } else { "left" };
-            let event = json!({"type": kind, "x": place[0], "y": place[1], "button": button, "clickCount": 1});
+        let mut pointed = || {
+            self.until(&format!("window.aim = {found}"));
+            self.value("aim.scrollIntoView({ block: 'center' })");
+            let place = self.value("(b => [b.x + b.width / 2, b.y + b.height / 2])(aim.getBoundingClientRect())");
+            self.order("Input.dispatchMouseEvent", json!({"type": "mouseMoved", "x": place[0], "y": place[1]}));
+            // What the page has heard meanwhile may have moved it.
+            (self.value(&format!("{found}?.matches(':hover')")) == true).then_some(place)
+        };
+        let place = (0..ROUNDS_MAX).find_map(|_| pointed()).unwrap_or_else(|| panic!("{text} is covered"));
+        for kind in ["mousePressed", "mouseReleased"] {
+            let event = json!({"type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1});
             self.order("Input.dispatchMouseEvent", event);
         }
         self.clicks += 1;

@@ -3,8 +3,21 @@
 use crate::browser::Browser;
 use crate::cluster::{Agent, Cluster, until};
 use nix::sys::signal::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
+
+const DESK: (u32, u32) = (1280, 900);
+/// The flags of a lock, which no number of JavaScript holds.
+const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
+
+fn browser(cluster: &Cluster) -> Option<Browser> {
+    let Some(mut browser) = Browser::start(&cluster.dir.join("browser")) else {
+        eprintln!("not tried: there is no Chromium on PATH");
+        return None;
+    };
+    browser.look(DESK, false);
+    Some(browser)
+}
 
 /// Where pictures of the views go, for people to look at.
 fn pictures() -> PathBuf {
@@ -22,7 +35,7 @@ async fn register(cluster: &Cluster, agent: &Agent, (service, node): (&str, &str
     assert_eq!(cluster.put(agent, "/v1/catalog/register", body).await.unwrap().0, 200);
 }
 
-/// A shop in which one certificate has expired, and three servers.
+/// A shop in which one certificate has expired and one disk is nearly full, and three servers.
 async fn shop(cluster: &Cluster) -> Vec<Agent> {
     let join: Vec<String> = (1..=3).map(|host| format!("-retry-join={}", cluster.ip(host))).collect();
     let flags: Vec<&str> =
@@ -32,7 +45,7 @@ async fn shop(cluster: &Cluster) -> Vec<Agent> {
     cluster.leader(&servers).await;
     until("the journal to begin", async || {
         let changes = cluster.json(&servers[0], "/v1/changes?kind=server").await;
-        (changes[0]["To"] == "leads").then_some(())
+        changes.as_array()?.iter().any(|change| change["To"] == "leads").then_some(())
     })
     .await;
     for node in ["shop-1", "shop-2", "shop-3"] {
@@ -42,8 +55,13 @@ async fn shop(cluster: &Cluster) -> Vec<Agent> {
     for node in ["shop-1", "shop-2"] {
         register(cluster, &servers[0], ("payments", node), ("critical", "HTTP 503: certificate has expired")).await;
     }
-    for (key, value) in [("config/web/workers", "8"), ("config/web/<img src=x>", "<i>text</i>")] {
-        let path = format!("/v1/kv/{}", key.replace('<', "%3C").replace('>', "%3E").replace(' ', "%20"));
+    let disk = json!({"Name": "disk", "Status": "warning", "Output": "/var is 93 % full"});
+    let body = json!({"Node": "shop-3", "Address": "10.20.1.51", "Check": disk}).to_string();
+    assert_eq!(cluster.put(&servers[0], "/v1/catalog/register", body).await.unwrap().0, 200);
+    for (key, value) in
+        [("flags/checkout", "on"), ("config/web/workers", "8"), ("config/web/<img src=x>", "<i>text</i>")]
+    {
+        let path = format!("/v1/kv/{}?flags={FLAGS}", key.replace('<', "%3C").replace('>', "%3E").replace(' ', "%20"));
         assert_eq!(cluster.put(&servers[0], &path, value).await.unwrap().0, 200);
     }
     servers
@@ -52,18 +70,14 @@ async fn shop(cluster: &Cluster) -> Vec<Agent> {
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_find_what_they_came_for() {
     let cluster = Cluster::new();
-    let Some(mut browser) = Browser::start(&cluster.dir.join("browser")) else {
-        eprintln!("not tried: there is no Chromium on PATH");
-        return;
-    };
+    let Some(mut browser) = browser(&cluster) else { return };
     let mut servers = shop(&cluster).await;
-    let (asked, leader) = (servers[0].url("/ui/"), cluster.leader(&servers).await);
-    browser.look((1280, 900), false);
 
-    // What is broken, why, since when, and what has changed: at first sight.
-    browser.open(&asked);
+    // What is broken, why, since when, who leads, and what has changed: at first sight.
+    browser.open(&servers[0].url("/ui/"));
     for text in [
-        "1 thing is wrong",
+        "2 things are wrong",
+        "touches payments, web",
         "payments",
         "2 of 3 instances",
         "certificate has expired",
@@ -73,8 +87,8 @@ async fn readers_find_what_they_came_for() {
     ] {
         browser.shows(text);
     }
-    browser.shows(&format!("{} leads", servers[leader].name));
-    assert_eq!((browser.clicks, browser.value("document.title").as_str().unwrap()), (0, "(1) now – lictor"));
+    browser.until("/(atlas|boreas|castor) leads/.test(vital.innerText) && document.title === '(2) now – lictor'");
+    assert_eq!(browser.clicks, 0);
 
     // From a name to an address, and from an address to its service, by keyboard.
     browser.press("/");
@@ -86,35 +100,87 @@ async fn readers_find_what_they_came_for() {
     browser.press("/");
     browser.until("document.getElementById('find').open");
     browser.write("10.20.1.51:81");
-    browser.until("document.querySelector('#find li').innerText.startsWith('web on shop-3')");
+    browser.until("document.querySelector('#find').innerText.includes('web on shop-3')");
+    browser.press("Escape");
+    browser.press("/");
+    browser.until("document.getElementById('find').open");
+    browser.write("<i>te");
+    browser.shows("config/web/<img src=x>");
     browser.press("Escape");
     assert_eq!(browser.clicks, 0);
 
     a_key_is_changed(&cluster, &servers[0], &mut browser).await;
 
-    // What others wrote stays text, wherever it stands.
-    browser.open(&servers[0].url("/ui/services"));
-    browser.shows("<b>bold</b>");
-    assert_eq!(browser.value("document.querySelectorAll('main img, main i:not([class]), td b').length"), 0);
-    every_view_is_pictured(&servers[0], &mut browser);
-    assert_eq!(browser.messages, [""; 0], "the console is silent");
+    a_folder_is_deleted_and_comes_back(&cluster, &servers[0], &mut browser).await;
+    rows_stay_under_the_focus(&cluster, &servers[0], &mut browser).await;
+    for (name, path, text) in [
+        ("now", "", "Where"),
+        ("services", "services", "<b>bold</b>"),
+        ("service", "dc1/services/payments/instances", "payments.service.consul"),
+        ("nodes", "nodes", "shop-1"),
+        ("node", "nodes/shop-3", "no agent runs there"),
+        ("keys", "dc1/kv/config/web/workers/edit", "Changed"),
+        ("changes", "changes", "<img src=x>"),
+        ("cluster", "cluster", "servers are well"),
+        ("nothing-found", "services?q=nope", "No services fit “nope”"),
+    ] {
+        browser.open(&servers[0].url(&format!("/ui/{path}")));
+        pictured(&mut browser, name, text);
+    }
+    servers_fail(&cluster, &mut servers, &mut browser).await;
+}
 
-    // A server that is frozen is named in every view.
-    browser.look((1280, 900), false);
-    browser.open(&asked);
-    let frozen = (1..3).find(|at| *at != leader).unwrap();
+async fn servers_fail(cluster: &Cluster, servers: &mut [Agent], browser: &mut Browser) {
+    let frozen = if cluster.leader(servers).await == 1 { 2 } else { 1 };
+    browser.press("6");
     servers[frozen].signal(Signal::SIGSTOP);
-    browser.shows(&format!("{} is silent", servers[frozen].name));
-    // Without a majority there is no leader, and the page says since when.
-    let other = (1..3).find(|at| *at != frozen).unwrap();
-    servers[other].kill();
-    browser.shows("No server leads since ");
-    browser.shows("payments");
-    browser.picture(&pictures().join("no-leader.png"));
-    browser.open(&servers[0].url("/ui/cluster"));
-    browser.shows("more must come back before writes go on");
+    browser.until(&format!("vital.innerText.includes('{} is silent')", servers[frozen].name));
+    pictured(browser, "frozen", "2 of 3");
+
+    // Without a majority, also a new tab shows what is known, and that nothing can be written.
+    servers[3 - frozen].kill();
+    pictured(browser, "no-leader-cluster", "1\nmore must come back before writes go on");
+    browser.open(&servers[0].url("/ui/keys/config/web/workers"));
+    browser.until("edit.disabled");
+    for (key, text) in [("2", "payments"), ("3", "shop-1"), ("5", "was written"), ("1", "certificate has expired")] {
+        browser.press(key);
+        browser.shows(text);
+    }
+    pictured(browser, "no-leader", "No server leads since ");
     servers[frozen].signal(Signal::SIGCONT);
-    browser.shows("leads");
+    browser.until("!banner.innerText");
+
+    servers[0].signal(Signal::SIGSTOP);
+    browser.until("banner.innerText && document.body.className === 'old'");
+    pictured(browser, "stale", " since ");
+    assert_eq!(browser.messages, [""; 0], "the console is silent");
+    // The browser itself reports connections that fail.
+    servers[0].kill();
+    pictured(browser, "no-answer", "The agent does not answer");
+}
+
+async fn rows_stay_under_the_focus(cluster: &Cluster, server: &Agent, browser: &mut Browser) {
+    browser.press("2");
+    browser.shows("certificate has expired");
+    browser.press("j");
+    register(cluster, server, ("mail", "shop-1"), ("critical", "the queue is stuck")).await;
+    browser.until("document.querySelector('table').dataset.news === '1 new'");
+    register(cluster, server, ("web", "shop-1"), ("critical", "out of workers")).await;
+    browser.shows("out of workers");
+    assert_eq!(browser.value("document.activeElement.innerText"), "payments");
+    browser.value("document.activeElement.blur()");
+    browser.shows("the queue is stuck");
+}
+
+async fn a_folder_is_deleted_and_comes_back(cluster: &Cluster, server: &Agent, browser: &mut Browser) {
+    browser.click("config/web/");
+    browser.click("Delete all");
+    browser.click("Yes, delete 2 keys");
+    browser.shows("2 of 2 keys deleted");
+    assert_eq!(cluster.json(server, "/v1/kv/?keys").await, json!(["flags/checkout"]));
+    browser.press("u");
+    browser.shows("2 of 2 keys written back");
+    assert_eq!(cluster.json(server, "/v1/kv/config/web/workers").await[0]["Flags"], FLAGS);
 }
 
 /// Four clicks, or none: with a comparison, an undo, and care for what others write meanwhile.
@@ -130,16 +196,18 @@ async fn a_key_is_changed(cluster: &Cluster, server: &Agent, browser: &mut Brows
     browser.click("Save");
     browser.shows("Saved.");
     assert_eq!((browser.clicks, stored().await.as_str()), (4, "80"));
+    browser.until("document.querySelector('.value').innerText === '80'");
     browser.click("Undo");
     browser.shows("As it was.");
     assert_eq!(stored().await, "8");
 
+    browser.until("document.querySelector('.value').innerText === '8' && !edit.disabled");
     browser.press("e");
     browser.until("document.activeElement.id === 'draft'");
     browser.write("1");
-    assert_eq!(cluster.put(server, "/v1/kv/config/web/workers", "16").await.unwrap().0, 200);
+    assert_eq!(cluster.put(server, &format!("/v1/kv/config/web/workers?flags={FLAGS}"), "16").await.unwrap().0, 200);
+    pictured(browser, "clash", "Something else has written 16");
     browser.press("Ctrl Enter");
-    browser.shows("Something else has just written 16");
     assert_eq!(stored().await, "16", "nothing is overwritten in silence");
     browser.click("Go on with mine");
     browser.click("Save");
@@ -147,30 +215,83 @@ async fn a_key_is_changed(cluster: &Cluster, server: &Agent, browser: &mut Brows
     assert_eq!(stored().await, "81");
 }
 
-fn every_view_is_pictured(server: &Agent, browser: &mut Browser) {
-    let views = [
-        ("now", ""),
-        ("services", "services"),
-        ("service", "services/payments"),
-        ("nodes", "nodes"),
-        ("node", "nodes/atlas"),
-        ("keys", "keys/config/web/workers"),
-        ("changes", "changes"),
-        ("cluster", "cluster"),
-    ];
-    for (look, size, dark) in [("light", (1280, 900), false), ("dark", (1280, 900), true), ("phone", (390, 844), true)]
-    {
+/// Waits for a text, holds the view to the rules of all views, and keeps its pictures.
+fn pictured(browser: &mut Browser, name: &str, text: &str) {
+    browser.shows(text);
+    browser.until("document.querySelectorAll('h1').length === 1 && !document.querySelector('.bone')");
+    assert_eq!(browser.value("document.querySelectorAll('img, i, td b').length"), 0, "{name}: text stays text");
+    for (look, size, dark) in [("phone", (320, 720), true), ("dark", DESK, true), ("light", DESK, false)] {
         browser.look(size, dark);
-        for (name, path) in views {
-            browser.open(&server.url(&format!("/ui/{path}")));
-            browser.until("document.querySelector('h1') && !document.querySelector('.bone')");
-            assert_eq!(
-                browser.value(&format!("document.documentElement.scrollWidth > {}", size.0)),
-                false,
-                "{name} on a {look}"
-            );
-            assert_eq!(browser.value("document.querySelectorAll('h1').length"), 1, "{name}");
-            browser.picture(&pictures().join(format!("{name}-{look}.png")));
+        browser.picture(&pictures().join(format!("{name}-{look}.png")));
+        browser.until(&format!("document.documentElement.scrollWidth <= {}", size.0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tab_sees_what_its_token_may() {
+    const ROOT: &str = "5f0c1a52-0000-4000-8000-000000000001";
+    let cluster = Cluster::new();
+    let Some(mut browser) = browser(&cluster) else { return };
+    let acl =
+        format!("-hcl=acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{ROOT}\" }} }}");
+    let agent = cluster.agent(1, "atlas", &["-server", "-bootstrap-expect=1", "-ui", &acl]);
+    let put = async |path: &str, body: Value| -> Value {
+        let path = format!("/v1/{path}?token={ROOT}");
+        let taken = async || cluster.put(&agent, &path, body.to_string()).await.ok().filter(|reply| reply.0 == 200);
+        serde_json::from_str(&until("a write", taken).await.1).unwrap()
+    };
+    let rules = "service \"web\" { policy = \"read\" }\nnode_prefix \"\" { policy = \"read\" }";
+    put("acl/policy", json!({"Name": "web-reader", "Rules": rules})).await;
+    let few = put("acl/token", json!({"Description": "On call", "Policies": [{"Name": "web-reader"}]})).await;
+    put("session/create", json!({"Name": "nightly"})).await;
+    let enter = |browser: &mut Browser, secret: &str| {
+        browser.open(&agent.url("/ui/access"));
+        browser.until("(token.focus(), document.activeElement === token)");
+        browser.write(secret);
+        browser.press("Enter");
+    };
+
+    browser.open(&agent.url("/ui/"));
+    pictured(&mut browser, "no-token", "A tab without a token may not see all services, nodes, keys");
+    enter(&mut browser, ROOT);
+    pictured(&mut browser, "new-agent", "Nothing is registered yet");
+    for name in ["web", "payments"] {
+        put("catalog/register", json!({"Node": "shop-1", "Address": "10.20.1.49", "Service": {"Service": name}})).await;
+    }
+    pictured(&mut browser, "all-well", "2 services");
+    browser.click("Access");
+    browser.shows("nightly");
+    pictured(&mut browser, "access", "On call");
+    browser.click("web-reader");
+    pictured(&mut browser, "policy", "node_prefix");
+    let kept =
+        browser.value("JSON.stringify([localStorage, document.cookie, performance.getEntries(), main.innerText])");
+    assert!(!kept.to_string().contains(ROOT), "{kept}");
+
+    enter(&mut browser, few["SecretID"].as_str().unwrap());
+    browser.shows("1 service,");
+    pictured(&mut browser, "few-rights", "This token may not see all services.");
+    assert_eq!(browser.value("main.innerText.includes('payments')"), false);
+    assert_eq!(browser.messages, [""; 0], "the console is silent");
+    // The browser itself reports refusals.
+    enter(&mut browser, "unknown");
+    browser.shows("This token is refused");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_reads_fields_that_the_api_has_and_no_other_page_writes() {
+    let cluster = Cluster::new();
+    let agent = cluster.agent(1, "atlas", &["-server", "-bootstrap-expect=1", "-ui"]);
+    cluster.leader(std::slice::from_ref(&agent)).await;
+    let document = cluster.get(&agent, "/v1/openapi.json").await.unwrap().1;
+    let field = regex_lite::Regex::new(r"[\w)\]?]\.([A-Z]\w+)").unwrap();
+    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../ui")).unwrap() {
+        for found in field.captures_iter(&std::fs::read_to_string(file.unwrap().path()).unwrap()) {
+            assert!(document.contains(&format!("\"{}\":", &found[1])), "no answer has the field {}", &found[1]);
         }
+    }
+    for (origin, status) in [(agent.url(""), 200), ("http://other.example".to_owned(), 403)] {
+        let reply = cluster.http.put(agent.url("/v1/kv/a")).header("origin", origin).send().await.unwrap();
+        assert_eq!(reply.status(), status);
     }
 }
