@@ -308,7 +308,7 @@ pub enum Refused {
 }
 
 /// The end of a log, comparable only within one cluster: of two servers, the one with the greater end has every agreed
-/// entry that the other one has.
+/// entry that the other one has acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
     epoch: u128,

@@ -101,7 +101,7 @@ pub(super) enum Body {
         last: u64,
         suffix: Option<Suffix>,
     },
-    /// Phase 2a for the proposer's whole log, with what the acceptor lacks.
+    /// Phase 2a for the proposer's log, with what the acceptor lacks.
     Sync(Sequence, Suffix),
     /// Phase 2a for further entries.
     Accept(Sequence, Vec<Entry>),
@@ -132,10 +132,15 @@ pub(super) enum Body {
     /// The receiver lacks decided entries, and must fetch them before it can take part.
     Behind,
     Fetch,
-    Learn(Suffix),
+    /// `more`: further pieces follow without another `Fetch`.
+    Learn {
+        suffix: Suffix,
+        more: bool,
+    },
     State(Handle),
     Probe(u64),
-    Echo(u64),
+    /// `None`: nothing is lost, the sender is still at work.
+    Echo(Option<u64>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -247,7 +252,9 @@ impl Suffix {
 impl Body {
     fn entries(&self) -> &[Entry] {
         match self {
-            Self::Promise { suffix: Some(suffix), .. } | Self::Sync(_, suffix) | Self::Learn(suffix) => &suffix.entries,
+            Self::Promise { suffix: Some(suffix), .. } | Self::Sync(_, suffix) | Self::Learn { suffix, .. } => {
+                &suffix.entries
+            }
             Self::Accept(_, entries) => entries,
             _ => &[],
         }
@@ -292,8 +299,8 @@ impl Message {
                     && (decided..=NUMBER_MAX).contains(last)
                     && suffix.as_ref().is_none_or(|suffix| suffix.last() == suffix.after.max(*last))
             }
-            Body::Sync((_, counter), suffix) => *counter <= NUMBER_MAX && decided <= suffix.last(),
-            Body::Learn(suffix) => suffix.last() <= decided,
+            Body::Sync((_, counter), _) => *counter <= NUMBER_MAX,
+            Body::Learn { suffix, .. } => suffix.last() <= decided,
             Body::State(handle) => handle.is_sane() && handle.index <= decided && handle.ballot <= ballot,
             _ => true,
         };

@@ -34,6 +34,8 @@ pub(super) struct Disk {
     /// Totals of `queued`.
     bytes: usize,
     installs: usize,
+    /// Number of ticks for which the first of `queued` has been waited for.
+    stalled: u64,
     held: VecDeque<(Batch, Peer, Envelope)>,
 }
 
@@ -42,8 +44,13 @@ impl Disk {
         Self { durable, written: durable.vote, ..Self::default() }
     }
 
-    pub(super) const fn tick(&mut self) {
+    pub(super) fn tick(&mut self) {
         self.decided_is_due = true;
+        self.stalled += u64::from(!self.is_idle());
+    }
+
+    pub(super) const fn stalled(&self) -> u64 {
+        self.stalled
     }
 
     pub(super) const fn durable(&self) -> Content {
@@ -80,7 +87,7 @@ impl Disk {
     /// See [`Engine::stored`](crate::consensus::Engine::stored).
     pub(super) fn stored(&mut self, batch: Batch) -> Vec<(Peer, Envelope)> {
         for done in self.queued.drain(..self.queued.partition_point(|queued| queued.batch <= batch)) {
-            self.durable = done.content;
+            (self.durable, self.stalled) = (done.content, 0);
             self.bytes -= done.bytes;
             self.installs -= usize::from(done.installs);
         }

@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 /// Number of decided entries that a server may lack when it stands. With more, it learns them first, and one that has
 /// them is elected meanwhile if it can be.
 const LAG_MAX: u64 = 1024;
+/// Number of election timeouts for which the others wait for a candidate that writes its ballot.
+const WRITING_TIMEOUTS_MAX: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Election {
@@ -54,10 +56,14 @@ impl Paxos {
     pub(super) fn tick_election(&mut self) {
         let (now, timeout) = (self.now, self.config.election_ticks());
         self.election.others.retain(|_, (.., at)| now <= *at + timeout / 2);
+        let writes = self.proposer.is_some() && self.election.eligible.is_some() && !self.promise_is_durable();
+        if writes && self.disk.stalled() < WRITING_TIMEOUTS_MAX * timeout {
+            return self.tell_voters(Some(self.rank()));
+        }
         if !self.is_leaderless() || self.configuration.members.node(self.me).is_none() {
             return;
         }
-        let rank = self.rank();
+        let rank = self.is_eligible().then(|| self.rank());
         self.election.eligible = rank.map(|_| self.election.eligible.unwrap_or(now));
         // The others lose their leader at about the same time, and need a moment to tell their ranks.
         let waited = self.election.eligible.is_some_and(|since| now >= since + timeout / 3);
@@ -66,6 +72,10 @@ impl Paxos {
             let highest = others.map(|(_, ballot, _)| *ballot).max();
             return self.stand(highest.unwrap_or(0), None);
         }
+        self.tell_voters(rank);
+    }
+
+    fn tell_voters(&mut self, rank: Option<Rank>) {
         for voter in self.configuration.members.voters.clone() {
             if voter.engine != self.me {
                 let hears = self.election.others.contains_key(&voter.engine);
@@ -74,16 +84,15 @@ impl Paxos {
         }
     }
 
-    /// `None` unless this server could be elected now.
-    fn rank(&self) -> Option<Rank> {
+    const fn rank(&self) -> Rank {
+        Rank { priority: self.config.priority, decided: self.log.vote.decided, peer: self.me }
+    }
+
+    fn is_eligible(&self) -> bool {
         let hears = |peer| self.election.others.get(&peer).is_some_and(|(standing, ..)| standing.hears);
         let connected = self.configuration.majority(|peer| peer == self.me || hears(peer));
         let fit = self.configuration.members.is_voter(self.me) && self.disk.is_idle() && !self.learner.is_behind();
-        (connected && fit).then_some(Rank {
-            priority: self.config.priority,
-            decided: self.log.vote.decided,
-            peer: self.me,
-        })
+        connected && fit
     }
 
     /// Proposes with this server's next ballot that is above its own promise and above `known`.

@@ -4,7 +4,7 @@
 //! instance holds nothing but what a crash would take, so it can be replaced at any time.
 
 use super::codec::{Ballot, Body, Configuration, Entry, Header, Sequence, Suffix};
-use super::log::Log;
+use super::log::{Log, pieces};
 use super::storage::Lent;
 use crate::consensus::Peer;
 use omnipaxos::ballot_leader_election as theirs;
@@ -14,7 +14,7 @@ use omnipaxos::messages::sequence_paxos::{
 };
 use omnipaxos::util::{LogSync, SequenceNumber};
 use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The crate's id of every configuration: messages of other ones never reach it.
 const CONFIGURATION: u32 = 1;
@@ -24,9 +24,10 @@ pub(super) struct Instance {
     paxos: OmniPaxos<Entry, Lent>,
     storage: Lent,
     configuration: Configuration,
-    /// On a proposer: the acceptors whose promise it holds, and those of them that were sent its log.
+    /// On a proposer: the acceptors whose promise it holds.
     promised: BTreeSet<Peer>,
-    synced: BTreeSet<Peer>,
+    /// Those of them that were sent its log, with the number of the last message. The crate does not know of pieces.
+    synced: BTreeMap<Peer, Sequence>,
     /// What its `Prepare`s say.
     succeeds: Option<Ballot>,
 }
@@ -62,7 +63,7 @@ impl Instance {
         let mut paxos = storage.lend(log, || cluster.build_for_server(server, storage.clone())).ok()?;
         // It would ask all peers to prepare it again; `learner.rs` asks the leader, once that is known.
         paxos.take_outgoing_messages(&mut Vec::new());
-        let (promised, synced) = (BTreeSet::new(), BTreeSet::new());
+        let (promised, synced) = (BTreeSet::new(), BTreeMap::new());
         Some(Self { paxos, storage, configuration: configuration.clone(), promised, synced, succeeds: None })
     }
 
@@ -146,6 +147,7 @@ impl Instance {
             // A late one would cut off entries that this server has accepted since.
             Body::Sync(_, suffix) if log.vote.accepted == header.ballot && suffix.last() < log.last() => return None,
             Body::Sync(number, suffix) => {
+                let decided_idx = decided_idx.min(suffix.last() as usize);
                 let log_sync = log_sync(log, suffix)?;
                 PaxosMsg::AcceptSync(AcceptSync { n, seq_num: sequence(number), decided_idx, log_sync })
             }
@@ -167,40 +169,57 @@ impl Instance {
     pub(super) fn outgoing(&mut self, log: &Log) -> Vec<(Peer, Body)> {
         let mut messages = Vec::new();
         self.paxos.take_outgoing_messages(&mut messages);
-        messages.into_iter().filter_map(|message| self.own(log, message)).collect()
+        let mut outgoing = Vec::new();
+        for message in messages {
+            if let Message::SequencePaxos(PaxosMessage { to, msg, .. }) = message
+                && let Some(&to) =
+                    to.checked_sub(1).and_then(|place| self.configuration.members.voters.get(place as usize))
+            {
+                outgoing.extend(self.bodies(log, to.engine, msg).into_iter().map(|body| (to.engine, body)));
+            }
+        }
+        outgoing
     }
 
-    fn own(&mut self, log: &Log, message: Message<Entry>) -> Option<(Peer, Body)> {
-        let Message::SequencePaxos(PaxosMessage { to, msg, .. }) = message else { return None };
-        let to = self.configuration.members.voters.get(to.checked_sub(1)? as usize)?.engine;
-        let suffix = |sync: LogSync<Entry>| Suffix { after: sync.sync_idx as u64, entries: sync.suffix };
-        let number = |number: SequenceNumber| (number.session, number.counter);
-        let body = match msg {
-            // The crate would send all that the peer lacks in one message, however much that is.
+    /// The crate puts all that a peer lacks into one message, however much that is.
+    fn bodies(&mut self, log: &Log, to: Peer, message: PaxosMsg<Entry>) -> Vec<Body> {
+        // An acceptor that has accepted in a ballot must hold all that its proposer adopted, so that is never cut.
+        let cut = |entries| pieces(entries, |entry| entry.ballot == log.vote.promised).into_iter();
+        match message {
             PaxosMsg::Promise(Promise { log_sync: Some(sync), .. })
             | PaxosMsg::AcceptSync(AcceptSync { log_sync: sync, .. })
                 if !log.is_near(sync.sync_idx as u64) =>
             {
-                Body::Behind
+                vec![Body::Behind]
             }
             PaxosMsg::Prepare(Prepare { n_accepted, accepted_idx, .. }) => {
-                Body::Prepare { accepted: n_accepted.n, last: accepted_idx as u64, succeeds: self.succeeds }
+                vec![Body::Prepare { accepted: n_accepted.n, last: accepted_idx as u64, succeeds: self.succeeds }]
             }
             PaxosMsg::Promise(Promise { n_accepted, accepted_idx, log_sync, .. }) => {
-                Body::Promise { accepted: n_accepted.n, last: accepted_idx as u64, suffix: log_sync.map(suffix) }
+                let suffix = log_sync.map(|sync| Suffix { after: sync.sync_idx as u64, entries: sync.suffix });
+                vec![Body::Promise { accepted: n_accepted.n, last: accepted_idx as u64, suffix }]
             }
-            PaxosMsg::AcceptSync(sync) => {
-                self.synced.insert(to);
-                Body::Sync(number(sync.seq_num), suffix(sync.log_sync))
+            PaxosMsg::AcceptSync(AcceptSync { seq_num, log_sync, .. }) => {
+                let (number, mut pieces) = ((seq_num.session, seq_num.counter), cut(log_sync.suffix));
+                let first = Suffix { after: log_sync.sync_idx as u64, entries: pieces.next().unwrap_or_default() };
+                self.synced.insert(to, number);
+                let rest = pieces.filter_map(|piece| Some(Body::Accept(self.next_number(to)?, piece)));
+                std::iter::once(Body::Sync(number, first)).chain(rest).collect()
             }
-            PaxosMsg::AcceptDecide(accept) if self.synced.contains(&to) => {
-                Body::Accept(number(accept.seq_num), accept.entries)
+            PaxosMsg::AcceptDecide(accept) => {
+                cut(accept.entries).filter_map(|piece| Some(Body::Accept(self.next_number(to)?, piece))).collect()
             }
-            PaxosMsg::Decide(decide) if self.synced.contains(&to) => Body::Decide(number(decide.seq_num)),
-            PaxosMsg::Accepted(accepted) => Body::Accepted { last: accepted.accepted_idx as u64 },
-            PaxosMsg::PrepareReq(_) => Body::PrepareAgain,
-            _ => return None,
-        };
-        Some((to, body))
+            PaxosMsg::Decide(_) => self.next_number(to).map(Body::Decide).into_iter().collect(),
+            PaxosMsg::Accepted(accepted) => vec![Body::Accepted { last: accepted.accepted_idx as u64 }],
+            PaxosMsg::PrepareReq(_) => vec![Body::PrepareAgain],
+            _ => Vec::new(),
+        }
+    }
+
+    /// `None` if the acceptor was not sent the log, and can use nothing that follows it.
+    fn next_number(&mut self, to: Peer) -> Option<Sequence> {
+        let (session, counter) = self.synced.get_mut(&to)?;
+        *counter += 1;
+        Some((*session, *counter))
     }
 }

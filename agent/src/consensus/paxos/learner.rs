@@ -15,9 +15,12 @@
 
 use super::Paxos;
 use super::codec::{Body, Handle, Header, Suffix};
-use super::log::PIECE_BYTES_MAX;
+use super::log::pieces;
 use crate::consensus::{MEMBERS_MAX, Peer};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Maximum size of the entries that answer one `Fetch`, unless it is a single one.
+const FETCH_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Learner {
@@ -37,6 +40,8 @@ struct Source {
     /// The tick and the number of steps at which it last showed that something is missing.
     at: u64,
     steps: u64,
+    /// The tick at which it was chosen, or last answered.
+    answered: u64,
 }
 
 impl Learner {
@@ -60,9 +65,17 @@ impl Learner {
 impl Paxos {
     /// A peer has something that is missing here. It may be on its way.
     pub(super) fn lacks(&mut self, peer: Peer) {
-        if !self.learner.is_behind() || self.learner.asks(peer) || self.leader() == Some(peer) {
-            self.learner.source = Some(Source { peer, at: self.now, steps: self.learner.steps });
-        }
+        let answered = match self.learner.source {
+            Some(source) if source.peer == peer => source.answered,
+            // A peer that is heard may still be out of reach, and then another one takes its place.
+            Some(source)
+                if self.leader() != Some(peer) && self.now < source.answered + 2 * self.config.election_ticks() =>
+            {
+                return;
+            }
+            _ => self.now,
+        };
+        self.learner.source = Some(Source { peer, at: self.now, steps: self.learner.steps, answered });
     }
 
     pub(super) fn tick_learner(&mut self) {
@@ -75,15 +88,17 @@ impl Paxos {
         }
     }
 
-    pub(super) fn on_probe(&mut self, from: Peer, steps: u64) {
+    pub(super) fn on_probe(&mut self, from: Peer, header: Header, steps: u64) {
+        self.hear_learner(from, header);
         let waits = self.instance.as_ref().is_some_and(|instance| instance.keeps_waiting(from));
-        if !waits && !self.learner.sending_state.contains(&from) {
-            self.send_unless_held(from, Body::Echo(steps));
-        }
+        let done = !waits && !self.learner.sending_state.contains(&from);
+        self.send_unless_held(from, Body::Echo(done.then_some(steps)));
     }
 
-    pub(super) fn on_echo(&mut self, from: Peer, header: Header, steps: u64) {
-        if steps == self.learner.steps {
+    pub(super) fn on_echo(&mut self, from: Peer, header: Header, steps: Option<u64>) {
+        let Some(source) = self.learner.source.as_mut().filter(|source| source.peer == from) else { return };
+        source.answered = self.now;
+        if steps == Some(self.learner.steps) {
             self.ask(from, header);
         }
     }
@@ -119,9 +134,7 @@ impl Paxos {
     }
 
     pub(super) fn on_fetch(&mut self, from: Peer, header: Header) {
-        if let Some(proposer) = &mut self.proposer {
-            proposer.holds(from, header.decided);
-        }
+        self.hear_learner(from, header);
         self.learner.waiting.remove(&from);
         if header.decided < self.log.vote.decided {
             self.teach(from, header.decided);
@@ -137,16 +150,21 @@ impl Paxos {
         }
     }
 
-    fn teach(&mut self, peer: Peer, after: u64) {
+    fn teach(&mut self, peer: Peer, mut after: u64) {
         if after >= self.log.start() {
-            let entries = self.log.decided(after, PIECE_BYTES_MAX).map(|(_, entry)| entry.clone()).collect();
-            self.send(peer, Body::Learn(Suffix { after, entries }));
+            let entries = self.log.decided(after, FETCH_BYTES_MAX).map(|(_, entry)| entry.clone());
+            let mut pieces = pieces(entries, |_| true).into_iter().peekable();
+            while let Some(entries) = pieces.next() {
+                let suffix = Suffix { after, entries };
+                after = suffix.last();
+                self.send(peer, Body::Learn { suffix, more: pieces.peek().is_some() });
+            }
         } else if self.learner.sending_state.len() < MEMBERS_MAX && self.learner.sending_state.insert(peer) {
             self.send(peer, Body::State(self.snapshot.clone()));
         }
     }
 
-    pub(super) fn on_learn(&mut self, from: Peer, header: Header, suffix: Suffix) {
+    pub(super) fn on_learn(&mut self, from: Peer, header: Header, suffix: Suffix, more: bool) {
         let last = suffix.last();
         // Every log begins with a snapshot.
         if (suffix.after.max(1)..last).contains(&self.log.vote.decided) && !self.is_congested() {
@@ -155,7 +173,7 @@ impl Paxos {
             if !news.entries.is_empty() {
                 self.log.replace(news);
             }
-            self.learnt(from, header, last);
+            self.learnt(from, header, last, more);
         }
     }
 
@@ -167,11 +185,11 @@ impl Paxos {
             if self.log.ballot(index) != Some(handle.ballot) {
                 self.install(handle);
             }
-            self.learnt(from, header, index);
+            self.learnt(from, header, index, false);
         }
     }
 
-    fn learnt(&mut self, from: Peer, header: Header, decided: u64) {
+    fn learnt(&mut self, from: Peer, header: Header, decided: u64, more: bool) {
         self.log.vote.decided = decided;
         self.follow(header.ballot);
         if self.snapshot.configuration.since > self.configuration.since {
@@ -180,11 +198,17 @@ impl Paxos {
         self.pass_stop_signs();
         self.learner.source = None;
         self.learner.step();
-        if decided < header.decided {
-            self.fetch(from);
-            self.lacks(from);
-        } else if self.leader() == Some(from) && self.configuration.members.node(self.me).is_some() {
+        let behind = decided < header.decided;
+        let follows = self.leader() == Some(from) && self.configuration.members.node(self.me).is_some();
+        // The entries of its own ballot a leader can send in phase 2, without a pause.
+        let near = !behind || self.log.ballot(decided) == Some(header.ballot);
+        if !more && follows && near {
             self.ask(from, header);
+        } else if !more && behind {
+            self.fetch(from);
+        }
+        if behind {
+            self.lacks(from);
         }
     }
 }

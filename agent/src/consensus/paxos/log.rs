@@ -5,10 +5,25 @@ use super::codec::{Ballot, Configuration, Entry, Record as _, Suffix, Vote};
 use crate::consensus::Write;
 use std::collections::VecDeque;
 
-/// Maximum size of the decided entries in one message, unless it holds a single one.
-pub(super) const PIECE_BYTES_MAX: usize = 512 << 10;
+/// Size of the entries at which a message is cut.
+const PIECE_BYTES_MAX: usize = 512 << 10;
 /// Maximum number of entries that are freed at once: few enough to cause no delay.
 const FREED_AT_ONCE: u64 = 2048;
+
+/// Cuts entries into messages, of which there is at least one. A message may end only with an entry that `may_end`.
+pub(super) fn pieces(entries: impl IntoIterator<Item = Entry>, may_end: impl Fn(&Entry) -> bool) -> Vec<Vec<Entry>> {
+    let (mut pieces, mut piece, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for entry in entries {
+        if bytes + entry.cost() > PIECE_BYTES_MAX && piece.last().is_some_and(&may_end) {
+            pieces.push(std::mem::take(&mut piece));
+            bytes = 0;
+        }
+        bytes += entry.cost();
+        piece.push(entry);
+    }
+    pieces.push(piece);
+    pieces
+}
 
 /// See the module documentation.
 #[derive(Debug, Default)]
@@ -72,9 +87,11 @@ impl Log {
         self.between(after, self.vote.decided).take_while(fits)
     }
 
-    /// Whether all entries after this index are here, and fit into one message.
+    /// Whether all entries after this index are here, and those that must travel in one message are few. Only what a
+    /// proposer has adopted from earlier ballots must.
     pub(super) fn is_near(&self, after: u64) -> bool {
-        after >= self.start() && self.bytes(after, self.vote.decided) <= PIECE_BYTES_MAX
+        let few = || self.bytes(after, self.vote.decided) <= PIECE_BYTES_MAX;
+        self.ballot(after) == Some(self.vote.promised) || (after >= self.start() && few())
     }
 
     /// Whether it ends with a stop sign that is not decided yet.

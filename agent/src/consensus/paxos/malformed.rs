@@ -54,10 +54,10 @@ pub(crate) fn envelopes() -> Seeds {
         ("read_at", 2, Body::ReadAt { ask: 7, index: 2 }),
         ("behind", 9, Body::Behind),
         ("fetch", 1, Body::Fetch),
-        ("learn", 4, Body::Learn(suffix)),
+        ("learn", 4, Body::Learn { suffix, more: false }),
         ("state", 9, Body::State(handle())),
         ("probe", 2, Body::Probe(1)),
-        ("echo", 2, Body::Echo(1)),
+        ("echo", 2, Body::Echo(Some(1))),
     ];
     bodies.map(|(name, decided, body)| (name, sealed(decided, body).encode().to_vec())).into()
 }

@@ -234,9 +234,9 @@ impl Paxos {
         match body {
             // What is decided holds in every configuration.
             Body::Fetch => self.on_fetch(from, header),
-            Body::Learn(suffix) => self.on_learn(from, header, suffix),
+            Body::Learn { suffix, more } => self.on_learn(from, header, suffix, more),
             Body::State(handle) => self.on_state(from, header, handle),
-            Body::Probe(steps) => self.on_probe(from, steps),
+            Body::Probe(steps) => self.on_probe(from, header, steps),
             Body::Echo(steps) => self.on_echo(from, header, steps),
             Body::ReadAt { ask, index } => self.turn.reads.push((ask, Index(index))),
 

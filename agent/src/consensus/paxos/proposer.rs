@@ -4,12 +4,13 @@
 use super::Paxos;
 use super::codec::{Ballot, Body, Entry, Header, Heartbeat, Value};
 use super::instance::Instance;
-use super::log::PIECE_BYTES_MAX;
 use crate::consensus::{ASKS_MAX, COMMAND_BYTES_MAX, Index, Peer, Refused};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Maximum size of the undecided entries, unless there is only one: phase 1 carries them all in one message.
 const UNDECIDED_BYTES_MAX: usize = COMMAND_BYTES_MAX;
+/// Number of election timeouts for which the proposer's disk alone may keep all writes waiting.
+const STALL_TIMEOUTS_MAX: u64 = 6;
 
 #[derive(Debug, Default)]
 pub(super) struct Proposer {
@@ -22,8 +23,6 @@ pub(super) struct Proposer {
     reads: VecDeque<Read>,
     /// The last transfer of leadership in this ballot.
     transfer: Option<Transfer>,
-    /// Size of the entries that were proposed since the last message was cut.
-    batched: usize,
 }
 
 /// What the proposer knows of another member.
@@ -58,11 +57,6 @@ struct Transfer {
 impl Proposer {
     pub(super) const fn has_transferred(&self) -> bool {
         self.transfer.is_some()
-    }
-
-    /// Notes that a member has the log up to this index.
-    pub(super) fn holds(&mut self, peer: Peer, index: u64) {
-        self.followers.entry(peer).and_modify(|follower| follower.holds = follower.holds.max(index));
     }
 
     /// What a follower has reached. The proposer itself has reached everything.
@@ -129,15 +123,18 @@ impl Paxos {
 
     /// Phase 2a.
     fn append(&mut self, entry: Entry) {
-        let (Some(instance), Some(proposer)) = (&mut self.instance, &mut self.proposer) else {
-            return self.log.append([entry]);
-        };
-        proposer.batched += entry.cost();
-        instance.propose(&mut self.log, entry);
-        // The crate merges the entries of one turn regardless of their size.
-        if proposer.batched > PIECE_BYTES_MAX {
-            proposer.batched = 0;
-            self.flush();
+        match &mut self.instance {
+            Some(instance) => instance.propose(&mut self.log, entry),
+            None => self.log.append([entry]),
+        }
+    }
+
+    /// A member asks for entries. Until it has reached this configuration, that is its only sign of life.
+    pub(super) fn hear_learner(&mut self, from: Peer, header: Header) {
+        if header.ballot <= self.log.vote.promised
+            && let Some(follower) = self.proposer.as_mut().and_then(|proposer| proposer.followers.get_mut(&from))
+        {
+            (follower.heard, follower.holds) = (self.now, follower.holds.max(header.decided));
         }
     }
 
@@ -147,11 +144,11 @@ impl Paxos {
         if round > proposer.round || accepted > self.log.last() {
             return Err(Refused::Malformed);
         }
-        proposer.holds(from, accepted.max(header.decided));
         if let Some(follower) = proposer.followers.get_mut(&from) {
             follower.heard = self.now;
             follower.round = follower.round.max(round);
             follower.accepted = follower.accepted.max(accepted);
+            follower.holds = follower.holds.max(accepted).max(header.decided);
         }
         Ok(())
     }
@@ -238,16 +235,20 @@ impl Paxos {
         self.hand_over();
     }
 
-    /// A proposer that no majority answers gives up, so that the servers that still hear it can elect another.
+    /// A proposer that no majority answers gives up, so that the servers that still hear it can elect another. So does one
+    /// whose disk is full or hangs while those of a majority work.
     pub(super) fn tick_proposer(&mut self) {
         let (now, durable) = (self.now, self.promise_is_durable());
+        let (timeout, own) = (self.config.election_ticks(), self.durably_accepted());
         let Some(proposer) = &mut self.proposer else { return };
         if !durable {
             // No follower was asked yet.
             proposer.followers.values_mut().for_each(|follower| follower.heard = now);
         }
         let heard = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.heard));
-        if now.saturating_sub(heard) > 2 * self.config.election_ticks() {
+        let ahead = |peer| proposer.followers.get(&peer).is_some_and(|follower| follower.accepted > own);
+        let hinders = self.disk.stalled() > STALL_TIMEOUTS_MAX * timeout && self.configuration.majority(ahead);
+        if now.saturating_sub(heard) > 2 * timeout || hinders {
             self.follow(self.log.vote.promised);
         } else if proposer.leads {
             self.grant(Some(self.log.vote.promised));

@@ -10,16 +10,16 @@ const FIVE: [u64; 5] = [1, 2, 3, 4, 5];
 fn the_living_server_with_the_highest_priority_is_elected() {
     for seed in 0..10 {
         let mut world = World::new(Paxos, 500 + seed, &FIVE, &[]);
+        world.slow_disks = FIVE.map(|id| (id, seed % 2 * 500)).into();
         for (id, priority) in [(2, 30), (1, 20), (4, 10)] {
             world.config.priority = priority;
             world.crash(id);
             world.start(id);
         }
         for expected in [2, 1, 4] {
-            assert!(world.run_until(2_000, settled));
+            assert!(world.run_until(5_000, settled));
             assert_eq!(world.leader(), Some(expected), "seed {seed}");
-            world.propose(expected).expect("led");
-            world.run(seed * 37);
+            world.run(1_000 + seed * 37);
             world.crash(expected);
         }
     }
@@ -70,6 +70,53 @@ fn the_leader_stays_while_the_voters_shrink_to_one_and_grow_again() {
     world.assert_survived(&[1, 2, 3]);
 }
 
+#[test]
+fn a_leader_whose_disk_hangs_makes_way_unless_the_others_hang_too() {
+    let (mut world, leader) = led(Paxos, 560, &[1, 2, 3], &[]);
+    world.slow_disks.insert(leader, 60_000);
+    world.propose(leader).expect("led");
+    assert!(world.run_until(5_000, |world| world.leader() != Some(leader) && settled(world)));
+    let next = world.leader().expect("settled");
+    world.slow_disks.insert(next, 60_000);
+    world.propose(next).expect("led");
+    world.run(10_000);
+    assert_eq!(world.leader(), Some(next), "it can still answer reads");
+}
+
+#[test]
+fn a_server_learns_new_members_from_a_peer_that_it_reaches() {
+    for seed in 0..10 {
+        let (mut world, leader) = led(Paxos, 580 + seed, &[1, 2, 3], &[4]);
+        let away = leader % 3 + 1;
+        world.crash(away);
+        world.engine(leader).change(&members(&[1, 2, 3], &[4])).expect("led");
+        world.run(500);
+        world.cut.extend((1..=4).map(|from| (from, leader)));
+        world.start(away);
+        assert!(world.run_until(5_000, |world| world.leader() != Some(leader) && settled(world)), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_slow_voter_that_was_away_takes_part_again_under_load() {
+    let (mut world, leader) = led(Paxos, 600, &[1, 2, 3], &[]);
+    let away = leader % 3 + 1;
+    world.slow_disks.insert(away, 15);
+    world.crash(away);
+    for round in 0..50 {
+        if round == 10 {
+            world.start(away);
+        }
+        world.propose_long(leader, 600_000).expect("led");
+        world.run(20);
+    }
+    world.crash(6 - leader - away);
+    let last = world.propose(leader).expect("led");
+    world.run(5);
+    assert_eq!(world.engine(away).status().last, world.engine(leader).status().last, "it gets undecided entries");
+    assert!(world.run_until(1_000, |world| world.acked.contains(&last)));
+}
+
 /// Leaders fall before their entries are decided, members change to any others, and old messages come back.
 fn turmoil(seed: u64) {
     let mut world = World::new(Paxos, seed, &[1, 2, 3], &[4, 5]);
@@ -80,7 +127,9 @@ fn turmoil(seed: u64) {
         world.run(pause);
         for id in FIVE {
             if world.servers[&id].engine.is_some() {
-                world.propose(id);
+                // Some are so large that what a server lacks is cut into pieces.
+                let length = if seed.is_multiple_of(5) && any == other { 300_000 } else { 0 };
+                world.propose_long(id, length);
             }
         }
         match (world.rng.below(120), world.leader()) {

@@ -97,6 +97,8 @@ pub(super) struct World {
     pub(super) largest_envelope: usize,
     /// Number of messages that brought a state.
     pub(super) states_sent: u64,
+    /// When the last bulk message arrives on each link. A network without losses keeps these in order.
+    bulk_arrives: BTreeMap<(u64, u64), u64>,
     leaders: BTreeMap<u64, u64>,
     pub(super) agreed: BTreeMap<u64, Bytes>,
     pub(super) acked: BTreeSet<Bytes>,
@@ -133,6 +135,7 @@ impl World {
             install_ms: 0,
             largest_envelope: 0,
             states_sent: 0,
+            bulk_arrives: BTreeMap::new(),
             leaders: BTreeMap::new(),
             agreed: BTreeMap::new(),
             acked: BTreeSet::new(),
@@ -389,7 +392,13 @@ impl World {
                 let later = self.now + self.rng.below(2_000);
                 self.at(later, Event::Envelope { from, to: to.0, envelope: envelope.clone(), state: state.clone() });
             }
-            self.at(self.now + delay, Event::Envelope { from, to: to.0, envelope, state });
+            let mut arrives = self.now + delay;
+            if envelope.is_bulk() && self.loss_percent == 0 {
+                let last = self.bulk_arrives.entry((from, to.0)).or_default();
+                arrives = arrives.max(*last);
+                *last = arrives;
+            }
+            self.at(arrives, Event::Envelope { from, to: to.0, envelope, state });
         }
     }
 
