@@ -75,7 +75,7 @@ export const blocked = () => live.phase !== 'live' || !!live.state.LeaderlessSin
 export const token = sessionStorage.lictorToken;
 export const request = (url, options) => fetch(url, { ...options, headers: { ...token && { 'X-Consul-Token': token }, ...options.headers } });
 // Flags have more bits than a number has here, so they are kept as text.
-export const send = (method, url, body) => request(url, { method, body: JSON.stringify(body)?.replace(/("Flags":)"(\d+)"/g, '$1$2') }).then(async reply => {
+export const send = (method, url, body) => request(url, { method, body: body?.buffer ?? JSON.stringify(body)?.replace(/("Flags":)"(\d+)"/g, '$1$2') }).then(async reply => {
   const text = await reply.text(), { ok, status, headers } = reply;
   return { ok, status, headers, value: /^[[{]/.test(text) ? JSON.parse(text.replace(/("Flags": ?)(\d+)/g, '$1"$2"')) : text };
 }).catch(() => ({ value: 'No answer: the outcome is unknown.' }));

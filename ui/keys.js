@@ -2,9 +2,13 @@
 import { $, a, ago, blocked, count, done, draw, enc, field, go, group, h, keyLink, link, more, need, p, search, send, still, toClipboard, twice } from './base.js';
 
 const FOLD = 200; // with more keys, folders fold, and only names are searched
-const decode = value => { try { return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(Uint8Array.from(atob(value || ''), c => c.charCodeAt())); } catch { return null; } };
+const bytes = value => Uint8Array.from(atob(value || ''), c => c.charCodeAt());
+const decode = value => { try { return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes(value)); } catch { return null; } };
 const encode = text => btoa(Array.from(new TextEncoder().encode(text), byte => String.fromCharCode(byte)).join(''));
-const path = key => '/v1/kv/' + enc(key), txn = (...ops) => send('PUT', '/v1/txn', ops.map(KV => ({ KV })));
+const path = key => '/v1/kv/' + enc(key), large = op => op.Value?.length > 5e5;
+// A value too large for a transaction goes alone.
+const put = op => send('PUT', `${path(op.Key)}?cas=${op.Index}&flags=${op.Flags || 0}`, bytes(op.Value)).then(reply => /^false/.test(reply.value) ? { value: 'It has changed.' } : reply);
+const txn = (...ops) => ops.some(large) ? !ops[1] && put(ops[0]) : send('PUT', '/v1/txn', ops.map(KV => ({ KV })));
 const write = ({ Key, Value, Flags }, Index = 0) => ({ Verb: 'cas', Key, Value, Flags, Index }), remove = row => ({ Verb: 'delete-cas', Key: row.Key, Index: row.ModifyIndex });
 // All names, with their values while they are few.
 export function stored() {
@@ -26,8 +30,8 @@ async function save() {
   if (saving) return;
   const { key, text, row } = draft, reply = await (saving = txn(write({ ...row, Key: key, Value: encode(text) }, row?.ModifyIndex))), made = reply.value.Results?.[0].KV;
   saving = null;
-  done(reply, 'Saved.', async () => done(await txn(row ? write(row, made.ModifyIndex) : remove(made)), 'As it was.'));
-  if (made) { draft = null; go(keyLink(key)); }
+  done(reply, 'Saved.', made && (async () => done(await txn(row ? write(row, made.ModifyIndex) : remove(made)), 'As it was.')));
+  if (reply.ok) { draft = null; go(keyLink(key)); }
 }
 function editor(now) {
   const was = decode(draft.row?.Value) ?? '', clash = !saving && now?.ModifyIndex !== draft.row?.ModifyIndex, off = clash || blocked();

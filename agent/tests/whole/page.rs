@@ -173,14 +173,19 @@ async fn rows_stay_under_the_focus(cluster: &Cluster, server: &Agent, browser: &
 }
 
 async fn a_folder_is_deleted_and_comes_back(cluster: &Cluster, server: &Agent, browser: &mut Browser) {
+    // In base64 this is too large for a transaction.
+    let (large, value) = ("/v1/kv/config/web/large", "line\n".repeat(90_000));
+    assert_eq!(cluster.put(server, large, value.clone()).await.unwrap().0, 200);
     browser.click("config/web/");
+    browser.shows("3 keys");
     browser.click("Delete all");
-    browser.click("Yes, delete 2 keys");
-    browser.shows("2 of 2 keys deleted");
+    browser.click("Yes, delete 3 keys");
+    browser.shows("3 of 3 keys deleted");
     assert_eq!(cluster.json(server, "/v1/kv/?keys").await, json!(["flags/checkout"]));
     browser.press("u");
-    browser.shows("2 of 2 keys written back");
+    browser.shows("3 of 3 keys written back");
     assert_eq!(cluster.json(server, "/v1/kv/config/web/workers").await[0]["Flags"], FLAGS);
+    assert!(cluster.get(server, &format!("{large}?raw")).await.unwrap().1 == value);
 }
 
 /// Four clicks, or none: with a comparison, an undo, and care for what others write meanwhile.
