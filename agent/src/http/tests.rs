@@ -370,7 +370,7 @@ fn the_agent_speaks_of_itself() {
     let (arch, os) = (std::env::consts::ARCH, std::env::consts::OS);
     let cpus = std::thread::available_parallelism().expect("known");
     let stats = format!(
-        r#"{{"agent":{{"check_monitors":"0","check_ttls":"2","checks":"2","services":"2"}},"build":{{"lictor":"{version}","version":"1.22.0"}},"consul":{{"bootstrap":"false","known_datacenters":"1","leader":"true","leader_addr":"127.0.0.1:8300","server":"true"}},"raft":{{"applied_index":"9","caught_up":"true","commit_index":"9","fsm_pending":"0","last_contact":"0","last_log_index":"9","num_peers":"0","protocol_version":"3","state":"Leader","term":"0","voters":"1"}},"runtime":{{"arch":"{arch}","cpu_count":"{cpus}","os":"{os}"}},"serf_lan":{{"encrypted":"false","failed":"0","health_score":"0","left":"0","members":"1"}}}}"#
+        r#"{{"agent":{{"check_monitors":"0","check_ttls":"2","checks":"2","services":"2"}},"build":{{"lictor":"{version}","version":"1.22.0"}},"consul":{{"bootstrap":"false","known_datacenters":"1","leader":"true","leader_addr":"127.0.0.1:8300","server":"true"}},"raft":{{"applied_index":"9","caught_up":"true","commit_index":"9","consensus":"none","fsm_pending":"0","last_contact":"0","last_log_index":"9","num_peers":"0","protocol_version":"3","state":"Leader","term":"0","voters":"1"}},"runtime":{{"arch":"{arch}","cpu_count":"{cpus}","os":"{os}"}},"serf_lan":{{"encrypted":"false","failed":"0","health_score":"0","left":"0","members":"1"}}}}"#
     );
     check(
         "GET /v1/agent/self",
