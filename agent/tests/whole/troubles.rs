@@ -18,6 +18,11 @@ fn names(rows: &Value, field: &str) -> Vec<String> {
     rows.as_array().unwrap().iter().map(|row| row[field].as_str().unwrap_or_default().to_owned()).collect()
 }
 
+/// How many leaders the journal tells of.
+async fn leaders(cluster: &Cluster, agent: &Agent) -> usize {
+    names(&cluster.json(agent, "/v1/changes?kind=server").await, "To").iter().filter(|to| *to == "leads").count()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_server_and_a_failing_check_are_told_by_every_agent_also_without_a_leader() {
     let cluster = Cluster::new();
@@ -25,6 +30,12 @@ async fn a_frozen_server_and_a_failing_check_are_told_by_every_agent_also_withou
     let client = cluster.client(4);
     cluster.up(&client).await;
     register(&cluster, &client, "web", "passing").await;
+    // An agent that sees no server yet answers at once, and would tell the catalog only the last status.
+    until("the passing check, and the journal", async || {
+        let checks = cluster.json(&servers[0], "/v1/health/checks/web").await;
+        (checks[0]["Status"] == "passing" && leaders(&cluster, &servers[0]).await > 0).then_some(())
+    })
+    .await;
     assert_eq!(cluster.put(&client, "/v1/agent/check/fail/service:web?note=out+of+paper", "").await.unwrap().0, 200);
     let wrong = until("the failing check", async || {
         let troubles = cluster.json(&client, "/v1/health/troubles").await;
@@ -43,11 +54,13 @@ async fn a_frozen_server_and_a_failing_check_are_told_by_every_agent_also_withou
     let (frozen, asked) = ((leader + 1) % 3, (leader + 2) % 3);
     servers[frozen].signal(Signal::SIGSTOP);
     let name = servers[frozen].name.clone();
-    until("the frozen server", async || {
-        let troubles = cluster.json(&client, "/v1/health/troubles?stale").await;
-        names(&troubles, "Node").contains(&name).then_some(())
-    })
-    .await;
+    for agent in [&client, &servers[asked]] {
+        until("the frozen server", async || {
+            let troubles = cluster.json(agent, "/v1/health/troubles?stale").await;
+            names(&troubles, "Node").contains(&name).then_some(())
+        })
+        .await;
+    }
     let state = cluster.json(&servers[asked], "/v1/status/servers").await;
     let of = |name: &str| state["Servers"].as_array().unwrap().iter().find(|server| server["Node"] == name).cloned();
     assert_eq!((&state["Leader"], &state["FailureTolerance"]), (&json!(servers[leader].name), &json!(0)));
@@ -77,8 +90,7 @@ async fn a_frozen_server_and_a_failing_check_are_told_by_every_agent_also_withou
     .await;
     let changes = cluster.json(&client, "/v1/changes?kind=check&about=web").await;
     assert_eq!((&changes[0]["From"], &changes[0]["To"]), (&json!("passing"), &json!("critical")));
-    let servers = names(&cluster.json(&client, "/v1/changes?kind=server").await, "To");
-    assert!(servers.iter().filter(|to| *to == "leads").count() >= 2, "{servers:?}");
+    until("the next leader", async || (leaders(&cluster, &client).await >= 2).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
