@@ -1,5 +1,6 @@
 //! The answer to a question: a pure function of a store. Independent of the encoding and of its limits.
 
+use crate::alias::Alias;
 use crate::message::Remark;
 use crate::name::{Asked, Subject};
 use crate::settings::Settings;
@@ -8,6 +9,7 @@ use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, SOA};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use lictor_catalog::Store;
+use std::cell::RefCell;
 use std::net::IpAddr;
 
 /// Maximum number of CNAMEs that are followed in a row, all into our own domain, as Consul does.
@@ -62,6 +64,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) room: Room,
     pub(crate) now_unix: u32,
     pub(crate) level: u8,
+    /// Collects the names that the answer points to and `store` does not cover.
+    pub(crate) aliases: &'a RefCell<Vec<Alias>>,
 }
 
 /// Answers `query` of `source`, whose meaning is `asked`. `store` must cover `asked.scope(..)`. `rng(n)` returns a
@@ -69,31 +73,12 @@ pub(crate) struct Ask<'a> {
 pub fn answer(
     store: &Store,
     settings: &Settings,
-    (query, asked, source): (&Query, &Asked, Option<IpAddr>),
+    question: (&Query, &Asked, Option<IpAddr>),
     room: Room,
     now_unix: u32,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
-    let ask = Ask {
-        store,
-        settings,
-        domain: asked.domain(settings),
-        owner: query.name(),
-        kind: query.query_type(),
-        source,
-        room,
-        now_unix,
-        level: 0,
-    };
-    match (&asked.subject, ask.kind) {
-        (_, RecordType::AXFR | RecordType::IXFR) => Answer::empty(ResponseCode::NotImp, false),
-        (Subject::Outside, _) => Answer::empty(ResponseCode::Refused, false),
-        (Subject::Reverse(address), _) => reverse::reverse(&ask, *address),
-        (Subject::Bad, _) if is_arpa(ask.owner) => ask.not_found(),
-        (_, RecordType::SOA) => servers::authority(&ask, rng),
-        (_, RecordType::NS) => servers::name_servers(&ask, rng),
-        _ => ask.look_up(asked, rng),
-    }
+    Ask::new(store, settings, question, room, now_unix, &RefCell::default()).answer(question.1, rng)
 }
 
 pub(crate) fn is_arpa(name: &Name) -> bool {
@@ -101,6 +86,30 @@ pub(crate) fn is_arpa(name: &Name) -> bool {
 }
 
 impl<'a> Ask<'a> {
+    pub(crate) fn new(
+        store: &'a Store,
+        settings: &'a Settings,
+        (query, asked, source): (&'a Query, &Asked, Option<IpAddr>),
+        room: Room,
+        now_unix: u32,
+        aliases: &'a RefCell<Vec<Alias>>,
+    ) -> Self {
+        let (domain, owner, kind) = (asked.domain(settings), query.name(), query.query_type());
+        Self { store, settings, domain, owner, kind, source, room, now_unix, level: 0, aliases }
+    }
+
+    pub(crate) fn answer(&self, asked: &Asked, rng: &mut impl FnMut(u64) -> u64) -> Answer {
+        match (&asked.subject, self.kind) {
+            (_, RecordType::AXFR | RecordType::IXFR) => Answer::empty(ResponseCode::NotImp, false),
+            (Subject::Outside, _) => Answer::empty(ResponseCode::Refused, false),
+            (Subject::Reverse(address), _) => reverse::reverse(self, *address),
+            (Subject::Bad, _) if is_arpa(self.owner) => self.not_found(),
+            (_, RecordType::SOA) => servers::authority(self, rng),
+            (_, RecordType::NS) => servers::name_servers(self, rng),
+            _ => self.look_up(asked, rng),
+        }
+    }
+
     fn look_up(&self, asked: &Asked, rng: &mut impl FnMut(u64) -> u64) -> Answer {
         match &asked.subject {
             // An address written in the name is the same everywhere.
@@ -171,14 +180,17 @@ impl<'a> Ask<'a> {
         records
     }
 
-    /// The addresses behind a name of our own domain, as far as `store` covers them.
+    /// The addresses behind a name of our own domain. One that `store` does not cover is left to the caller.
     pub(crate) fn follow(&self, target: &Name, ttl: u32) -> Vec<Record> {
         if self.level >= LEVELS_MAX {
             return Vec::new();
         }
         let asked = Asked::parse(target, RecordType::ANY, self.settings);
-        let covered = asked.scope(RecordType::ANY).is_none_or(|scope| self.store.covers(&scope));
-        if !covered || matches!(asked.subject, Subject::Outside | Subject::Reverse(_)) {
+        if matches!(asked.subject, Subject::Outside | Subject::Reverse(_)) {
+            return Vec::new();
+        }
+        if let Some(scope) = asked.scope(RecordType::ANY).filter(|scope| !self.store.covers(scope)) {
+            self.aliases.borrow_mut().push(Alias { target: target.clone(), scope, ttl, level: self.level });
             return Vec::new();
         }
         let inner = Ask {

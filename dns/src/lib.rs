@@ -6,6 +6,7 @@
 //! changed, and [`server`], which opens sockets, starts threads and tasks, and keeps replies.
 
 mod ages;
+mod alias;
 pub mod answer;
 pub mod message;
 pub mod name;

@@ -1,7 +1,8 @@
 //! Bytes in, bytes out: decodes a question, gets its answer, and decides the form of the reply. Used for both UDP and
 //! TCP.
 
-use crate::answer::{self, Answer};
+use crate::alias::{Alias, Draft};
+use crate::answer::{Answer, Ask};
 use crate::name::{Asked, Subject};
 use crate::recursion::Recursion;
 use crate::settings::Settings;
@@ -14,6 +15,7 @@ use hickory_proto::rr::{Name, Record};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Store, query};
+use std::cell::RefCell;
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 
@@ -87,7 +89,7 @@ pub struct Question {
     /// The header of the reply.
     metadata: Metadata,
     query: Query,
-    asked: Asked,
+    pub(crate) asked: Asked,
     edns: Option<Edns>,
     /// Whether the client takes signatures (DO).
     signed: bool,
@@ -110,7 +112,7 @@ pub enum Outcome {
 /// What must be waited for before a question can be answered.
 #[derive(Debug)]
 pub enum Needs {
-    /// A part of the catalog; [`finish`] then writes the reply.
+    /// A part of the catalog; [`resolve`] fetches it and writes the reply.
     Part(Scope),
     /// Other name servers; [`Question::pass_on`] or [`Question::complete`] then writes the reply.
     Recursion(Recursion),
@@ -125,11 +127,33 @@ pub fn respond<S: Source>(
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
 ) -> Outcome {
+    respond_traced(message, asker.into(), settings, source, rng, out).0
+}
+
+/// Which rows a response depends on.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Inputs {
+    /// At most those of [`Question::scope`].
+    OwnScope,
+    /// Also those of other names.
+    Aliases,
+}
+
+/// As [`respond`], and returns what the response depends on.
+pub(crate) fn respond_traced<S: Source>(
+    message: &[u8],
+    asker: Asker,
+    settings: &Settings,
+    source: &S,
+    rng: &mut impl FnMut(u64) -> u64,
+    out: &mut Vec<u8>,
+) -> (Outcome, Inputs) {
+    let mut inputs = Inputs::OwnScope;
     let mut question = match read(message, asker, settings) {
-        Read::Drop => return Outcome::Dropped,
+        Read::Drop => return (Outcome::Dropped, inputs),
         Read::Reply(reply) => {
             wire::write(&reply, true, out);
-            return Outcome::Replied;
+            return (Outcome::Replied, inputs);
         }
         Read::Ask(question) => question,
     };
@@ -138,15 +162,56 @@ pub fn respond<S: Source>(
         None => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
         Some(scope) => match source.load(&scope) {
             Ok(Some(store)) => {
-                question.stale = source.is_stale(&store);
                 question.report(source, &store);
-                finish(&question, Ok(&store), settings, now_unix, rng, out)
+                let mut draft = Draft::new(&question, &store, settings, now_unix, rng);
+                if !draft.is_complete() {
+                    inputs = Inputs::Aliases;
+                    draft.load(source);
+                }
+                let (complete, Draft { answer, stale, .. }) = (draft.is_complete(), draft);
+                question.stale = stale;
+                if !complete {
+                    return (Outcome::Waits(question, Needs::Part(scope)), inputs);
+                }
+                question.conclude(answer, settings, out)
             }
-            Ok(None) => return Outcome::Waits(question, Needs::Part(scope)),
+            Ok(None) => return (Outcome::Waits(question, Needs::Part(scope)), inputs),
             Err(unavailable) => finish(&question, Err(unavailable), settings, now_unix, rng, out),
         },
     };
-    finished.map_or_else(|recursion| Outcome::Waits(question, Needs::Recursion(recursion)), |()| Outcome::Replied)
+    match finished {
+        Ok(()) => (Outcome::Replied, inputs),
+        Err(recursion) => (Outcome::Waits(question, Needs::Recursion(recursion)), inputs),
+    }
+}
+
+/// Fetches the rows of `scope` and of the names that they point to, and writes the reply.
+///
+/// # Errors
+/// What recursors must be asked first.
+pub async fn resolve<S: Source>(
+    question: &mut Question,
+    scope: Scope,
+    settings: &Settings,
+    source: &S,
+    rng: &mut impl FnMut(u64) -> u64,
+    out: &mut Vec<u8>,
+) -> Result<(), Recursion> {
+    let rows = match source.load(&scope).transpose() {
+        Some(rows) => rows,
+        None => source.fetch(scope).await,
+    };
+    let now_unix = source.now_unix();
+    if let Ok(rows) = rows {
+        question.report(source, &rows);
+        let mut draft = Draft::new(question, &rows, settings, now_unix, rng);
+        if draft.fetch(source).await.is_ok() {
+            let Draft { answer, stale, .. } = draft;
+            question.stale = stale;
+            return question.conclude(answer, settings, out);
+        }
+    }
+    finish(question, Err(Unavailable), settings, now_unix, rng, out)
 }
 
 /// Writes the reply to a question once its part of the catalog was fetched, or could not be.
@@ -272,8 +337,9 @@ fn narrow(edns: &mut Edns) {
 }
 
 impl Question {
-    /// Tells the source what the client asks for, if that is there.
-    pub(crate) fn report<S: Source>(&self, source: &S, store: &Store) {
+    /// Notes whether the rows are stale, and tells the source what the client asks for, if that is there.
+    fn report<S: Source>(&mut self, source: &S, store: &S::Held) {
+        self.stale = self.stale || source.is_stale(store);
         if let (Some(client), Some(Scope::Service(name))) = (self.asker.address, self.scope())
             && query::instances(store, &name).next().is_some()
         {
@@ -296,8 +362,22 @@ impl Question {
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Result<(), Recursion> {
-        let question = (&self.query, &self.asked, self.source());
-        let answer = answer::answer(store, settings, question, self.fit(settings).room, now_unix, rng);
+        self.conclude(Draft::new(self, store, settings, now_unix, rng).answer, settings, out)
+    }
+
+    /// The inputs for answering from `store`.
+    pub(crate) fn context<'a>(
+        &'a self,
+        store: &'a Store,
+        settings: &'a Settings,
+        now_unix: u32,
+        aliases: &'a RefCell<Vec<Alias>>,
+    ) -> Ask<'a> {
+        Ask::new(store, settings, (&self.query, &self.asked, self.source()), self.fit(settings).room, now_unix, aliases)
+    }
+
+    /// Writes an answer, unless recursors must be asked first.
+    fn conclude(&self, answer: Answer, settings: &Settings, out: &mut Vec<u8>) -> Result<(), Recursion> {
         self.write(Recursion::of(answer, self.query.name(), &self.asked, settings)?, settings, out);
         Ok(())
     }

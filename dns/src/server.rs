@@ -201,14 +201,13 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
             Needs::Recursion(recursion) => return self.recurse(&question, recursion, settings, out).await,
             Needs::Part(scope) => scope,
         };
-        let fetched = tokio::time::timeout(FETCH_TIME, self.source.fetch(scope)).await.unwrap_or(Err(Unavailable));
-        question.stale = fetched.as_ref().is_ok_and(|held| self.source.is_stale(held));
-        if let Ok(held) = &fetched {
-            question.report(&*self.source, held);
-        }
-        let store = fetched.as_deref().map_err(|unavailable| *unavailable);
-        let (mut rng, now) = (rng(), self.source.now_unix());
-        let finished = message::finish(&question, store, settings, now, &mut |sides| rng.below(sides), out);
+        let mut rng = rng();
+        let draw = &mut |sides| rng.below(sides);
+        let resolving = message::resolve(&mut question, scope, settings, &*self.source, draw, out);
+        let resolved = tokio::time::timeout(FETCH_TIME, resolving).await;
+        let finished = resolved.unwrap_or_else(|_| {
+            message::finish(&question, Err(Unavailable), settings, self.source.now_unix(), draw, out)
+        });
         let Err(recursion) = finished else { return };
         // Slow recursors must not take the places of those that wait for the catalog.
         drop(place);

@@ -3,7 +3,7 @@
 //! The first random number of an answer chooses its first instance. Here it takes each value in turn, so that *n* replies show
 //! each of *n* instances first once.
 
-use crate::message::{self, Asker, Outcome, Read};
+use crate::message::{self, Asker, Inputs, Outcome, Read};
 use crate::settings::Settings;
 use crate::source::Source;
 use lictor_catalog::store::Scope;
@@ -97,7 +97,12 @@ impl Recent {
             }
             (Some(_), _) => rng(sides),
         };
-        let outcome = message::respond(message, asker, settings, source, &mut draw, out);
+        let (outcome, inputs) = message::respond_traced(message, asker, settings, source, &mut draw, out);
+        if inputs == Inputs::Aliases {
+            // The version of the question's own scope would not show a change of the other names.
+            self.replies.remove(question);
+            return outcome;
+        }
         // What nothing was drawn for is always the same.
         let (sides, begun) = drawn.unwrap_or((1, 0));
         if matches!(outcome, Outcome::Replied) && sides <= REPLIES_MAX && out.len() <= REPLY_MAX {

@@ -1,5 +1,6 @@
 //! Questions to real stores, over the whole way from bytes to bytes.
 
+mod aliases;
 mod answers;
 mod choice;
 mod edns;

@@ -1,0 +1,133 @@
+//! Completes answers in which an address is another name in the domain.
+//!
+//! Stub resolvers do not follow a CNAME, so the response must include its addresses (RFC 1034 §4.3.2). A partial store
+//! covers one name only; the rows of each further name come from the [`Source`].
+
+use crate::answer::{Answer, Ask};
+use crate::message::Question;
+use crate::settings::Settings;
+use crate::source::{Source, Unavailable};
+use crate::trim::points_to;
+use futures_util::future::join_all;
+use hickory_proto::rr::{Name, RData};
+use lictor_catalog::Store;
+use lictor_catalog::store::Scope;
+use std::cell::RefCell;
+use std::collections::HashMap;
+
+/// Maximum number of names that are fetched for one response. Further SRV targets get their addresses in later responses.
+const FETCHES_MAX: usize = 64;
+
+/// A name in the domain that an answer points to.
+pub(crate) struct Alias {
+    pub(crate) target: Name,
+    pub(crate) scope: Scope,
+    pub(crate) ttl: u32,
+    /// Number of CNAMEs that lead to it.
+    pub(crate) level: u8,
+}
+
+/// Where the records of an alias belong.
+#[derive(Clone, Copy, PartialEq)]
+enum Section {
+    Answer,
+    Additional,
+}
+
+/// An answer, and the aliases in it that are not resolved yet.
+pub(crate) struct Draft<'a> {
+    question: &'a Question,
+    settings: &'a Settings,
+    now_unix: u32,
+    aliases: Vec<(Alias, Section)>,
+    pub(crate) answer: Answer,
+    /// Whether any of its rows may be out of date.
+    pub(crate) stale: bool,
+}
+
+impl<'a> Draft<'a> {
+    pub(crate) fn new(
+        question: &'a Question,
+        store: &Store,
+        settings: &'a Settings,
+        now_unix: u32,
+        rng: &mut impl FnMut(u64) -> u64,
+    ) -> Self {
+        let aliases = RefCell::default();
+        let answer = question.context(store, settings, now_unix, &aliases).answer(&question.asked, rng);
+        let aliases = locate(aliases.into_inner(), &answer);
+        Self { question, settings, now_unix, aliases, answer, stale: question.stale }
+    }
+
+    pub(crate) const fn is_complete(&self) -> bool {
+        self.aliases.is_empty()
+    }
+
+    /// Resolves the aliases whose rows are available without waiting.
+    pub(crate) fn load<S: Source>(&mut self, source: &S) {
+        let mut missing = Vec::new();
+        while !self.is_complete() {
+            for (alias, section) in std::mem::take(&mut self.aliases) {
+                match source.load(&alias.scope) {
+                    Ok(Some(rows)) => self.resolve(&alias, section, source, &rows),
+                    Ok(None) | Err(Unavailable) => missing.push((alias, section)),
+                }
+            }
+        }
+        self.aliases = missing;
+    }
+
+    /// Resolves all aliases. Fails if the answer section would end in a bare CNAME, which clients take for "no address".
+    pub(crate) async fn fetch<S: Source>(&mut self, source: &S) -> Result<(), Unavailable> {
+        let mut budget = FETCHES_MAX;
+        loop {
+            self.load(source);
+            let aliases: Vec<_> = self.aliases.drain(..).take(budget).collect();
+            if aliases.is_empty() {
+                return Ok(());
+            }
+            budget -= aliases.len();
+            let fetches: Vec<_> = aliases.iter().map(|(alias, _)| source.fetch(alias.scope.clone())).collect();
+            for (rows, (alias, section)) in join_all(fetches).await.into_iter().zip(aliases) {
+                match rows {
+                    Ok(rows) => self.resolve(&alias, section, source, &rows),
+                    Err(Unavailable) if section == Section::Answer => return Err(Unavailable),
+                    Err(Unavailable) => {}
+                }
+            }
+        }
+    }
+
+    fn resolve<S: Source>(&mut self, alias: &Alias, section: Section, source: &S, rows: &S::Held) {
+        // Rows of another scope would yield the same alias again.
+        if !rows.covers(&alias.scope) {
+            return;
+        }
+        self.stale = self.stale || source.is_stale(rows);
+        let nested = RefCell::default();
+        let context = self.question.context(rows, self.settings, self.now_unix, &nested);
+        let records = Ask { level: alias.level, ..context }.follow(&alias.target, alias.ttl);
+        let is_used = |alias: &Alias| records.iter().any(|record| points_to(&record.data) == Some(&alias.target));
+        self.aliases.extend(nested.into_inner().into_iter().filter(is_used).map(|alias| (alias, section)));
+        match section {
+            Section::Answer => self.answer.answers.extend(records),
+            Section::Additional => self.answer.additionals.extend(records),
+        }
+    }
+}
+
+/// The section of each alias that the answer uses, once for each name.
+fn locate(aliases: Vec<Alias>, answer: &Answer) -> Vec<(Alias, Section)> {
+    if aliases.is_empty() {
+        return Vec::new();
+    }
+    let records = answer.answers.iter().chain(&answer.authorities).chain(&answer.additionals);
+    let mut sections: HashMap<&Name, Section> =
+        records.filter_map(|record| Some((points_to(&record.data)?, Section::Additional))).collect();
+    for record in &answer.answers {
+        if let RData::CNAME(target) = &record.data {
+            sections.insert(&target.0, Section::Answer);
+        }
+    }
+    aliases.into_iter().filter_map(|alias| sections.remove(&alias.target).map(|section| (alias, section))).collect()
+}
