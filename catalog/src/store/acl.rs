@@ -6,6 +6,7 @@ use crate::acl::{Level, Resource, Rights, Rule};
 use crate::command::{AclCommand, AclKey, AclRow};
 use crate::model::{AclPolicy, AclRole, AuthMethod, BindingRule, Grants, Index, Secret, Token};
 use imbl::OrdMap;
+use std::fmt;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -26,6 +27,13 @@ pub struct Acl {
     pub(crate) index: Index,
     /// When the first token that may do everything was made.
     pub(crate) bootstrapped: Index,
+}
+
+/// Without the rows, which hold secrets.
+impl fmt::Debug for Acl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Acl").field("index", &self.index).finish_non_exhaustive()
+    }
 }
 
 /// The rows alone, to be written.
@@ -74,6 +82,13 @@ impl Acl {
     #[must_use]
     pub const fn index(&self) -> Index {
         self.index
+    }
+
+    /// Whether the tokens, roles and policies are an unmodified clone of those of `other`; O(1). An equal
+    /// [`Acl::index`] does not prove that: a restore brings the indexes of another cluster.
+    #[must_use]
+    pub fn shares_grants_with(&self, other: &Self) -> bool {
+        self.tokens.ptr_eq(&other.tokens) && self.roles.ptr_eq(&other.roles) && self.policies.ptr_eq(&other.policies)
     }
 
     /// Every policy, by id.

@@ -101,6 +101,12 @@ impl Store {
         self.feature_level
     }
 
+    /// The id of the last restore. Rows keep their indexes in a restore, so only this shows that one took place.
+    #[must_use]
+    pub const fn last_restore(&self) -> Option<u64> {
+        self.restored
+    }
+
     /// The autopilot settings.
     #[must_use]
     pub const fn autopilot(&self) -> &Autopilot {
