@@ -34,6 +34,7 @@ pub mod runtime;
 pub mod server;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod tasks;
 pub mod time;
 pub mod unserved;
 pub mod view;

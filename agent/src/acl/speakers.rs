@@ -11,6 +11,7 @@ use lictor_catalog::store::Acl;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// Maximum number of tokens whose rights are remembered. When there are more, all are forgotten.
@@ -38,9 +39,38 @@ pub struct Identified {
 /// The tokens whose rights are known.
 #[derive(Debug, Default)]
 struct Known {
-    /// Of the tables that they were made from; on client agents always 0.
-    index: Index,
+    /// On a server: the tables that they were made from.
+    tables: Acl,
+    /// On a client agent: the last time at which a token was known to be gone. An older state may still have it.
+    revoked: Instant,
+    /// By secret; on a client agent with the time at which a leader last confirmed each.
     speakers: HashMap<String, (Arc<Speaker>, Instant)>,
+}
+
+impl Known {
+    fn insert(
+        &mut self,
+        secret: &str,
+        response: Result<Identified, Stranger>,
+        confirmed: Instant,
+    ) -> Result<Arc<Speaker>, Stranger> {
+        match response {
+            Ok(identified) => {
+                if self.speakers.len() >= KNOWN_MAX {
+                    self.speakers.clear();
+                }
+                let speaker = Arc::new(Speaker::from(identified));
+                self.speakers.insert(secret.to_owned(), (Arc::clone(&speaker), confirmed));
+                Ok(speaker)
+            }
+            Err(stranger) => {
+                if self.speakers.remove(secret).is_some() {
+                    self.revoked = self.revoked.max(confirmed);
+                }
+                Err(stranger)
+            }
+        }
+    }
 }
 
 /// See the module documentation.
@@ -178,7 +208,7 @@ impl Speakers {
         let lives = |speaker: &Speaker| speaker.expires_ms.is_none_or(|end| now_ms < end);
         {
             let known = read(&self.known);
-            if known.index == acl.index()
+            if known.tables.shares_grants_with(acl)
                 && let Some((speaker, _)) = known.speakers.get(secret)
             {
                 return if lives(speaker) { Ok(Arc::clone(speaker)) } else { Err(Stranger::Unknown) };
@@ -186,8 +216,8 @@ impl Speakers {
         }
         let speaker = Arc::new(Speaker::from(self.look_up(acl, secret, now_ms)?));
         let mut known = write(&self.known);
-        if known.index != acl.index() || known.speakers.len() >= KNOWN_MAX {
-            *known = Known { index: acl.index(), speakers: HashMap::new() };
+        if !known.tables.shares_grants_with(acl) || known.speakers.len() >= KNOWN_MAX {
+            *known = Known { tables: acl.clone(), ..Known::default() };
         }
         known.speakers.insert(secret.to_owned(), (Arc::clone(&speaker), Instant(0)));
         Ok(speaker)
@@ -236,21 +266,31 @@ impl Speakers {
         told: Result<Identified, Stranger>,
         now: Instant,
     ) -> Result<Arc<Speaker>, Stranger> {
-        let mut known = write(&self.known);
-        match told {
-            Ok(identified) => {
-                if known.speakers.len() >= KNOWN_MAX {
-                    known.speakers.clear();
-                }
-                let speaker = Arc::new(Speaker::from(identified));
-                known.speakers.insert(secret.to_owned(), (Arc::clone(&speaker), now));
-                Ok(speaker)
-            }
-            Err(stranger) => {
-                known.speakers.remove(secret);
-                Err(stranger)
-            }
+        write(&self.known).insert(secret, told, now)
+    }
+
+    /// Caches a server's response to a request sent at `requested`, from a state of this age, unless the cache has a
+    /// newer one. `None`: the response is too old to use, and `down_policy` decides.
+    pub(crate) fn admit(
+        &self,
+        secret: &str,
+        response: Result<Identified, Stranger>,
+        requested: Instant,
+        age: Duration,
+    ) -> Option<Result<Arc<Speaker>, Stranger>> {
+        let (mut known, confirmed) = (write(&self.known), requested - age);
+        let cached = known.speakers.get(secret).map(|(_, confirmed)| *confirmed);
+        if confirmed < cached.unwrap_or(known.revoked) {
+            let usable = age.is_zero() || (cached.is_none() && response.is_err());
+            return usable.then(|| response.map(|identified| Arc::new(identified.into())));
         }
+        let speaker = known.insert(secret, response, confirmed);
+        (speaker.is_err() || age <= self.config.ttl || self.config.down != DownPolicy::Deny).then_some(speaker)
+    }
+
+    /// Drops all cached tokens, because a state that was confirmed at this time has replaced the catalog.
+    pub(crate) fn invalidate(&self, confirmed: Instant) {
+        *write(&self.known) = Known { revoked: confirmed, ..Known::default() };
     }
 
     /// Whether rows that were shown to this token may be shown again while no server can be asked.

@@ -11,6 +11,8 @@ use crate::call::{Act, Consistency, Read, Reply, Subject};
 use crate::http::acl::{denied, stranger};
 use crate::http::answer;
 use crate::http::route::Permission;
+use crate::rpc::views::IDENTIFY;
+use crate::rpc::{self, Told};
 use crate::view::View;
 use lictor_catalog::acl::{Access, Denied, Resource, Right};
 use lictor_catalog::{AclCommand, Authorizer as _, Command, Index, Outcome, Query, Scope, Store, query};
@@ -20,7 +22,7 @@ use std::time::Duration;
 /// How long a server may take to say who has a token before the next one is asked.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum number of servers that are asked for one token.
-const SERVERS_MAX: usize = 3;
+const SERVERS_MAX: usize = 5;
 
 /// Who speaks with this secret, by what this server knows.
 ///
@@ -64,16 +66,36 @@ pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Ar
     if let Some(known) = speakers.without_catalog(secret)? {
         return Ok(known);
     }
-    let before = speakers.told(secret, host.now(), host.unix_ms());
-    if let Some((speaker, true)) = before {
+    let cached = || speakers.told(secret, host.now(), host.unix_ms());
+    if let Some((speaker, true)) = cached() {
         return Ok(speaker);
     }
-    for server in servers(host).into_iter().take(SERVERS_MAX) {
-        if let Ok(told) = host.identify(server, secret, IDENTIFY_TIMEOUT).await {
-            return speakers.learn(secret, told, host.now());
-        }
+    let requested = host.now();
+    // Boxed, so that a cache miss does not make every waiting query larger.
+    if let Some((response, age)) = Box::pin(freshest_identity(host, secret)).await
+        && let Some(speaker) = speakers.admit(secret, response, requested, age)
+    {
+        return speaker;
     }
-    Ok(speakers.without_servers(secret, before.map(|(speaker, _)| speaker), host.unix_ms()))
+    Ok(speakers.without_servers(secret, cached().map(|(speaker, _)| speaker), host.unix_ms()))
+}
+
+/// Resolves a token at the first server that a quorum confirms, else at the one with the lowest age.
+async fn freshest_identity<H: Host>(host: &H, secret: &str) -> Option<(Told, Duration)> {
+    let mut responses = Vec::new();
+    for server in servers(host).into_iter().take(SERVERS_MAX) {
+        let response = match host.request(server, IDENTIFY, rpc::encode(&secret), IDENTIFY_TIMEOUT).await {
+            Ok(Some(response)) => rpc::decode(&response).ok(),
+            // Earlier releases report no age.
+            Ok(None) => host.identify(server, secret, IDENTIFY_TIMEOUT).await.ok().map(|told| (told, Duration::ZERO)),
+            Err(_) => None,
+        };
+        if response.as_ref().is_some_and(|(_, age)| age.is_zero()) {
+            return response;
+        }
+        responses.extend(response);
+    }
+    responses.into_iter().min_by_key(|(_, age)| *age)
 }
 
 /// Whether the client with this token may have a backup, by what this server knows. It holds all secrets.

@@ -14,7 +14,7 @@ use crate::rpc::{AskedCertificate, AskedSettings};
 use crate::unserved::Unserved;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use lictor_catalog::model::{Grants, NodeIdentity, NodeName, Secret, Token};
+use lictor_catalog::model::{Authority, Grants, NodeIdentity, NodeName, Secret, Token};
 use lictor_catalog::{AclCommand, AclRow, Command};
 use serde_json::json;
 use std::sync::Arc;
@@ -49,6 +49,13 @@ pub enum NotEnrolled {
 /// # Errors
 /// [`NotEnrolled`].
 pub fn certificate<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Vec<u8>, NotEnrolled> {
+    let (authority, valid_for) = (issuer(host, asked)?, (&asked.names[..], &asked.addresses[..]));
+    certify_agent(&authority, &asked.datacenter, &asked.node, valid_for, &asked.key, host.unix_ms() / 1000)
+        .map_err(|error| NotEnrolled::Unsigned { node: asked.node.clone(), cause: error.to_string() })
+}
+
+/// Authorizes a request for a certificate, and returns the CA that signs it.
+pub(crate) fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Arc<Authority>, NotEnrolled> {
     let (config, view) = (&host.facts().config, host.view());
     if !config.tls.auto_encrypt.give {
         return Err(NotEnrolled::NoCertificates);
@@ -58,9 +65,7 @@ pub fn certificate<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Vec<u8
     }
     let authority = view.store.authority().filter(|_| view.caught_up).ok_or(Unserved::NotCaughtUp)?;
     may_register(host, &view, &asked.token, &asked.node).map_err(NotEnrolled::Denied)?;
-    let valid_for = (&asked.names[..], &asked.addresses[..]);
-    certify_agent(authority, &config.datacenter, &asked.node, valid_for, &asked.key, host.unix_ms() / 1000)
-        .map_err(|error| NotEnrolled::Unsigned { node: asked.node.clone(), cause: error.to_string() })
+    Ok(Arc::clone(authority))
 }
 
 /// The settings for an agent that has shown its introduction, as a configuration in JSON. Only the leader gives them.

@@ -1,65 +1,40 @@
-//! Live parts of the catalog: how a server tells agents what changes in them, and how an agent answers reads from its own.
+//! Stale reads at a client agent: when the client cache serves them instead of a server.
 
 use super::doors;
 use super::host::Host;
 use super::walk::Way;
 use crate::acl::May;
-use crate::call::{Blocking, Consistency, Method, Plan, Read, Reply, Subject};
+use crate::call::{Consistency, Method, Plan, Read, Reply, Subject};
 use crate::http::Context;
+use crate::http::acl::stranger;
 use crate::http::answer::{self, Freshness};
-use crate::hub::{self, Unheard};
-use crate::rpc::{AskedToFollow, News, write_news};
+use crate::http::route::Permission;
+use crate::hub;
 use crate::view::View;
-use bytes::Bytes;
+use lictor_catalog::Query;
+use lictor_catalog::model::folded;
 use lictor_catalog::store::Scope;
-use lictor_catalog::{Index, Query};
 use std::sync::Arc;
-use std::time::Duration;
 
-/// How long a server waits for a change before it looks at the part anew. Under access control that is the time for which
-/// agents may know tokens.
-const LOOK_AGAIN: Duration = Duration::from_secs(600);
-/// The least of it: that time may be 0.
-const LOOK_AGAIN_MIN: Duration = Duration::from_secs(1);
 /// Maximum length of a name that an agent holds a part for, in bytes. DNS has no longer ones.
 const NAME_MAX: usize = 255;
+/// The `X-Consul-LastContact` from which a server may be cut off, in ms.
+const CUT_OFF_MS: u64 = 500;
 
-/// Waits until a part differs from what an agent has of it, and returns the message that tells it. `None`: this server cannot
-/// say.
-pub async fn changes<H: Host>(host: &H, followed: &AskedToFollow, token: &str) -> Option<Bytes> {
-    let AskedToFollow { scope, known } = followed;
-    let (print, since) = known.unwrap_or_default();
-    let speakers = host.speakers();
-    let wait = if speakers.enabled() { speakers.config().ttl.max(LOOK_AGAIN_MIN) } else { LOOK_AGAIN };
-    loop {
-        let view = host.view();
-        if !view.caught_up {
-            return None;
-        }
-        let refused = || Some(write_news(&News::Refused { scope: scope.clone() }, &[]));
-        let may = match doors::reader(host, &view, scope, token) {
-            Ok(may) => may,
-            Err(_) if doors::identify_here(host, &view, token).is_ok() => return refused(),
-            Err(_) => return Some(write_news(&News::Unknown, &[])),
-        };
-        let read = Read {
-            subject: Subject::Part { scope: scope.clone(), since },
-            encoding: Default::default(),
-            consistency: Consistency::Stale,
-            blocking: Some(Blocking { min_index: Index(print), wait }),
-            may,
-        };
-        let found = match host.wait(&read, host.now() + wait).await {
-            Ok(found) => found,
-            Err(Unheard::Full(_)) => return refused(),
-            Err(Unheard::Stopped) => return None,
-        };
-        let fingerprint = found.index.0;
-        if known.is_none() || fingerprint != print {
-            let news = News::Changed { scope: scope.clone(), whole: known.is_none(), fingerprint };
-            return Some(write_news(&news, &found.encoded.body));
-        }
+/// A server's response, unless that server is cut off and this agent knows better: that the token was deleted, or a newer
+/// state of the service.
+pub(super) async fn unless_outdated<H: Host>(host: &H, way: &Way<'_>, reply: Reply) -> Reply {
+    let last_contact = reply.header("x-consul-lastcontact").and_then(|ms| ms.parse::<u64>().ok());
+    if last_contact.is_none_or(|ms| ms < CUT_OFF_MS) {
+        return reply;
     }
+    // Boxed, so that this rare case does not make every waiting query larger.
+    if way.route.permission != Permission::Open
+        && let Err(error) = Box::pin(doors::identify(host, &host.view(), &way.secret)).await
+    {
+        return stranger(error, way.route.permission);
+    }
+    answer(host, way, true).filter(|cached| cached.index() > reply.index()).unwrap_or(reply)
 }
 
 /// The answer of a client agent to a read of a service that may be stale, from the part of the catalog that it holds. `late`:
@@ -89,7 +64,7 @@ pub(super) fn answer<H: Host>(host: &H, way: &Way<'_>, late: bool) -> Option<Rep
     if read.encoding.near.is_some() || name.len() > NAME_MAX {
         return None;
     }
-    let scope = Scope::Service(name.clone());
+    let scope = Scope::Service(folded(name).into_owned());
     let Some(held) = host.held(&scope, late) else {
         if asks {
             host.want(scope);

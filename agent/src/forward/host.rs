@@ -10,6 +10,7 @@ use crate::rng::Rng;
 use crate::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use crate::time::Instant;
 use crate::view::{LocalView, View};
+use bytes::Bytes;
 use lictor_catalog::{Command, Index, Scope, Store};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -99,6 +100,18 @@ pub trait Host: Sync {
         to: SocketAddr,
         submission: &Submission,
     ) -> impl Future<Output = Result<Submitted, Failed>> + Send;
+
+    /// Sends an encoded request that is safe to repeat. `None` if the server, or this host, lacks the path: the caller
+    /// then falls back to an older request.
+    fn request(
+        &self,
+        _server: SocketAddr,
+        _path: &'static str,
+        _body: Bytes,
+        _timeout: Duration,
+    ) -> impl Future<Output = Result<Option<Bytes>, Failed>> + Send {
+        std::future::ready(Ok(None))
+    }
 
     /// A part of the catalog that this client agent holds, if a server keeps it up to date; `late`: however old it is.
     fn held(&self, scope: &Scope, late: bool) -> Option<Held>;

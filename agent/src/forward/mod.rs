@@ -9,21 +9,25 @@
 //! that the outcome is unknown. Reads may always be retried.
 
 mod doors;
-mod enrol;
+pub(crate) mod enrol;
 mod follow;
 mod host;
 mod join;
+pub(crate) mod lookup;
 mod parts;
+pub(crate) mod restore;
 mod rows;
+pub(crate) mod views;
 pub(crate) mod walk;
 
 pub use doors::{identify, identify_here, may_save};
 pub use enrol::{NotEnrolled, certificate, settings};
-pub use follow::changes;
 pub use host::Host;
 pub use join::join;
 pub use parts::{Held, Parts, STALE, ToSave};
+pub(crate) use parts::{Position, Relation};
 pub use rows::{aliased, own_rows, part, seen, seen_by_agent};
+pub use views::changes;
 pub use walk::{By, admits, current, serve, serve_forwarded, servers, submit, submit_forwarded};
 
 use crate::call::{Call, Consistency, Plan, Read, Reply, Subject};

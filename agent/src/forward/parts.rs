@@ -1,31 +1,43 @@
-//! The parts of the catalog that a client agent holds, for DNS and for reads that may be stale. They follow a server, which
-//! tells what changes; while none does, they are what was known last.
+//! The client cache: partial stores for one token, which serve DNS and stale reads, also while no server is reachable.
+//!
+//! Each view has its own index, and its own time of the last confirmation by a leader. All content enters through
+//! [`Parts::admit`], from fetches and subscriptions alike, and older content never replaces newer.
 
-use crate::acl::digest;
-use crate::rpc::{self, AskedToFollow, Malformed};
+mod file;
+mod history;
+#[cfg(test)]
+mod tests;
+mod unversioned;
+
+pub use file::ToSave;
+pub(crate) use history::{Position, Relation};
+
+use crate::rpc::AskedToFollow;
+use crate::rpc::views::{Content, Request, Update};
 use crate::time::Instant;
+use history::Confirmation;
 use lictor_catalog::store::Scope;
-use lictor_catalog::{Index, Restore, Store};
-use std::collections::HashMap;
+use lictor_catalog::{Index, Store};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of parts. Those that were not asked for the longest make room.
+/// Maximum number of wanted views. The least recently used are evicted.
 const PARTS_MAX: usize = 4096;
-/// Maximum number of nodes, instances and checks in all parts: with 1 KiB for each, 64 MiB.
+/// Maximum number of other views. Names that do not exist must not evict those that do.
+const UNWANTED_MAX: usize = 1024;
+/// Maximum number of nodes, instances and checks in all views: with 1 KiB for each, 64 MiB.
 const ROWS_MAX: usize = 65_536;
-/// Maximum number of rows in a part that is sent whole by each new server.
+/// Maximum number of rows in a view that each new subscription sends in full.
 const SMALL: usize = 1000;
-/// How long a part follows a server without being asked for.
+/// How long an unused view stays subscribed.
 const IDLE: Duration = Duration::from_secs(3600);
-/// How long a server may take to tell what this agent has written itself: until then, parts from before are not good enough.
-const TOLD_WITHIN: Duration = Duration::from_secs(1);
+/// How long a subscription may take to deliver this agent's own write.
+const OWN_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// How old a state may be before clients are told, as in Consul.
 pub const STALE: Duration = Duration::from_secs(5);
-/// The beginning of the file in which parts outlive the agent, and its format.
-const MAGIC: [u8; 12] = *b"lictorPT\x01\0\0\0";
 
-/// A part that answers, and its age: how long ago nothing was missing in it.
+/// The rows of a view, and the time since a leader last confirmed them.
 #[derive(Clone, Debug)]
 pub struct Held {
     pub store: Arc<Store>,
@@ -34,400 +46,334 @@ pub struct Held {
     pub version: u64,
 }
 
-#[derive(Debug)]
-struct Part {
-    store: Arc<Store>,
-    /// The fingerprint of the store and its last change; `None` if all of it is needed anew.
-    known: Option<(u64, Index)>,
-    /// When a server sent it, or a change in it.
-    sent: Instant,
-    asked: Instant,
-    /// Whether it has followed a server since it was fetched, and so may answer.
-    live: bool,
-    /// The number of the server that will tell its next change; 0: none.
-    waits_at: u64,
+/// The state of a view in the current subscription.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum Watch {
+    #[default]
+    Closed,
+    /// The request sent at this time waits for the next change.
+    Open(u64),
+    /// Not to be requested again from this server.
+    Refused,
 }
 
-impl Part {
-    fn new(store: Arc<Store>, now: Instant) -> Self {
-        let known = store.fingerprint().map(|print| (print, store.last_change()));
-        Self { store, known, sent: now, asked: now, live: false, waits_at: 0 }
+#[derive(Debug, Default)]
+struct CachedView {
+    /// With their fingerprint.
+    rows: Option<(Arc<Store>, u64)>,
+    /// The highest index at which the catalog is known to have had these rows.
+    index: Index,
+    confirmed: Confirmation,
+    used: Instant,
+    /// Whether it is subscribed to, persisted, and served without servers. Other views only keep answers from going back.
+    wanted: bool,
+    /// Whether a subscription updates it, or will once a server is reachable, so that a fetch would add nothing.
+    live: bool,
+    watch: Watch,
+    /// Whether the next update must be whole.
+    needs_whole: bool,
+}
+
+impl CachedView {
+    fn held(&self, now: Instant) -> Option<Held> {
+        let (store, version) = self.rows.clone()?;
+        Some(Held { store, age: self.confirmed.age(now), version })
     }
 
-    fn held(&mut self, age: Duration, now: Instant) -> Held {
-        self.asked = now;
-        let version = self.known.map_or(0, |(fingerprint, _)| fingerprint);
-        Held { store: Arc::clone(&self.store), age, version }
+    fn size(&self) -> usize {
+        self.rows.as_ref().map_or(0, |(store, _)| row_count(store))
+    }
+
+    fn fingerprint(&self) -> Option<u64> {
+        self.rows.as_ref().map(|(_, fingerprint)| *fingerprint)
     }
 }
 
 /// See the module documentation.
 #[derive(Debug, Default)]
 pub struct Parts {
-    parts: HashMap<Scope, Part>,
+    views: HashMap<Scope, CachedView>,
+    /// Totals over `views`.
     rows: usize,
-    /// The secret of the token that they are for.
+    wanted: usize,
+    /// Views that may need a watch.
+    unwatched: BTreeSet<Scope>,
+    /// Whether all of them do, because a new subscription has started.
+    resubscribe: bool,
+    position: Position,
+    /// The highest index of a view that was dropped. A new view starts there, as it may be one of those.
+    floor: Index,
+    /// The secret of the token that all views are filtered for.
     token: String,
-    /// When nothing was missed last, and how long that was before this agent's start.
-    heard: Instant,
-    before: Duration,
-    /// When this agent last changed something in the catalog.
-    wrote: Instant,
-    /// The number of the server that tells what changes.
-    server: u64,
-    /// Whether anything has changed since they were saved.
+    token_expires_ms: Option<u64>,
+    own_write: Option<Instant>,
+    last_request: u64,
+    /// Whether any rows have changed since the last save.
     changed: bool,
 }
 
-fn rows(store: &Store) -> usize {
+pub(super) fn row_count(store: &Store) -> usize {
     let sizes = store.sizes();
     sizes.nodes + sizes.instances + sizes.checks
 }
 
+/// Reading.
 impl Parts {
     #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.parts.is_empty()
+    pub const fn is_empty(&self) -> bool {
+        self.wanted == 0
     }
 
-    /// Forgets everything.
+    /// A view that can be served without a fetch.
+    pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<Held> {
+        let own_write = self.recent_write(now);
+        let view = self.views.get_mut(scope).filter(|view| view.live)?;
+        view.used = now;
+        view.held(now).filter(|_| own_write.is_none_or(|written| view.confirmed.age(written).is_zero()))
+    }
+
+    /// A view as it was last known, for when no server responds.
+    pub fn last(&mut self, scope: &Scope, now: Instant) -> Option<Held> {
+        let view = self.views.get_mut(scope).filter(|view| view.wanted)?;
+        view.used = now;
+        view.held(now)
+    }
+
+    /// This agent has changed something in the catalog, and its clients may ask for it at once.
+    pub const fn wrote(&mut self, now: Instant) {
+        self.own_write = Some(now);
+    }
+
+    /// The time of this agent's last write, while subscriptions may still lack it.
+    pub(crate) fn recent_write(&self, now: Instant) -> Option<Instant> {
+        self.own_write.filter(|written| now.since(*written) <= OWN_WRITE_DELAY)
+    }
+
+    pub(crate) fn is_for(&self, token: &str) -> bool {
+        self.token == token
+    }
+
+    pub(crate) const fn token_expires_ms(&self) -> Option<u64> {
+        self.token_expires_ms
+    }
+}
+
+/// Admission.
+impl Parts {
+    /// Applies a server's response, unless the cache has something newer. If the response has rows, returns the newest
+    /// known view of their scope, with its age at the time of the request.
+    pub(crate) fn admit(&mut self, update: Update, rows: Store, now: Instant) -> Option<Held> {
+        let Update { request, stamp, token_expires_ms, content } = update;
+        let confirmed = Confirmation::new(Instant(request), stamp.age);
+        let relation = self.position.advance(&stamp, Instant(request), now);
+        if relation == Relation::NewHistory {
+            self.invalidate();
+        }
+        let is_current = |index| relation != Relation::OldHistory && stamp.index.is_none_or(|theirs| theirs >= index);
+        self.token_expires_ms = token_expires_ms.or(self.token_expires_ms);
+        let (scope, rows) = match content {
+            Content::Unchanged => {
+                self.confirm(stamp.index, confirmed, |sent, index| sent < request && is_current(index));
+                return None;
+            }
+            Content::UnknownToken => {
+                // A server that lags may not know the token yet.
+                if is_current(self.position.index) {
+                    self.forget();
+                }
+                return None;
+            }
+            Content::Overloaded(scope) => {
+                self.refused(&scope);
+                return None;
+            }
+            Content::Denied(scope) => (scope, None),
+            Content::Rows { scope, whole, fingerprint } => (scope, Some((rows, whole, fingerprint))),
+        };
+        let mut view = self.detach(&scope, now);
+        let watched = view.watch == Watch::Open(request);
+        if watched {
+            view.watch = Watch::Closed;
+        }
+        // A delta applies only to the version that its watch named.
+        if is_current(view.index) && (watched || rows.as_ref().is_none_or(|(_, whole, _)| *whole)) {
+            let before = view.fingerprint();
+            if view.replace_rows(rows) {
+                view.index = stamp.index.unwrap_or(view.index);
+                view.confirmed = view.confirmed.max(confirmed);
+                view.live |= watched;
+            }
+            self.changed |= view.wanted && view.fingerprint() != before;
+            if view.wanted {
+                self.unwatched.insert(scope.clone());
+            }
+        }
+        let held = view.held(Instant(request));
+        self.attach(scope, view);
+        held
+    }
+
+    /// Confirms the watched views that `covers` selects, by the time of their watch and their index.
+    fn confirm(&mut self, index: Option<Index>, confirmed: Confirmation, covers: impl Fn(u64, Index) -> bool) {
+        for (scope, view) in &mut self.views {
+            match view.watch {
+                Watch::Open(sent) if covers(sent, view.index) && view.rows.is_some() && !view.needs_whole => {
+                    view.index = index.unwrap_or(view.index);
+                    (view.confirmed, view.live) = (view.confirmed.max(confirmed), true);
+                }
+                // Its last update was older than the view. A new watch at that time would have got the same one.
+                Watch::Closed if view.live => drop(self.unwatched.insert(scope.clone())),
+                _ => {}
+            }
+        }
+    }
+
+    /// Drops all rows, and subscribes to the same scopes again.
+    fn invalidate(&mut self) {
+        let views = std::mem::take(&mut self.views);
+        self.forget();
+        for (scope, view) in views.into_iter().filter(|(_, view)| view.wanted) {
+            self.want(scope, view.used);
+        }
+    }
+
+    /// Drops all views.
     pub fn forget(&mut self) {
-        let token = std::mem::take(&mut self.token);
-        *self = Self { token, server: self.server, changed: true, ..Self::default() };
+        self.views.clear();
+        self.unwatched.clear();
+        self.changed |= self.wanted > 0;
+        (self.rows, self.wanted, self.floor, self.token_expires_ms) = (0, 0, self.position.index, None);
     }
 
-    /// Forgets what is for another token.
+    /// Drops all views if they are for another token.
     pub fn heed(&mut self, token: &str) {
-        if self.token != token {
+        if !self.is_for(token) {
             self.forget();
             token.clone_into(&mut self.token);
         }
     }
 
-    /// A part that a server keeps up to date, or did so until none could be asked.
-    pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<Held> {
-        let (age, wrote) = (self.age(now), self.wrote);
-        let knows = |part: &Part| part.sent > wrote || now.since(wrote) > TOLD_WITHIN;
-        let part = self.parts.get_mut(scope).filter(|part| part.live && knows(part))?;
-        Some(part.held(age, now))
-    }
-
-    /// A part as it was known last.
-    pub fn last(&mut self, scope: &Scope, now: Instant) -> Option<Held> {
-        let age = self.age(now);
-        let part = self.parts.get_mut(scope).filter(|part| part.live || part.known.is_some())?;
-        Some(part.held(age, now))
-    }
-
-    /// How long ago nothing was missing at the server that is followed; zero before the first one.
-    #[must_use]
-    pub fn age(&self, now: Instant) -> Duration {
-        if self.server == 0 && self.before.is_zero() { Duration::ZERO } else { now.since(self.heard) + self.before }
-    }
-
-    /// Keeps a part that a server has sent. Names that do not exist must not take the place of those that do.
-    pub fn keep(&mut self, scope: Scope, store: Arc<Store>, now: Instant) {
-        let (mut live, mut waits_at) = (false, 0);
-        if let Some(old) = self.parts.get(&scope) {
-            // Another server may be behind the one that tells what changes.
-            if old.live && old.store.index() > store.index() {
-                return;
-            }
-            // The next change is still to be told.
-            (live, waits_at) = (old.live, old.waits_at);
-        }
-        self.remove(&scope);
-        if rows(&store) > 0 {
-            self.put(scope, Part { live, waits_at, ..Part::new(store, now) });
-        }
-    }
-
-    /// Asks for a part that is not there yet.
-    pub fn want(&mut self, scope: Scope, now: Instant) {
-        if !self.parts.contains_key(&scope) {
-            self.put(scope, Part::new(Arc::default(), now));
-        }
-    }
-
-    fn remove(&mut self, scope: &Scope) {
-        if let Some(part) = self.parts.remove(scope) {
-            self.rows -= rows(&part.store);
-            self.changed = true;
-        }
-    }
-
-    fn put(&mut self, scope: Scope, part: Part) {
-        // A part that is too large for all of the room must not drive out the others.
-        if rows(&part.store) > ROWS_MAX {
-            return;
-        }
-        self.rows += rows(&part.store);
-        self.parts.insert(scope, part);
-        self.changed = true;
-        while self.parts.len() > PARTS_MAX || self.rows > ROWS_MAX {
-            let oldest = self.parts.iter().min_by_key(|(_, part)| part.asked).map(|(scope, _)| scope.clone());
-            let Some(oldest) = oldest else { return };
-            self.remove(&oldest);
-        }
-    }
-
-    /// This agent has changed something in the catalog, and its clients may ask for it at once.
-    pub const fn wrote(&mut self, now: Instant) {
-        self.wrote = now;
-    }
-
-    /// Another server tells what changes from now on.
-    pub const fn follow_another(&mut self) {
-        self.server += 1;
-    }
-
-    /// No server can tell what changes: each question has to be passed on.
-    pub fn follow_none(&mut self) {
-        self.parts.values_mut().for_each(|part| part.live = false);
-    }
-
-    /// The present server does not tell what changes in this part.
-    pub fn refused(&mut self, scope: &Scope) {
-        if let Some(part) = self.parts.get_mut(scope) {
-            part.live = false;
-        }
-    }
-
-    /// The parts whose next change the present server is to tell. Each is named once.
-    pub fn to_follow(&mut self, now: Instant) -> Vec<AskedToFollow> {
-        let server = self.server;
-        let waiting = self.parts.iter_mut().filter(|(_, part)| part.waits_at != server);
-        let follow = |(scope, part): (&Scope, &mut Part)| {
-            // Who has an address would depend on every node and service.
-            if matches!(scope, Scope::Address(_)) || now.since(part.asked) > IDLE {
-                part.live = false;
-                return None;
-            }
-            // Distances between nodes change without notice.
-            let whole = part.waits_at > 0 && !matches!(scope, Scope::Node(_)) && rows(&part.store) <= SMALL;
-            (part.waits_at, part.live) = (server, part.live || part.known.is_some());
-            Some(AskedToFollow { scope: scope.clone(), known: part.known.filter(|_| !whole) })
+    /// Takes a view out of the cache and its totals, or starts a new one.
+    fn detach(&mut self, scope: &Scope, now: Instant) -> CachedView {
+        let Some(view) = self.views.remove(scope) else {
+            return CachedView { index: self.floor, used: now, ..CachedView::default() };
         };
-        waiting.filter_map(follow).collect()
+        self.rows -= view.size();
+        self.wanted -= usize::from(view.wanted);
+        view
     }
 
-    /// Takes what a server tells of a part: what has changed, or the `whole` of it.
-    pub fn take(&mut self, scope: &Scope, changes: Store, (whole, fingerprint): (bool, u64), now: Instant) {
-        let Some(old) = self.parts.get(scope) else { return };
-        let (asked, mut store) = (old.asked, (*old.store).clone());
-        if whole {
-            store = changes;
-        } else {
-            store.take_changes(&changes);
+    /// Inserts a view, and evicts others to make room.
+    fn attach(&mut self, scope: Scope, mut view: CachedView) {
+        if view.size() > ROWS_MAX {
+            (view.rows, view.watch) = (None, Watch::Refused);
         }
-        if store.fingerprint() == Some(fingerprint) {
-            self.remove(scope);
-            if rows(&store) > 0 {
-                self.put(scope.clone(), Part { asked, live: true, ..Part::new(Arc::new(store), now) });
-            }
-        } else if let Some(part) = self.parts.get_mut(scope) {
-            // Rows are gone, and which ones is not told.
-            (part.known, part.waits_at) = (None, 0);
+        let lacks_rows = |cache: &Self| cache.rows + view.size() > ROWS_MAX;
+        if lacks_rows(self) || self.views.len() - self.wanted >= UNWANTED_MAX {
+            let unwanted = self.views.iter().filter(|(_, view)| !view.wanted).map(|(scope, _)| scope.clone());
+            unwanted.collect::<Vec<_>>().iter().for_each(|scope| self.evict(scope));
         }
+        while lacks_rows(self) || (view.wanted && self.wanted >= PARTS_MAX) {
+            let wanted = self.views.iter().filter(|(_, view)| view.wanted);
+            let Some((_, oldest)) = wanted.map(|(scope, view)| (view.used, scope)).min() else { break };
+            self.evict(&oldest.clone());
+        }
+        self.rows += view.size();
+        self.wanted += usize::from(view.wanted);
+        self.views.insert(scope, view);
     }
 
-    /// Nothing was missed until then.
-    pub fn heard(&mut self, at: Instant) {
-        (self.heard, self.before) = (at, Duration::ZERO);
-    }
-}
-
-/// What outlives the agent. It is encoded apart from [`Parts`], which answers wait for.
-pub struct ToSave {
-    /// The digest of the token.
-    token: [u8; 32],
-    heard_unix_ms: u64,
-    parts: Vec<(Scope, Arc<Store>)>,
-}
-
-/// The content of the file: a [`ToSave`] with the chunks of each store.
-type Saved = ([u8; 32], u64, Vec<(Scope, Vec<u8>)>);
-
-impl ToSave {
-    #[must_use]
-    pub fn encode(self) -> Vec<u8> {
-        let parts = self.parts.into_iter().map(|(scope, store)| (scope, store.chunks().flatten().collect()));
-        let saved: Saved = (self.token, self.heard_unix_ms, parts.collect());
-        let saved = rpc::encode(&saved);
-        [&MAGIC[..], &crc32c::crc32c(&saved).to_le_bytes(), &saved].concat()
+    fn evict(&mut self, scope: &Scope) {
+        let view = self.detach(scope, Instant::default());
+        self.unwatched.remove(scope);
+        self.floor = self.floor.max(view.index);
+        self.changed |= view.wanted;
     }
 }
 
+impl CachedView {
+    /// Applies rows, whole or as a delta, with their expected fingerprint; `None` removes the rows. Returns `false` if a
+    /// delta does not suffice: it does not list deleted rows.
+    fn replace_rows(&mut self, rows: Option<(Store, bool, u64)>) -> bool {
+        let Some((mut store, whole, fingerprint)) = rows else {
+            (self.rows, self.watch, self.live) = (None, Watch::Refused, false);
+            return true;
+        };
+        if let Some((base, _)) = self.rows.as_ref().filter(|_| !whole) {
+            let delta = std::mem::replace(&mut store, (**base).clone());
+            store.take_changes(&delta);
+        }
+        self.needs_whole = store.fingerprint() != Some(fingerprint);
+        if self.needs_whole {
+            return false;
+        }
+        if self.fingerprint() != Some(fingerprint) {
+            // An open watch compares with the previous rows, and would miss a change back to them.
+            self.watch = Watch::Closed;
+        }
+        self.rows = Some((Arc::new(store), fingerprint));
+        true
+    }
+}
+
+/// Subscription.
 impl Parts {
-    /// Everything, if anything has changed since the last time.
-    pub fn to_save(&mut self, now: Instant, unix_ms: u64) -> Option<ToSave> {
-        if !std::mem::take(&mut self.changed) {
+    /// Subscribes to a view, or renews the subscription of an idle one.
+    pub fn want(&mut self, scope: Scope, now: Instant) {
+        let view = self.detach(&scope, now);
+        self.changed |= !view.wanted && view.rows.is_some();
+        self.unwatched.insert(scope.clone());
+        self.attach(scope, CachedView { wanted: true, used: now, ..view });
+    }
+
+    /// Starts a new subscription, in which no view is watched yet.
+    pub const fn follow_another(&mut self) {
+        self.resubscribe = true;
+    }
+
+    /// No server offers subscriptions, so every query needs a fetch.
+    pub fn follow_none(&mut self) {
+        self.views.values_mut().for_each(|view| view.live = false);
+    }
+
+    /// The current server does not watch this view.
+    pub fn refused(&mut self, scope: &Scope) {
+        if let Some(view) = self.views.get_mut(scope) {
+            (view.watch, view.live) = (Watch::Refused, false);
+        }
+    }
+
+    /// The time of a new request, which also identifies it.
+    pub(crate) fn next_request(&mut self, now: Instant) -> u64 {
+        self.last_request = now.0.max(self.last_request + 1);
+        self.last_request
+    }
+
+    /// The watches to send. Each is returned once.
+    pub(crate) fn watches(&mut self, now: Instant) -> Vec<Request> {
+        if std::mem::take(&mut self.resubscribe) {
+            for (scope, view) in self.views.iter_mut().filter(|(_, view)| view.wanted) {
+                // Coordinates change without changing the fingerprint.
+                view.needs_whole |= view.live && !matches!(scope, Scope::Node(_)) && view.size() <= SMALL;
+                view.watch = Watch::Closed;
+                self.unwatched.insert(scope.clone());
+            }
+        }
+        std::mem::take(&mut self.unwatched).into_iter().filter_map(|scope| self.watch(scope, now)).collect()
+    }
+
+    fn watch(&mut self, scope: Scope, now: Instant) -> Option<Request> {
+        let sent = self.next_request(now);
+        let view = self.views.get_mut(&scope).filter(|view| view.watch == Watch::Closed)?;
+        // The owner of an address depends on every node and service.
+        if matches!(scope, Scope::Address(_)) || now.since(view.used) > IDLE {
+            view.live = false;
             return None;
         }
-        let known = self.parts.iter().filter(|(_, part)| part.known.is_some());
-        Some(ToSave {
-            token: digest(&self.token),
-            heard_unix_ms: unix_ms.saturating_sub(u64::try_from(self.age(now).as_millis()).unwrap_or(u64::MAX)),
-            parts: known.map(|(scope, part)| (scope.clone(), Arc::clone(&part.store))).collect(),
-        })
-    }
-
-    /// Takes what an earlier run has saved, if it is for the same token.
-    ///
-    /// # Errors
-    /// [`Malformed`]: nothing is taken.
-    pub fn restore(&mut self, bytes: &[u8], now: Instant, unix_ms: u64) -> Result<(), Malformed> {
-        let rest = bytes.strip_prefix(&MAGIC).ok_or(Malformed)?;
-        let (checksum, saved) = rest.split_first_chunk().ok_or(Malformed)?;
-        if crc32c::crc32c(saved) != u32::from_le_bytes(*checksum) {
-            return Err(Malformed);
-        }
-        let (token, heard_unix_ms, parts): Saved = rpc::decode(saved)?;
-        if token != digest(&self.token) {
-            return Ok(());
-        }
-        for (scope, chunks) in parts {
-            let store = Arc::new(Restore::whole(&chunks).or(Err(Malformed))?);
-            // They count only while no server answers.
-            self.put(scope, Part::new(store, now));
-        }
-        (self.heard, self.before) = (now, Duration::from_millis(unix_ms.saturating_sub(heard_unix_ms)));
-        self.changed = false;
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use lictor_catalog::command::{Command, Deregister, Entry, Register};
-    use lictor_catalog::{Node, Service};
-
-    const fn at(s: u64) -> Instant {
-        Instant(s * 1_000_000_000)
-    }
-
-    fn scope(name: impl ToString) -> Scope {
-        Scope::Service(name.to_string())
-    }
-
-    fn apply(store: &mut Store, command: Command) {
-        store.apply(Index(store.index().0 + 1), &Entry { time_ms: 0, id: 0, command });
-    }
-
-    fn register(store: &mut Store, name: &str) {
-        let node = Node { name: name.into(), address: "10.0.0.1".to_owned(), ..Node::default() };
-        let service = Service { node: name.into(), id: "web".into(), name: "web".into(), ..Service::default() };
-        apply(store, Command::Register(Box::new(Register { node, service: Some(service), ..Register::default() })));
-    }
-
-    /// A catalog with the service `web` on these nodes.
-    fn catalog(nodes: &[&str]) -> Store {
-        let mut store = Store::default();
-        nodes.iter().for_each(|node| register(&mut store, node));
-        store
-    }
-
-    /// Has a server tell what there is to follow, and returns whether anything had changed.
-    fn tell(parts: &mut Parts, catalog: &Store, now: Instant) -> Vec<bool> {
-        let told = parts.to_follow(now).into_iter().map(|AskedToFollow { scope, known }| {
-            let part = catalog.part(&scope);
-            let (print, since) = known.unwrap_or_default();
-            let fingerprint = part.fingerprint().expect("a part");
-            if fingerprint != print {
-                parts.take(&scope, part.changes(since), (known.is_none(), fingerprint), now);
-            }
-            fingerprint != print
-        });
-        told.collect()
-    }
-
-    #[test]
-    fn a_part_follows_what_comes_and_what_goes() {
-        let (mut parts, mut catalog) = (Parts::default(), catalog(&["a", "b"]));
-        let nodes = |parts: &mut Parts, s| parts.get(&scope("web"), at(s)).map(|held| held.store.nodes().count());
-        parts.follow_another();
-        parts.heard(at(10));
-        parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
-        assert_eq!(nodes(&mut parts, 10), None, "no server was told of it yet");
-        assert_eq!(tell(&mut parts, &catalog, at(10)), [false]);
-        assert_eq!(nodes(&mut parts, 11), Some(2));
-        parts.follow_another();
-        register(&mut catalog, "c");
-        assert_eq!(tell(&mut parts, &catalog, at(12)), [true]);
-        assert_eq!(nodes(&mut parts, 12), Some(3));
-        apply(&mut catalog, Command::Deregister(Deregister::Node("a".into())));
-        assert_eq!(tell(&mut parts, &catalog, at(13)), [true]);
-        assert_eq!(nodes(&mut parts, 13), Some(3), "as before, until all of it is there");
-        assert_eq!(tell(&mut parts, &catalog, at(13)), [true]);
-        assert_eq!(nodes(&mut parts, 13), Some(2));
-        assert_eq!(parts.get(&scope("web"), at(70)).map(|held| held.age), Some(Duration::from_secs(60)));
-        parts.follow_another();
-        assert!(tell(&mut parts, &catalog, at(70) + IDLE + Duration::from_secs(1)).is_empty());
-        assert_eq!(nodes(&mut parts, 5000), None, "it was not asked for, and follows no longer");
-    }
-
-    #[test]
-    fn a_server_that_is_behind_takes_nothing_back() {
-        let (mut parts, mut catalog) = (Parts::default(), catalog(&["a"]));
-        let old = Arc::new(catalog.part(&scope("web")));
-        parts.follow_another();
-        parts.keep(scope("web"), Arc::clone(&old), at(10));
-        tell(&mut parts, &catalog, at(10));
-        register(&mut catalog, "b");
-        parts.follow_another();
-        tell(&mut parts, &catalog, at(11));
-        parts.keep(scope("web"), old, at(12));
-        assert_eq!(parts.get(&scope("web"), at(12)).map(|held| held.store.nodes().count()), Some(2));
-    }
-
-    #[test]
-    fn what_the_agent_has_written_is_not_read_from_older_parts() {
-        let (mut parts, catalog) = (Parts::default(), catalog(&["a"]));
-        parts.follow_another();
-        parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
-        tell(&mut parts, &catalog, at(10));
-        parts.wrote(at(11));
-        let mut holds = |ms: u64| parts.get(&scope("web"), Instant(ms * 1_000_000)).is_some();
-        assert_eq!([holds(11_000), holds(12_000), holds(12_001)], [false, false, true]);
-    }
-
-    #[test]
-    fn the_name_that_was_not_asked_for_the_longest_makes_room_and_an_unknown_one_takes_none() {
-        let part = Arc::new(catalog(&["a"]).part(&scope("web")));
-        let mut parts = Parts::default();
-        for name in 0..PARTS_MAX {
-            parts.keep(scope(name), Arc::clone(&part), at(name as u64));
-        }
-        assert!(parts.last(&scope(0), at(5000)).is_some());
-        parts.keep(scope("new"), Arc::clone(&part), at(5001));
-        parts.keep(scope("unknown"), Arc::new(Store::default().part(&scope("unknown"))), at(5002));
-        let mut held = |name: &str| parts.last(&scope(name), at(6000)).is_some();
-        assert_eq!([held("0"), held("1"), held("2"), held("new"), held("unknown")], [true, false, true, true, false]);
-        assert_eq!(parts.parts.len(), PARTS_MAX);
-    }
-
-    #[test]
-    fn parts_outlive_the_agent_for_the_same_token() {
-        let (mut parts, catalog) = (Parts::default(), catalog(&["a"]));
-        parts.heed("secret");
-        parts.heard(at(100));
-        parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(100));
-        parts.follow_another();
-        parts.to_follow(at(100));
-        let saved = parts.to_save(at(103), 1_000_000).expect("it is new").encode();
-        assert!(parts.to_save(at(104), 1_001_000).is_none(), "nothing has changed");
-        for (token, found) in [("secret", Some(Duration::from_secs(13))), ("other", None)] {
-            let mut parts = Parts::default();
-            parts.heed(token);
-            parts.restore(&saved, at(5), 1_010_000).expect("sound");
-            assert!(parts.get(&scope("web"), at(5)).is_none(), "servers are asked first");
-            assert_eq!(parts.last(&scope("web"), at(5)).map(|held| held.age), found, "{token}");
-        }
-        for byte in 0..saved.len() {
-            let mut damaged = saved.clone();
-            damaged[byte] ^= 1;
-            assert_eq!(Parts::default().restore(&damaged, at(5), 0), Err(Malformed), "byte {byte}");
-        }
+        view.watch = Watch::Open(sent);
+        view.live |= view.confirmed.age(now) < STALE;
+        let rows = view.rows.as_ref().filter(|_| !view.needs_whole);
+        let known = rows.map(|(store, fingerprint)| (*fingerprint, store.last_change()));
+        Some(Request::Watch { sent, view: AskedToFollow { scope, known }, min_index: view.index })
     }
 }

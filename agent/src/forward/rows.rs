@@ -14,7 +14,7 @@ use lictor_catalog::{Status, Store};
 use std::time::Duration;
 
 /// How long a server may take to send a part before the next one is asked.
-const PART_TIMEOUT: Duration = Duration::from_millis(900);
+pub(super) const PART_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum number of servers asked for one part.
 const SERVERS_MAX: usize = 3;
 /// Pauses between the attempts of one fetch. Servers that have just started need a moment, and anti-entropy itself

@@ -271,7 +271,7 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
             return Attempt::Done(reply);
         }
         return match pass(host, way, servers(host)).await {
-            Attempt::Done(reply) => Attempt::Done(reply),
+            Attempt::Done(reply) => Attempt::Done(follow::unless_outdated(host, way, reply).await),
             unserved => follow::answer(host, way, true).map_or(unserved, Attempt::Done),
         };
     }

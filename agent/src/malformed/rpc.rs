@@ -2,6 +2,7 @@
 
 use super::property::{Seeds, Verdict, survives};
 use crate::call::{Call, Method, Params, Reply};
+use crate::rpc::views::{Registration, Request, Update, ViewRequest};
 use crate::rpc::{
     Answered, AskedToFollow, ENVELOPE_MAX, Forwarded, Hello, Malformed, News, Signature, Submission, Submitted,
     VERSION, decode, encode,
@@ -32,6 +33,10 @@ pub(super) fn message(bytes: &[u8]) -> Verdict {
         one::<Scope>(bytes),
         one::<AskedToFollow>(bytes),
         one::<News>(bytes),
+        one::<ViewRequest>(bytes),
+        one::<Request>(bytes),
+        one::<Update>(bytes),
+        one::<Registration>(bytes),
     ];
     if accepted.contains(&true) { Ok(()) } else { Err(Malformed.to_string()) }
 }

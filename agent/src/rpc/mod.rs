@@ -16,6 +16,10 @@
 //! | `/part/3` | [`AskedPart`] | as `/part/changed`, as far as its token may see it |
 //! | `/part/current` | [`AskedPart`] | the same, once the server holds all that was committed before |
 //! | `/follow` | a framed secret of a token, then an endless stream of framed [`AskedToFollow`] | an endless stream of framed [`News`] |
+//! | `/view` | a `ViewRequest` | an `Update` and its rows |
+//! | `/subscribe` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows |
+//! | `/identify/2` | the secret of a token | [`Told`], and the age of the server's state |
+//! | `/registration` | nothing | the `Registration` of the caller's node |
 //! | `/save` | [`AskedToSave`] | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
 //! | `/save/2` | [`AskedToSave`] and the secret of a token | as `/save` |
 //! | `/letters` | a framed [`Signature`], then an endless stream of framed Raft messages | at the end |
@@ -28,6 +32,8 @@
 //! old one otherwise, so that servers can be upgraded in any order. Agents that know no tokens count as clients without one.
 //!
 //! This module opens no socket, and no term or ballot passes through it in the clear.
+
+pub(crate) mod views;
 
 use crate::acl::{Identified, Stranger};
 use crate::call::{Call, Consistency, Reply};
@@ -45,7 +51,7 @@ use uuid::Uuid;
 
 /// The version of all formats in this module. The previous release must be able to work with this one.
 pub const VERSION: u16 = 1;
-/// The paths that this release serves.
+/// The paths that this release serves, except those of versioned views. [`Paths::of_this_release`] has all.
 pub const PATHS: [&str; 18] = [
     "/hello",
     "/call",
@@ -131,7 +137,7 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        Self(PATHS.join("\n"))
+        Self([&PATHS[..], &views::PATHS].concat().join("\n"))
     }
 
     /// Parses an answer to `/hello`.
@@ -289,7 +295,7 @@ pub const BEAT: Duration = Duration::from_secs(2);
 /// News, and the rows that belong to it.
 #[must_use]
 pub fn write_news(news: &News, rows: &[u8]) -> Bytes {
-    [&encode(news), rows].concat().into()
+    encode_with_rows(news, rows)
 }
 
 /// The reverse of [`write_news`].
@@ -297,11 +303,21 @@ pub fn write_news(news: &News, rows: &[u8]) -> Bytes {
 /// # Errors
 /// [`Malformed`].
 pub fn read_news(bytes: &[u8]) -> Result<(News, Store), Malformed> {
-    let (news, rows) = postcard::take_from_bytes(bytes).or(Err(Malformed))?;
+    decode_with_rows(bytes)
+}
+
+/// A message, followed by the chunks of a store.
+pub(crate) fn encode_with_rows(message: &impl Serialize, rows: &[u8]) -> Bytes {
+    [&encode(message), rows].concat().into()
+}
+
+/// The reverse of [`encode_with_rows`].
+pub(crate) fn decode_with_rows<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Store), Malformed> {
+    let (message, rows) = postcard::take_from_bytes(bytes).or(Err(Malformed))?;
     if rows.is_empty() {
-        return Ok((news, Store::default()));
+        return Ok((message, Store::default()));
     }
-    Ok((news, Restore::whole(rows).or(Err(Malformed))?))
+    Ok((message, Restore::whole(rows).or(Err(Malformed))?))
 }
 
 /// A part of the catalog as it is sent: nothing if the caller knows it by this fingerprint.

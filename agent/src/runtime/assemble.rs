@@ -39,6 +39,7 @@ use crate::order::Reloaded;
 use crate::owned::{Owned, Settings};
 use crate::rng::Rng;
 use crate::server::role::{Role, RoleConfig};
+use crate::tasks::registration;
 use crate::time::Instant;
 use crate::view::CONSUL_LEVEL;
 use lictor_catalog::Node;
@@ -89,6 +90,7 @@ impl Running {
 
     /// Stops at once: everything acknowledged is on the disk already.
     pub async fn stop(mut self, code: ExitCode) -> ExitCode {
+        self.live.dispatcher.followed.parts().mark_unsaved();
         tokio::task::block_in_place(|| follow::save(&self.live.dispatcher));
         self.handle.mailbox.close();
         self.hub.stop();
@@ -198,8 +200,8 @@ pub async fn start(config: &Resolved, (monitor, log_level): (Arc<Monitor>, SetLe
     let mut tasks = JoinSet::new();
     tasks.spawn(meter::run(Arc::clone(&handle)));
     tasks.spawn(statsd::run(Arc::clone(&handle)));
-    tasks.spawn(dependencies::run(Arc::clone(&dispatcher)));
-    serve(&mut tasks, config, sockets, &live, &dispatcher, &answers)?;
+    start_tasks(&mut tasks, config, &dispatcher, &live.tls);
+    serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
     threads.push(start_core(agent, world, &handle, endings.clone())?);
     tasks.spawn(manager::show_life(Arc::clone(&handle)));
     join_cluster(&mut tasks, config, &dispatcher, remembered, endings);
@@ -395,9 +397,32 @@ fn start_disk(
     disk::start(storage, reopen, Arc::clone(handle), fatal).map_err(|error| no_thread(&error))
 }
 
+/// Starts the background tasks that this agent's configuration calls for.
+fn start_tasks(tasks: &mut JoinSet<()>, config: &Resolved, dispatcher: &Arc<Dispatcher>, tls: &Arc<Tls>) {
+    let host = Arc::clone(dispatcher);
+    tasks.spawn(async move { registration::run(&*host, &host.dependencies).await });
+    tasks.spawn(dependencies::run(Arc::clone(dispatcher)));
+    if !config.server {
+        follow::restore(dispatcher);
+        tasks.spawn(follow::run(Arc::clone(dispatcher)));
+    }
+    if config.tls.auto_encrypt.give {
+        tasks.spawn(enrol::trust(Arc::clone(dispatcher), Arc::clone(tls)));
+    }
+    if config.tls.auto_encrypt.take {
+        tasks.spawn(enrol::renew(Arc::clone(dispatcher), Arc::clone(tls)));
+    }
+    if config.server && config.acl.enabled {
+        tasks.spawn(acl::keep(Arc::clone(dispatcher)));
+    }
+    if config.server && config.connect {
+        let founding = connect::Founding { trust_domain: config.trust_domain, signing: config.signing.clone() };
+        tasks.spawn(connect::keep(Arc::clone(dispatcher), founding));
+    }
+}
+
 fn serve(
     tasks: &mut JoinSet<()>,
-    config: &Resolved,
     sockets: Sockets,
     live: &Live,
     dispatcher: &Arc<Dispatcher>,
@@ -428,23 +453,6 @@ fn serve(
                 tracing::error!("DNS is not served any more: {error}");
             }
         });
-    }
-    if !config.server {
-        follow::restore(dispatcher);
-        tasks.spawn(follow::run(Arc::clone(dispatcher)));
-    }
-    if config.tls.auto_encrypt.give {
-        tasks.spawn(enrol::trust(Arc::clone(dispatcher), Arc::clone(&live.tls)));
-    }
-    if config.tls.auto_encrypt.take {
-        tasks.spawn(enrol::renew(Arc::clone(dispatcher), Arc::clone(&live.tls)));
-    }
-    if config.server && config.acl.enabled {
-        tasks.spawn(acl::keep(Arc::clone(dispatcher)));
-    }
-    if config.server && config.connect {
-        let founding = connect::Founding { trust_domain: config.trust_domain, signing: config.signing.clone() };
-        tasks.spawn(connect::keep(Arc::clone(dispatcher), founding));
     }
     let gossip_udp = tokio::net::UdpSocket::from_std(gossip_udp).map_err(unusable)?;
     tasks.spawn(gossip::receive(gossip_udp, Arc::clone(&dispatcher.handle)));

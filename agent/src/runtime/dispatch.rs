@@ -8,13 +8,15 @@ use crate::call::{Act, Call, Certify, LeafRead, Method, Read, Reply, Subject, Su
 use crate::config::{AgentToken, AgentTokens};
 use crate::effect::{Answer, Pushed};
 use crate::facts::Facts;
-use crate::forward::{self, Attempt, By, Held, Host, Operation, STALE};
+use crate::forward::views::ClusterMember;
+use crate::forward::{self, Attempt, By, Held, Host, Operation};
 use crate::http::answer;
 use crate::http::route::{Route, ServedBy};
 use crate::http::{self, Context, autopilot, wire};
 use crate::hub::{Found, Recent, Unheard};
 use crate::order::Reloaded;
 use crate::rng::Rng;
+use crate::rpc::views::IDENTIFY;
 use crate::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use crate::runtime::audit::Audit;
 use crate::runtime::clock;
@@ -36,6 +38,7 @@ use crate::runtime::watch::Streams;
 use crate::time::Instant;
 use crate::unserved::Unserved;
 use crate::view::{LocalView, View};
+use bytes::Bytes;
 use lictor_catalog::model::Secret;
 use lictor_catalog::{Command, Index, NodeCoordinate, Scope, Store};
 use percent_encoding::percent_decode_str;
@@ -225,8 +228,7 @@ impl Dispatcher {
 
     /// Where this agent's node is, from which distances are measured: few parts of the catalog have its row.
     pub fn place(&self) -> Option<NodeCoordinate> {
-        let coordinate = self.handle.local.load().coordinate?;
-        Some(NodeCoordinate { node: self.handle.facts.node_name.clone(), coordinate })
+        forward::lookup::own_coordinate(self)
     }
 
     /// Counts a request to another server.
@@ -236,6 +238,12 @@ impl Dispatcher {
             self.handle.meter.count(Event::ClientRpcFailed, 1);
         }
         answer
+    }
+}
+
+impl ClusterMember for Dispatcher {
+    fn cluster(&self) -> Option<Uuid> {
+        self.client.hello().cluster
     }
 }
 
@@ -347,8 +355,11 @@ impl Host for Dispatcher {
     }
 
     async fn wait(&self, read: &Read, until: Instant) -> Result<Found, Unheard> {
-        self.handle.meter.count(Event::RpcQuery, 1);
         let follows = matches!(read.subject, Subject::Part { .. });
+        let heartbeat = follows && read.blocking.is_some_and(|blocking| blocking.wait.is_zero());
+        if !heartbeat {
+            self.handle.meter.count(Event::RpcQuery, 1);
+        }
         let _counted = (!follows).then(|| self.handle.meter.blocks());
         let found = self.hub.wait(read, until).await?;
         let seen = read.blocking.is_some_and(|blocking| found.index <= blocking.min_index);
@@ -415,13 +426,19 @@ impl Host for Dispatcher {
         submitted
     }
 
+    async fn request(
+        &self,
+        server: SocketAddr,
+        path: &'static str,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, Failed> {
+        let response = self.client.request(server, path, body, timeout).await;
+        if path == IDENTIFY && !matches!(response, Ok(None)) { self.asked(response) } else { response }
+    }
+
     fn held(&self, scope: &Scope, late: bool) -> Option<Held> {
-        let mut parts = self.followed.parts();
-        if !late {
-            return parts.get(scope, clock::now()).filter(|held| held.age < STALE);
-        }
-        let secret = self.speakers.secret_for_dns();
-        parts.last(scope, clock::now()).filter(|_| self.speakers.still_shows(&secret, clock::unix_ms()))
+        self.followed.held(self, scope, late)
     }
 
     fn want(&self, scope: Scope) {

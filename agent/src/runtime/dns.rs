@@ -2,9 +2,11 @@
 //! agent uses the parts that it holds, and asks a server for others. Under access control, both see what the agent's token for
 //! DNS may see.
 
+pub use crate::forward::lookup::Staleness;
+
 use crate::acl::May;
 use crate::config::{DnsConfig, Resolved};
-use crate::forward::{self, Host as _, STALE};
+use crate::forward::{self, STALE};
 use crate::runtime::clock;
 use crate::runtime::dispatch::Dispatcher;
 use crate::runtime::meter::Event;
@@ -25,26 +27,6 @@ use std::time::Duration;
 const FRESH_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum number of names whose parts a server keeps for one state, under access control.
 const MADE_MAX: usize = 4096;
-
-/// Allowed age of the rows behind an answer.
-#[derive(Clone, Copy, Debug)]
-pub struct Staleness {
-    /// `dns_config.allow_stale`
-    pub allowed: bool,
-    /// `dns_config.max_stale`
-    pub max: Duration,
-}
-
-impl Staleness {
-    #[must_use]
-    pub const fn of(config: &DnsConfig) -> Self {
-        Self { allowed: config.allow_stale, max: config.max_stale }
-    }
-
-    fn allows(self, age: Duration) -> bool {
-        self.allowed && age <= self.max
-    }
-}
 
 /// What answers follow, from the configuration.
 ///
@@ -156,49 +138,9 @@ impl Rows {
     pub fn new(dispatcher: Arc<Dispatcher>, staleness: Arc<ArcSwap<Staleness>>) -> Self {
         Self { dispatcher, staleness, made: Mutex::default() }
     }
-}
 
-/// On a client agent.
-impl Rows {
-    /// What a server keeps up to date here, or did so last.
-    fn held(&self, scope: &Scope) -> Option<Held> {
-        let held = self.dispatcher.followed.parts().get(scope, clock::now())?;
-        self.may_answer(&held).then(|| held.into())
-    }
-
-    /// Whether a part of this age may be used, and what the token of DNS might see still counts.
-    fn may_answer(&self, held: &forward::Held) -> bool {
-        let speakers = &self.dispatcher.speakers;
-        let still_shows = || speakers.still_shows(&speakers.secret_for_dns(), clock::unix_ms());
-        self.staleness.load().allows(held.age) && (held.age < STALE || still_shows())
-    }
-
-    /// Fetches the rows of this scope from a server, and has it keep them up to date.
-    async fn fetch_part(&self, scope: Scope) -> Result<Held, Unavailable> {
-        let (dispatcher, staleness) = (&*self.dispatcher, **self.staleness.load());
-        let token = dispatcher.speakers.secret_for_dns();
-        let speaker = forward::identify(dispatcher, &dispatcher.view(), &token).await.or(Err(Unavailable))?;
-        // Other servers may be as far behind as the one that is followed.
-        let behind = dispatcher.followed.parts().age(clock::now());
-        let current = !staleness.allows(behind.max(STALE));
-        let Some(mut part) = forward::part(dispatcher, &scope, &token, current).await else {
-            let last = dispatcher.followed.parts().last(&scope, clock::now());
-            return last.filter(|last| self.may_answer(last)).map(Held::from).ok_or(Unavailable);
-        };
-        if matches!(scope, Scope::Node(_)) {
-            // An agent is given all of its own node, whatever its token.
-            part = part.seen_by(&speaker.may);
-        }
-        dispatcher.place().into_iter().for_each(|own| part.place(own));
-        let store = Arc::new(part);
-        if staleness.allows(STALE) {
-            dispatcher.followed.want(|parts| {
-                parts.heed(&token);
-                parts.keep(scope, Arc::clone(&store), clock::now());
-            });
-        }
-        let age = if current { Duration::ZERO } else { behind };
-        Ok(Held { rows: Shown::Part(store), age, version: 0 })
+    fn max_age(&self) -> Duration {
+        self.staleness.load().max_age()
     }
 }
 
@@ -232,8 +174,7 @@ impl Rows {
 
     /// Whether this server may answer from its view without asking a quorum.
     fn is_fresh(&self, view: &View) -> bool {
-        let age = view.age(clock::now());
-        view.caught_up && (age.is_zero() || self.staleness.load().allows(age))
+        view.caught_up && view.age(clock::now()) <= self.max_age()
     }
 
     /// This server's view, as soon as it is fresh enough.
@@ -255,7 +196,7 @@ impl Source for Rows {
 
     fn load(&self, scope: &Scope) -> Result<Option<Held>, Unavailable> {
         if !self.dispatcher.handle.facts.config.server {
-            return Ok(self.held(scope));
+            return Ok(self.dispatcher.followed.cached(&*self.dispatcher, scope, self.max_age()).map(Held::from));
         }
         let view = self.dispatcher.handle.view.load();
         let fresh = self.is_fresh(&view);
@@ -264,7 +205,8 @@ impl Source for Rows {
 
     async fn fetch(&self, scope: Scope) -> Result<Held, Unavailable> {
         if !self.dispatcher.handle.facts.config.server {
-            return self.fetch_part(scope).await;
+            let held = self.dispatcher.followed.fetch(&*self.dispatcher, &scope, self.max_age()).await;
+            return held.map(Held::from).ok_or(Unavailable);
         }
         tokio::time::timeout(FRESH_TIMEOUT, self.fresh_view(&scope)).await.unwrap_or(Err(Unavailable))
     }

@@ -1,6 +1,7 @@
 //! What servers give to client agents that are new: with `auto_config` the settings that they lack, with `auto_encrypt` a
 //! certificate. The agent cannot start without them, so it waits for the servers as long as it takes.
 
+use super::clock;
 use super::datadir::replace;
 use super::dispatch::Dispatcher;
 use super::join::{resolve, resolve_configured};
@@ -10,9 +11,10 @@ use super::tls::Tls;
 use crate::ca::{authority, pem};
 use crate::config::{AgentTokens, Introduction, Resolved};
 use crate::facts::Facts;
-use crate::forward::{self, Host as _};
+use crate::rng::Rng;
 use crate::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
-use lictor_catalog::model::Secret;
+use crate::tasks;
+use crate::tasks::enrol::{AgentCertificate, Retry, first_response, obtain};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateSec1KeyDer};
 use std::io;
@@ -26,41 +28,16 @@ use uuid::Uuid;
 const FILE: &str = "auto-config.json";
 /// The certificate in the data directory, with which the agent starts while no server answers.
 const CERTIFICATE: &str = "auto-encrypt.pem";
-/// Pause before servers are asked again.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Minimum pause between two renewals of the certificate.
-const RENEWAL_PAUSE: Duration = Duration::from_secs(60);
-/// Number of attempts from one log line about the same trouble to the next.
-const TOLD_EACH: u32 = 30;
 
-/// Asks until servers give it.
-async fn until_given<T>(what: &str, mut ask: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let mut tries = 0;
+/// Repeats a request until it succeeds. `subject` starts the log line about a failure.
+async fn until_given<T>(subject: &'static str, mut request: impl AsyncFnMut() -> Result<T, String>) -> T {
+    let mut retry = Retry::new(subject, Rng::new(clock::now().0));
     loop {
-        match ask().await {
+        match request().await {
             Ok(given) => return given,
-            Err(problem) if tries % TOLD_EACH == 0 => tracing::warn!("waiting for {what} from the servers: {problem}"),
-            Err(_) => {}
-        }
-        tries += 1;
-        tokio::time::sleep(PAUSE).await;
-    }
-}
-
-/// The first answer of one of these servers, or why the last one gave none.
-async fn first_answer<T, F: Future<Output = Result<T, Failed>>>(
-    servers: Vec<SocketAddr>,
-    ask: impl Fn(SocketAddr) -> F,
-) -> Result<T, String> {
-    let mut problem = "no server is known: name some in retry_join".to_owned();
-    for server in servers {
-        match ask(server).await {
-            Ok(answer) => return Ok(answer),
-            Err(Failed::Refused(why)) => problem = format!("{server}: {why}"),
-            Err(Failed::NotSent | Failed::Lost) => problem = format!("{server} does not answer"),
+            Err(problem) => tokio::time::sleep(retry.failed(&problem)).await,
         }
     }
-    Err(problem)
 }
 
 /// The settings that servers gave to this agent, now or at an earlier start, as a configuration in JSON.
@@ -87,9 +64,9 @@ pub async fn settings(config: &Resolved, introduction: &Introduction) -> Result<
     let client = Client::new(hello(config, Uuid::nil()), tls);
     let (datacenter, node) = (config.datacenter.clone(), config.node_name.as_str().into());
     let asked = AskedSettings { datacenter, node, token, passed: false };
-    let given = until_given("settings", async || {
+    let given = until_given("waiting for settings from the servers", async || {
         let servers = resolve(&introduction.servers, config.ports.server).await?;
-        first_answer(servers, |server| client.settings(server, &asked)).await
+        first_response(servers, |server| client.settings(server, &asked)).await
     })
     .await;
     if let Some(file) = &file {
@@ -109,12 +86,12 @@ pub fn hello(config: &Resolved, node: Uuid) -> Hello {
 pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
     let (config, neighbours) = (&facts.config, Neighbours::default());
     let names = [&config.join.retry_join[..], &config.join.start_join].concat();
-    until_given("a certificate", async || {
+    until_given("waiting for a certificate from the servers", async || {
         let asked = async {
             let found =
                 if names.is_empty() { Vec::new() } else { resolve_configured(&names, facts, &neighbours).await? };
             let servers = found.iter().map(|member| SocketAddr::new(member.ip(), config.ports.server)).collect();
-            ask(client, tls, facts, servers, tokens.for_agent()).await
+            obtain(&Certificate { client, tls, config }, facts, servers, tokens.for_agent()).await
         };
         let Err(problem) = asked.await else { return Ok(()) };
         if !show_kept(tls, config) {
@@ -140,68 +117,41 @@ fn show_kept(tls: &Tls, config: &Resolved) -> bool {
 /// Replaces the certificate when two thirds of its life have passed, and when a server does not let the agent in: after a restored
 /// backup the cluster may have another authority. Runs for ever.
 pub async fn renew(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
-    let mut pause = tls.given_for() / 3 * 2;
-    loop {
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            () = dispatcher.client.hello_failed.notified() => {}
-        }
-        let (servers, tokens) = (forward::servers(&*dispatcher), dispatcher.speakers().tokens());
-        let asked = ask(&dispatcher.client, &tls, &dispatcher.handle.facts, servers, tokens.for_agent()).await;
-        pause = match asked {
-            Ok(()) => tls.given_for() / 3 * 2,
-            Err(problem) => {
-                tracing::warn!("the agent's certificate is not renewed: {problem}");
-                Duration::ZERO
-            }
-        };
-        tokio::time::sleep(RENEWAL_PAUSE).await;
-    }
+    let certificate = Certificate { client: &dispatcher.client, tls: &tls, config: &dispatcher.handle.facts.config };
+    tasks::enrol::renew(&*dispatcher, &certificate).await;
 }
 
-async fn ask(
-    client: &Client,
-    tls: &Tls,
-    facts: &Facts,
-    servers: Vec<SocketAddr>,
-    token: &Secret,
-) -> Result<(), String> {
-    let key = authority::generate().map_err(|error| error.to_string())?;
-    let wanted = &facts.config.tls.auto_encrypt;
-    let asked = AskedCertificate {
-        datacenter: facts.config.datacenter.clone(),
-        node: facts.node_name.clone(),
-        key: key.public,
-        names: wanted.names.clone(),
-        addresses: wanted.addresses.clone(),
-        token: token.reveal().to_owned(),
-    };
-    let certificate = first_answer(servers, |server| client.certificate(server, &asked)).await?;
-    tls.show(&certificate, &key.private).map_err(|error| error.to_string())?;
-    if let Some(dir) = &facts.config.data_dir {
-        let text = pem::certificate(&certificate) + &pem::key(&key.private);
-        if let Err(error) = replace(&dir.join(CERTIFICATE), text.as_bytes()) {
-            tracing::warn!("the certificate is not kept for the next start: {}: {error}", dir.display());
+/// The agent's certificate in its TLS configuration and its data directory.
+struct Certificate<'a> {
+    client: &'a Client,
+    tls: &'a Tls,
+    config: &'a Resolved,
+}
+
+impl AgentCertificate for Certificate<'_> {
+    async fn request(&self, server: SocketAddr, request: AskedCertificate) -> Result<(), Failed> {
+        let key = authority::generate().map_err(|error| Failed::Refused(error.to_string()))?;
+        let certificate = self.client.certificate(server, &AskedCertificate { key: key.public, ..request }).await?;
+        self.tls.show(&certificate, &key.private).map_err(|error| Failed::Refused(error.to_string()))?;
+        if let Some(dir) = &self.config.data_dir {
+            let text = pem::certificate(&certificate) + &pem::key(&key.private);
+            if let Err(error) = replace(&dir.join(CERTIFICATE), text.as_bytes()) {
+                tracing::warn!("the certificate is not kept for the next start: {}: {error}", dir.display());
+            }
         }
+        Ok(())
     }
-    Ok(())
+
+    fn validity(&self) -> Duration {
+        self.tls.given_for()
+    }
+
+    async fn rejected(&self) {
+        self.client.hello_failed.notified().await;
+    }
 }
 
 /// On a server: trusts the agents that have a certificate of the cluster's own authority, whichever that is. Runs for ever.
 pub async fn trust(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
-    let mut applied = dispatcher.handle.applied.subscribe();
-    let mut trusted = None;
-    loop {
-        let view = dispatcher.handle.view.load_full();
-        if let Some(authority) = view.store.authority().filter(|authority| trusted.as_ref() != Some(&authority.id)) {
-            match tls.trust(&authority.certificate) {
-                Ok(()) => trusted = Some(authority.id.clone()),
-                Err(error) => tracing::error!("agents with certificates of this cluster are not trusted: {error}"),
-            }
-        }
-        drop(view);
-        if applied.changed().await.is_err() {
-            return;
-        }
-    }
+    tasks::ca::trust_root(&*dispatcher, |root| tls.trust(&root.certificate)).await;
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const FLOORS: &[&[&str]] = &[
     &["cli"],
     &["runtime"],
+    &["tasks"],
     &["agent", "forward"],
     &["event", "hub", "rpc"],
     &["http"],
@@ -23,7 +24,7 @@ const FLOORS: &[&[&str]] = &[
 
 /// Rooms that write log lines. A line names its room as its module, by which people filter: lines that move to another
 /// room keep theirs by naming a `target`.
-const LOGGING: &[&str] = &["agent", "cli", "forward", "local", "owned", "runtime", "server"];
+const LOGGING: &[&str] = &["agent", "cli", "forward", "local", "owned", "runtime", "server", "tasks"];
 
 /// Parts for tests alone, which may know every room.
 const OUTSIDE: &[&str] = &["lib", "main", "malformed", "sim"];

@@ -8,18 +8,11 @@ pub mod leaves;
 use super::clock;
 use super::dispatch::Dispatcher;
 use crate::ca::authority;
-use crate::effect::Pushed;
-use crate::forward::{By, Host as _};
-use lictor_catalog::Command;
+use crate::forward::Host as _;
+use crate::tasks;
 use lictor_catalog::model::Signing;
 use std::sync::Arc;
-use std::time::Duration;
 use uuid::Uuid;
-
-/// How often a leader checks that there still is a root: a restored snapshot may have none.
-const LOOK: Duration = Duration::from_secs(10);
-/// Pause after a new root could not be written to the catalog.
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// Parameters of a new root.
 #[derive(Clone, Debug)]
@@ -31,26 +24,9 @@ pub struct Founding {
 
 /// Creates a root whenever this server leads and there is none. Runs for ever.
 pub async fn keep(dispatcher: Arc<Dispatcher>, founding: Founding) {
-    let mut leadership = dispatcher.handle.leadership.subscribe();
-    loop {
-        leadership.borrow_and_update();
-        let view = dispatcher.handle.view.load_full();
-        let missing = view.leading && view.store.authority().is_none();
-        let pause = if missing && !found(&dispatcher, &founding).await { PAUSE } else { LOOK };
-        let _ = tokio::time::timeout(pause, leadership.changed()).await;
-    }
-}
-
-/// Creates a root and writes it to the catalog; if another server was faster, its root stays.
-async fn found(dispatcher: &Dispatcher, founding: &Founding) -> bool {
-    let trust_domain = founding.trust_domain.unwrap_or_else(|| dispatcher.rng().uuid());
-    match authority::found(trust_domain, founding.signing.clone(), clock::unix_ms() / 1000) {
-        Ok(authority) => {
-            matches!(dispatcher.submit(Command::Authority(Box::new(authority)), By::Leader).await, Pushed::Applied(_))
-        }
-        Err(error) => {
-            tracing::error!("no root certificate can be made: {error}");
-            false
-        }
-    }
+    let generate = || {
+        let trust_domain = founding.trust_domain.unwrap_or_else(|| dispatcher.rng().uuid());
+        authority::found(trust_domain, founding.signing.clone(), clock::unix_ms() / 1000)
+    };
+    tasks::ca::ensure_root(&*dispatcher, generate).await;
 }

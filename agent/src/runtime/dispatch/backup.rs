@@ -4,10 +4,9 @@
 use super::Dispatcher;
 use crate::archive::{self, ARCHIVE_MAX, Backup};
 use crate::call::{Consistency, Reply};
-use crate::forward::walk::{CALL_TIMEOUT, ask_each, budget_ms, deadline, elsewhere, repeat, step, trusted};
-use crate::forward::{self, Attempt, By, Host as _, Operation};
+use crate::forward::walk::{CALL_TIMEOUT, ask_each, budget_ms, deadline, elsewhere, repeat, trusted};
+use crate::forward::{self, Attempt, Host as _, Operation};
 use crate::http::answer::Freshness;
-use crate::http::refusal;
 use crate::rpc::{AskedToSave, Failed, Saved};
 use crate::runtime::clock;
 use crate::runtime::pieces::{self, Pieces};
@@ -15,14 +14,10 @@ use crate::time::Instant;
 use crate::unserved::Unserved;
 use crate::view::View;
 use hyper::body::Incoming;
-use lictor_catalog::{Command, Outcome, RestoreCommand, Store};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Bytes of rows that are staged in one step: large compared to the cost of a step, small compared to the limit of a
-/// message.
-const STEP: usize = 1 << 20;
 /// Maximum number of backups that an agent saves or restores at the same time.
 pub(super) const BACKUPS_MAX: usize = 4;
 
@@ -101,48 +96,12 @@ impl Dispatcher {
             Ok(Err(unfit)) => return Reply::text(500, format!("{unfit}; nothing was changed")),
             Err(lost) => return Reply::text(500, lost.to_string()),
         };
-        let id = self.rng().number();
-        let token = self.speakers.secret_for(token);
-        let by = By::Token(&token);
-        match self.staged(id, &store, by).await {
+        match forward::restore::restore(self, &store, &self.speakers.secret_for(token)).await {
             Ok(()) => {
                 tracing::info!(index = %store.index(), "a snapshot was restored");
                 Reply::empty(200)
             }
-            Err(reply) => {
-                // If this fails too, the staged rows are removed after a timeout.
-                let _ = self.submit(Command::Restore(RestoreCommand::Abort { id }), by).await;
-                reply
-            }
-        }
-    }
-
-    async fn staged(&self, id: u64, store: &Store, by: By<'_>) -> Result<(), Reply> {
-        self.stage(RestoreCommand::Begin { id }, by).await?;
-        let mut tables = store.tables().peekable();
-        let mut number = 0;
-        while tables.peek().is_some() {
-            let mut bytes = 0;
-            let mut rows = Vec::new();
-            while bytes < STEP
-                && let Some(table) = tables.next()
-            {
-                bytes += table.len();
-                rows.push(table.into());
-            }
-            self.stage(RestoreCommand::Stage { id, number, rows }, by).await?;
-            number += 1;
-        }
-        self.stage(RestoreCommand::Commit { id, count: number }, by).await
-    }
-
-    /// Repeats a step until it has certainly been applied.
-    async fn stage(&self, command: RestoreCommand, by: By<'_>) -> Result<(), Reply> {
-        match step(self, &Command::Restore(command), by).await {
-            Ok(Some(Outcome::Refused(refusal))) => Err(Reply::text(500, refusal::text(&refusal))),
-            Ok(Some(_done)) => Ok(()),
-            Ok(None) => Err(forward::outcome_unknown()),
-            Err(why) => Err(forward::given_up(why)),
+            Err(reply) => reply,
         }
     }
 }

@@ -217,6 +217,21 @@ impl Client {
         }
     }
 
+    /// Sends an encoded request; `None` if the server lacks the path.
+    pub(crate) async fn request(
+        &self,
+        to: SocketAddr,
+        path: &'static str,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, Failed> {
+        let line = self.lines.line(to, Class::Short);
+        if !line.get_or_init(|| self.connect(to)).await.clone()?.paths.serve(path) {
+            return Ok(None);
+        }
+        self.ask(to, Class::Short, &[(path, &|| body.clone())], timeout).await.map(Some)
+    }
+
     /// Forwards a call.
     ///
     /// # Errors

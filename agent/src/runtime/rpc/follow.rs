@@ -1,40 +1,32 @@
-//! How an agent follows parts of the catalog: a stream of [`AskedToFollow`] to a server, and one of [`News`] back.
+//! `/follow`, the subscription of releases without `/subscribe`: a stream of [`AskedToFollow`] to a server, and one of
+//! [`News`] back.
 
-use super::client::{Client, Envelopes, Part, post, refusal};
+use super::BadBody;
+use super::client::Client;
 use super::lines::Link;
-use super::{BadBody, Frames, frame};
-use crate::forward::{self, Host as _};
-use crate::rpc::{self, AskedToFollow, BEAT, CALL_MAX, Failed, News};
+use super::subscription::{ClientEnd, ServerEnd, TIMEOUT};
+use crate::forward::views::WATCHES_MAX;
+use crate::forward::{self, Host as _, STALE};
+use crate::rpc::views::{Content, Duplex, Request, Update};
+use crate::rpc::{self, AskedToFollow, BEAT, Failed, News};
 use crate::runtime::dispatch::Dispatcher;
-use crate::runtime::pieces::{Piece, Pieces};
+use crate::runtime::pieces::Pieces;
 use bytes::Bytes;
-use http::StatusCode;
-use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use lictor_catalog::Store;
+use lictor_catalog::{Scope, Store};
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc::{self, Sender};
 use tokio::task::JoinSet;
 
-/// Maximum size of what an agent sends at once, in bytes.
-const ASKED_MAX: usize = 4096;
-/// Maximum number of parts that one agent may follow: twice as many as it holds.
-const FOLLOWED_MAX: usize = 8192;
-/// Maximum number of queued messages; who does not read them gets no more.
-const QUEUE: usize = 16;
-/// Maximum time until a server has taken what it is asked.
-const BEGIN: Duration = Duration::from_millis(1500);
+pub(super) const PATH: &str = "/follow";
 
 /// What an agent hears from the server that it follows.
 pub struct Feed {
-    asked: Sender<Part>,
-    news: Frames<Incoming>,
+    stream: ClientEnd,
     /// How long ago nothing was missing at the server.
     pub behind: Duration,
-    /// The connection ends with it.
-    _link: Link,
 }
 
 impl Client {
@@ -43,38 +35,29 @@ impl Client {
     /// # Errors
     /// [`Failed`]; refused by servers of earlier releases.
     pub async fn follow(&self, to: SocketAddr, token: &str) -> Result<Feed, Failed> {
-        let mut link = self.connect(to).await?;
-        if !link.paths.serve("/follow") {
+        let link = self.connect(to).await?;
+        if !link.paths.serve(PATH) {
             return Err(Failed::Refused(format!("the server at {to} is of an older release: upgrade it")));
         }
-        let (asked, queue) = mpsc::channel(QUEUE);
-        let body = Envelopes { first: Some(frame(&rpc::encode(&token))), queue, left: Arc::default() };
-        let begun = async {
-            let response = post(&mut link.sender, "/follow", body.boxed_unsync()).await.or(Err(Failed::Lost))?;
-            if response.status() != StatusCode::OK {
-                return Err(refusal(response).await);
-            }
-            let mut news = Frames::new(response.into_body(), CALL_MAX);
-            let first = news.next().await.ok().flatten().ok_or(Failed::Lost)?;
-            match rpc::read_news(&first) {
-                Ok((News::Heard { ms }, _)) => Ok((news, Duration::from_millis(ms))),
-                _ => Err(Failed::Lost),
-            }
-        };
-        let (news, behind) = tokio::time::timeout(BEGIN, begun).await.unwrap_or(Err(Failed::Lost))?;
-        Ok(Feed { asked, news, behind, _link: link })
+        Feed::open(link, token).await
     }
 }
 
 impl Feed {
+    pub(super) async fn open(link: Link, token: &str) -> Result<Self, Failed> {
+        let mut stream = ClientEnd::open(link, PATH, token).await?;
+        match tokio::time::timeout(TIMEOUT, stream.read()).await {
+            Ok(Ok((News::Heard { ms }, _))) => Ok(Self { stream, behind: Duration::from_millis(ms) }),
+            _ => Err(Failed::Lost),
+        }
+    }
+
     /// Has the server tell the next change of a part.
     ///
     /// # Errors
     /// When the connection has ended.
     pub async fn ask(&self, part: &AskedToFollow) -> Result<(), Failed> {
-        let message = Part::Chunk(frame(&rpc::encode(part)));
-        let sent = tokio::time::timeout(BEGIN, self.asked.send(message)).await;
-        sent.or(Err(Failed::Lost))?.or(Err(Failed::Lost))
+        self.stream.write(rpc::encode(part)).await
     }
 
     /// The next message, with the rows in it. May be dropped while it waits.
@@ -82,21 +65,84 @@ impl Feed {
     /// # Errors
     /// When the connection has ended, or the message does not decode.
     pub async fn next(&mut self) -> Result<(News, Store), Failed> {
-        let message = self.news.next().await.ok().flatten().ok_or(Failed::Lost)?;
-        rpc::read_news(&message).or(Err(Failed::Lost))
+        self.stream.read().await
+    }
+}
+
+/// Presents a [`Feed`] as a subscription, by matching its news to the requests that were sent.
+pub(crate) struct FeedAdapter {
+    feed: Feed,
+    /// The time of each open watch, and the fingerprint that it named.
+    watches: HashMap<Scope, (u64, Option<u64>)>,
+    heartbeat: Option<u64>,
+    /// Whether the feed's first message, which `Feed::open` has read, was passed on.
+    greeted: bool,
+}
+
+impl From<Feed> for FeedAdapter {
+    fn from(feed: Feed) -> Self {
+        Self { feed, watches: HashMap::new(), heartbeat: None, greeted: false }
+    }
+}
+
+impl FeedAdapter {
+    /// `None` for news that no open request waits for.
+    fn translate(&mut self, news: News, rows: &Store) -> Option<Update> {
+        let (request, index, content) = match news {
+            News::Heard { ms } => {
+                self.feed.behind = Duration::from_millis(ms);
+                (self.heartbeat.take()?, None, Content::Unchanged)
+            }
+            News::Changed { scope, whole, fingerprint } => {
+                // The server also responds to watches that were replaced.
+                self.watches.get(&scope).filter(|(_, known)| *known != Some(fingerprint))?;
+                (self.watches.remove(&scope)?.0, Some(rows.index()), Content::Rows { scope, whole, fingerprint })
+            }
+            News::Refused { scope } => (self.watches.remove(&scope)?.0, None, Content::Overloaded(scope)),
+            News::Unknown => (0, None, (self.feed.behind < STALE).then_some(Content::UnknownToken)?),
+        };
+        Some(Update::without_history(request, index, self.feed.behind, content))
+    }
+}
+
+impl Duplex<Request, (Update, Store)> for FeedAdapter {
+    async fn send(&mut self, request: Request) -> Result<(), Failed> {
+        match request {
+            Request::Heartbeat { sent } => self.heartbeat = Some(sent),
+            Request::Watch { sent, view, .. } => {
+                self.feed.ask(&view).await?;
+                self.watches.insert(view.scope, (sent, view.known.map(|(fingerprint, _)| fingerprint)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn receive(&mut self) -> Result<(Update, Store), Failed> {
+        if !std::mem::replace(&mut self.greeted, true)
+            && let Some(request) = self.heartbeat.take()
+        {
+            return Ok((
+                Update::without_history(request, None, self.feed.behind, Content::Unchanged),
+                Store::default(),
+            ));
+        }
+        loop {
+            let (news, rows) = self.feed.next().await?;
+            if let Some(update) = self.translate(news, &rows) {
+                return Ok((update, rows));
+            }
+        }
     }
 }
 
 /// Tells an agent what changes, for as long as it listens.
 pub(super) async fn feed(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<Pieces, BadBody> {
-    let mut asked = Frames::new(body, ASKED_MAX);
-    let token: String = rpc::decode(&asked.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
-    let (news, queue) = mpsc::channel(QUEUE);
-    tokio::spawn(tell(asked, Arc::from(token), Arc::clone(dispatcher), news));
-    Ok(Pieces::fed(queue))
+    let (stream, token, response) = ServerEnd::accept(body).await?;
+    tokio::spawn(tell(stream, Arc::from(token), Arc::clone(dispatcher)));
+    Ok(response)
 }
 
-async fn tell(mut asked: Frames<Incoming>, token: Arc<str>, dispatcher: Arc<Dispatcher>, news: Sender<Piece>) {
+async fn tell(mut stream: impl Duplex<Bytes, AskedToFollow>, token: Arc<str>, dispatcher: Arc<Dispatcher>) {
     let mut waits: JoinSet<Option<Bytes>> = JoinSet::new();
     let mut beat = tokio::time::interval(BEAT);
     loop {
@@ -106,10 +152,9 @@ async fn tell(mut asked: Frames<Incoming>, token: Arc<str>, dispatcher: Arc<Disp
                 Ok(Some(message)) => message,
                 Ok(None) | Err(_) => return,
             },
-            part = asked.next() => {
-                let Ok(Some(part)) = part else { return };
-                let Ok(part) = rpc::decode::<AskedToFollow>(&part) else { return };
-                if waits.len() >= FOLLOWED_MAX {
+            part = stream.receive() => {
+                let Ok(part) = part else { return };
+                if waits.len() >= WATCHES_MAX {
                     return;
                 }
                 let (dispatcher, token) = (Arc::clone(&dispatcher), Arc::clone(&token));
@@ -117,7 +162,7 @@ async fn tell(mut asked: Frames<Incoming>, token: Arc<str>, dispatcher: Arc<Disp
                 continue;
             }
         };
-        if news.send(Ok(Some(frame(&message)))).await.is_err() {
+        if stream.send(message).await.is_err() {
             return;
         }
     }

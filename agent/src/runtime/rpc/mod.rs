@@ -4,6 +4,7 @@ pub mod client;
 pub mod follow;
 mod lines;
 pub mod server;
+mod subscription;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use http_body_util::BodyExt as _;

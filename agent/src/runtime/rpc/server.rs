@@ -1,10 +1,12 @@
 //! The server port: accepts connections, greets, and passes requests to the agent.
 
-use super::{BadBody, Frames, follow, frame, whole};
+use super::{BadBody, Frames, follow, frame, subscription, whole};
 use crate::consensus::bootstrap::Message as BootstrapMessage;
 use crate::consensus::{EngineId, Envelope};
 use crate::event::Event;
+use crate::forward::views::{self, RequestError};
 use crate::forward::{self, Host as _, NotEnrolled};
+use crate::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
 use crate::rpc::{
     self, AskedPart, AskedSettings, AskedToSave, CALL_MAX, ENVELOPE_MAX, Failed, Forwarded, Hello, Paths, Saved,
     Signature, Submission, Told,
@@ -178,6 +180,8 @@ async fn answer(request: Request<Incoming>, dispatcher: &Arc<Dispatcher>, greete
             }
         }
         "/follow" => follow::feed(body, dispatcher).await.map(|news| Response::new(Either::Right(news))),
+        SUBSCRIBE => subscription::serve(body, dispatcher).await.map(|updates| Response::new(Either::Right(updates))),
+        VIEW | IDENTIFY | REGISTRATION => versioned(&path, body, dispatcher, greeted).await,
         "/save" => save(message(body, MESSAGE_MAX).await.map(|asked| (asked, String::new())), dispatcher).await,
         "/save/2" => save(message(body, MESSAGE_MAX).await, dispatcher).await,
         "/letters" => envelopes(body, dispatcher, greeted).await,
@@ -244,6 +248,25 @@ async fn submit(told: Result<(Submission, String), BadBody>, dispatcher: &Dispat
     dispatcher.handle.meter.count(Figure::RpcRequest, 1);
     let submitted = forward::submit_forwarded(dispatcher, Submission { token, ..submission }).await;
     Ok(reply(StatusCode::OK, rpc::encode(&submitted)))
+}
+
+/// Serves the requests whose responses carry the age of this server's state.
+async fn versioned(
+    path: &str,
+    body: Incoming,
+    dispatcher: &Dispatcher,
+    greeted: &OnceLock<Hello>,
+) -> Result<Answer, BadBody> {
+    // Idle agents poll their registration, which would drown the metric.
+    if path != REGISTRATION {
+        dispatcher.handle.meter.count(Figure::RpcRequest, 1);
+    }
+    let caller = greeted.get().map_or("", |hello| &hello.name);
+    match views::serve(dispatcher, caller, path, &whole(body, MESSAGE_MAX).await?).await {
+        Ok(response) => Ok(reply(StatusCode::OK, response)),
+        Err(RequestError::Unserved(why)) => Ok(reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string())),
+        Err(RequestError::Malformed(_)) => Err(BadBody::Broken),
+    }
 }
 
 /// Who speaks with this secret.

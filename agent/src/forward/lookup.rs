@@ -1,0 +1,180 @@
+//! How a client agent gets a view: from its cache, or from the first server whose state is fresh enough.
+
+use super::doors;
+use super::host::Host;
+use super::parts::{Held, Parts, STALE, row_count};
+use super::rows::PART_TIMEOUT;
+use super::walk::servers;
+use crate::config::{DnsConfig, DownPolicy};
+use crate::rpc::views::{Content, Update, VIEW, ViewRequest};
+use crate::rpc::{self, AskedPart, Failed};
+use futures_util::task::AtomicWaker;
+use lictor_catalog::{NodeCoordinate, Scope, Store};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
+use std::time::Duration;
+
+/// The age of a server's state from which other servers are tried.
+pub(crate) const LAGGING: Duration = Duration::from_secs(2);
+/// Maximum number of servers that are tried for one view. Their timeouts add up to less than a resolver's 5 s.
+const SERVERS_MAX: usize = 5;
+/// Assumed for a server that has no quorum and reports no age. Only a `max_stale` that is meant as unlimited allows it.
+const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Allowed age of the rows behind an answer.
+#[derive(Clone, Copy, Debug)]
+pub struct Staleness {
+    /// `dns_config.allow_stale`
+    pub allowed: bool,
+    /// `dns_config.max_stale`
+    pub max: Duration,
+}
+
+impl Staleness {
+    #[must_use]
+    pub const fn of(config: &DnsConfig) -> Self {
+        Self { allowed: config.allow_stale, max: config.max_stale }
+    }
+
+    pub(crate) const fn max_age(self) -> Duration {
+        if self.allowed { self.max } else { Duration::ZERO }
+    }
+}
+
+/// The client cache, as queries and the subscription share it.
+#[derive(Debug, Default)]
+pub struct Followed {
+    parts: Mutex<Parts>,
+    /// The server that is subscribed to.
+    server: Mutex<Option<SocketAddr>>,
+    has_work: AtomicBool,
+    subscriber: AtomicWaker,
+}
+
+impl Followed {
+    pub fn parts(&self) -> MutexGuard<'_, Parts> {
+        self.parts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes the cache, and wakes the subscription.
+    pub fn want(&self, change: impl FnOnce(&mut Parts)) {
+        change(&mut self.parts());
+        self.has_work.store(true, Ordering::Release);
+        self.subscriber.wake();
+    }
+
+    /// Waits for the next [`Followed::want`]. Only one task may do so.
+    pub(crate) async fn wanted(&self) {
+        std::future::poll_fn(|context| {
+            self.subscriber.register(context.waker());
+            if self.has_work.swap(false, Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    pub(crate) fn server(&self) -> MutexGuard<'_, Option<SocketAddr>> {
+        self.server.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A view that is at most this old, if it needs no fetch.
+    pub(crate) fn cached<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
+        let mut parts = self.parts();
+        parts.get(scope, host.now()).filter(|held| held.age <= max_age && is_authorized(host, &parts, held, STALE))
+    }
+
+    /// See [`Host::held`].
+    pub(crate) fn held<H: Host>(&self, host: &H, scope: &Scope, late: bool) -> Option<Held> {
+        if !late {
+            return self.cached(host, scope, STALE);
+        }
+        let mut parts = self.parts();
+        parts.last(scope, host.now()).filter(|held| is_authorized(host, &parts, held, Duration::ZERO))
+    }
+
+    /// Fetches a view that is at most this old, and subscribes to it. Falls back to the cache.
+    pub(crate) async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
+        let token = host.speakers().secret_for_dns();
+        self.parts().heed(&token);
+        let own_write = self.parts().recent_write(host.now()).is_some();
+        let good_age = if own_write { Duration::ZERO } else { max_age.min(LAGGING) };
+        let (subscribed, mut servers) = (*self.server(), servers(host));
+        servers.sort_by_key(|server| Some(*server) != subscribed);
+        let mut newest = None;
+        for server in servers.into_iter().take(SERVERS_MAX) {
+            let sent = self.parts().next_request(host.now());
+            let request = ViewRequest { sent, scope: scope.clone(), token: token.clone(), max_age: good_age };
+            let Ok((update, rows)) = request_view(host, server, request).await else { continue };
+            let denied = !matches!(update.content, Content::Rows { .. }) && update.stamp.age.is_zero();
+            newest = self.admit(host, &token, update, rows);
+            if denied || newest.as_ref().is_some_and(|held| held.age <= good_age) {
+                break;
+            }
+        }
+        let held = match newest {
+            Some(held) => {
+                let ttl = host.speakers().config().ttl.max(STALE);
+                is_authorized(host, &self.parts(), &held, ttl).then_some(held)?
+            }
+            None => {
+                let mut parts = self.parts();
+                parts.last(scope, host.now()).filter(|held| is_authorized(host, &parts, held, STALE))?
+            }
+        };
+        if !max_age.is_zero() && (row_count(&held.store) > 0 || self.parts().last(scope, host.now()).is_some()) {
+            self.want(|parts| parts.want(scope.clone(), host.now()));
+        }
+        (held.age <= max_age).then_some(held)
+    }
+
+    /// Passes a response for `token` to [`Parts::admit`].
+    pub(crate) fn admit<H: Host>(&self, host: &H, token: &str, update: Update, mut rows: Store) -> Option<Held> {
+        own_coordinate(host).into_iter().for_each(|own| rows.place(own));
+        let mut parts = self.parts();
+        parts.is_for(token).then(|| parts.admit(update, rows, host.now()))?
+    }
+}
+
+/// The coordinate of this agent's node, from which distances are measured. Few views include it.
+pub(crate) fn own_coordinate<H: Host>(host: &H) -> Option<NodeCoordinate> {
+    Some(NodeCoordinate { coordinate: host.local().coordinate?, node: host.facts().node_name.clone() })
+}
+
+/// Whether the permissions that a view was filtered with still apply. After `ttl`, `down_policy` decides.
+fn is_authorized<H: Host>(host: &H, parts: &Parts, held: &Held, ttl: Duration) -> bool {
+    let config = host.speakers().config();
+    let denied = config.enabled && held.age >= ttl && config.down == DownPolicy::Deny;
+    !denied && parts.token_expires_ms().is_none_or(|expiry| host.unix_ms() < expiry)
+}
+
+async fn request_view<H: Host>(host: &H, server: SocketAddr, request: ViewRequest) -> Result<(Update, Store), Failed> {
+    match host.request(server, VIEW, rpc::encode(&request), PART_TIMEOUT).await? {
+        Some(response) => rpc::decode_with_rows(&response).or(Err(Failed::Lost)),
+        None => Box::pin(request_part(host, server, request)).await,
+    }
+}
+
+/// Fetches a view from a server of an earlier release. Its age is known only if a quorum confirms it.
+async fn request_part<H: Host>(host: &H, server: SocketAddr, request: ViewRequest) -> Result<(Update, Store), Failed> {
+    let ViewRequest { sent, scope, token, .. } = request;
+    let Ok(caller) = doors::identify(host, &host.view(), &token).await else {
+        return Ok((Update::without_history(sent, None, Duration::ZERO, Content::UnknownToken), Store::default()));
+    };
+    let mut request = AskedPart { scope, known: None, token, current: true };
+    let mut response = host.fetch(server, &request, PART_TIMEOUT).await;
+    if matches!(response, Err(Failed::Refused(_))) {
+        request.current = false;
+        response = host.fetch(server, &request, PART_TIMEOUT).await;
+    }
+    let mut rows = response?.ok_or(Failed::Lost)?;
+    if matches!(request.scope, Scope::Node(_)) {
+        // An agent is sent all rows of its own node, whatever its token.
+        rows = rows.seen_by(&caller.may);
+    }
+    let age = if request.current { Duration::ZERO } else { UNKNOWN_AGE };
+    let content =
+        Content::Rows { scope: request.scope, whole: true, fingerprint: rows.fingerprint().unwrap_or_default() };
+    let update = Update::without_history(sent, Some(rows.index()), age, content);
+    Ok((Update { token_expires_ms: caller.expires_ms, ..update }, rows))
+}

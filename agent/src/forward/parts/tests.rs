@@ -1,0 +1,282 @@
+use super::*;
+use crate::rpc::views::{History, Stamp};
+use crate::rpc::{self, Malformed};
+use lictor_catalog::command::{Command, Deregister, Entry, Register};
+use lictor_catalog::{Node, Service};
+use uuid::Uuid;
+
+const fn at(s: u64) -> Instant {
+    Instant(s * 1_000_000_000)
+}
+
+fn scope(name: impl ToString) -> Scope {
+    Scope::Service(name.to_string())
+}
+
+fn apply(store: &mut Store, command: Command) {
+    store.apply(Index(store.index().0 + 1), &Entry { time_ms: 0, id: 0, command });
+}
+
+fn register(store: &mut Store, name: &str) {
+    let node = Node { name: name.into(), address: "10.0.0.1".to_owned(), ..Node::default() };
+    let service = Service { node: name.into(), id: "web".into(), name: "web".into(), ..Service::default() };
+    apply(store, Command::Register(Box::new(Register { node, service: Some(service), ..Register::default() })));
+}
+
+/// A catalog with the service `web` on these nodes.
+fn catalog(nodes: &[&str]) -> Store {
+    let mut store = Store::default();
+    nodes.iter().for_each(|node| register(&mut store, node));
+    store
+}
+
+/// Has a server tell what there is to follow, and returns whether anything had changed.
+fn tell(parts: &mut Parts, catalog: &Store, now: Instant) -> Vec<bool> {
+    let told = parts.to_follow(now).into_iter().map(|AskedToFollow { scope, known }| {
+        let part = catalog.part(&scope);
+        let (print, since) = known.unwrap_or_default();
+        let fingerprint = part.fingerprint().expect("a part");
+        if fingerprint != print {
+            parts.take(&scope, part.changes(since), (known.is_none(), fingerprint), now);
+        }
+        fingerprint != print
+    });
+    told.collect()
+}
+
+#[test]
+fn a_part_follows_what_comes_and_what_goes() {
+    let (mut parts, mut catalog) = (Parts::default(), catalog(&["a", "b"]));
+    let nodes = |parts: &mut Parts, s| parts.get(&scope("web"), at(s)).map(|held| held.store.nodes().count());
+    parts.follow_another();
+    parts.heard(at(10));
+    parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
+    assert_eq!(nodes(&mut parts, 10), None, "no server was told of it yet");
+    assert_eq!(tell(&mut parts, &catalog, at(10)), [false]);
+    assert_eq!(nodes(&mut parts, 11), Some(2));
+    parts.follow_another();
+    register(&mut catalog, "c");
+    assert_eq!(tell(&mut parts, &catalog, at(12)), [true]);
+    assert_eq!(nodes(&mut parts, 12), Some(3));
+    apply(&mut catalog, Command::Deregister(Deregister::Node("a".into())));
+    assert_eq!(tell(&mut parts, &catalog, at(13)), [true]);
+    assert_eq!(nodes(&mut parts, 13), Some(3), "as before, until all of it is there");
+    assert_eq!(tell(&mut parts, &catalog, at(13)), [true]);
+    assert_eq!(nodes(&mut parts, 13), Some(2));
+    assert_eq!(parts.get(&scope("web"), at(70)).map(|held| held.age), Some(Duration::from_secs(60)));
+    parts.follow_another();
+    assert!(tell(&mut parts, &catalog, at(70) + IDLE + Duration::from_secs(1)).is_empty());
+    assert_eq!(nodes(&mut parts, 5000), None, "it was not asked for, and follows no longer");
+}
+
+#[test]
+fn a_server_that_is_behind_takes_nothing_back() {
+    let (mut parts, mut catalog) = (Parts::default(), catalog(&["a"]));
+    let old = Arc::new(catalog.part(&scope("web")));
+    parts.follow_another();
+    parts.keep(scope("web"), Arc::clone(&old), at(10));
+    tell(&mut parts, &catalog, at(10));
+    register(&mut catalog, "b");
+    parts.follow_another();
+    tell(&mut parts, &catalog, at(11));
+    parts.keep(scope("web"), old, at(12));
+    assert_eq!(parts.get(&scope("web"), at(12)).map(|held| held.store.nodes().count()), Some(2));
+}
+
+#[test]
+fn what_the_agent_has_written_is_not_read_from_older_parts() {
+    let (mut parts, catalog) = (Parts::default(), catalog(&["a"]));
+    parts.follow_another();
+    parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
+    tell(&mut parts, &catalog, at(10));
+    parts.wrote(at(11));
+    let mut holds = |ms: u64| parts.get(&scope("web"), Instant(ms * 1_000_000)).is_some();
+    assert_eq!([holds(11_000), holds(12_000), holds(12_001)], [false, false, true]);
+}
+
+#[test]
+fn the_name_that_was_not_asked_for_the_longest_makes_room_and_an_unknown_one_takes_none() {
+    let part = Arc::new(catalog(&["a"]).part(&scope("web")));
+    let mut parts = Parts::default();
+    for name in 0..PARTS_MAX {
+        parts.keep(scope(name), Arc::clone(&part), at(name as u64));
+    }
+    assert!(parts.last(&scope(0), at(5000)).is_some());
+    parts.keep(scope("new"), Arc::clone(&part), at(5001));
+    parts.keep(scope("unknown"), Arc::new(Store::default().part(&scope("unknown"))), at(5002));
+    let mut held = |name: &str| parts.last(&scope(name), at(6000)).is_some();
+    assert_eq!([held("0"), held("1"), held("2"), held("new"), held("unknown")], [true, false, true, true, false]);
+    assert_eq!(parts.wanted, PARTS_MAX);
+}
+
+#[test]
+fn parts_outlive_the_agent_for_the_same_token() {
+    let (mut parts, catalog) = (Parts::default(), catalog(&["a"]));
+    parts.heed("secret");
+    parts.heard(at(100));
+    parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(100));
+    parts.follow_another();
+    parts.to_follow(at(100));
+    let saved = parts.to_save(at(103), 1_000_000).expect("it is new").encode();
+    assert!(parts.to_save(at(104), 1_001_000).is_none(), "nothing has changed");
+    for (token, found) in [("secret", Some(Duration::from_secs(13))), ("other", None)] {
+        let mut parts = Parts::default();
+        parts.heed(token);
+        parts.restore(&saved, at(5), 1_010_000).expect("sound");
+        assert!(parts.get(&scope("web"), at(5)).is_none(), "servers are asked first");
+        assert_eq!(parts.last(&scope("web"), at(5)).map(|held| held.age), found, "{token}");
+    }
+    for byte in 0..saved.len() {
+        let mut damaged = saved.clone();
+        damaged[byte] ^= 1;
+        assert_eq!(Parts::default().restore(&damaged, at(5), 0), Err(Malformed), "byte {byte}");
+    }
+}
+
+const FIRST: History = History { cluster: Uuid::from_u128(1 << 100), restore: None };
+
+/// A server with this catalog, last confirmed by a leader at second `confirmed`.
+struct Server {
+    catalog: Store,
+    history: History,
+    confirmed: u64,
+}
+
+impl Server {
+    fn new(nodes: &[&str], confirmed: u64) -> Self {
+        Self { catalog: catalog(nodes), history: FIRST, confirmed }
+    }
+
+    fn respond(&self, cache: &mut Parts, second: u64, content: Content, rows: Store) -> Option<Held> {
+        let age = Duration::from_secs(second.saturating_sub(self.confirmed));
+        let stamp = Stamp { history: Some(self.history), index: Some(self.catalog.index()), age };
+        let request = cache.next_request(at(second));
+        cache.admit(Update { request, stamp, token_expires_ms: None, content }, rows, at(second))
+    }
+
+    fn fetch(&self, cache: &mut Parts, name: &str, second: u64) -> Option<(usize, u64)> {
+        let rows = self.catalog.part(&scope(name));
+        let content = Content::Rows { scope: scope(name), whole: true, fingerprint: rows.fingerprint().unwrap() };
+        summary(self.respond(cache, second, content, rows))
+    }
+
+    fn heartbeat(&self, cache: &mut Parts, second: u64) {
+        self.respond(cache, second, Content::Unchanged, Store::default());
+    }
+}
+
+/// The number of instances, and the age in seconds.
+fn summary(held: Option<Held>) -> Option<(usize, u64)> {
+    held.map(|held| (held.store.sizes().instances, held.age.as_secs()))
+}
+
+/// A cache that has fetched `web` at second 10, and watches it.
+fn watching(server: &Server) -> Parts {
+    let mut cache = Parts::default();
+    server.fetch(&mut cache, "web", 10);
+    cache.want(scope("web"), at(10));
+    assert_eq!(cache.watches(at(10)).len(), 1);
+    cache
+}
+
+#[test]
+fn an_outdated_server_changes_neither_rows_nor_age() {
+    let mut cache = watching(&Server::new(&["a", "b"], 10));
+    let outdated = Server::new(&["a"], 2);
+    assert_eq!(outdated.fetch(&mut cache, "web", 15), Some((2, 5)));
+    outdated.heartbeat(&mut cache, 16);
+    outdated.respond(&mut cache, 17, Content::UnknownToken, Store::default());
+    assert_eq!(summary(cache.get(&scope("web"), at(18))), Some((2, 8)));
+    assert_eq!(outdated.fetch(&mut cache, "other", 19), Some((0, 17)), "a new name has that server's age");
+}
+
+#[test]
+fn a_removed_service_stays_removed_after_its_view_is_evicted() {
+    let (mut cache, outdated, mut current) = (Parts::default(), Server::new(&["a"], 5), Server::new(&["a"], 10));
+    apply(&mut current.catalog, Command::Deregister(Deregister::Node("a".into())));
+    current.fetch(&mut cache, "web", 10);
+    assert_eq!(outdated.fetch(&mut cache, "web", 11), Some((0, 1)));
+    for name in 0..10 * UNWANTED_MAX {
+        current.fetch(&mut cache, &name.to_string(), 12);
+    }
+    assert!(cache.views.len() <= UNWANTED_MAX);
+    assert_eq!(outdated.fetch(&mut cache, "web", 13), None);
+}
+
+#[test]
+fn a_heartbeat_confirms_only_watched_views_and_ages_survive_a_reboot() {
+    let server = Server::new(&["a"], u64::MAX);
+    let mut cache = watching(&server);
+    server.fetch(&mut cache, "other", 11);
+    cache.want(scope("other"), at(11));
+    assert!(cache.to_save(at(11), 911_000).is_some());
+    server.heartbeat(&mut cache, 100);
+    cache.mark_unsaved();
+    let file = cache.to_save(at(100), 1_000_000).unwrap().encode();
+    let mut cache = Parts::default();
+    cache.restore(&file, at(1), 1_020_000).unwrap();
+    assert_eq!(["web", "other"].map(|name| summary(cache.last(&scope(name), at(1)))), [Some((1, 20)), Some((0, 109))]);
+}
+
+#[test]
+fn a_fetch_that_changes_a_view_replaces_its_watch() {
+    let mut cache = watching(&Server::new(&["a"], 10));
+    Server::new(&["a"], 11).fetch(&mut cache, "web", 11);
+    assert_eq!(cache.watches(at(11)), []);
+    Server::new(&["a", "b"], 12).fetch(&mut cache, "web", 12);
+    assert!(matches!(cache.watches(at(12))[..], [Request::Watch { min_index: Index(2), .. }]));
+}
+
+#[test]
+fn a_new_history_replaces_the_old_one_for_good() {
+    let new_cluster = History { cluster: Uuid::from_u128(2 << 100), restore: None };
+    let restored = History { restore: Some(7), ..FIRST };
+    for (history, nodes) in [(new_cluster, &["x"][..]), (restored, &["x", "y", "z"])] {
+        let (old, new) = (Server::new(&["a", "b"], 10), Server { history, ..Server::new(nodes, 12) });
+        let mut cache = watching(&old);
+        new.heartbeat(&mut cache, 12);
+        assert!(cache.last(&scope("web"), at(12)).is_none(), "the token may have other permissions now");
+        assert_eq!(cache.to_follow(at(12)), [AskedToFollow { scope: scope("web"), known: None }]);
+        assert_eq!(new.fetch(&mut cache, "web", 13), Some((nodes.len(), 1)));
+        assert_eq!(old.fetch(&mut cache, "web", 14), Some((nodes.len(), 2)));
+    }
+}
+
+#[test]
+fn a_lower_index_is_admitted_once_a_leader_confirms_it_much_later() {
+    let mut cache = watching(&Server::new(&["a", "b"], 10));
+    let rolled_back = Server::new(&["a"], u64::MAX);
+    assert_eq!(rolled_back.fetch(&mut cache, "web", 20), Some((2, 10)));
+    assert_eq!(rolled_back.fetch(&mut cache, "web", 41), Some((1, 0)));
+}
+
+#[test]
+fn a_denial_drops_the_rows_and_an_outdated_server_does_not_bring_them_back() {
+    for denial in [Content::UnknownToken, Content::Denied(scope("web"))] {
+        let outdated = Server::new(&["a"], 10);
+        let mut cache = watching(&outdated);
+        Server::new(&["a", "b"], 11).respond(&mut cache, 11, denial, Store::default());
+        assert!(cache.last(&scope("web"), at(11)).is_none());
+        assert_eq!(outdated.fetch(&mut cache, "web", 12), None);
+    }
+}
+
+#[test]
+fn an_idle_view_is_watched_again_when_it_is_wanted() {
+    let (mut cache, later) = (watching(&Server::new(&["a"], 10)), at(11) + IDLE);
+    cache.follow_another();
+    assert_eq!(cache.watches(later), []);
+    cache.want(scope("web"), later);
+    assert_eq!(cache.watches(later).len(), 1);
+    assert!(cache.get(&scope("web"), later).is_none(), "not before the server responds");
+}
+
+#[test]
+fn a_file_of_format_1_is_read() {
+    let chunks: Vec<u8> = catalog(&["a", "b"]).part(&scope("web")).chunks().flatten().collect();
+    let content = rpc::encode(&(crate::acl::digest(""), 1_000_000_u64, vec![(scope("web"), chunks)]));
+    let file = [&b"lictorPT\x01\0\0\0"[..], &crc32c::crc32c(&content).to_le_bytes(), &content].concat();
+    let mut cache = Parts::default();
+    cache.restore(&file, at(20), 1_007_000).unwrap();
+    assert_eq!(Server::new(&["a"], 1).fetch(&mut cache, "web", 20), Some((2, 7)), "with its index and age");
+}

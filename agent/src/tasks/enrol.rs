@@ -1,0 +1,110 @@
+//! When a client agent requests its settings and its certificate from the servers, and how it retries.
+
+use super::backoff::Backoff;
+use super::{LOG, sleep, unless};
+use crate::facts::Facts;
+use crate::forward::{self, Host};
+use crate::rng::Rng;
+use crate::rpc::{AskedCertificate, Failed};
+use lictor_catalog::model::Secret;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_millis(1500));
+/// Number of attempts from one log line to the next.
+const LOG_EVERY: u32 = 30;
+/// Minimum time between two renewals. It grows while servers keep rejecting the agent, as the cause is then another.
+const RENEWAL: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
+/// Time without a rejection after which that backoff starts over.
+const ACCEPTED_AFTER: Duration = Duration::from_secs(10);
+
+/// The certificate that a client agent presents to servers.
+pub(crate) trait AgentCertificate: Sync {
+    /// Generates a key, has `server` sign `request` with that key filled in, and presents the result from then on.
+    fn request(&self, server: SocketAddr, request: AskedCertificate)
+    -> impl Future<Output = Result<(), Failed>> + Send;
+
+    /// Time until it expires; zero if there is none.
+    fn validity(&self) -> Duration;
+
+    /// Completes when a server has rejected a connection since the last call.
+    fn rejected(&self) -> impl Future<Output = ()> + Send;
+}
+
+/// The retries of something that an agent cannot work without.
+pub(crate) struct Retry {
+    /// The start of the log line.
+    subject: &'static str,
+    attempts: u32,
+    backoff: Backoff,
+    rng: Rng,
+}
+
+impl Retry {
+    pub(crate) const fn new(subject: &'static str, rng: Rng) -> Self {
+        Self { subject, attempts: 0, backoff: RETRY, rng }
+    }
+
+    /// Notes a failure, and returns the delay before the next attempt.
+    pub(crate) fn failed(&mut self, problem: &str) -> Duration {
+        if self.attempts.is_multiple_of(LOG_EVERY) {
+            tracing::warn!(target: LOG, "{}: {problem}", self.subject);
+        }
+        self.attempts = self.attempts.wrapping_add(1);
+        self.backoff.delay(&mut self.rng)
+    }
+}
+
+/// The first response of one of these servers, or why the last one gave none.
+pub(crate) async fn first_response<T, F: Future<Output = Result<T, Failed>>>(
+    servers: Vec<SocketAddr>,
+    request: impl Fn(SocketAddr) -> F,
+) -> Result<T, String> {
+    let mut problem = "no server is known: name some in retry_join".to_owned();
+    for server in servers {
+        match request(server).await {
+            Ok(response) => return Ok(response),
+            Err(Failed::Refused(why)) => problem = format!("{server}: {why}"),
+            Err(Failed::NotSent | Failed::Lost) => problem = format!("{server} does not answer"),
+        }
+    }
+    Err(problem)
+}
+
+/// Requests a new certificate from one of these servers.
+pub(crate) async fn obtain(
+    certificate: &impl AgentCertificate,
+    facts: &Facts,
+    servers: Vec<SocketAddr>,
+    token: &Secret,
+) -> Result<(), String> {
+    let wanted = &facts.config.tls.auto_encrypt;
+    let request = AskedCertificate {
+        datacenter: facts.config.datacenter.clone(),
+        node: facts.node_name.clone(),
+        key: Vec::new(),
+        names: wanted.names.clone(),
+        addresses: wanted.addresses.clone(),
+        token: token.reveal().to_owned(),
+    };
+    first_response(servers, |server| certificate.request(server, request.clone())).await
+}
+
+/// Replaces the certificate after two thirds of its life, and when a server rejects it: a restore can replace the CA.
+pub(crate) async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
+    let mut backoff = RENEWAL;
+    loop {
+        let since = host.now();
+        unless(certificate.rejected(), sleep(host, certificate.validity() / 3 * 2)).await;
+        if host.now().since(since) >= ACCEPTED_AFTER {
+            backoff = RENEWAL;
+        }
+        let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());
+        while let Err(problem) =
+            obtain(certificate, host.facts(), forward::servers(host), host.speakers().tokens().for_agent()).await
+        {
+            host.pause(retry.failed(&problem), host.leadership()).await;
+        }
+        sleep(host, backoff.delay(&mut host.rng())).await;
+    }
+}
