@@ -231,7 +231,7 @@ impl Owned {
                 Err(SyncError::Denied(why))
             }
             Pushed::Applied(Applied::Refused(Refusal::Denied { why, rule })) => {
-                Err(SyncError::Denied(format!("{why}: give the token this rule: {rule}")))
+                Err(SyncError::Denied(format!("{}; use a token with the rule {rule}", why.trim_end_matches('.'))))
             }
             Pushed::Applied(Applied::Refused(refusal)) => Err(SyncError::Refused(refusal)),
             Pushed::Applied(_) => Ok(()),
@@ -252,7 +252,7 @@ impl Owned {
         self.sync.leader_known(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
     }
 
-    /// What the catalog refused may be allowed now.
+    /// Begins a full sync at once: a token has changed, or the catalog may have lost rows of this node.
     pub fn resync(&mut self, now: Instant) {
         self.sync.resync(now);
     }
@@ -365,11 +365,13 @@ mod tests {
             _ => None,
         });
         owned.fetched(now, fetch.expect("what there is"), Some(Fetched::Rows(Box::default())));
-        let effects = finish(&mut owned, now);
-        assert!(!answered(&effects), "it is on its way");
-        for effect in &effects {
-            if let Effect::Push { ticket, .. } = effect {
-                owned.pushed(now, *ticket, Pushed::Applied(Applied::Done));
+        for write in ["the node", "the service"] {
+            let effects = finish(&mut owned, now);
+            assert!(!answered(&effects), "{write} is on its way");
+            for effect in &effects {
+                if let Effect::Push { ticket, .. } = effect {
+                    owned.pushed(now, *ticket, Pushed::Applied(Applied::Done));
+                }
             }
         }
         assert!(answered(&finish(&mut owned, now)));

@@ -504,6 +504,17 @@ pub(crate) fn find(path: &str) -> Found {
 
 /// Settings that a running agent applies when it reads its configuration again. All under `dns_config` and `tls` are too.
 const LIVE: &[&str] = &[
+    "acl.tokens.agent",
+    "acl.tokens.agent_master",
+    "acl.tokens.agent_recovery",
+    "acl.tokens.config_file_service_registration",
+    "acl.tokens.default",
+    "acl.tokens.dns",
+    "acl.tokens.replication",
+    "acl_agent_master_token",
+    "acl_agent_token",
+    "acl_replication_token",
+    "acl_token",
     "ca_file",
     "ca_path",
     "cert_file",

@@ -2,7 +2,7 @@
 
 use super::doors;
 use super::host::Host;
-use super::walk::servers;
+use super::walk::{current, servers};
 use crate::acl::Stranger;
 use crate::checks::{Outcome, alias};
 use crate::local::{Credential, Fetched};
@@ -17,8 +17,7 @@ use std::time::Duration;
 const PART_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum number of servers asked for one part.
 const SERVERS_MAX: usize = 3;
-/// Pauses between the attempts of one fetch. Servers that have just started need a moment, and anti-entropy itself
-/// retries only after 15 s.
+/// Pauses between the attempts of one fetch. Servers that have just started need a moment.
 const PAUSES_MS: [u64; 6] = [50, 100, 200, 400, 800, 1600];
 
 /// A part of the catalog as far as this token may see it, from this server's view or from another server; `None` if no
@@ -65,19 +64,19 @@ async fn fetched<H: Host>(host: &H, asked: &AskedPart) -> Option<Option<Store>> 
 /// The catalog's rows of this node, unless they are those that are known.
 async fn changed<H: Host>(host: &H, asked: &AskedPart) -> Option<Fetched> {
     if host.facts().config.server {
-        let view = host.view();
+        let view = current(host, host.now() + PART_TIMEOUT).await.ok()?;
         return view.caught_up.then(|| Fetched::Rows(Box::new(view.store.clone())));
     }
     let part = fetched(host, asked).await?;
     Some(part.map_or(Fetched::Unchanged, |part| Fetched::Rows(Box::new(part))))
 }
 
-/// The catalog's rows of this node. Never from a cache: anti-entropy would take an old state for the current one.
-/// `held` is called after each failed attempt.
+/// The catalog's rows of this node. Never from a cache or a server that lags: anti-entropy would take an old state for
+/// the current one. `held` is called after each failed attempt.
 pub async fn own_rows<H: Host>(host: &H, known: Option<u64>, held: impl Fn() + Sync) -> Option<Fetched> {
     // An agent sees what is on its own node, whatever token it has.
     let scope = Scope::Node(host.facts().node_name.to_string());
-    let asked = AskedPart::without_token(scope, known);
+    let asked = AskedPart { current: true, ..AskedPart::without_token(scope, known) };
     for pause in PAUSES_MS {
         let seen = host.leadership();
         let found = changed(host, &asked).await;

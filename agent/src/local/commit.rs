@@ -81,8 +81,10 @@ impl Local {
         let same = old.as_ref().is_some_and(|old| **old == service);
         let row = old.filter(|_| same).unwrap_or_else(|| Arc::new(service));
         let from_file = origin == Origin::File;
+        let old_credential = self.credential_of(&key);
         self.services.insert(Arc::clone(&key), OwnedService { row, token, from_file });
-        if !same {
+        // Another token may be allowed to write what was denied.
+        if !same || self.credential_of(&key) != old_credential {
             self.touch_service(&key);
             self.relabel_checks(&key);
         }
@@ -170,11 +172,12 @@ impl Local {
     fn insert_check(&mut self, key: Key, owned: OwnedCheck) {
         let service = owned.row.service_id.folded();
         let row = Arc::clone(&owned.row);
+        let credential = owned.credential();
         let old = self.checks.insert(Arc::clone(&key), owned);
         if let Some(old) = &old {
             self.forget_alias(&key, old);
         }
-        if old.as_ref().is_some_and(|old| old.row == row) {
+        if old.as_ref().is_some_and(|old| old.row == row && old.credential() == credential) {
             return;
         }
         if let Some(old) = old {

@@ -18,6 +18,16 @@ impl Credential {
     fn of(token: &str, from_file: bool) -> Self {
         if from_file && token.is_empty() { Self::Files } else { Self::Given(Secret::from(token.to_owned())) }
     }
+
+    /// Where an operator sets this token.
+    pub(super) fn source(&self) -> &'static str {
+        match self {
+            Self::Agent => "acl.tokens.agent",
+            Self::Given(secret) if secret.reveal().is_empty() => "the registration, or else acl.tokens.default",
+            Self::Given(_) => "the registration",
+            Self::Files => "`token` in the definition, or else acl.tokens.config_file_service_registration",
+        }
+    }
 }
 
 impl Local {
@@ -27,11 +37,18 @@ impl Local {
         owned.map_or(Credential::Agent, |owned| Credential::of(&owned.token, owned.from_file))
     }
 
-    /// With whose token a check is written. Maintenance is written as what it is about.
-    pub(super) fn credential_of_check(&self, check: &OwnedCheck) -> Credential {
-        match &check.spec {
-            None => self.credential_of(&check.row.service_id.folded()),
-            Some(spec) => Credential::of(&spec.token, check.from_file),
-        }
+    /// The tokens that may write a check, in the order in which they are tried: its service's, then its own.
+    pub(super) fn credentials_of_check(&self, check: &OwnedCheck) -> impl Iterator<Item = Credential> {
+        let service = check.row.service_id.folded();
+        let own = check.credential();
+        let inherited = (!service.is_empty() || own.is_none()).then(|| self.credential_of(&service));
+        inherited.into_iter().chain(own)
+    }
+}
+
+impl OwnedCheck {
+    /// The token that the check was registered with; maintenance has none.
+    pub(super) fn credential(&self) -> Option<Credential> {
+        self.spec.as_ref().map(|spec| Credential::of(&spec.token, self.from_file))
     }
 }

@@ -4,6 +4,7 @@
 //! registration; neither counts as a difference.
 
 use super::state::Key;
+use lictor_catalog::command::{Command, Deregister, Register};
 use lictor_catalog::model::{Extension, ServiceId, folded};
 use lictor_catalog::{Check, Coordinate, Node, Service, Store};
 use std::collections::BTreeMap;
@@ -16,6 +17,8 @@ pub(super) struct Remote {
     pub(super) services: BTreeMap<Key, Arc<Service>>,
     /// By service and id; checks of the node are under the empty key.
     pub(super) checks: BTreeMap<(Key, Key), Arc<Check>>,
+    /// The service of each check.
+    owners: BTreeMap<Key, Key>,
     pub(super) place: Option<Coordinate>,
     /// Whether the catalog takes services with named ports.
     takes_ports: bool,
@@ -30,6 +33,7 @@ impl Remote {
                 .checks_of(node)
                 .map(|row| ((row.service_id.folded(), row.id.folded()), Arc::clone(row)))
                 .collect(),
+            owners: store.checks_of(node).map(|row| (row.id.folded(), row.service_id.folded())).collect(),
             place: store.coordinate(node).map(|row| row.coordinate),
             takes_ports: store.feature_level() >= 2,
         }
@@ -49,25 +53,49 @@ impl Remote {
         self.checks.range(from..).take_while(move |((of, _), _)| *of == service).map(|((_, key), row)| (key, row))
     }
 
-    /// Takes over everything that `other` has of one service.
-    pub(super) fn adopt_service(&mut self, key: &Key, other: &mut Self) {
-        self.forget_service(key);
-        if let Some(row) = other.services.remove(key) {
-            self.services.insert(Arc::clone(key), row);
-        }
-        let checks: Vec<Key> = other.checks_of(key).map(|(check, _)| Arc::clone(check)).collect();
-        for check in checks {
-            let at = (Arc::clone(key), check);
-            self.checks.extend(other.checks.remove_entry(&at));
+    pub(super) fn owner_of(&self, check: &Key) -> Option<&Key> {
+        self.owners.get(check)
+    }
+
+    /// Whether the catalog has this node, and not another one of the same name.
+    pub(super) fn has_node(&self, ours: &Node) -> bool {
+        self.node.as_ref().is_some_and(|theirs| ours.id.zip(theirs.id).is_none_or(|(ours, theirs)| ours == theirs))
+    }
+
+    /// Mirrors a write that the catalog has applied.
+    pub(super) fn apply(&mut self, command: Command) {
+        match command {
+            Command::Register(register) => {
+                let Register { node, skip_node_update, service, checks } = *register;
+                if !skip_node_update {
+                    self.node = Some(Arc::new(node));
+                }
+                if let Some(service) = service {
+                    self.services.insert(service.id.folded(), Arc::new(service));
+                }
+                for check in checks {
+                    let (service, key) = (check.service_id.folded(), check.id.folded());
+                    self.remove_check(&key);
+                    self.owners.insert(Arc::clone(&key), Arc::clone(&service));
+                    self.checks.insert((service, key), Arc::new(check));
+                }
+            }
+            Command::Deregister(Deregister::Service(_, id)) => {
+                let key = id.folded();
+                self.services.remove(&key);
+                let checks: Vec<Key> = self.checks_of(&key).map(|(check, _)| Arc::clone(check)).collect();
+                checks.iter().for_each(|check| self.remove_check(check));
+            }
+            Command::Deregister(Deregister::Check(_, id)) => self.remove_check(&id.folded()),
+            Command::Coordinate(placed) => self.place = Some(placed.coordinate),
+            // Anti-entropy writes nothing else.
+            _ => {}
         }
     }
 
-    /// Removes a service and its checks.
-    pub(super) fn forget_service(&mut self, key: &Key) {
-        self.services.remove(key);
-        let checks: Vec<Key> = self.checks_of(key).map(|(check, _)| Arc::clone(check)).collect();
-        for check in checks {
-            self.checks.remove(&(Arc::clone(key), check));
+    fn remove_check(&mut self, check: &Key) {
+        if let Some(service) = self.owners.remove(check) {
+            self.checks.remove(&(service, Arc::clone(check)));
         }
     }
 }

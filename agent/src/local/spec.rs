@@ -173,6 +173,9 @@ fn inner_checks(object: &Object<'_>, service: &Service) -> Result<Vec<CheckSpec>
             check.name = format!("Service '{}' check", service.name);
         }
         check.service_id = service.id.clone();
+        if check.token.is_empty() {
+            check.token = object.string("Token")?;
+        }
         check.sign_warnings();
     }
     Ok(checks)

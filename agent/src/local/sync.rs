@@ -5,31 +5,32 @@
 //! changes therefore reads from time to time and writes nothing.
 //!
 //! All changes of one service go into one push at a time, so that two pushes of the same row never overtake each other.
-//! At most [`IN_FLIGHT_MAX`] pushes are under way.
+//! At most [`IN_FLIGHT_MAX`] pushes are under way. Services wait until the catalog has the node, which their tokens
+//! may not create.
+//!
+//! Every failure has the same remedy: a full sync after a short backoff.
 
 use super::credential::Credential;
-use super::remote::{Remote, is_misplaced, same_check_but_output, same_node, same_service};
+use super::diff::ServiceDiff;
+use super::remote::{Remote, is_misplaced, same_check_but_output, same_node};
+use super::retry::{Backoff, FailureLog};
 use super::state::{Key, Local};
 use crate::rng::Rng;
 use crate::time::Instant;
 use lictor_catalog::command::{Command, Deregister, Register};
-use lictor_catalog::model::{SERF_HEALTH, folded};
-use lictor_catalog::{Check, Coordinate, Node, NodeCoordinate, Refusal, Service, Status, Store};
+use lictor_catalog::{Check, Coordinate, Node, NodeCoordinate, Refusal, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const IN_FLIGHT_MAX: usize = 32;
-/// Maximum number of checks in one push.
-const CHECKS_MAX: usize = 64;
 const FULL_EVERY: Duration = Duration::from_secs(60);
-const RETRY_AFTER: Duration = Duration::from_secs(15);
-/// Pause after the second refusal in a row; it doubles up to [`RETRY_AFTER`]. Servers learn through gossip that a node
-/// has changed its name, which may take a moment longer than its first write.
-const REFUSED_RETRY: Duration = Duration::from_millis(100);
+/// Maximum backoff after a request that no leader answered; longer in large clusters.
+const FAILED_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// Maximum backoff after a refusal, which may last until an operator acts; longer in large clusters.
+const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
 const SERVER_UP_AFTER: Duration = Duration::from_secs(3);
-/// Number of refusals in a row that a node's new name explains; further ones are logged.
-const RENAMED_WITHIN: u32 = 4;
 /// How long to wait for an answer before it counts as lost.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 /// Maximum time until the catalog has the changed output of a check that fails; longer in large clusters.
@@ -39,9 +40,6 @@ const SCALE_FROM: usize = 128;
 
 /// Maximum number of coordinates that all members together send per second (Consul's `SyncCoordinateRateTarget`).
 const COORDINATES_PER_SECOND: u64 = 64;
-
-/// On the agent's node, this service belongs to the servers, not to the agent; so does the check [`SERF_HEALTH`].
-const SERVERS_SERVICE: &str = "consul";
 
 /// Identifies a fetch or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -71,7 +69,7 @@ pub enum SyncEffect {
 /// Why a fetch or a push failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SyncError {
-    /// Not tried again before the next full sync, since only an operator can fix it.
+    /// The token is unknown or lacks a permission.
     #[error("{0}")]
     Denied(String),
     /// The catalog differs from what was believed.
@@ -118,7 +116,10 @@ pub enum Fetched {
 struct Push {
     unit: Unit,
     command: Command,
+    credential: Credential,
     since: Instant,
+    /// Sent before [`Sync::resync`]: its result may refer to an earlier token or catalog.
+    outdated: bool,
 }
 
 /// The state of anti-entropy.
@@ -135,16 +136,16 @@ pub struct Sync {
     changed: BTreeMap<Key, Instant>,
     pushes: BTreeMap<SyncTicket, Push>,
     fetch: Option<(SyncTicket, Instant)>,
-    /// Services that were pushed while a fetch was under way: the fetch may have missed that.
-    fresher: BTreeSet<Key>,
+    /// Writes that were applied while the fetch was under way, which may have missed them.
+    overlapping: Vec<Command>,
     full_at: Option<Instant>,
     leader_known: bool,
     /// Outputs whose push is delayed.
     waiting: Waiting,
-    /// Number of full syncs in a row that were caused by refusals.
-    refusals: u32,
-    /// Whether a refusal has already caused the next full sync.
-    refused: bool,
+    /// Tokens that are not tried again for a unit until it changes or the catalog is read again.
+    denied: BTreeMap<Unit, Vec<Credential>>,
+    backoff: Backoff,
+    failures: FailureLog,
     /// The node's coordinate, and when it is next compared with the catalog's.
     place: Option<Coordinate>,
     place_at: Option<Instant>,
@@ -183,12 +184,13 @@ impl Sync {
             changed: BTreeMap::new(),
             pushes: BTreeMap::new(),
             fetch: None,
-            fresher: BTreeSet::new(),
+            overlapping: Vec::new(),
             full_at: None,
             leader_known: false,
             waiting: Waiting::default(),
-            refusals: 0,
-            refused: false,
+            denied: BTreeMap::new(),
+            backoff: Backoff::default(),
+            failures: FailureLog::default(),
             place: None,
             place_at: None,
             tickets: 0,
@@ -209,16 +211,23 @@ impl Sync {
         self.dirty.insert(Unit::Node);
     }
 
-    /// What the catalog refused may be allowed now: a full sync begins.
+    /// Begins a full sync at once: a token has changed, or the catalog may have lost rows of this node.
     pub fn resync(&mut self, now: Instant) {
         self.known = None;
-        self.full_at = Some(now);
+        self.fetch = None;
+        self.backoff = Backoff::default();
+        self.pushes.values_mut().for_each(|push| push.outdated = true);
+        self.schedule_full(now);
+    }
+
+    fn schedule_full(&mut self, latest: Instant) {
+        self.full_at = Some(self.full_at.map_or(latest, |at| at.min(latest)));
     }
 
     /// There is a leader, perhaps a new one: an agent that has never synced does so at once.
     pub fn leader_known(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         self.leader_known = true;
-        if self.remote.is_none() {
+        if self.remote.is_none() && self.fetch.is_none() {
             self.full_at = Some(now);
         }
         self.turn(now, local, rng, effects);
@@ -226,8 +235,7 @@ impl Sync {
 
     /// A server appeared: what failed without one may work now.
     pub fn server_appeared(&mut self, now: Instant, rng: &mut Rng) {
-        let soon = now + SERVER_UP_AFTER + rng.span(SERVER_UP_AFTER);
-        self.full_at = Some(self.full_at.map_or(soon, |at| at.min(soon)));
+        self.schedule_full(now + SERVER_UP_AFTER + rng.span(SERVER_UP_AFTER));
     }
 
     /// A change of this service was asked for at that time, and made now.
@@ -258,13 +266,13 @@ impl Sync {
         let late = |since: Instant| now.since(since) >= ANSWER_WITHIN;
         if self.fetch.is_some_and(|(_, since)| late(since)) {
             self.fetch = None;
-            self.retry_later(now, rng);
+            self.retry(now, FAILED_BACKOFF_MAX, rng);
         }
         let lost: Vec<SyncTicket> =
             self.pushes.iter().filter(|(_, push)| late(push.since)).map(|(ticket, _)| *ticket).collect();
         for ticket in lost {
             self.pushes.remove(&ticket);
-            self.retry_later(now, rng);
+            self.retry(now, FAILED_BACKOFF_MAX, rng);
         }
         while self.waiting.order.first().is_some_and(|(until, _)| *until <= now) {
             let (_, at) = self.waiting.order.pop_first().expect("its first entry was looked at just above");
@@ -304,26 +312,28 @@ impl Sync {
             return;
         }
         self.fetch = None;
+        let overlapping = std::mem::take(&mut self.overlapping);
         match result {
             Ok(fetched) => {
-                self.refused = false;
-                match fetched {
+                let remote = match fetched {
                     Fetched::Rows(store) => {
-                        self.known = store.fingerprint().filter(|_| self.fresher.is_empty());
-                        self.believe(Remote::read(&store, &local.node().name), local);
+                        self.known = store.fingerprint().filter(|_| overlapping.is_empty());
+                        let mut remote = Remote::read(&store, &local.node().name);
+                        overlapping.into_iter().for_each(|command| remote.apply(command));
+                        remote
                     }
-                    Fetched::Unchanged => {
-                        self.fresher.clear();
-                        let same = self.remote.take().unwrap_or_default();
-                        self.believe(same, local);
-                    }
-                }
+                    Fetched::Unchanged => self.remote.take().unwrap_or_default(),
+                };
+                self.believe(remote, local);
+                self.denied.clear();
+                self.failures.rotate();
                 let every = FULL_EVERY * scale(self.members);
-                self.full_at = Some(now + every + rng.span(every));
+                self.schedule_full(now + every + rng.span(every));
             }
             Err(error) => {
-                effects.push(SyncEffect::Warn(format!("anti-entropy could not read the catalog: {error}")));
-                self.retry_later(now, rng);
+                let message = format!("anti-entropy could not read the catalog: {error}");
+                effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
+                self.retry(now, FAILED_BACKOFF_MAX, rng);
             }
         }
         self.turn(now, local, rng, effects);
@@ -340,9 +350,11 @@ impl Sync {
         effects: &mut Vec<SyncEffect>,
     ) {
         let Some(push) = self.pushes.remove(&ticket) else { return };
+        if push.outdated {
+            self.schedule_full(now);
+        }
         match result {
             Ok(()) => {
-                self.refusals = 0;
                 if push.unit == Unit::Node {
                     // The coordinate can only be written once the node exists.
                     self.dirty.insert(Unit::Place);
@@ -354,30 +366,29 @@ impl Sync {
                 self.believe_pushed(push.command);
             }
             Err(error) => {
-                let renamed = matches!(error, SyncError::Refused(Refusal::IdTaken { .. } | Refusal::NameTaken { .. }));
-                if !renamed || self.refusals > RENAMED_WITHIN {
-                    effects.push(SyncEffect::Warn(format!("anti-entropy could not write {:?}: {error}", push.unit)));
-                }
-                match error {
-                    // The servers are about to make the node, which the token may not do.
-                    SyncError::Denied(_) if self.lacks_node() => self.retry_refused(now, rng),
-                    SyncError::Denied(_) if push.unit.key().is_some() => {
-                        // What other tokens may write of the same service follows.
-                        self.dirty.insert(push.unit);
-                        self.believe_pushed(push.command);
-                    }
-                    SyncError::Denied(_) => {}
-                    SyncError::Refused(_) => self.retry_refused(now, rng),
-                    SyncError::Failed(_) => self.retry_later(now, rng),
-                }
+                let message = self.push_failed(now, push, &error, rng);
+                effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
             }
         }
         self.turn(now, local, rng, effects);
     }
 
-    /// Whether the catalog has no row of this node.
-    fn lacks_node(&self) -> bool {
-        self.remote.as_ref().is_some_and(|remote| remote.node.is_none())
+    /// Schedules the retry of a push, and returns the message for the log.
+    fn push_failed(&mut self, now: Instant, push: Push, error: &SyncError, rng: &mut Rng) -> String {
+        let Push { unit, credential, .. } = push;
+        let (backoff_max, message) = match error {
+            SyncError::Failed(_) => (FAILED_BACKOFF_MAX, format!("to the catalog: {error}")),
+            SyncError::Refused(_) => (REFUSED_BACKOFF_MAX, format!("{unit}: {error}")),
+            SyncError::Denied(_) => {
+                let message = format!("{unit}: {error}; the token is set by {}", credential.source());
+                // Another token may be able to write some of it.
+                self.denied.entry(unit.clone()).or_default().push(credential);
+                self.dirty.insert(unit);
+                (REFUSED_BACKOFF_MAX, message)
+            }
+        };
+        self.retry(now, backoff_max, rng);
+        format!("anti-entropy could not write {message}")
     }
 
     /// Whether a service and its checks (the empty key: the node's own checks) still have to be pushed. A push that was
@@ -388,26 +399,10 @@ impl Sync {
         self.dirty.contains(&unit) || self.pushes.values().any(|push| push.unit == unit)
     }
 
-    /// The catalog is not what was believed: read it again at once, or after growing pauses if that does not help.
-    fn retry_refused(&mut self, now: Instant, rng: &mut Rng) {
-        if std::mem::replace(&mut self.refused, true) {
-            return;
+    fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
+        if let Some(delay) = self.backoff.fail(backoff_max * scale(self.members), rng) {
+            self.schedule_full(now + delay);
         }
-        let pause = match self.refusals {
-            0 => Duration::ZERO,
-            again => REFUSED_RETRY.saturating_mul(1 << (again - 1).min(16)),
-        };
-        self.refusals += 1;
-        if pause < RETRY_AFTER {
-            self.full_at = Some(self.full_at.map_or(now + pause, |at| at.min(now + pause)));
-        } else {
-            self.retry_later(now, rng);
-        }
-    }
-
-    fn retry_later(&mut self, now: Instant, rng: &mut Rng) {
-        let later = now + RETRY_AFTER + rng.span(RETRY_AFTER);
-        self.full_at = Some(self.full_at.filter(|at| *at > now).map_or(later, |at| at.min(later)));
     }
 
     fn ticket(&mut self) -> SyncTicket {
@@ -415,12 +410,8 @@ impl Sync {
         SyncTicket(self.tickets)
     }
 
-    /// A fresh read replaces the believed state, except for what was pushed while it was under way.
-    fn believe(&mut self, mut fresh: Remote, local: &mut Local) {
-        let mut held = self.remote.take().unwrap_or_default();
-        for key in std::mem::take(&mut self.fresher) {
-            fresh.adopt_service(&key, &mut held);
-        }
+    /// A fresh read replaces the believed state, and everything is compared with it.
+    fn believe(&mut self, fresh: Remote, local: &mut Local) {
         for (key, theirs) in &fresh.services {
             if local.services.get(key).is_some_and(|owned| owned.row.enable_tag_override) {
                 local.adopt_tags(key, &theirs.tags);
@@ -439,44 +430,16 @@ impl Sync {
         if !matches!(command, Command::Coordinate(_)) {
             self.known = None;
         }
-        let Some(remote) = &mut self.remote else { return };
-        match command {
-            Command::Register(register) => {
-                let Register { node, skip_node_update, service, checks } = *register;
-                if !skip_node_update {
-                    remote.node = Some(Arc::new(node));
-                }
-                if let Some(service) = service {
-                    remote.services.insert(service.id.folded(), Arc::new(service));
-                }
-                for check in checks {
-                    let at = (check.service_id.folded(), check.id.folded());
-                    self.waiting.remove(&at);
-                    remote.checks.insert(at, Arc::new(check));
-                }
+        if let Command::Register(register) = &command {
+            for check in &register.checks {
+                self.waiting.remove(&(check.service_id.folded(), check.id.folded()));
             }
-            Command::Deregister(Deregister::Service(_, id)) => remote.forget_service(&id.folded()),
-            Command::Deregister(Deregister::Check(_, id)) => {
-                let key = id.folded();
-                remote.checks.retain(|(_, check), _| *check != key);
-            }
-            Command::Coordinate(placed) => remote.place = Some(placed.coordinate),
-            // Anti-entropy writes nothing else.
-            Command::Deregister(Deregister::Node(_))
-            | Command::Kv(_)
-            | Command::Fenced(..)
-            | Command::Txn(_)
-            | Command::Session(_)
-            | Command::Prepared(_)
-            | Command::Authority(_)
-            | Command::Signing(_)
-            | Command::Restore(_)
-            | Command::Autopilot { .. }
-            | Command::Clock(_)
-            | Command::FeatureLevel(_)
-            | Command::Acl(_)
-            | Command::Server { .. }
-            | Command::Depend { .. } => {}
+        }
+        if self.fetch.is_some() {
+            self.overlapping.push(command.clone());
+        }
+        if let Some(remote) = &mut self.remote {
+            remote.apply(command);
         }
     }
 
@@ -484,105 +447,84 @@ impl Sync {
     fn turn(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         for key in local.take_touched() {
             self.changed.entry(Arc::clone(&key)).or_insert(now);
-            self.dirty.insert(Unit::Service(key));
+            let unit = Unit::Service(key);
+            self.denied.remove(&unit);
+            self.dirty.insert(unit);
         }
         if self.leader_known && self.fetch.is_none() && self.full_at.is_some_and(|at| at <= now) {
             let ticket = self.ticket();
             self.fetch = Some((ticket, now));
             self.full_at = None;
-            self.fresher = self.pushes.values().filter_map(|push| push.unit.key()).collect();
+            self.overlapping.clear();
+            self.backoff.begin_attempt();
             effects.push(SyncEffect::Fetch { ticket, known: self.known });
         }
-        let Some(mut remote) = self.remote.take() else { return };
+        let Some(remote) = self.remote.take() else { return };
         let busy: BTreeSet<Unit> = self.pushes.values().map(|push| push.unit.clone()).collect();
         while self.pushes.len() < IN_FLIGHT_MAX {
+            if !remote.has_node(local.node()) && self.pushes.values().any(|push| push.unit == Unit::Node) {
+                break;
+            }
             let Some(unit) = self.dirty.iter().find(|unit| !busy.contains(unit)).cloned() else { break };
             self.dirty.remove(&unit);
-            let Some((command, credential)) = self.difference(now, &unit, local, &mut remote, rng) else {
+            let Some((command, credential)) = self.difference(now, &unit, local, &remote, rng) else {
                 if let Unit::Service(key) = &unit {
                     self.changed.remove(key);
                 }
                 continue;
             };
             let ticket = self.ticket();
-            if self.fetch.is_some() {
-                self.fresher.extend(unit.key());
-            }
-            effects.push(SyncEffect::Push { ticket, command: command.clone(), credential });
-            self.pushes.insert(ticket, Push { unit, command, since: now });
+            effects.push(SyncEffect::Push { ticket, command: command.clone(), credential: credential.clone() });
+            self.pushes.insert(ticket, Push { unit, command, credential, since: now, outdated: false });
         }
         self.remote = Some(remote);
+        if self.fetch.is_none() && self.pushes.is_empty() {
+            self.backoff.end_attempt();
+            self.failures.prune();
+        }
     }
 
     /// The next write that brings the catalog closer to the local state of one unit, and whose token it needs; `None` if they
-    /// match.
+    /// match, or if it has to wait for the next full sync.
     fn difference(
         &mut self,
         now: Instant,
         unit: &Unit,
         local: &Local,
-        remote: &mut Remote,
+        remote: &Remote,
         rng: &mut Rng,
     ) -> Option<(Command, Credential)> {
         let node = local.node();
-        let by_agent = |command| (command, Credential::Agent);
-        let key = match unit {
+        let command = match unit {
+            Unit::Node if remote.node.as_ref().is_some_and(|theirs| same_node(node, theirs)) => return None,
             Unit::Node => {
-                let in_sync = remote.node.as_ref().is_some_and(|theirs| same_node(node, theirs));
-                return (!in_sync).then(|| by_agent(register(node, false, None, Vec::new())));
+                let node = Node::clone(node);
+                Command::Register(Box::new(Register {
+                    node,
+                    skip_node_update: false,
+                    service: None,
+                    checks: Vec::new(),
+                }))
             }
-            Unit::Place => return self.placed(node, remote).map(by_agent),
-            Unit::Service(key) => key,
-        };
-        let ours = local.services.get(key).map(|owned| remote.taken(&owned.row));
-        if ours.is_none() && !key.is_empty() {
-            let theirs = remote.services.get(key).filter(|_| **key != *SERVERS_SERVICE)?;
-            return Some(by_agent(Command::Deregister(Deregister::Service(node.name.clone(), theirs.id.clone()))));
-        }
-        let theirs = remote.services.get(key);
-        let service = ours.filter(|ours| theirs.is_none_or(|theirs| !same_service(ours, theirs)));
-        // What needs another token follows by itself.
-        let mut credential = service.as_ref().map(|_| local.credential_of(key));
-        let mut checks = Vec::new();
-        for check in local.checks_of(key) {
-            let owned = &local.checks[check];
-            let theirs = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
-            if checks.len() < CHECKS_MAX && self.differs(now, (key, check), &owned.row, theirs, rng) {
-                let own = local.credential_of_check(owned);
-                if *credential.get_or_insert_with(|| own.clone()) == own {
-                    checks.push((*owned.row).clone());
+            _ if !remote.has_node(node) => return None,
+            Unit::Place => {
+                let coordinate = self.place.filter(|place| is_misplaced(place, remote.place.as_ref()))?;
+                Command::Coordinate(NodeCoordinate { node: node.name.clone(), coordinate })
+            }
+            Unit::Service(key) => {
+                let mut changed_checks = Vec::new();
+                for check in local.checks_of(key) {
+                    let ours = &local.checks[check];
+                    let theirs = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
+                    if self.differs(now, (key, check), &ours.row, theirs, rng) {
+                        changed_checks.push(ours);
+                    }
                 }
+                let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
+                return ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied }.next_write();
             }
-        }
-        if let Some(credential) = credential {
-            // The node is written with the agent's own token.
-            let known = remote.node.is_some();
-            return Some((register(node, known, service.map(Arc::unwrap_or_clone), checks), credential));
-        }
-        Self::superfluous_check(key, local, remote)
-            .map(|check| by_agent(Command::Deregister(Deregister::Check(node.name.clone(), check.id.clone()))))
-    }
-
-    fn placed(&self, node: &Node, remote: &Remote) -> Option<Command> {
-        let place = self.place.filter(|place| remote.node.is_some() && is_misplaced(place, remote.place.as_ref()))?;
-        Some(Command::Coordinate(NodeCoordinate { node: node.name.clone(), coordinate: place }))
-    }
-
-    /// A check that only the catalog has. One that moved to another service is left to the push of that service.
-    fn superfluous_check(key: &Key, local: &Local, remote: &mut Remote) -> Option<Arc<Check>> {
-        let extra: Vec<(Key, Arc<Check>)> = remote
-            .checks_of(key)
-            .filter(|(check, _)| ***check != *folded(SERF_HEALTH))
-            .filter(|(check, _)| local.checks.get(*check).is_none_or(|owned| owned.row.service_id.folded() != *key))
-            .map(|(check, row)| (Arc::clone(check), Arc::clone(row)))
-            .collect();
-        for (check, row) in extra {
-            if !local.checks.contains_key(&check) {
-                return Some(row);
-            }
-            remote.checks.remove(&(Arc::clone(key), check));
-        }
-        None
+        };
+        (!self.denied.contains_key(unit)).then_some((command, Credential::Agent))
     }
 
     /// Whether a check must be pushed now. If only its output has changed, that may wait.
@@ -630,8 +572,15 @@ impl Unit {
     }
 }
 
-fn register(node: &Node, skip_node_update: bool, service: Option<Service>, checks: Vec<Check>) -> Command {
-    Command::Register(Box::new(Register { node: node.clone(), skip_node_update, service, checks }))
+impl fmt::Display for Unit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node => f.write_str("the node"),
+            Self::Service(key) if key.is_empty() => f.write_str("the node's checks"),
+            Self::Service(key) => write!(f, "service {key:?}"),
+            Self::Place => f.write_str("the node's coordinate"),
+        }
+    }
 }
 
 /// The log line for a committed push. Scripts and tests wait for these lines, so they are Consul's.

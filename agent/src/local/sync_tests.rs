@@ -1,3 +1,5 @@
+mod acl;
+
 use super::sync::IN_FLIGHT_MAX;
 use super::*;
 use crate::rng::Rng;
@@ -24,7 +26,9 @@ struct Bench {
     fetches: usize,
     /// Fetches that found nothing new.
     spared: usize,
-    denied: bool,
+    /// `None` without access control.
+    tokens: Option<acl::Tokens>,
+    warnings: Vec<String>,
     down: bool,
 }
 
@@ -42,7 +46,8 @@ impl Bench {
             pushes: 0,
             fetches: 0,
             spared: 0,
-            denied: false,
+            tokens: None,
+            warnings: Vec::new(),
             down: false,
         }
     }
@@ -69,10 +74,10 @@ impl Bench {
                         };
                         self.sync.fetched(self.now, ticket, rows, &mut self.local, &mut self.rng, &mut self.out);
                     }
-                    SyncEffect::Push { ticket, command, .. } => {
+                    SyncEffect::Push { ticket, command, credential } => {
                         self.pushes += 1;
-                        let result = if self.denied {
-                            Err(SyncError::Denied("service:write".into()))
+                        let result = if let Err(denied) = self.authorize(&command, &credential) {
+                            Err(denied)
                         } else if self.down {
                             Err(SyncError::Failed("no leader".into()))
                         } else {
@@ -83,7 +88,8 @@ impl Bench {
                         };
                         self.sync.pushed(self.now, ticket, result, &mut self.local, &mut self.rng, &mut self.out);
                     }
-                    SyncEffect::Told(_) | SyncEffect::Info(_) | SyncEffect::Warn(_) => {}
+                    SyncEffect::Warn(message) => self.warnings.push(message),
+                    SyncEffect::Told(_) | SyncEffect::Info(_) => {}
                 }
             }
         }
@@ -305,30 +311,52 @@ fn the_catalogs_tags_win_only_where_the_service_allows_it() {
 }
 
 #[test]
-fn failures_are_tried_again_and_denials_wait_for_the_next_full_sync() {
+fn failures_are_retried_with_a_short_backoff() {
     let mut bench = Bench::new(SyncOptions::default());
     bench.down = true;
     bench.register(&web());
     bench.leader();
-    assert_eq!(bench.fetches, 1);
-    bench.after(SECOND * 14);
-    assert_eq!(bench.fetches, 1, "not before 15 s");
+    bench.after(SECOND * 100);
+    assert!(bench.fetches < 200, "{} fetches", bench.fetches);
+    assert_eq!(bench.warnings.len(), 1, "{:?}", bench.warnings);
     bench.down = false;
-    bench.after(SECOND * 17);
-    assert_eq!((bench.fetches, bench.of_catalog().0.len()), (2, 1));
-    bench.pushed();
-    bench.denied = true;
-    bench.register(&json!({"Name": "secret"}));
+    bench.after(SECOND);
+    assert_eq!(bench.of_catalog().0, ["web"]);
+    bench.down = true;
+    bench.register(&json!({"Name": "db"}));
     bench.answer();
-    bench.after(SECOND * 10);
-    assert_eq!(bench.pushed(), 1, "not again and again");
-    bench.denied = false;
-    bench.after(SECOND * 121);
-    assert_eq!(bench.of_catalog().0, ["secret", "web"]);
+    bench.after(SECOND * 100);
+    bench.down = false;
+    bench.after(SECOND);
+    assert_eq!(bench.of_catalog().0, ["db", "web"]);
     // The whole catalog is lost. The next push finds out, and everything is back without waiting for a full sync.
     bench.store = Store::default();
     bench.report("service:web:1", Status::Passing, "");
-    assert_eq!(bench.of_catalog().0, ["secret", "web"]);
+    assert_eq!(bench.of_catalog().0, ["db", "web"]);
+}
+
+#[test]
+fn a_resync_distrusts_requests_that_were_in_flight() {
+    let mut bench = Bench::new(SyncOptions::default());
+    bench.leader();
+    let backup = bench.store.clone();
+    bench.register(&web());
+    let Some(SyncEffect::Push { ticket, .. }) = bench.out.pop() else { panic!("a push") };
+    // It was applied and undone by a restore, and its response is late.
+    bench.sync.resync(bench.now);
+    bench.after(Duration::ZERO);
+    bench.sync.pushed(bench.now, ticket, Ok(()), &mut bench.local, &mut bench.rng, &mut bench.out);
+    bench.answer();
+    assert_eq!(bench.of_catalog().0, ["web"]);
+
+    bench.sync.resync(bench.now);
+    bench.sync.timer(bench.now, &mut bench.local, &mut bench.rng, &mut bench.out);
+    let Some(SyncEffect::Fetch { ticket, .. }) = bench.out.pop() else { panic!("a fetch") };
+    let old = Fetched::Rows(Box::new(std::mem::replace(&mut bench.store, backup)));
+    bench.sync.resync(bench.now);
+    bench.sync.fetched(bench.now, ticket, Ok(old), &mut bench.local, &mut bench.rng, &mut bench.out);
+    bench.after(Duration::ZERO);
+    assert_eq!(bench.of_catalog().0, ["web"]);
 }
 
 #[test]

@@ -204,7 +204,7 @@ impl Dispatcher {
         }
         self.speakers.set_tokens(|tokens| *which.of(tokens) = secret);
         match which {
-            AgentToken::Default | AgentToken::Agent => self.handle.act(Act::Resync, deadline).await,
+            AgentToken::Default | AgentToken::Agent | AgentToken::Files => self.handle.act(Act::Resync, deadline).await,
             _ => Answer::Done,
         }
     }
@@ -218,7 +218,7 @@ impl Dispatcher {
             self.speakers.set_tokens(|tokens| kept.apply(tokens));
         }
         let new = self.speakers.tokens();
-        if (old.agent, old.default) != (new.agent, new.default) {
+        if (old.agent, old.default, old.files) != (new.agent, new.default, new.files) {
             self.handle.act(Act::Resync, deadline).await;
         }
     }

@@ -1,0 +1,105 @@
+//! The next write that brings one service in the catalog closer to local state, and the token to send it with.
+//!
+//! A service without checks counts as healthy. So a service is always written together with all its checks, even those
+//! that the catalog is believed to have, and old checks are removed only after the new ones are written.
+
+use super::credential::Credential;
+use super::remote::{Remote, same_service};
+use super::state::{Key, Local, OwnedCheck};
+use lictor_catalog::command::{Command, Deregister, Register};
+use lictor_catalog::model::{SERF_HEALTH, folded};
+use lictor_catalog::{Check, Service};
+use std::sync::Arc;
+
+/// Maximum number of checks in a write that does not include their service.
+const CHECKS_MAX: usize = 64;
+/// On the agent's node, this service belongs to the servers, not to the agent; so does the check [`SERF_HEALTH`].
+const SERVERS_SERVICE: &str = "consul";
+
+type Write = (Command, Credential);
+
+/// One service in local state and in the catalog.
+pub(super) struct ServiceDiff<'a> {
+    /// The empty key stands for the node's own checks.
+    pub(super) key: &'a Key,
+    pub(super) local: &'a Local,
+    pub(super) remote: &'a Remote,
+    /// The checks that are due to be written.
+    pub(super) changed_checks: &'a [&'a OwnedCheck],
+    /// The tokens that must not be tried.
+    pub(super) denied: &'a [Credential],
+}
+
+impl ServiceDiff<'_> {
+    /// `None` if nothing differs, or if no token is left to try.
+    pub(super) fn next_write(&self) -> Option<Write> {
+        if self.key.is_empty() {
+            return self.update_checks().or_else(|| self.remove_moved_check()).or_else(|| self.remove_extra_check());
+        }
+        let Some(owned) = self.local.services.get(self.key) else { return self.remove_service() };
+        let ours = self.remote.taken(&owned.row);
+        let write = match self.remote.services.get(self.key) {
+            None => self.register_service(ours),
+            // To replace a service of another name, a token needs permission for both.
+            Some(theirs) if theirs.name != ours.name => self.register_service(ours).or_else(|| self.remove_service()),
+            Some(theirs) if !same_service(&ours, theirs) => {
+                self.register_service(ours).or_else(|| self.update_checks())
+            }
+            Some(_) if self.changed_checks.is_empty() => self.remove_extra_check(),
+            Some(_) => self.update_checks(),
+        };
+        write.or_else(|| self.remove_moved_check())
+    }
+
+    fn usable(&self, candidates: impl IntoIterator<Item = Credential>) -> Option<Credential> {
+        candidates.into_iter().find(|credential| !self.denied.contains(credential))
+    }
+
+    fn register(&self, service: Option<Service>, checks: Vec<Check>) -> Command {
+        let node = (**self.local.node()).clone();
+        Command::Register(Box::new(Register { node, skip_node_update: true, service, checks }))
+    }
+
+    fn register_service(&self, service: Arc<Service>) -> Option<Write> {
+        let credential = self.usable([self.local.credential_of(self.key)])?;
+        let checks = self.local.checks_of(self.key).map(|check| (*self.local.checks[check].row).clone()).collect();
+        Some((self.register(Some(Arc::unwrap_or_clone(service)), checks), credential))
+    }
+
+    /// Writes the changed checks that share a token.
+    fn update_checks(&self) -> Option<Write> {
+        let credential_of = |check: &OwnedCheck| self.usable(self.local.credentials_of_check(check));
+        let credential = self.changed_checks.iter().find_map(|check| credential_of(check))?;
+        let batch = self.changed_checks.iter().filter(|check| credential_of(check).as_ref() == Some(&credential));
+        let checks = batch.take(CHECKS_MAX).map(|check| (*check.row).clone()).collect();
+        Some((self.register(None, checks), credential))
+    }
+
+    /// Uses the agent's token, as Consul does: a service's token is often deleted with the service.
+    fn remove_service(&self) -> Option<Write> {
+        let service = self.remote.services.get(self.key).filter(|_| **self.key != *SERVERS_SERVICE)?;
+        let removal = Deregister::Service(self.local.node().name.clone(), service.id.clone());
+        Some((Command::Deregister(removal), self.usable([Credential::Agent])?))
+    }
+
+    /// Removes a check that only the catalog has. One that moved to another service is left to that service.
+    fn remove_extra_check(&self) -> Option<Write> {
+        let mut checks = self.remote.checks_of(self.key).filter(|(key, _)| !self.local.checks.contains_key(*key));
+        checks.find_map(|(_, check)| self.remove_check(check, [self.local.credential_of(self.key), Credential::Agent]))
+    }
+
+    /// Removes a check from its former service, for which the token of its new one may have no permission.
+    fn remove_moved_check(&self) -> Option<Write> {
+        let has_moved = |check: &&Check| self.remote.owner_of(&check.id.folded()).is_some_and(|key| key != self.key);
+        let mut checks = self.changed_checks.iter().map(|check| &*check.row).filter(has_moved);
+        checks.find_map(|check| self.remove_check(check, [Credential::Agent]))
+    }
+
+    fn remove_check(&self, check: &Check, candidates: impl IntoIterator<Item = Credential>) -> Option<Write> {
+        if folded(&check.id) == folded(SERF_HEALTH) {
+            return None;
+        }
+        let removal = Deregister::Check(self.local.node().name.clone(), check.id.clone());
+        Some((Command::Deregister(removal), self.usable(candidates)?))
+    }
+}

@@ -1,0 +1,159 @@
+//! Anti-entropy under default deny. The agent's token may write its node, and every other token one service.
+
+use super::*;
+use crate::checks::CheckSpec;
+use lictor_catalog::Authorizer;
+use lictor_catalog::acl::{Access, Resource};
+
+/// The tokens that exist. Each secret is the name of the node or service that it may write.
+pub(super) type Tokens = Vec<&'static str>;
+
+struct Identity<'a>(&'a str);
+
+impl Authorizer for Identity<'_> {
+    fn allows(&self, _: Access, _: Resource, name: &str) -> bool {
+        name == self.0
+    }
+}
+
+impl Bench {
+    fn with_tokens(tokens: &[&'static str]) -> Self {
+        Self { tokens: Some(tokens.to_vec()), ..Self::new(SyncOptions::default()) }
+    }
+
+    pub(super) fn authorize(&self, command: &Command, credential: &Credential) -> Result<(), SyncError> {
+        let Some(tokens) = &self.tokens else { return Ok(()) };
+        let secret = match credential {
+            Credential::Agent => "n1",
+            Credential::Given(secret) => secret.reveal(),
+            Credential::Files => "",
+        };
+        let identity = Identity(if tokens.contains(&secret) { secret } else { "" });
+        command.permit(&self.store, &identity).map_err(|denied| SyncError::Denied(format!("{denied:?}")))
+    }
+
+    fn register_check(&mut self, body: &serde_json::Value) {
+        self.change(Change::RegisterCheck(CheckSpec::parse(body).unwrap()));
+        self.answer();
+    }
+}
+
+fn service(name: &str, token: &str) -> serde_json::Value {
+    json!({"Name": name, "Token": token, "Check": {"CheckID": name, "TTL": "1h"}})
+}
+
+#[test]
+fn checks_in_files_and_maintenance_use_the_token_of_their_service() {
+    let mut bench = Bench::with_tokens(&["n1", "web"]);
+    let spec = ServiceSpec::parse(&service("web", "web")).unwrap();
+    let check = CheckSpec::parse(&json!({"Name": "alone", "ServiceID": "web", "TTL": "1h"})).unwrap();
+    bench.local.define(bench.now, vec![spec], vec![check], &mut Vec::new());
+    bench.leader();
+    assert_eq!((bench.of_catalog().1.len(), bench.pushed()), (2, 2));
+    bench.tokens = Some(vec!["web"]);
+    for id in ["web", "alone"] {
+        bench.report(id, Status::Passing, "");
+        assert_eq!(bench.store.check("n1", id).unwrap().status, Status::Passing);
+    }
+    for (reason, checks) in [(Some(String::new()), 3), (None, 2)] {
+        bench.change(Change::ServiceMaintenance("web".into(), reason));
+        bench.answer();
+        assert_eq!(bench.of_catalog().1.len(), checks);
+    }
+}
+
+#[test]
+fn services_wait_for_the_node() {
+    let mut bench = Bench::with_tokens(&["web"]);
+    bench.register(&service("web", "web"));
+    bench.leader();
+    bench.after(SECOND * 60);
+    assert!(matches!(&bench.warnings[..], [only] if only.contains("acl.tokens.agent")), "{:?}", bench.warnings);
+    // The servers create it.
+    let node = Node { name: "n1".into(), ..Node::default() };
+    bench.write(Command::Register(Box::new(Register { node, skip_node_update: false, service: None, checks: vec![] })));
+    bench.after(SECOND * 3);
+    assert_eq!(bench.of_catalog(), (vec!["web".into()], vec!["web".into()]));
+}
+
+#[test]
+fn a_service_that_the_catalog_lost_returns_with_all_its_checks() {
+    let mut bench = Bench::with_tokens(&["n1", "web"]);
+    let web =
+        |port: u16| json!({"Name": "web", "Token": "web", "Port": port, "Checks": vec![json!({"TTL": "1h"}); 70]});
+    bench.register(&web(1));
+    bench.leader();
+    bench.pushed();
+    bench.write(Command::Deregister(Deregister::Service("n1".into(), "web".into())));
+    bench.register(&web(2));
+    bench.answer();
+    assert_eq!((bench.of_catalog().1.len(), bench.pushed()), (70, 1));
+    for status in [Status::Passing, Status::Warning] {
+        bench.write(Command::Deregister(Deregister::Node("n1".into())));
+        bench.report("service:web:1", status, "");
+        assert_eq!(bench.of_catalog().1.len(), 70);
+        bench.after(SECOND * 10);
+    }
+    assert_eq!(bench.warnings, [""; 0], "the service's token does not need node:write");
+}
+
+#[test]
+fn a_denied_service_is_logged_once_and_retried_until_its_token_works() {
+    let mut bench = Bench::with_tokens(&["n1", "db"]);
+    bench.register(&service("web", "web"));
+    bench.register(&service("db", "wrong"));
+    bench.leader();
+    bench.after(SECOND * 200);
+    assert!(bench.fetches < 140, "{} fetches", bench.fetches);
+    assert_eq!(bench.warnings.len(), 2, "{:?}", bench.warnings);
+    assert!(bench.warnings.iter().all(|line| line.contains("resource: Service")), "{:?}", bench.warnings);
+    bench.register(&service("db", "db"));
+    bench.answer();
+    assert_eq!(bench.of_catalog().0, ["db"], "at once with another token");
+    bench.tokens = Some(vec!["n1", "db", "web"]);
+    bench.after(SECOND * 3);
+    assert_eq!(bench.of_catalog().0, ["db", "web"]);
+}
+
+#[test]
+fn a_denied_node_check_does_not_block_the_others() {
+    let mut bench = Bench::with_tokens(&["n1"]);
+    bench.leader();
+    bench.register_check(&json!({"Name": "a", "TTL": "1h", "Token": "wrong"}));
+    bench.register_check(&json!({"Name": "b", "TTL": "1h", "Token": "n1"}));
+    assert_eq!(bench.of_catalog().1, ["b"]);
+    bench.register_check(&json!({"Name": "a", "TTL": "1h", "Token": "n1"}));
+    assert_eq!(bench.of_catalog().1, ["a", "b"]);
+}
+
+#[test]
+fn a_service_whose_token_was_deleted_keeps_its_checks_until_it_is_removed() {
+    let mut bench = Bench::with_tokens(&["n1", "web"]);
+    bench.register(&service("web", "web"));
+    bench.leader();
+    bench.register_check(&json!({"Name": "extra", "ServiceID": "web", "TTL": "1h"}));
+    bench.tokens = Some(vec!["n1"]);
+    bench.change(Change::DeregisterCheck("extra".into()));
+    bench.answer();
+    assert_eq!(bench.of_catalog().1, ["web"]);
+    let spec = ServiceSpec::parse(&json!({"Name": "web", "Token": "web", "Check": {"TTL": "1h"}})).unwrap();
+    bench.change(Change::RegisterService { spec, replace_checks: true });
+    bench.answer();
+    bench.after(SECOND * 10);
+    assert_eq!(bench.of_catalog().1, ["web"], "its replacement is denied");
+    bench.change(Change::DeregisterService("web".into()));
+    bench.answer();
+    assert_eq!(bench.of_catalog(), (vec![], vec![]));
+}
+
+#[test]
+fn ids_pass_between_services_with_different_tokens() {
+    let mut bench = Bench::with_tokens(&["n1", "a", "b", "c"]);
+    bench.leader();
+    for (id, name) in [("1", "a"), ("1", "b"), ("2", "c")] {
+        bench.register(&json!({"ID": id, "Name": name, "Token": name, "Check": {"CheckID": "x", "TTL": "1h"}}));
+        bench.answer();
+        bench.after(SECOND);
+        assert_eq!(&*bench.store.check("n1", "x").unwrap().service_name, name);
+    }
+}
