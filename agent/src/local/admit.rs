@@ -5,7 +5,7 @@ use super::effect::Write;
 use super::record::{Record, RecordKey, RecordKind};
 use super::spec::ServiceSpec;
 use super::state::{Key, Local};
-use crate::checks::CheckSpec;
+use crate::checks::{CheckSpec, Placement};
 use lictor_catalog::Service;
 use lictor_catalog::model::{CheckId, NODE_MAINTENANCE, ServiceId};
 use std::collections::BTreeSet;
@@ -79,7 +79,7 @@ impl Local {
         let record = Record::Service { service: Box::new(spec.service.clone()), token: spec.token.clone() };
         let mut writes = vec![put(RecordKind::Service, &spec.service.id, &record)];
         for check in &spec.checks {
-            writes.push(put(RecordKind::Check, &check.id, &Record::Check(Box::new(check.clone()))));
+            writes.push(put_check(check, Placement::Embedded));
         }
         dropped.iter().filter(|check| !self.is_maintenance(check)).for_each(|check| writes.extend(removal(check)));
         Ok(Admitted::Writes(writes))
@@ -90,10 +90,10 @@ impl Local {
         if !spec.service_id.is_empty() && !self.service_expected(&spec.service_id.folded()) {
             return Err(Refused::NoSuchServiceForCheck(spec.service_id.to_string()));
         }
-        if self.staged.is_empty() && self.holds_check(spec) {
+        if self.staged.is_empty() && self.holds_check(spec, Placement::Standalone) {
             return Ok(Admitted::Writes(Vec::new()));
         }
-        Ok(Admitted::Writes(vec![put(RecordKind::Check, &spec.id, &Record::Check(Box::new(spec.clone())))]))
+        Ok(Admitted::Writes(vec![put_check(spec, Placement::Standalone)]))
     }
 
     fn admit_maintenance(&self, service: &ServiceId, reason: Option<&str>) -> Admitted {
@@ -113,11 +113,12 @@ impl Local {
         self.services.get(&spec.service.id.folded()).is_some_and(|owned| {
             let given = Service { node: owned.row.node.clone(), ..spec.service.clone() };
             *owned.row == given && owned.token == spec.token
-        }) && spec.checks.iter().all(|check| self.holds_check(check))
+        }) && spec.checks.iter().all(|check| self.holds_check(check, Placement::Embedded))
     }
 
-    fn holds_check(&self, spec: &CheckSpec) -> bool {
-        self.checks.get(&spec.id.folded()).and_then(|owned| owned.spec.as_ref()).is_some_and(|held| **held == *spec)
+    fn holds_check(&self, spec: &CheckSpec, placement: Placement) -> bool {
+        let owned = self.checks.get(&spec.id.folded());
+        owned.is_some_and(|owned| owned.spec.as_deref() == Some(spec) && Placement::of(&owned.row) == placement)
     }
 
     pub(super) fn is_maintenance(&self, check: &Key) -> bool {
@@ -185,6 +186,10 @@ pub(super) fn second_of<'a>(pairs: &'a BTreeSet<(Key, Key)>, first: &Key) -> imp
 
 fn put(kind: RecordKind, id: &str, record: &Record) -> Write {
     Write::Put { key: RecordKey::new(kind, id), content: record.encode() }
+}
+
+fn put_check(spec: &CheckSpec, placement: Placement) -> Write {
+    put(RecordKind::Check, &spec.id, &Record::Check { spec: Box::new(spec.clone()), placement })
 }
 
 /// Removes a check and its stored status.

@@ -7,7 +7,7 @@ use super::effect::Effect;
 use super::maintenance;
 use super::spec::ServiceSpec;
 use super::state::{Key, Local, OwnedCheck, OwnedService};
-use crate::checks::{CheckSpec, Flaps, Kind};
+use crate::checks::{CheckSpec, Flaps, Kind, Placement};
 use crate::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::{Check, Service, Status};
@@ -23,7 +23,7 @@ impl Local {
             }
             Change::RegisterCheck(spec) => {
                 let (id, service) = (spec.id.clone(), spec.service_id.to_string());
-                if self.put_check(now, Arc::new(spec), Origin::Api, effects) {
+                if self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::Api, effects) {
                     return Ok(());
                 }
                 effects.push(Effect::Persist { ticket: None, writes: removal(&id).into() });
@@ -99,7 +99,7 @@ impl Local {
             dropped.iter().for_each(|check| self.remove_check(check, effects));
         }
         for check in checks {
-            self.put_check(now, Arc::new(check), origin, effects);
+            self.put_check(now, Arc::new(check), Placement::Embedded, origin, effects);
         }
     }
 
@@ -109,6 +109,7 @@ impl Local {
         &mut self,
         now: Instant,
         spec: Arc<CheckSpec>,
+        placement: Placement,
         origin: Origin,
         effects: &mut Vec<Effect>,
     ) -> bool {
@@ -134,6 +135,7 @@ impl Local {
             kind: spec.kind.word().to_owned(),
             interval: spec.interval,
             timeout: spec.timeout,
+            definition: placement.marker(&spec.service_id),
             ..Check::default()
         });
         let critical_since = (status == Status::Critical).then(|| since.unwrap_or(now));

@@ -45,7 +45,7 @@ pub(crate) fn records() -> Seeds {
     };
     vec![
         ("service", Record::Service { service: Box::new(service), token }.encode()),
-        ("check", Record::Check(Box::new(check)).encode()),
+        ("check", Record::Check { spec: Box::new(check), placement: crate::checks::Placement::Standalone }.encode()),
         ("maintenance", Record::Maintenance { service_id: String::new(), reason: "a reason".to_owned() }.encode()),
         ("state", Record::State(state).encode()),
     ]

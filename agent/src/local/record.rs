@@ -3,7 +3,7 @@
 //! A record is a line of text with the format number and a CRC32C, then a line of JSON. The runtime writes it
 //! atomically and durably.
 
-use crate::checks::CheckSpec;
+use crate::checks::{CheckSpec, Placement};
 use lictor_catalog::model::folded;
 use lictor_catalog::{Service, Status};
 use serde::{Deserialize, Serialize};
@@ -48,9 +48,21 @@ impl RecordKey {
 /// The content of a record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Record {
-    Service { service: Box<Service>, token: String },
-    Check(Box<CheckSpec>),
-    Maintenance { service_id: String, reason: String },
+    Service {
+        service: Box<Service>,
+        token: String,
+    },
+    Check {
+        #[serde(flatten)]
+        spec: Box<CheckSpec>,
+        /// Earlier releases neither write nor read it.
+        #[serde(default)]
+        placement: Placement,
+    },
+    Maintenance {
+        service_id: String,
+        reason: String,
+    },
     State(State),
 }
 
@@ -144,5 +156,13 @@ mod tests {
         assert_eq!(name(RecordKind::Service, "Web-1"), "service/web-1");
         assert_eq!(name(RecordKind::Check, "service:a"), "check/service:a");
         assert_ne!(name(RecordKind::Check, "a"), name(RecordKind::CheckState, "a"));
+    }
+
+    #[test]
+    fn a_check_without_a_placement_still_reads() {
+        let spec = CheckSpec::parse(&serde_json::json!({"Name": "a", "HTTP": "http://a", "Interval": "1s"})).unwrap();
+        let stored = serde_json::json!({"Check": spec}).to_string();
+        let record = Record::Check { spec: Box::new(spec), placement: Placement::Embedded };
+        assert_eq!(serde_json::from_str::<Record>(&stored).unwrap(), record);
     }
 }

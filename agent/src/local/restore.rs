@@ -6,7 +6,7 @@ use super::effect::{Effect, Write};
 use super::record::{Record, RecordKey, RecordKind, State};
 use super::spec::ServiceSpec;
 use super::state::{Key, Local};
-use crate::checks::{CheckSpec, Kind};
+use crate::checks::{CheckSpec, Kind, Placement};
 use crate::time::Instant;
 use lictor_catalog::Status;
 use lictor_catalog::model::{CheckId, ServiceId};
@@ -51,7 +51,7 @@ impl Local {
             }
             self.forget_record(RecordKind::Check, &spec.id.folded(), effects);
             let (id, service) = (spec.id.clone(), spec.service_id.to_string());
-            if !self.put_check(now, Arc::new(spec), Origin::File, effects) {
+            if !self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::File, effects) {
                 refused.push((id, Refused::NoSuchServiceForCheck(service)));
             }
         }
@@ -112,7 +112,7 @@ impl Local {
                         self.put_service(now, spec, false, Origin::Api, effects);
                     }
                 }
-                Ok(Record::Check(spec)) => checks.push(*spec),
+                Ok(Record::Check { spec, placement }) => checks.push((*spec, placement)),
                 Ok(Record::Maintenance { service_id, reason }) => maintained.push((service_id, reason)),
                 Ok(Record::State(state)) => states.push(state),
                 Err(bad) => {
@@ -121,8 +121,8 @@ impl Local {
                 }
             }
         }
-        for spec in checks {
-            self.restore_check(now, spec, &mut writes, &mut orphans, effects);
+        for (spec, placement) in checks {
+            self.restore_check(now, spec, placement, &mut writes, &mut orphans, effects);
         }
         for (service_id, reason) in maintained {
             let service = ServiceId::from(service_id);
@@ -147,6 +147,7 @@ impl Local {
         &mut self,
         now: Instant,
         spec: CheckSpec,
+        placement: Placement,
         writes: &mut Vec<Write>,
         orphans: &mut Vec<Write>,
         effects: &mut Vec<Effect>,
@@ -162,7 +163,7 @@ impl Local {
             effects.push(Effect::Warn(format!("the stored check {id:?} is not restored: {why}")));
             return;
         }
-        if !self.put_check(now, Arc::new(spec), Origin::Api, effects) {
+        if !self.put_check(now, Arc::new(spec), placement, Origin::Api, effects) {
             orphans.extend(removal(&id));
         }
     }

@@ -56,6 +56,30 @@ async fn the_first_answers_after_a_restart_are_whole() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_standalone_checks_show_a_zero_timeout_before_and_after_a_restart() {
+    let cluster = Cluster::new();
+    let mut agent = cluster.agent(1, "host", &["-server", "-bootstrap-expect=1"]);
+    cluster.leader(std::slice::from_ref(&agent)).await;
+    for (kind, body) in [
+        ("service", json!({"Name": "web", "Check": {"CheckID": "a", "Name": "a", "TTL": "1h"}})),
+        ("check", json!({"Name": "b", "ServiceID": "web", "TTL": "1h"})),
+    ] {
+        assert_eq!(cluster.put(&agent, &format!("/v1/agent/{kind}/register"), body.to_string()).await.unwrap().0, 200);
+    }
+    let catalog = until("both checks", async || {
+        Some(cluster.json(&agent, "/v1/health/checks/web").await).filter(|checks| checks[1].is_object())
+    })
+    .await;
+    assert_eq!([&catalog[0]["Timeout"], &catalog[1]["Timeout"]], ["", "0s"]);
+    assert_eq!(catalog[1]["Definition"], json!({}));
+    agent.kill();
+    agent.start();
+    cluster.up(&agent).await;
+    let local = cluster.json(&agent, "/v1/agent/checks").await;
+    assert_eq!([&local["a"]["Timeout"], &local["b"]["Timeout"]], ["", "0s"]);
+}
+
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_agent_may_open_more_files_than_the_programs_that_it_starts() {

@@ -3,6 +3,7 @@
 use super::date::rfc3339;
 use super::go::Span;
 use super::is_false;
+use crate::checks::Placement;
 use lictor_catalog::model::{Check, CheckDefinition, Transition};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
@@ -55,7 +56,7 @@ impl<'a> From<&'a Check> for WireCheck<'a> {
             create_index,
             modify_index,
         } = check;
-        let alone = service_id.is_empty() && !kind.is_empty() && !id.is_maintenance();
+        let alone = Placement::of(check) == Placement::Standalone;
         Self {
             node,
             id,
