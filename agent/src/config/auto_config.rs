@@ -57,13 +57,8 @@ fn authorization(settings: &Settings<'_>) -> Authorization {
 }
 
 pub(super) fn read(settings: &Settings<'_>, server: bool) -> Result<AutoConfig, ConfigError> {
-    let (gives, takes) = (settings.on("auto_config.authorization.enabled"), settings.on("auto_config.enabled"));
-    if gives && !server {
-        return settings.refuse("auto_config.authorization.enabled", "can only be used on a server");
-    }
-    if takes && server {
-        return settings.refuse("auto_config.enabled", "can only be used on a client: servers give the settings");
-    }
+    let gives = server && settings.on("auto_config.authorization.enabled");
+    let takes = !server && settings.on("auto_config.enabled");
     if gives && !settings.on("acl.enabled") {
         let problem = "needs acl.enabled: without tokens each agent would get a certificate, introduced or not";
         return settings.refuse("auto_config.authorization.enabled", problem);

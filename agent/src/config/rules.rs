@@ -179,7 +179,14 @@ pub(crate) fn encrypt(settings: &Settings<'_>) -> Result<Option<Key>, ConfigErro
 
 /// Settings that have no effect without others.
 pub(crate) fn idle(settings: &Settings<'_>, resolved: &Resolved) -> Vec<String> {
-    let mut idle = Vec::new();
+    // One configuration may be shared by all machines, so a setting for the other role is no error.
+    let (other_role, keys) = match resolved.server {
+        true => ("client agents", ["auto_encrypt.tls", "auto_config.enabled"]),
+        false => ("servers", ["auto_encrypt.allow_tls", "auto_config.authorization.enabled"]),
+    };
+    let ignored = keys.into_iter().filter(|key| settings.on(key));
+    let mut idle: Vec<String> =
+        ignored.map(|key| format!("{key} is ignored: it applies only to {other_role}")).collect();
     if settings.on("audit.enabled") && resolved.audit.is_empty() {
         idle.push("audit.enabled: there is no audit log without a file: add a sink with a path".to_owned());
     }

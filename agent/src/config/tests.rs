@@ -506,8 +506,20 @@ fn tls_counts_where_it_is_said_and_has_all_that_it_needs() {
         "tls { defaults { tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA\" } }",
         "names weak ciphers only",
     );
-    check_refused("auto_encrypt { allow_tls = true }", "can only be used on a server");
-    check_refused("server = true auto_encrypt { tls = true }", "can only be used on a client");
+}
+
+#[test]
+fn enrolment_settings_of_the_other_role_are_ignored_with_a_warning() {
+    for (text, key) in [
+        ("auto_encrypt { allow_tls = true }", "auto_encrypt.allow_tls"),
+        ("auto_config { authorization { enabled = true } }", "auto_config.authorization.enabled"),
+        ("server = true auto_encrypt { tls = true }", "auto_encrypt.tls"),
+        ("server = true auto_config { enabled = true }", "auto_config.enabled"),
+    ] {
+        let config = loaded(fragments(&["data_dir = \"data\"", text]));
+        assert!(config.warnings.iter().any(|warning| warning.starts_with(&format!("{key} is ignored"))), "{text}");
+        assert_eq!((config.tls.auto_encrypt, config.auto_config), Default::default());
+    }
 }
 
 /// What an agent says of a file with this text.

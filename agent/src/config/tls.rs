@@ -160,16 +160,9 @@ impl Stanza<'_> {
 }
 
 fn auto_encrypt(settings: &Settings<'_>, server: bool) -> Result<AutoEncrypt, ConfigError> {
-    let (mut give, take) = (settings.on("auto_encrypt.allow_tls"), settings.on("auto_encrypt.tls"));
-    if give && !server {
-        return settings.refuse("auto_encrypt.allow_tls", "can only be used on a server");
-    }
-    if take && server {
-        return settings
-            .refuse("auto_encrypt.tls", "can only be used on a client: a server has cert_file and key_file");
-    }
+    let take = !server && settings.on("auto_encrypt.tls");
     // An agent that has got its settings from servers gets its certificate from them, too.
-    give |= settings.on("auto_config.authorization.enabled");
+    let give = server && (settings.on("auto_encrypt.allow_tls") || settings.on("auto_config.authorization.enabled"));
     let both = |first: &str, second: &str| [settings.texts(first), settings.texts(second)].concat();
     let addresses = both("auto_encrypt.ip_san", "auto_config.ip_sans");
     let addresses: Result<_, AddrParseError> = addresses.iter().map(|text| text.parse()).collect();
@@ -194,7 +187,7 @@ pub(super) fn read(
     let mut told = Vec::new();
     let (https, rpc) = (face("https", "verify_incoming_https"), face("internal_rpc", "verify_incoming_rpc"));
     let named = rpc.on("verify_server_hostname");
-    let certified = auto_encrypt.take || settings.on("auto_config.enabled");
+    let certified = auto_encrypt.take || (!server && settings.on("auto_config.enabled"));
     let mut config = TlsConfig {
         https: https.read(&mut told)?,
         rpc: rpc.read(&mut told)?,
