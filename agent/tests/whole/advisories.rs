@@ -3,7 +3,7 @@
 //! `malformed`.
 
 use crate::cluster::raw;
-use crate::secure::Secure;
+use crate::production::Secure;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
 use lictor_agent::rpc::{self, AskedSettings};

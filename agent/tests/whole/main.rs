@@ -33,6 +33,7 @@ mod operate;
 mod page;
 mod parts;
 mod prepared;
+mod production;
 mod reload;
 mod rename;
 mod road;

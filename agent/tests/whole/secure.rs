@@ -1,122 +1,14 @@
 //! A cluster made by `lictor secure`, of which strangers can neither read nor learn anything.
 
-use crate::cluster::{Agent, Cluster, LICTOR, ask, lictor, until};
+use crate::cluster::until;
+use crate::production::Secure;
 use serde_json::{Value, json};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io::Read as _;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-
-/// The cluster, and the files of its operator.
-pub struct Secure {
-    pub cluster: Cluster,
-    pub folder: PathBuf,
-    pub servers: Vec<Agent>,
-    /// The management token.
-    pub root: String,
-}
-
-impl Secure {
-    /// Servers from one command, with their leader.
-    pub async fn new(count: u8) -> Self {
-        let cluster = Cluster::new();
-        let folder = cluster.dir.join("secure");
-        let place = format!("-folder={}", folder.display());
-        let addresses: Vec<String> = (1..=count).map(|host| format!("-server={}", cluster.ip(host))).collect();
-        let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
-        let init = [&["secure", "init", &place], &addresses[..]].concat();
-        let (code, _, told) = lictor(None, &init);
-        assert_eq!(code, 0, "{told}");
-        let (code, _, told) = lictor(None, &init);
-        assert!(code == 1 && told.contains("already exists"), "nothing is replaced: {told}");
-        let start = |host| {
-            let own = format!("-config-dir={}", folder.join(format!("server{host}")).display());
-            cluster.agent(host, &format!("server{host}"), &[&own, "-hcl=limits { https_handshake_timeout = \"2s\" }"])
-        };
-        let servers: Vec<Agent> = (1..=count).map(start).collect();
-        cluster.leader(&servers).await;
-        let root = std::fs::read_to_string(folder.join("operator/management-token")).unwrap().trim().to_owned();
-        Self { cluster, folder, servers, root }
-    }
-
-    /// The files of an agent that was invited under this name.
-    pub fn invited(&self, name: &str) -> PathBuf {
-        let place = format!("-folder={}", self.folder.display());
-        let (code, line, told) = lictor(None, &["secure", "join-token", &format!("-node={name}"), &place]);
-        assert_eq!(code, 0, "{told}");
-        let own = self.cluster.dir.join(format!("{name}.config"));
-        let join: Vec<&str> = line.split_whitespace().skip(1).collect();
-        let (code, _, told) = lictor(None, &[&join[..], &[&format!("-folder={}", own.display())]].concat());
-        assert_eq!(code, 0, "{told}");
-        own
-    }
-
-    pub fn agent(&self, host: u8, name: &str, files: &Path, more: &[&str]) -> Agent {
-        let files = format!("-config-dir={}", files.display());
-        self.cluster.agent(host, name, &[&[files.as_str()], more].concat())
-    }
-
-    /// Status and body of an answer.
-    pub async fn ask(&self, agent: &Agent, token: &str, method: &str, path: &str, body: Value) -> (u16, String) {
-        ask(&self.cluster, agent, token, method, path, &body).await
-    }
-
-    /// As the operator, at the first server.
-    pub async fn order(&self, method: &str, path: &str, body: Value) -> String {
-        let (status, answer) = self.ask(&self.servers[0], &self.root, method, path, body).await;
-        assert_eq!(status, 200, "{path}: {answer}");
-        answer
-    }
-
-    pub async fn joined(&self, agent: &Agent) {
-        until("the new agent in the catalog", async || {
-            let asked = self.cluster.http.get(agent.url("/v1/catalog/nodes")).header("x-consul-token", &self.root);
-            asked.send().await.ok()?.text().await.ok()?.contains(&format!("\"{}\"", agent.name)).then_some(())
-        })
-        .await;
-    }
-
-    /// The secret of a new token with these rules, in a policy of this name.
-    pub async fn token(&self, name: &str, rules: &str) -> String {
-        self.order("PUT", "/v1/acl/policy", json!({"Name": name, "Rules": rules})).await;
-        let token = self.order("PUT", "/v1/acl/token", json!({"Policies": [{"Name": name}]})).await;
-        serde_json::from_str::<Value>(&token).unwrap()["SecretID"].as_str().unwrap().to_owned()
-    }
-
-    /// A client over TLS that shows this certificate.
-    pub fn tls(&self, own: Option<&[u8]>) -> reqwest::ClientBuilder {
-        let authority = std::fs::read(self.folder.join("operator/consul-agent-ca.pem")).unwrap();
-        let authority = reqwest::Certificate::from_pem(&authority).unwrap();
-        let client = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(30));
-        let client = client.tls_certs_only([authority]);
-        match own {
-            Some(own) => client.identity(reqwest::Identity::from_pem(own).unwrap()),
-            None => client,
-        }
-    }
-
-    /// What a server answers to the holder of a certificate on the port for agents.
-    pub async fn told(&self, own: Option<&[u8]>, path: &str, body: Vec<u8>) -> (u16, String) {
-        let client = self.tls(own).http2_prior_knowledge().build().unwrap();
-        let url = format!("https://{}:8300{path}", self.servers[0].ip);
-        let answer = client.post(url).body(body).send().await.unwrap();
-        (answer.status().as_u16(), answer.text().await.unwrap())
-    }
-
-    /// A certificate and its key that the operator makes.
-    pub fn certificate(&self, kind: &str) -> Vec<u8> {
-        let operator = self.folder.join("operator");
-        let made = Command::new(LICTOR).args(["tls", "cert", "create", kind]).current_dir(&operator).output().unwrap();
-        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-        let name = format!("dc1{kind}-consul-0");
-        let read = |end: &str| std::fs::read(operator.join(format!("{name}{end}.pem"))).unwrap();
-        [read(""), read("-key")].concat()
-    }
-}
 
 /// What passes the ports of some agents on this machine.
 struct Capture {
