@@ -17,6 +17,8 @@ pub(crate) struct Program {
     pub(crate) words: Vec<String>,
     /// Pass the words to a shell, as one line.
     pub(crate) shell: bool,
+    /// Environment variables that it does not inherit.
+    pub(crate) unset: &'static [&'static str],
 }
 
 /// A program's input, and which processes are stopped with it.
@@ -48,6 +50,9 @@ impl Program {
     /// When it cannot be started; the error names the program.
     pub(crate) fn start(&self, variables: &[(&str, &str)], input: Input) -> io::Result<Running> {
         let mut command = self.command();
+        for name in self.unset {
+            command.env_remove(name);
+        }
         command.envs(variables.iter().copied());
         match input {
             Input::Pipe => command.stdin(Stdio::piped()),

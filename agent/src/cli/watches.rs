@@ -8,6 +8,7 @@ use super::watch::{self, Seen, Wanted};
 use crate::cause::cause;
 use crate::config::Resolved;
 use crate::runtime::banner::own_address;
+use crate::runtime::manager;
 use crate::time::parse_duration;
 use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
@@ -94,8 +95,16 @@ impl Watch {
         let (mut program, mut http, mut kind) = (None, None, "script".to_owned());
         for (key, value) in watch {
             match key.to_lowercase().as_str() {
-                "args" => program = Some(Program { words: listed(value).iter().map(plain).collect(), shell: false }),
-                "handler" => program = Some(Program { words: vec![plain(value)], shell: true }),
+                "args" => {
+                    program = Some(Program {
+                        words: listed(value).iter().map(plain).collect(),
+                        shell: false,
+                        unset: manager::VARIABLES,
+                    })
+                }
+                "handler" => {
+                    program = Some(Program { words: vec![plain(value)], shell: true, unset: manager::VARIABLES })
+                }
                 "handler_type" => kind = plain(value),
                 "http_handler_config" => http = Some(value),
                 flag => flags.extend(listed(value).iter().map(|value| format!("--{flag}={}", plain(value)))),

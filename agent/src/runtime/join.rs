@@ -27,6 +27,9 @@ async fn told_by(command: &str) -> Result<Vec<String>, String> {
     let program = words.next().ok_or("exec= needs a program")?;
     let mut started = Command::new(program);
     started.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0).kill_on_drop(true);
+    for name in super::manager::VARIABLES {
+        started.env_remove(name);
+    }
     let mut child = started.spawn().map_err(|error| format!("{command:?} cannot be started: {error}"))?;
     let group = Group::of(child.id());
     let mut printed = Vec::new();

@@ -1,6 +1,6 @@
 //! An agent and its machine: the state after a restart, and the limits that started programs inherit.
 
-use crate::cluster::{Agent, Cluster, LICTOR, until};
+use crate::cluster::{Agent, Cluster, LICTOR, until, write};
 use crate::dig;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
@@ -127,4 +127,32 @@ async fn the_service_manager_is_told_when_the_agent_is_ready_and_that_it_lives()
     heard("STOPPING=1").await;
     agent.wait().await.unwrap();
     std::fs::remove_file(path).unwrap();
+}
+
+#[tokio::test]
+async fn child_processes_do_not_inherit_the_variables_of_the_service_manager() {
+    let cluster = Cluster::new();
+    let ip = cluster.ip(1);
+    write(&cluster.dir.join("dump"), "env > $1.tmp && mv $1.tmp $1");
+    let config = json!({
+        "enable_local_script_checks": true,
+        "check": {"name": "env", "args": ["/bin/sh", "dump", "check"], "interval": "1h"},
+        "watches": [{"type": "nodes", "args": ["/bin/sh", "dump", "watch"]}],
+        "retry_join": ["exec=/bin/sh dump join"],
+    });
+    write(&cluster.dir.join("agent.json"), &config.to_string());
+    let _agent = tokio::process::Command::new(LICTOR)
+        .args(["agent", "-dev", "-config-file=agent.json", &format!("-bind={ip}"), &format!("-client={ip}")])
+        .current_dir(&cluster.dir)
+        .env("NOTIFY_SOCKET", cluster.dir.join("manager"))
+        .envs([("WATCHDOG_USEC", "30000000"), ("WATCHDOG_PID", "1"), ("INHERITED", "yes")])
+        .stdout(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    for child in ["check", "watch", "join"] {
+        let variables = until(child, async || std::fs::read_to_string(cluster.dir.join(child)).ok()).await;
+        let present = ["INHERITED", "NOTIFY_SOCKET", "WATCHDOG_"].map(|name| variables.contains(name));
+        assert_eq!(present, [true, false, false], "{child}");
+    }
 }

@@ -4,6 +4,7 @@
 use super::failed;
 use crate::checks::{Captured, Outcome, Tail};
 use crate::runtime::limits::{OpenFiles, Refusal};
+use crate::runtime::manager;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use std::process::Stdio;
@@ -61,7 +62,7 @@ type Started = (tokio::process::Child, pipe::Receiver, Option<Refusal>);
 
 /// Starts a program with its output and its errors in one pipe, in the order in which it writes them.
 fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::Result<Started> {
-    let (command, refusal) = match files {
+    let (mut command, refusal) = match files {
         Some(files) => files.start(program, args).map(|(command, refusal)| (command, Some(refusal)))?,
         None => {
             let mut command = std::process::Command::new(program);
@@ -69,6 +70,9 @@ fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::R
             (command, None)
         }
     };
+    for name in manager::VARIABLES {
+        command.env_remove(name);
+    }
     let (reader, writer) = std::io::pipe()?;
     let reader = pipe::Receiver::from_owned_fd(reader.into())?;
     let child = tokio::process::Command::from(command)
