@@ -5,6 +5,7 @@ use crate::checks::{Outcome, TlsOptions};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::{Ping, RecvStream};
 use http::{HeaderMap, Request};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 /// Maximum size of an answer about a service's health in bytes.
@@ -45,9 +46,15 @@ impl Shared {
         let ping = async {
             let (_requests, mut connection) = h2::client::handshake(stream).await?;
             let mut pings = connection.ping_pong().expect("taken once");
-            tokio::select! {
-                pong = pings.ping(Ping::opaque()) => pong.map(drop),
-                ended = connection => ended.and(Err(h2::Reason::NO_ERROR.into())),
+            let mut pong = std::pin::pin!(pings.ping(Ping::opaque()));
+            let ended = tokio::select! {
+                pong = &mut pong => return pong.map(drop),
+                ended = &mut connection => ended,
+            };
+            // The pong may have arrived together with the end of the connection.
+            match pong.poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(Ok(_)) => Ok(()),
+                _ => ended.and(Err(h2::Reason::NO_ERROR.into())),
             }
         };
         ping.await.map_or_else(|error| failed("HTTP2 ping failed", "", &error), |()| Outcome::Connected)

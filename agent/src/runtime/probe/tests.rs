@@ -348,6 +348,29 @@ async fn grpc_and_http2_are_asked_with_and_without_tls() {
 }
 
 #[tokio::test]
+async fn a_pong_that_arrives_with_goaway_counts() {
+    const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
+    const PING: &[u8] = &[0, 0, 8, 6, 0, 0, 0, 0, 0];
+    const PONG: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0];
+    const GOAWAY: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let server = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut received = Vec::new();
+        while !received.ends_with(PING) {
+            received.push(stream.read_u8().await.unwrap());
+        }
+        let payload = stream.read_u64().await.unwrap().to_be_bytes();
+        stream.write_all(&[SETTINGS, PONG, &payload, GOAWAY].concat()).await.unwrap();
+        stream.shutdown().await.unwrap();
+        stream
+    };
+    let (outcome, _stream) = tokio::join!(run(Probe::H2ping { address, tls: None, timeout: LIMIT }), server);
+    assert_eq!(outcome, Outcome::Connected);
+}
+
+#[tokio::test]
 async fn what_speaks_no_http2_fails() {
     let (address, _server) = server(vec!["HTTP/1.1 400 Bad Request\r\n\r\n".to_owned(); 2]).await;
     let address = address.to_string();
