@@ -106,6 +106,10 @@ impl<'m, 'o> Writer<'m, 'o> {
             RData::CNAME(name) => self.name(&name.0, true),
             RData::NS(name) => self.name(&name.0, true),
             RData::PTR(name) => self.name(&name.0, true),
+            RData::MX(mx) => {
+                self.number(mx.preference);
+                self.name(&mx.exchange, true);
+            }
             RData::SOA(soa) => {
                 self.name(&soa.mname, true);
                 self.name(&soa.rname, true);
@@ -168,7 +172,7 @@ mod tests {
     use super::*;
     use hickory_proto::op::{MessageType, OpCode, Query};
     use hickory_proto::rr::RecordType;
-    use hickory_proto::rr::rdata::{A, CNAME, NS, SOA, SRV, TXT};
+    use hickory_proto::rr::rdata::{A, CNAME, MX, NS, SOA, SRV, TXT};
     use proptest::prelude::*;
 
     fn name(text: &str) -> Name {
@@ -227,6 +231,14 @@ mod tests {
         }
         let size = check(&reply);
         assert!(size.sent < 60_000 && size.plain > 90_000, "{size:?}");
+    }
+
+    #[test]
+    fn mail_exchangers_are_compressed() {
+        let mut reply = message("example.com.");
+        let exchanger = |n| record("example.com.", RData::MX(MX::new(n, name(&format!("mx{n}.mail.example.com.")))));
+        reply.answers = (0..16).map(exchanger).collect();
+        assert!(check(&reply).sent <= 512);
     }
 
     proptest! {
