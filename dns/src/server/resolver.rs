@@ -1,30 +1,31 @@
 //! Asks recursors, and keeps what they say for its time, and longer while none of them answers (RFC 8767).
 
+mod exchange;
+
 use super::rng;
 use crate::message::Transport;
 use crate::settings;
-use futures_util::StreamExt as _;
-use hickory_proto::op::{DnsRequest, DnsRequestOptions, Message, Query, ResponseCode};
+use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{OnceCell, Semaphore};
-use trust_dns_server::net::runtime::TokioRuntimeProvider;
-use trust_dns_server::net::tcp::TcpClientStream;
-use trust_dns_server::net::udp::UdpClientStream;
-use trust_dns_server::net::xfer::DnsHandle as _;
+use tokio::time::timeout;
 
 /// Maximum number of replies that are kept, and of records in each of them.
 const KEPT_MAX: usize = 4096;
 const RECORDS_MAX: usize = 16;
+/// Maximum size of a cached reply in bytes.
+const SIZE_MAX: usize = 4096;
 /// Maximum number of questions that recursors are asked at the same time; each takes up to two sockets.
 const ASKED_MAX: usize = 256;
 /// Maximum time for which a reply is kept, in seconds.
 const TTL_MAX: u32 = 86_400;
 /// Maximum time for which an expired reply is used while no recursor answers, in seconds.
 const STALE_MAX: u32 = 86_400;
+/// How long a client waits for recursors before it gets an expired reply (RFC 8767 §5).
+const STALE_AFTER: Duration = Duration::from_millis(1800);
 /// TTL of an expired reply, in seconds.
 const STALE_TTL: u32 = 30;
 /// Pause before recursors that did not answer are asked the same again, in seconds.
@@ -83,7 +84,10 @@ fn records(reply: &mut Message) -> impl Iterator<Item = &mut Record> {
 /// For how long a reply may be kept.
 fn lifetime(reply: &Message) -> u32 {
     let records = reply.answers.len() + reply.authorities.len() + reply.additionals.len();
-    if reply.metadata.truncation || records > RECORDS_MAX {
+    if reply.metadata.truncation
+        || records > RECORDS_MAX
+        || crate::wire::write(reply, true, &mut Vec::new()).sent > SIZE_MAX
+    {
         return 0;
     }
     let negative = reply.authorities.iter().find_map(|record| match &record.data {
@@ -96,18 +100,18 @@ fn lifetime(reply: &Message) -> u32 {
 
 type Flight = OnceCell<Option<Arc<Message>>>;
 
-/// See the module documentation.
-#[derive(Debug)]
+/// See the module documentation. Clones share one cache.
+#[derive(Clone, Debug)]
 pub(super) struct Resolver {
-    kept: Mutex<HashMap<Key, Kept>>,
+    kept: Arc<Mutex<HashMap<Key, Kept>>>,
     /// Equal questions wait for one answer. So a name server that asks back here ends the circle.
-    flights: Mutex<HashMap<Key, Weak<Flight>>>,
-    places: Semaphore,
+    flights: Arc<Mutex<HashMap<Key, Weak<Flight>>>>,
+    places: Arc<Semaphore>,
 }
 
 impl Default for Resolver {
     fn default() -> Self {
-        Self { kept: Mutex::default(), flights: Mutex::default(), places: Semaphore::new(ASKED_MAX) }
+        Self { kept: Arc::default(), flights: Arc::default(), places: Arc::new(Semaphore::new(ASKED_MAX)) }
     }
 }
 
@@ -129,21 +133,37 @@ impl Resolver {
         if let Some(last) = last.as_ref().filter(|last| now < last.until.max(last.again)) {
             return Some(last.at(now));
         }
-        let flight = self.flight(&key);
-        let asked = async || {
+        let Some(stale) = last.filter(|last| now < last.until.saturating_add(STALE_MAX)) else {
+            return self.refresh(key, message, settings, now).await;
+        };
+        let mut refresh = Box::pin({
+            let (resolver, key, message, settings) = (self.clone(), key.clone(), message.clone(), settings.clone());
+            async move { resolver.refresh(key, &message, &settings, now).await }
+        });
+        let is_pending = match timeout(STALE_AFTER, &mut refresh).await {
+            Ok(Some(reply)) => return Some(reply),
+            result => result.is_err(),
+        };
+        if let Some(kept) = self.kept().get_mut(&key).filter(|kept| kept.until.max(kept.again) <= now) {
+            kept.again = now + RETRY_AFTER;
+            if is_pending {
+                // A later recursor may still reply. The timeout bounds these tasks by the size of the cache.
+                tokio::spawn(timeout(Duration::from_secs(RETRY_AFTER.into()), refresh));
+            }
+        }
+        Some(stale.at(now))
+    }
+
+    /// Queries the recursors and caches the reply.
+    async fn refresh(&self, key: Key, message: &Message, settings: &settings::Recursors, now: u32) -> Option<Message> {
+        let (flight, transport) = (self.flight(&key), key.transport);
+        let asked = || async move {
             let _place = self.places.acquire().await.ok()?;
             ask_each(message, transport, settings).await.map(Arc::new)
         };
-        let reply = flight.get_or_init(asked).await;
-        if let Some(reply) = reply {
-            self.keep(key, reply, now);
-            return Some((**reply).clone());
-        }
-        let last = last.filter(|last| now < last.until.saturating_add(STALE_MAX))?;
-        if let Some(kept) = self.kept().get_mut(&key) {
-            kept.again = now + RETRY_AFTER;
-        }
-        Some(last.at(now))
+        let reply = flight.get_or_init(asked).await.as_ref()?;
+        self.keep(key, reply, now);
+        Some((**reply).clone())
     }
 
     /// The records that lead to the addresses of a host.
@@ -172,8 +192,7 @@ impl Resolver {
     }
 
     fn keep(&self, key: Key, reply: &Arc<Message>, now: u32) {
-        // What needs TCP is large.
-        let lifetime = if key.transport == Transport::Tcp { 0 } else { lifetime(reply) };
+        let lifetime = lifetime(reply);
         let mut kept = self.kept();
         if lifetime == 0 {
             kept.remove(&key);
@@ -194,7 +213,7 @@ async fn ask_each(message: &Message, transport: Transport, settings: &settings::
         rng().shuffle(&mut servers);
     }
     for server in servers {
-        let reply = ask_one(server, message, transport, settings.timeout).await;
+        let reply = exchange::query(server, message, transport, settings.timeout).await;
         let code = reply.as_ref().map(|reply| reply.metadata.response_code);
         if matches!(code, Some(ResponseCode::NoError | ResponseCode::NXDomain)) {
             return reply;
@@ -202,22 +221,6 @@ async fn ask_each(message: &Message, transport: Transport, settings: &settings::
         tracing::debug!(%server, ?code, "a recursor does not help");
     }
     None
-}
-
-async fn ask_one(server: SocketAddr, message: &Message, transport: Transport, limit: Duration) -> Option<Message> {
-    // The tasks of a connection end with the last of these.
-    let provider = TokioRuntimeProvider::default();
-    let asked = async {
-        let exchange = match transport {
-            Transport::Udp => {
-                let client = UdpClientStream::builder(server, provider.clone()).with_timeout(Some(limit));
-                client.with_os_port_selection(true).with_max_retries(1).exchange()
-            }
-            Transport::Tcp => TcpClientStream::exchange(server, None, limit, None, provider.clone()).await.ok()?,
-        };
-        exchange.send(DnsRequest::new(message.clone(), DnsRequestOptions::default())).next().await?.ok()
-    };
-    tokio::time::timeout(limit, asked).await.ok()?.map(|reply| reply.into_message())
 }
 
 #[cfg(test)]
@@ -257,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_came_over_tcp_goes_on_over_tcp() {
+    async fn what_came_over_tcp_goes_on_over_tcp_and_is_cached() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("binds");
         let servers = vec![listener.local_addr().expect("bound")];
         std::thread::spawn(move || {
@@ -267,7 +270,9 @@ mod tests {
             let mut question = vec![0; usize::from(u16::from_be_bytes(length))];
             stream.read_exact(&mut question).expect("a question");
             let question = Message::from_vec(&question).expect("decodes");
-            let reply = reply(&question, ResponseCode::NoError, Vec::new()).to_vec().expect("encodes");
+            let reply = reply(&question, ResponseCode::NoError, vec![(60, RData::A(A::new(192, 0, 2, 1)))])
+                .to_vec()
+                .expect("encodes");
             let framed = [&(reply.len() as u16).to_be_bytes()[..], &reply].concat();
             stream.write_all(&framed).expect("sent");
             // The client closes it.
@@ -275,7 +280,11 @@ mod tests {
         });
         let settings = settings::Recursors { servers, random: false, timeout: Duration::from_secs(20) };
         let question = question("www.example.com. A");
-        assert!(Resolver::default().ask(&question, Transport::Tcp, &settings, 1000).await.is_some());
+        let resolver = Resolver::default();
+        for (now, ttl) in [(1000, 60), (1010, 50)] {
+            let reply = resolver.ask(&question, Transport::Tcp, &settings, now).await.expect("a reply");
+            assert_eq!(reply.answers[0].ttl, ttl);
+        }
     }
 
     #[tokio::test]
@@ -286,5 +295,27 @@ mod tests {
         let (one, other) = tokio::join!(ask(), ask());
         assert!(one.is_some() && other.is_some());
         assert_eq!(server.stop(), 1);
+    }
+
+    #[tokio::test]
+    async fn an_expired_reply_is_served_while_a_slow_recursor_refreshes_it() {
+        let (release, gate) = std::sync::mpsc::channel();
+        let server = NameServer::start(move |_, question| {
+            Some(reply(question, ResponseCode::NoError, vec![(gate.recv().ok()?, RData::A(A::new(192, 0, 2, 1)))]))
+        });
+        let limit = Duration::from_secs(20);
+        let settings = settings::Recursors { servers: vec![server.address], random: false, timeout: limit };
+        let (resolver, question) = (Resolver::default(), question("www.example.com. A"));
+        let ttl = async |now| resolver.ask(&question, Transport::Udp, &settings, now).await.unwrap().answers[0].ttl;
+        release.send(60).unwrap();
+        assert_eq!((ttl(1000).await, ttl(2000).await), (60, STALE_TTL));
+        release.send(90).unwrap();
+        let refreshed = async {
+            while ttl(2000).await != 90 {
+                tokio::task::yield_now().await;
+            }
+        };
+        timeout(limit, refreshed).await.expect("the late reply is cached");
+        assert_eq!(server.stop(), 2);
     }
 }

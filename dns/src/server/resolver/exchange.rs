@@ -1,0 +1,99 @@
+//! One query to one recursor. Responses are decoded here, since hickory's client drops some that are valid.
+
+use crate::message::Transport;
+use crate::wire::MESSAGE_MAX;
+use futures_util::StreamExt as _;
+use hickory_proto::op::{Message, MessageType, OpCode, SerialMessage};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+use tokio::net::UdpSocket;
+use tokio::time::timeout;
+use trust_dns_server::net::runtime::TokioRuntimeProvider;
+use trust_dns_server::net::tcp::TcpClientStream;
+use trust_dns_server::net::xfer::DnsStreamHandle as _;
+
+/// The opcode's bits in the third byte of a message.
+const OPCODE_MASK: u8 = 0b0111_1000;
+
+/// The response, if one arrives in time. The id of the request must be random.
+pub(super) async fn query(
+    server: SocketAddr,
+    request: &Message,
+    transport: Transport,
+    limit: Duration,
+) -> Option<Message> {
+    match transport {
+        Transport::Udp => timeout(limit, udp(server, request)).await.ok()?,
+        Transport::Tcp => timeout(limit, tcp(server, request, limit)).await.ok()?,
+    }
+}
+
+async fn udp(server: SocketAddr, request: &Message) -> Option<Message> {
+    let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    // A new port for each query, open only to this server, makes responses hard to forge (RFC 5452).
+    let socket = UdpSocket::bind((any, 0)).await.ok()?;
+    socket.connect(server).await.ok()?;
+    socket.send(&request.to_vec().ok()?).await.ok()?;
+    let mut buffer = Vec::with_capacity(MESSAGE_MAX);
+    loop {
+        buffer.clear();
+        socket.recv_buf(&mut buffer).await.ok()?;
+        if buffer.starts_with(&request.metadata.id.to_be_bytes()) {
+            return decode(&mut buffer, request);
+        }
+    }
+}
+
+async fn tcp(server: SocketAddr, request: &Message, limit: Duration) -> Option<Message> {
+    let (connect, mut sender) = TcpClientStream::new(server, None, Some(limit), TokioRuntimeProvider::default());
+    let mut stream = connect.await.ok()?;
+    sender.send(SerialMessage::new(request.to_vec().ok()?, server)).ok()?;
+    let (mut bytes, _) = stream.next().await?.ok()?.into_parts();
+    decode(&mut bytes, request)
+}
+
+/// Decodes the response to this request.
+fn decode(bytes: &mut [u8], request: &Message) -> Option<Message> {
+    // A record may have no data (RFC 3597), but hickory accepts that only in an UPDATE, which has the same layout.
+    let flags = bytes.get_mut(2).filter(|flags| **flags & OPCODE_MASK == 0)?;
+    *flags |= u8::from(OpCode::Update) << OPCODE_MASK.trailing_zeros();
+    let mut response = Message::from_vec(bytes).ok()?;
+    response.metadata.op_code = OpCode::Query;
+    let matches = response.metadata.message_type == MessageType::Response
+        && response.metadata.id == request.metadata.id
+        && response.queries.iter().all(|query| request.queries.contains(query));
+    matches.then_some(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::fixture::{question, reply};
+    use hickory_proto::op::ResponseCode;
+    use hickory_proto::rr::{RData, RecordType};
+
+    #[test]
+    fn a_record_without_data_passes_unchanged() {
+        let request = question("example.com. ANY");
+        let empty = RData::Update0(RecordType::Unknown(65280));
+        let received = reply(&request, ResponseCode::NoError, vec![(60, empty)]).to_vec().unwrap();
+        let mut sent = Vec::new();
+        crate::wire::write(&decode(&mut received.clone(), &request).unwrap(), true, &mut sent);
+        assert_eq!(sent, received);
+    }
+
+    #[test]
+    fn only_the_response_to_the_request_is_accepted() {
+        let request = question("example.com. A");
+        let accepts = |change: fn(&mut Message)| {
+            let mut response = reply(&request, ResponseCode::NoError, Vec::new());
+            change(&mut response);
+            decode(&mut response.to_vec().unwrap(), &request).is_some()
+        };
+        assert!(accepts(|_| {}));
+        assert!(!accepts(|response| response.metadata.id ^= 1));
+        assert!(!accepts(|response| response.metadata.op_code = OpCode::Update));
+        assert!(!accepts(|response| response.metadata.message_type = MessageType::Query));
+        assert!(!accepts(|response| response.queries = question("example.org. A").queries));
+    }
+}
