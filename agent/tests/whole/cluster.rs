@@ -198,6 +198,12 @@ impl Agent {
         name.clone_into(&mut self.name);
     }
 
+    /// SIGTERM: a client agent leaves the cluster, a server stays a member.
+    pub async fn stop(&mut self) {
+        self.signal(Signal::SIGTERM);
+        self.ended().await;
+    }
+
     /// SIGKILL: the agent cannot say goodbye.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {

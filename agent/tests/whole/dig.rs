@@ -1,7 +1,7 @@
 //! A small DNS client: one query and one answer, over UDP or TCP.
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::rr::{Name, RData, RecordType};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -75,4 +75,16 @@ pub async fn ask(server: Ipv4Addr, name: &str, kind: RecordType) -> Option<(Resp
     let mut answers: Vec<String> = message.answers.iter().map(|record| record.data.to_string()).collect();
     answers.sort();
     Some((message.metadata.response_code, answers))
+}
+
+/// The sorted ports in the SRV records of a service; `None` if the query fails.
+pub async fn ports(server: Ipv4Addr, service: &str) -> Option<Vec<u16>> {
+    let message = tcp(server, &format!("{service}.service.consul"), RecordType::SRV).await?;
+    let ports = message.answers.iter().filter_map(|record| match &record.data {
+        RData::SRV(srv) => Some(srv.port),
+        _ => None,
+    });
+    let mut ports: Vec<u16> = ports.collect();
+    ports.sort_unstable();
+    matches!(message.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain).then_some(ports)
 }

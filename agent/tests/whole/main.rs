@@ -19,6 +19,7 @@ mod dashboard;
 mod debug;
 mod dev;
 mod dig;
+mod discovery;
 mod endpoint;
 mod events;
 mod faces;

@@ -1,6 +1,9 @@
 //! A production cluster for tests, as `lictor secure init` makes it: TLS, encrypted gossip and default deny.
+//!
+//! Start with [`Secure::new`], add client agents with [`Secure::client`], and give each service its own
+//! [`Secure::service_token`].
 
-use crate::cluster::{Agent, Cluster, LICTOR, ask, lictor, until};
+use crate::cluster::{Agent, Cluster, LICTOR, ask, lictor, until, write};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -35,7 +38,53 @@ impl Secure {
         let servers: Vec<Agent> = (1..=count).map(start).collect();
         cluster.leader(&servers).await;
         let root = std::fs::read_to_string(folder.join("operator/management-token")).unwrap().trim().to_owned();
-        Self { cluster, folder, servers, root }
+        let secure = Self { cluster, folder, servers, root };
+        secure.healthy().await;
+        secure
+    }
+
+    /// Waits until every server accepts the management token, and all of them are healthy voters.
+    pub async fn healthy(&self) {
+        for server in &self.servers {
+            self.cluster.up(server).await;
+            until("healthy servers", async || {
+                let (_, health) =
+                    self.ask(server, &self.root, "GET", "/v1/operator/autopilot/health", Value::Null).await;
+                let health: Value = serde_json::from_str(&health).ok()?;
+                let voters = health["Servers"].as_array()?.iter().filter(|server| server["Voter"] == true).count();
+                (health["Healthy"] == true && voters == self.servers.len()).then_some(())
+            })
+            .await;
+        }
+    }
+
+    /// A client agent that has enrolled and is in the catalog. Its token is a node identity.
+    pub async fn client(&self, host: u8, name: &str) -> Agent {
+        let agent = self.agent(host, name, &self.invited(name), &[]);
+        self.joined(&agent).await;
+        agent
+    }
+
+    /// The configuration directory of a client agent.
+    pub fn config_dir(&self, name: &str) -> PathBuf {
+        self.cluster.dir.join(format!("{name}.config"))
+    }
+
+    /// Writes a configuration file of a client agent, and reloads the agent.
+    pub async fn configure(&self, agent: &Agent, file: &str, config: Value) {
+        write(&self.config_dir(&agent.name).join(file), &config.to_string());
+        self.put(agent, &self.root, "/v1/agent/reload", Value::Null).await;
+    }
+
+    /// The secret of a new token that may write this service and nothing else.
+    pub async fn service_token(&self, service: &str) -> String {
+        self.token(service, &format!("service {service:?} {{ policy = \"write\" }}")).await
+    }
+
+    /// A write that must succeed.
+    pub async fn put(&self, agent: &Agent, token: &str, path: &str, body: Value) {
+        let (status, response) = self.ask(agent, token, "PUT", path, body).await;
+        assert_eq!(status, 200, "{path}: {response}");
     }
 
     /// The files of an agent that was invited under this name.
@@ -43,7 +92,7 @@ impl Secure {
         let place = format!("-folder={}", self.folder.display());
         let (code, line, told) = lictor(None, &["secure", "join-token", &format!("-node={name}"), &place]);
         assert_eq!(code, 0, "{told}");
-        let own = self.cluster.dir.join(format!("{name}.config"));
+        let own = self.config_dir(name);
         let join: Vec<&str> = line.split_whitespace().skip(1).collect();
         let (code, _, told) = lictor(None, &[&join[..], &[&format!("-folder={}", own.display())]].concat());
         assert_eq!(code, 0, "{told}");

@@ -67,10 +67,8 @@ async fn one_command_makes_a_cluster_that_tells_strangers_nothing() {
     const NAME: &str = "web-7c41e0";
     let secure = Secure::new(3).await;
     let capture = Capture::begin(secure.cluster.ip(0));
-    let invited = secure.invited("web1");
-    let agents = [secure.agent(4, "web1", &invited, &[]), secure.agent(5, "web2", &secure.invited("web2"), &[])];
+    let agents = [secure.client(4, "web1").await, secure.client(5, "web2").await];
     for agent in &agents {
-        secure.joined(agent).await;
         let (_, nodes) = secure.ask(agent, "", "GET", "/v1/catalog/nodes", Value::Null).await;
         assert_eq!(nodes, "[]", "without a token there is nothing to see");
     }
@@ -108,7 +106,7 @@ async fn one_command_makes_a_cluster_that_tells_strangers_nothing() {
     }
 
     // Another name than the one that was invited gets nothing, and neither does an agent without an invitation.
-    let other = secure.agent(6, "web3", &invited, &["-node=web3"]);
+    let other = secure.agent(6, "web3", &secure.config_dir("web1"), &["-node=web3"]);
     until("a refusal", async || other.log().contains("Failed JWT claim assertion").then_some(())).await;
     let stranger = secure.cluster.client(7);
     until("a refusal", async || stranger.log().contains("gossip is encrypted there and not here").then_some(())).await;
