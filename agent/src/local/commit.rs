@@ -7,7 +7,7 @@ use super::effect::Effect;
 use super::maintenance;
 use super::spec::ServiceSpec;
 use super::state::{Key, Local, OwnedCheck, OwnedService};
-use crate::checks::{CheckSpec, Flaps, Kind};
+use crate::checks::{CheckSpec, Flaps, Kind, Placement};
 use crate::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::{Check, Service, Status};
@@ -23,7 +23,7 @@ impl Local {
             }
             Change::RegisterCheck(spec) => {
                 let (id, service) = (spec.id.clone(), spec.service_id.to_string());
-                if self.put_check(now, Arc::new(spec), Origin::Api, effects) {
+                if self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::Api, effects) {
                     return Ok(());
                 }
                 effects.push(Effect::Persist { ticket: None, writes: removal(&id).into() });
@@ -81,8 +81,10 @@ impl Local {
         let same = old.as_ref().is_some_and(|old| **old == service);
         let row = old.filter(|_| same).unwrap_or_else(|| Arc::new(service));
         let from_file = origin == Origin::File;
+        let old_credential = self.credential_of(&key);
         self.services.insert(Arc::clone(&key), OwnedService { row, token, from_file });
-        if !same {
+        // Another token may be allowed to write what was denied.
+        if !same || self.credential_of(&key) != old_credential {
             self.touch_service(&key);
             self.relabel_checks(&key);
         }
@@ -97,7 +99,7 @@ impl Local {
             dropped.iter().for_each(|check| self.remove_check(check, effects));
         }
         for check in checks {
-            self.put_check(now, Arc::new(check), origin, effects);
+            self.put_check(now, Arc::new(check), Placement::Embedded, origin, effects);
         }
     }
 
@@ -107,6 +109,7 @@ impl Local {
         &mut self,
         now: Instant,
         spec: Arc<CheckSpec>,
+        placement: Placement,
         origin: Origin,
         effects: &mut Vec<Effect>,
     ) -> bool {
@@ -132,6 +135,7 @@ impl Local {
             kind: spec.kind.word().to_owned(),
             interval: spec.interval,
             timeout: spec.timeout,
+            definition: placement.marker(&spec.service_id),
             ..Check::default()
         });
         let critical_since = (status == Status::Critical).then(|| since.unwrap_or(now));
@@ -170,11 +174,12 @@ impl Local {
     fn insert_check(&mut self, key: Key, owned: OwnedCheck) {
         let service = owned.row.service_id.folded();
         let row = Arc::clone(&owned.row);
+        let credential = owned.credential();
         let old = self.checks.insert(Arc::clone(&key), owned);
         if let Some(old) = &old {
             self.forget_alias(&key, old);
         }
-        if old.as_ref().is_some_and(|old| old.row == row) {
+        if old.as_ref().is_some_and(|old| old.row == row && old.credential() == credential) {
             return;
         }
         if let Some(old) = old {

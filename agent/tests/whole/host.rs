@@ -1,6 +1,6 @@
 //! An agent and its machine: the state after a restart, and the limits that started programs inherit.
 
-use crate::cluster::{Agent, Cluster, LICTOR, until};
+use crate::cluster::{Agent, Cluster, LICTOR, until, write};
 use crate::dig;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
@@ -56,6 +56,30 @@ async fn the_first_answers_after_a_restart_are_whole() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_standalone_checks_show_a_zero_timeout_before_and_after_a_restart() {
+    let cluster = Cluster::new();
+    let mut agent = cluster.agent(1, "host", &["-server", "-bootstrap-expect=1"]);
+    cluster.leader(std::slice::from_ref(&agent)).await;
+    for (kind, body) in [
+        ("service", json!({"Name": "web", "Check": {"CheckID": "a", "Name": "a", "TTL": "1h"}})),
+        ("check", json!({"Name": "b", "ServiceID": "web", "TTL": "1h"})),
+    ] {
+        assert_eq!(cluster.put(&agent, &format!("/v1/agent/{kind}/register"), body.to_string()).await.unwrap().0, 200);
+    }
+    let catalog = until("both checks", async || {
+        Some(cluster.json(&agent, "/v1/health/checks/web").await).filter(|checks| checks[1].is_object())
+    })
+    .await;
+    assert_eq!([&catalog[0]["Timeout"], &catalog[1]["Timeout"]], ["", "0s"]);
+    assert_eq!(catalog[1]["Definition"], json!({}));
+    agent.kill();
+    agent.start();
+    cluster.up(&agent).await;
+    let local = cluster.json(&agent, "/v1/agent/checks").await;
+    assert_eq!([&local["a"]["Timeout"], &local["b"]["Timeout"]], ["", "0s"]);
+}
+
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_agent_may_open_more_files_than_the_programs_that_it_starts() {
@@ -103,4 +127,32 @@ async fn the_service_manager_is_told_when_the_agent_is_ready_and_that_it_lives()
     heard("STOPPING=1").await;
     agent.wait().await.unwrap();
     std::fs::remove_file(path).unwrap();
+}
+
+#[tokio::test]
+async fn child_processes_do_not_inherit_the_variables_of_the_service_manager() {
+    let cluster = Cluster::new();
+    let ip = cluster.ip(1);
+    write(&cluster.dir.join("dump"), "env > $1.tmp && mv $1.tmp $1");
+    let config = json!({
+        "enable_local_script_checks": true,
+        "check": {"name": "env", "args": ["/bin/sh", "dump", "check"], "interval": "1h"},
+        "watches": [{"type": "nodes", "args": ["/bin/sh", "dump", "watch"]}],
+        "retry_join": ["exec=/bin/sh dump join"],
+    });
+    write(&cluster.dir.join("agent.json"), &config.to_string());
+    let _agent = tokio::process::Command::new(LICTOR)
+        .args(["agent", "-dev", "-config-file=agent.json", &format!("-bind={ip}"), &format!("-client={ip}")])
+        .current_dir(&cluster.dir)
+        .env("NOTIFY_SOCKET", cluster.dir.join("manager"))
+        .envs([("WATCHDOG_USEC", "30000000"), ("WATCHDOG_PID", "1"), ("INHERITED", "yes")])
+        .stdout(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    for child in ["check", "watch", "join"] {
+        let variables = until(child, async || std::fs::read_to_string(cluster.dir.join(child)).ok()).await;
+        let present = ["INHERITED", "NOTIFY_SOCKET", "WATCHDOG_"].map(|name| variables.contains(name));
+        assert_eq!(present, [true, false, false], "{child}");
+    }
 }
