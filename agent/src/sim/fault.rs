@@ -1,6 +1,8 @@
 //! The faults of a storm, one function each. Every combination of them can be survived: a log or a voter is lost for
 //! good only while the cluster is healthy, and the next one not before it is healthy again.
 
+mod leader;
+
 use super::storm::{Rot, Storm};
 use super::world::{MS, SECOND};
 use crate::server::replica::Replica;
@@ -29,6 +31,9 @@ pub(super) static FAULTS: &[Fault] = &[
     fault("pause", 4, pause),
     fault("bad-network", 3, bad_network),
     fault("full-disk", 2, full_disk),
+    fault("full-leader-disk", 3, leader::full_disk),
+    fault("multiplier", 2, multiplier),
+    fault("isolate-slow-leader", 2, leader::isolate_slow),
     fault("slow-disk", 3, slow_disk),
     fault("failed-sync", 2, failed_sync),
     fault("move", 3, move_away),
@@ -200,6 +205,16 @@ fn full_disk(storm: &mut Storm) -> bool {
     let Some(server) = storm.any_server() else { return false };
     storm.note(format!("the disk of server {server} is full"));
     storm.world.nodes[server].disk.fill(true);
+    true
+}
+
+fn multiplier(storm: &mut Storm) -> bool {
+    let Some(server) = storm.any_server() else { return false };
+    let multiplier = [1, 2, leader::MULTIPLIER_MAX][storm.below(3)];
+    storm.note(format!("server {server} restarts with raft_multiplier = {multiplier}"));
+    storm.world.crash(server, false);
+    storm.world.nodes[server].consensus.multiplier = multiplier;
+    storm.world.start(server);
     true
 }
 

@@ -118,6 +118,8 @@ pub enum Sight {
     Cluster(Uuid),
     /// It showed a lower index than before.
     WentBack { from: Index, to: Index },
+    /// Its disk filled while it led a healthy cluster, as the first of these operations began.
+    LeaderDiskFull { operations: std::ops::RangeInclusive<usize> },
     /// It stopped by itself.
     Ended(String),
     /// It could not start.

@@ -262,7 +262,7 @@ impl Storm {
         *self.faults.entry("rot-refused").or_default() += 1;
     }
 
-    fn mend(&mut self) {
+    pub(super) fn mend(&mut self) {
         self.world.net.heal();
         for node in &self.world.nodes {
             node.disk.fill(false);

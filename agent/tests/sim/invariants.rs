@@ -34,6 +34,7 @@ hold! {
     indexes
     endings
     progress
+    failover
     waiters
     membership
     catalog

@@ -7,6 +7,7 @@ mod completeness;
 mod critical;
 mod election;
 mod endings;
+mod failover;
 mod holders;
 mod indexes;
 mod linearizable;
@@ -45,6 +46,7 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "indexes", check: indexes::check },
     Invariant { name: "endings", check: endings::check },
     Invariant { name: "progress", check: progress::check },
+    Invariant { name: "failover", check: failover::check },
     Invariant { name: "waiters", check: waiters::check },
     Invariant { name: "membership", check: membership::check },
     Invariant { name: "catalog", check: catalog::check },
