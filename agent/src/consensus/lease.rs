@@ -5,9 +5,12 @@
 //! lease holds because a voter that answered a request sent at `t` votes for no other server within the minimum
 //! election timeout after `t`, unless a leadership transfer makes it do so; hence there is no lease in an epoch with a
 //! transfer.
+//!
+//! That timeout is the shortest that any server can have. The leader does not know the multipliers of its voters, and a
+//! voter may restart with a lower one while the lease runs.
 
 use super::Status;
-use super::config::{ELECTION_TICKS, MULTIPLIER_MAX};
+use super::config::ELECTION_TICKS;
 use crate::time::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,11 +31,11 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// `tick` and `multiplier` must be those of the engine.
+    /// `tick` must be that of the engine. The multiplier has no effect.
     #[must_use]
-    pub fn new(tick: Duration, multiplier: u32) -> Self {
+    pub fn new(tick: Duration, _multiplier: u32) -> Self {
         // A voter also counts the tick during which the request arrived, hence one less.
-        let span = tick * (ELECTION_TICKS * multiplier.clamp(1, MULTIPLIER_MAX)).saturating_sub(1);
+        let span = tick * (ELECTION_TICKS - 1);
         Self { span: span - span / DRIFT, asks: BTreeMap::new(), until: None, epoch: 0 }
     }
 

@@ -11,6 +11,9 @@ use std::time::Duration;
 /// messages were lost or this process did not run, the leader may have committed entries without this server: its next
 /// message shows that it is alive, not that nothing is missing here.
 const SILENCE: Duration = Duration::from_millis(300);
+/// Interval at which a follower has a quorum confirm its leader. A leader in a minority keeps sending heartbeats for up
+/// to two of its own election timeouts, however long those are.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads that wait until a quorum has confirmed the leader.
 #[derive(Debug, Default)]
@@ -65,7 +68,8 @@ pub(super) struct CatchUp {
 impl CatchUp {
     /// A message of the leader came.
     pub(super) fn hear(&mut self, now: Instant) {
-        if self.done && now.since(self.heard) > SILENCE {
+        let unconfirmed = self.first.is_some_and(|(_, asked)| now.since(asked) > CONFIRM_INTERVAL);
+        if self.done && (unconfirmed || now.since(self.heard) > SILENCE) {
             *self = Self { epoch: self.epoch, ..Self::default() };
         }
         (self.heard, self.news) = (now, true);
