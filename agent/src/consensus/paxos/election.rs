@@ -18,6 +18,10 @@ use std::collections::BTreeMap;
 const LAG_MAX: u64 = 1024;
 /// Number of election timeouts for which the others wait for a candidate that writes its ballot.
 const WRITING_TIMEOUTS_MAX: u64 = 4;
+/// Number of election timeouts after which a candidate gives up phase 1.
+const CANDIDACY_TIMEOUTS: u64 = 8;
+/// How often that limit doubles after consecutive failures, so that slow disks and links still elect a leader.
+const BACKOFF_MAX: u32 = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct Election {
@@ -25,6 +29,10 @@ pub(super) struct Election {
     due: u64,
     /// Since when it could be elected.
     eligible: Option<u64>,
+    /// The tick at which this server last became a candidate.
+    stood: u64,
+    /// Number of its candidacies that timed out since it last had a leader, up to [`BACKOFF_MAX`].
+    backoff: u32,
     /// What other members without a leader have said last, with their promise and the tick.
     others: BTreeMap<Peer, (Standing, Ballot, u64)>,
 }
@@ -53,11 +61,30 @@ impl Paxos {
         }
     }
 
+    /// A candidate's heartbeats keep its followers from other elections, and servers that cannot store a promise
+    /// still respond to them. Without a limit, it would wait for those promises for ever.
+    fn limit_candidacy(&mut self) {
+        let limit = (CANDIDACY_TIMEOUTS * self.config.election_ticks()) << self.election.backoff;
+        if self.leader().is_some() {
+            self.election.backoff = 0;
+        } else if self.proposer.is_some() && self.now > self.election.stood + limit {
+            self.election.backoff = (self.election.backoff + 1).min(BACKOFF_MAX);
+            self.follow(self.log.vote.promised);
+            self.postpone_election();
+        }
+    }
+
+    /// Whether elections no longer wait for this server's disk.
+    fn is_stalled(&self) -> bool {
+        self.disk.stalled() >= WRITING_TIMEOUTS_MAX * self.config.election_ticks()
+    }
+
     pub(super) fn tick_election(&mut self) {
+        self.limit_candidacy();
         let (now, timeout) = (self.now, self.config.election_ticks());
         self.election.others.retain(|_, (.., at)| now <= *at + timeout / 2);
         let writes = self.proposer.is_some() && self.election.eligible.is_some() && !self.promise_is_durable();
-        if writes && self.disk.stalled() < WRITING_TIMEOUTS_MAX * timeout {
+        if writes && !self.is_stalled() {
             return self.tell_voters(Some(self.rank()));
         }
         if !self.is_leaderless() || self.configuration.members.node(self.me).is_none() {
@@ -78,7 +105,8 @@ impl Paxos {
     fn tell_voters(&mut self, rank: Option<Rank>) {
         for voter in self.configuration.members.voters.clone() {
             if voter.engine != self.me {
-                let hears = self.election.others.contains_key(&voter.engine);
+                // A server that cannot promise must not count towards a candidate's majority.
+                let hears = self.election.others.contains_key(&voter.engine) && !self.is_stalled();
                 self.send(voter.engine, Body::Leaderless(Standing { hears, rank }));
             }
         }
@@ -102,6 +130,7 @@ impl Paxos {
         if let Some(ballot) = round.find(|ballot| self.configuration.owner(*ballot) == Some(self.me)) {
             self.flush();
             self.log.vote.promised = ballot;
+            self.election.stood = self.now;
             self.prepare(Proposer::default(), succeeds);
         }
     }
