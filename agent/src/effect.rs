@@ -163,6 +163,8 @@ pub enum Answer {
     CannotOperate(CannotOperate),
     /// What a recovery would do or did, or why there is none.
     Recovery(Result<Prospect, CannotRecover>),
+    /// A write was proposed, but this server cannot store it. Its outcome is unknown.
+    DiskFailed,
 }
 
 /// What a member said to an order about the keys of gossip.

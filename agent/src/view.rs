@@ -39,12 +39,30 @@ pub struct View {
     pub servers: Arc<[Server]>,
 }
 
+/// Age from which a view is outdated: longer than an election takes.
+const OUTDATED_AFTER: Duration = Duration::from_secs(2);
+
 impl View {
     /// How long ago nothing was missing in it. A leader with a lease misses nothing.
     #[must_use]
     pub fn age(&self, now: Instant) -> Duration {
         let leased = self.leading && self.lease_until.is_some_and(|until| now < until);
         if leased { Duration::ZERO } else { now.since(self.heard) }
+    }
+
+    /// Whether this server has stopped following the log: it is cut off, has no leader, or cannot write.
+    pub(crate) fn is_outdated(&self, now: Instant) -> bool {
+        self.caught_up && self.age(now) > OUTDATED_AFTER
+    }
+
+    /// The leader's address, if this view is outdated although another server leads.
+    pub(crate) fn leader_ahead(&self, now: Instant) -> Option<SocketAddr> {
+        self.leader.as_ref().filter(|_| !self.leading && self.is_outdated(now)).map(|leader| leader.rpc)
+    }
+
+    /// Whether this server leads with a full or stalled disk. Nothing else makes a leader unhealthy.
+    pub(crate) fn leads_read_only(&self) -> bool {
+        self.servers.iter().any(|server| server.leader && server.health.is_some_and(|health| !health.healthy))
     }
 }
 
@@ -73,19 +91,19 @@ pub struct Server {
 }
 
 /// Silence of a server after which it counts as unreachable, not only as slow.
-const SILENT_AFTER: Duration = Duration::from_secs(1);
+pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(1);
 
 impl Server {
     /// How it is, as this server sees it if it leads; `last`: the end of the leader's log. What gossip says of it, its node's own
     /// check tells.
     #[must_use]
     pub fn state(&self, last: Index, rules: &Autopilot) -> Option<ServerState> {
-        let Health { last_contact, .. } = self.health?;
+        let Health { healthy, last_contact, .. } = self.health?;
         let entries = last.0.saturating_sub(self.last_index.0);
         Some(match () {
             () if self.leader => ServerState::Leads,
             () if last_contact.is_none_or(|silence| silence >= SILENT_AFTER) => ServerState::Silent,
-            () if entries > rules.max_trailing_logs => ServerState::Trails { entries },
+            () if entries > rules.max_trailing_logs || (entries > 0 && !healthy) => ServerState::Trails { entries },
             () => ServerState::Follows,
         })
     }

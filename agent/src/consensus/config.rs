@@ -1,11 +1,11 @@
 //! Timing and bounds, which are the same for every engine.
 
-/// Number of ticks between two heartbeats of a leader.
-const HEARTBEAT_TICKS: u32 = 2;
+/// Number of ticks between two heartbeats of a leader. It is not scaled: followers may have a lower multiplier.
+pub(super) const HEARTBEAT_TICKS: u64 = 2;
 /// Minimum number of ticks that a follower waits before it stands for election. It waits less than twice as many.
 pub(super) const ELECTION_TICKS: u32 = 10;
 /// Maximum of [`Config::multiplier`].
-pub(super) const MULTIPLIER_MAX: u32 = 100;
+const MULTIPLIER_MAX: u32 = 100;
 /// Maximum number of read-index requests that wait on a leader.
 pub(super) const ASKS_MAX: usize = 4096;
 /// Maximum number of servers in one configuration.
@@ -19,7 +19,7 @@ pub(super) const TURN_BYTES_MAX: usize = 4 << 20;
 /// How an engine is set up.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Stretches heartbeats and elections alike (Consul's `raft_multiplier`).
+    /// Stretches election timeouts (Consul's `raft_multiplier`).
     pub multiplier: u32,
     /// Size of the log since the last snapshot, in bytes, beyond which it is compacted.
     pub log_bytes_max: usize,
@@ -37,17 +37,9 @@ impl Default for Config {
 }
 
 impl Config {
-    fn stretched(&self, ticks: u32) -> u64 {
-        u64::from(ticks * self.multiplier.clamp(1, MULTIPLIER_MAX))
-    }
-
-    pub(super) fn heartbeat_ticks(&self) -> u64 {
-        self.stretched(HEARTBEAT_TICKS)
-    }
-
     /// The shortest election timeout.
     pub(crate) fn election_ticks(&self) -> u64 {
-        self.stretched(ELECTION_TICKS)
+        u64::from(ELECTION_TICKS * self.multiplier.clamp(1, MULTIPLIER_MAX))
     }
 
     /// Maximum size of the entries that a compaction leaves.

@@ -44,7 +44,7 @@ pub use lictor_catalog::Index;
 
 use crate::rng::Rng;
 use bytes::Bytes;
-use config::{ASKS_MAX, MEMBERS_MAX, TURN_BYTES_MAX, UNWRITTEN_BYTES_MAX};
+use config::{ASKS_MAX, HEARTBEAT_TICKS, MEMBERS_MAX, TURN_BYTES_MAX, UNWRITTEN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -418,7 +418,8 @@ pub trait Engine {
     /// many requests.
     fn read_index(&mut self, ask: u64) -> Result<(), Refused>;
 
-    /// Leader only: starts to hand leadership to a voter. The transfer may fail without notice.
+    /// Leader only: starts to hand leadership to a voter. The transfer does not need this server's disk, and may fail
+    /// without notice.
     ///
     /// # Errors
     /// [`Refused::NotLeader`], or [`Refused::Unsupported`] when `to` is not another voter.

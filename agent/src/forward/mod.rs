@@ -8,6 +8,7 @@
 //! leader`. A write is retried only if it surely was not proposed; if its answer was lost, the client gets the error
 //! that the outcome is unknown. Reads may always be retried.
 
+mod blocking;
 mod doors;
 mod enrol;
 mod follow;
@@ -216,7 +217,7 @@ pub fn acted(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
         Answer::UnknownMember(name) => Reply::text(500, format!("agent: No node found with name '{name}'")),
         Answer::Keys { listed, holders } => keyring::told(&holders, listed, facts, call),
         Answer::Unserved(why) => return Attempt::Unserved(why),
-        Answer::Applied(_) | Answer::ReadAt(_) | Answer::Unknown => {
+        Answer::Applied(_) | Answer::ReadAt(_) | Answer::Unknown | Answer::DiskFailed => {
             Reply::text(500, "the agent did not answer in time; look at its state before trying again")
         }
     })

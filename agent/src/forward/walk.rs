@@ -1,5 +1,6 @@
 //! Handles a call: finds its route, carries out the plan here, or forwards it to where that can be done.
 
+use super::blocking::{self, WAITED_MIN, Wait, pass_to_leader};
 use super::host::Host;
 use super::{
     Attempt, Journey, Next, Operation, Where, acted, given_up, outcome_unknown, place, place_write, proposed,
@@ -10,10 +11,9 @@ use crate::acl::{self, Speaker};
 use crate::call::{Call, Consistency, Method, Plan, Read, Reply, Subject, WriteAnswer};
 use crate::effect::{Answer, Pushed};
 use crate::http::answer::{self, Freshness};
-use crate::http::route::{Route, ServedBy};
+use crate::http::route::{Permission, Route, ServedBy};
 use crate::http::routes::{self, Found};
 use crate::http::{self, Context};
-use crate::hub::Unheard;
 use crate::rpc::{Answered, Failed, Forwarded, HOPS_MAX, Submission, Submitted};
 use crate::time::Instant;
 use crate::unserved::Unserved;
@@ -29,6 +29,10 @@ use std::time::Duration;
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time budget that another agent may set for a call.
 const BUDGET_MAX: Duration = Duration::from_secs(24 * 60);
+/// How long a write is held at a leader whose disk has failed: enough for a handover, or for the disk's next retry.
+const DISK_HOLD: Duration = Duration::from_secs(3);
+/// Interval at which a read that waits for an index checks that this server still follows the log.
+const REACH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A call, its route, and how far it has come.
 pub(super) struct Way<'a> {
@@ -37,7 +41,9 @@ pub(super) struct Way<'a> {
     pub(super) rest: Cow<'a, str>,
     /// With which the client speaks, or the agent for it.
     pub(super) secret: String,
-    hops: u8,
+    pub(super) hops: u8,
+    /// When it arrived at this agent.
+    pub(super) begun: Instant,
     pub(super) deadline: Instant,
 }
 
@@ -66,7 +72,7 @@ impl Way<'_> {
 pub async fn admits<H: Host>(host: &H, call: &Call) -> bool {
     let Found::Route(route, rest) = routes::find(host.facts(), call) else { return false };
     let secret = host.speakers().secret_for(call.secret());
-    let way = Way { call, route, rest, secret, hops: 0, deadline: host.now() + CALL_TIMEOUT };
+    let way = Way { call, route, rest, secret, hops: 0, begun: host.now(), deadline: host.now() + CALL_TIMEOUT };
     doors::admitted(host, host.view(), &way).await.is_ok()
 }
 
@@ -76,7 +82,8 @@ pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Ro
         Found::Answer(reply) => (reply, None),
         Found::Route(route, rest) => {
             let secret = host.speakers().secret_for(call.secret());
-            let way = Way { call, route, rest, secret, hops: 0, deadline: host.now() + CALL_TIMEOUT };
+            let way =
+                Way { call, route, rest, secret, hops: 0, begun: host.now(), deadline: host.now() + CALL_TIMEOUT };
             let reply = match way.over_rate(host) {
                 Some(refusal) => refusal,
                 None => walk(host, &way).await.unwrap_or_else(given_up),
@@ -93,7 +100,7 @@ pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answere
         Found::Answer(reply) => return Answered::Reply(reply),
         Found::Route(route, rest) => {
             let secret = call.secret().to_owned();
-            Way { call: &call, route, rest, secret, hops, deadline: deadline(host, budget_ms) }
+            Way { call: &call, route, rest, secret, hops, begun: host.now(), deadline: deadline(host, budget_ms) }
         }
     };
     if let Some(refusal) = way.over_rate(host) {
@@ -150,7 +157,8 @@ pub(crate) fn budget_ms<H: Host>(host: &H, deadline: Instant) -> u64 {
 }
 
 async fn walk<H: Host>(host: &H, way: &Way<'_>) -> Result<Reply, Unserved> {
-    let ended = repeat(host, way.hops, way.operation(), || attempt(host, way)).await?;
+    let blocks_until = Wait::of(host, way).map(|wait| wait.until);
+    let ended = repeat_blocking(host, way.hops, way.operation(), blocks_until, || attempt(host, way)).await?;
     Ok(ended.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, way.route, || host.view().applied)))
 }
 
@@ -161,11 +169,28 @@ pub(crate) async fn repeat<H: Host, T, F: Future<Output = Attempt<T>>>(
     operation: Operation,
     attempt: impl Fn() -> F,
 ) -> Result<Option<T>, Unserved> {
+    repeat_blocking(host, hops, operation, None, attempt).await
+}
+
+/// As [`repeat`]. Until `blocks_until`, the hold time starts again after each attempt that has waited at a server.
+async fn repeat_blocking<H: Host, T, F: Future<Output = Attempt<T>>>(
+    host: &H,
+    hops: u8,
+    operation: Operation,
+    blocks_until: Option<Instant>,
+    attempt: impl Fn() -> F,
+) -> Result<Option<T>, Unserved> {
     let mut journey = Journey::new(hops, operation, host.now() + host.hold());
     loop {
         // A change of leadership during the attempt ends the pause after it.
         let seen = host.leadership();
-        match journey.after(attempt().await, host.now(), &mut host.rng()) {
+        let begun = blocks_until.and_then(|until| Some(host.now()).filter(|now| *now < until));
+        let result = attempt().await;
+        let now = host.now();
+        if begun.is_some_and(|begun| now.since(begun) >= WAITED_MIN) {
+            journey.hold_until = now + host.hold();
+        }
+        match journey.after(result, now, &mut host.rng()) {
             Next::Done(answer) => return Ok(Some(answer)),
             Next::Unknown => return Ok(None),
             Next::GiveUp(why) => return Err(why),
@@ -275,6 +300,12 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
             unserved => follow::answer(host, way, true).map_or(unserved, Attempt::Done),
         };
     }
+    if let Some(leader) = authorizing_leader(host, way) {
+        match pass_to_leader(host, way, leader).await {
+            Attempt::Unserved(_) => {}
+            ended => return ended,
+        }
+    }
     let (speaker, view) = match doors::admitted(host, host.view(), way).await {
         Ok(admitted) => admitted,
         Err(ended) => return ended,
@@ -287,7 +318,7 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
     };
     match place(&plan, &view) {
         Where::Here => {}
-        Where::There(leader) => return pass(host, way, vec![leader]).await,
+        Where::There(leader) => return pass_to_leader(host, way, leader).await,
         Where::Nowhere(why) => return Attempt::Unserved(why),
     }
     let pretty = http::pretty(host.facts(), way.call);
@@ -313,6 +344,12 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
     }
 }
 
+/// The leader, if it must authorize this request because the tokens known here are outdated.
+fn authorizing_leader<H: Host>(host: &H, way: &Way<'_>) -> Option<SocketAddr> {
+    let guarded = host.speakers().enabled() && way.route.permission != Permission::Open;
+    (guarded && way.route.served_by == ServedBy::Catalog).then(|| host.view().leader_ahead(host.now()))?
+}
+
 /// Proposes a command that was permitted.
 async fn write<H: Host>(
     host: &H,
@@ -327,12 +364,32 @@ async fn write<H: Host>(
         acl::draw(command, || host.secret());
     }
     let pretty = http::pretty(host.facts(), way.call);
-    proposed(host.write(command, way.deadline).await).map(|mut outcome| {
+    let seen = host.leadership();
+    let answer = host.write(command, way.deadline).await;
+    match answer {
+        Answer::DiskFailed => {
+            let effect = "the write may or may not have happened, read it back before trying again";
+            return Attempt::Done(Reply::text(500, format!("outcome unknown: {}; {effect}", disk_failure(host))));
+        }
+        Answer::Unserved(Unserved::Busy) if host.view().leads_read_only() => {
+            host.pause(DISK_HOLD.min(host.hold()), seen).await;
+            if host.leadership() == seen && host.view().leads_read_only() {
+                let remedy = "no other server can take over; free some space or repair the disk";
+                return Attempt::Done(Reply::text(500, format!("{}, and {remedy}", disk_failure(host))));
+            }
+        }
+        _ => {}
+    }
+    proposed(answer).map(|mut outcome| {
         if let Outcome::Txn(Ok(rows)) = &mut outcome {
             rows.retain(|row| row.is_seen(&speaker.may));
         }
         answered(host, &outcome, how, pretty)
     })
+}
+
+fn disk_failure<H: Host>(host: &H) -> String {
+    format!("the disk of server {} is full or stalled", host.facts().node_name)
 }
 
 fn answered<H: Host>(host: &H, outcome: &Outcome, how: WriteAnswer, pretty: bool) -> Reply {
@@ -342,7 +399,7 @@ fn answered<H: Host>(host: &H, outcome: &Outcome, how: WriteAnswer, pretty: bool
 }
 
 /// Forwards a call to these servers, one after the other.
-async fn pass<H: Host>(host: &H, way: &Way<'_>, servers: Vec<SocketAddr>) -> Attempt<Reply> {
+pub(super) async fn pass<H: Host>(host: &H, way: &Way<'_>, servers: Vec<SocketAddr>) -> Attempt<Reply> {
     if way.hops >= HOPS_MAX {
         return Attempt::Unserved(Unserved::NoLeader);
     }
@@ -356,7 +413,14 @@ async fn pass_to<H: Host>(host: &H, way: &Way<'_>, server: SocketAddr) -> Result
     let deadline = if waiting { host.now() + host.facts().config.http_config.max_query_time * 2 } else { way.deadline };
     let mut forwarded = Forwarded::of(way.call, &host.facts().node_name, way.hops + 1, budget_ms(host, deadline));
     forwarded.call.token.clone_from(&way.secret);
+    let wait = Wait::of(host, way);
+    if let Some(wait) = wait {
+        wait.shorten(&mut forwarded.call, host.now());
+    }
     host.forward_call(server, &forwarded, waiting).await.map(|answered| match answered {
+        Answered::Reply(reply) if wait.is_some_and(|wait| wait.is_cut_short(&reply, host.now())) => {
+            Attempt::Unserved(Unserved::NoLeader)
+        }
         Answered::Reply(reply) => Attempt::Done(reply),
         Answered::Unserved(why) => Attempt::Unserved(why),
     })
@@ -369,7 +433,9 @@ async fn read<H: Host>(
     mut read: Read,
     (speaker, way): (&Speaker, &Way<'_>),
 ) -> Attempt<Reply> {
-    let view = match trusted(host, view, read.consistency, way.deadline).await {
+    // A blocking query may have used up its deadline at another server.
+    let deadline = if read.blocking.is_some() { host.now() + CALL_TIMEOUT } else { way.deadline };
+    let view = match trusted(host, view, read.consistency, deadline).await {
         Ok(view) => view,
         Err(why) => return Attempt::Unserved(why),
     };
@@ -378,19 +444,16 @@ async fn read<H: Host>(
     }
     let (found, cached) = match read.blocking {
         Some(blocking) => {
-            let jitter = host.rng().span(blocking.wait / 16);
-            match host.wait(&read, host.now() + blocking.wait + jitter).await {
-                Ok(found) => {
-                    // The hub gets a view before readers do: the client's next read must not show an older one.
-                    host.reach(found.view.applied, host.now() + CALL_TIMEOUT).await;
-                    match doors::still_admitted(host, &found.view, &mut read, way).await {
-                        Ok(true) => (found, false),
-                        Ok(false) => host.find(&found.view, &read),
-                        Err(refusal) => return Attempt::Done(refusal),
-                    }
-                }
-                Err(Unheard::Full(full)) => return Attempt::Done(Reply::text(429, full.to_string())),
-                Err(Unheard::Stopped) => return Attempt::Unserved(Unserved::Unreachable),
+            let found = match blocking::wait(host, way, &read, blocking).await {
+                Ok(found) => found,
+                Err(ended) => return ended,
+            };
+            // The hub gets a view before readers do: the client's next read must not show an older one.
+            host.reach(found.view.applied, host.now() + CALL_TIMEOUT).await;
+            match doors::still_admitted(host, &found.view, &mut read, way).await {
+                Ok(true) => (found, false),
+                Ok(false) => host.find(&found.view, &read),
+                Err(refusal) => return Attempt::Done(refusal),
             }
         }
         None => {
@@ -435,5 +498,10 @@ pub async fn current<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, 
         Answer::Unserved(why) => return Err(why),
         _ => return Err(Unserved::NoLeader),
     };
-    if host.reach(index, deadline).await { Ok(host.view()) } else { Err(Unserved::NoLeader) }
+    while !host.reach(index, deadline.min(host.now() + REACH_INTERVAL)).await {
+        if host.now() >= deadline || host.view().is_outdated(host.now()) {
+            return Err(Unserved::NoLeader);
+        }
+    }
+    Ok(host.view())
 }

@@ -11,6 +11,9 @@
 //! the index of its touched group is not above its own, or while the answer, after all options and filters, stays the
 //! same to the byte. A replaced store (snapshot installed) wakes every waiter.
 //!
+//! While the view is outdated, changes do not arrive here. The waiters for catalog queries are then woken every few
+//! seconds, so that they can move to another server (`forward/blocking.rs`).
+//!
 //! The agent's own data is waited for in the same way: the user events that it has received, and its own services.
 //! Only, their index does not rise: it is the id of the last event, or the content hash of the service. So any index
 //! other than the client's is answered, as is the removal of a service. So are the parts of the catalog that agents follow:
@@ -36,9 +39,12 @@ use lictor_catalog::{Authorizer, Index, Query, Rows, Service, Store, Touched, Wa
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Maximum number of waiting reads at one agent; more are refused.
 pub const WAITERS_MAX: usize = 100_000;
+/// Interval at which waiters are woken while the view is outdated.
+pub(crate) const RELEASE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Identifies a waiting read; its answer carries the same id.
 pub type WaitId = u64;
@@ -203,6 +209,8 @@ pub struct Hub {
     waiters: HashMap<WaitId, (u64, Index, Instant)>,
     deadlines: BTreeSet<(Instant, WaitId)>,
     next_name: u64,
+    /// The earliest time at which an outdated view wakes the waiters again.
+    next_release: Instant,
     /// Randomly keyed, so that clients cannot craft colliding answers.
     hasher: RandomState,
     /// The answers for the present view that clients may wait upon next.
@@ -230,6 +238,7 @@ impl Hub {
             waiters: HashMap::new(),
             deadlines: BTreeSet::new(),
             next_name: 0,
+            next_release: Instant::default(),
             hasher: RandomState::new(),
             recent: recent::Cache::default(),
             counters: Counters::default(),
@@ -280,12 +289,7 @@ impl Hub {
         self.view = view;
         let woken: BTreeSet<u64> = if touched.all {
             // A restored store may have a lower index, so that every waiter gets its content now.
-            let of_catalog = |name: &u64| !self.by_own.contains(name);
-            let waiters = self.waiters.iter().filter(|(_, (name, ..))| of_catalog(name));
-            let mut all: Vec<WaitId> = waiters.map(|(id, _)| *id).collect();
-            // In order of arrival: the order of the map differs between runs.
-            all.sort_unstable();
-            self.answer_all(all, answers);
+            self.release(|subject| matches!(subject, Subject::Catalog(_) | Subject::Part { .. }), answers);
             BTreeSet::new()
         } else {
             touched.watches.iter().flat_map(|watch| self.watchers(watch)).collect()
@@ -307,6 +311,20 @@ impl Hub {
     pub fn timer(&mut self, now: Instant, answers: &mut Vec<(WaitId, Found)>) {
         let due: Vec<WaitId> = self.deadlines.range(..=(now, WaitId::MAX)).map(|&(_, id)| id).collect();
         self.answer_all(due, answers);
+        // This needs no deadline: a server publishes a view ten times a second.
+        if now >= self.next_release && self.view.is_outdated(now) {
+            self.next_release = now + RELEASE_INTERVAL;
+            self.release(|subject| matches!(subject, Subject::Catalog(_)), answers);
+        }
+    }
+
+    /// Answers all waiters for these subjects, whatever their index.
+    fn release(&mut self, selects: fn(&Subject) -> bool, answers: &mut Vec<(WaitId, Found)>) {
+        let groups = self.groups.iter().filter(|((subject, ..), _)| selects(subject));
+        let mut ids: Vec<WaitId> = groups.flat_map(|(_, group)| group.members.iter().map(|(_, id)| *id)).collect();
+        // In order of arrival: the order of the map differs between runs.
+        ids.sort_unstable();
+        self.answer_all(ids, answers);
     }
 
     #[must_use]

@@ -5,6 +5,7 @@
 use crate::acl::May;
 use crate::config::{DnsConfig, Resolved};
 use crate::forward::{self, Host as _, STALE};
+use crate::rpc::AskedPart;
 use crate::runtime::clock;
 use crate::runtime::dispatch::Dispatcher;
 use crate::runtime::meter::Event;
@@ -23,6 +24,8 @@ use std::time::Duration;
 
 /// Maximum time that a query waits for a view that is missing or too old. Resolvers then try the next server.
 const FRESH_TIMEOUT: Duration = Duration::from_millis(900);
+/// Maximum time that a server with an outdated view waits for the leader's rows before it uses its own.
+const LEADER_TIMEOUT: Duration = Duration::from_millis(300);
 /// Maximum number of names whose parts a server keeps for one state, under access control.
 const MADE_MAX: usize = 4096;
 
@@ -236,8 +239,27 @@ impl Rows {
         view.caught_up && (age.is_zero() || self.staleness.load().allows(age))
     }
 
+    /// The leader's rows, if this server cannot keep up with it, as with a full disk.
+    async fn leader_part(&self, scope: &Scope) -> Option<Held> {
+        let dispatcher = &*self.dispatcher;
+        let (view, token) = (dispatcher.view(), dispatcher.speakers.secret_for_dns());
+        let leader = view.leader_ahead(clock::now())?;
+        let asked = AskedPart { scope: scope.clone(), known: None, token, current: true };
+        let fetch = tokio::time::timeout(LEADER_TIMEOUT, dispatcher.fetch(leader, &asked, LEADER_TIMEOUT));
+        let mut part = fetch.await.ok()?.ok()??;
+        if matches!(scope, Scope::Node(_)) {
+            // An agent is given all of its own node, whatever its token.
+            part = part.seen_by(&forward::identify(dispatcher, &view, &asked.token).await.ok()?.may);
+        }
+        dispatcher.place().into_iter().for_each(|own| part.place(own));
+        Some(Held { rows: Shown::Part(Arc::new(part)), age: Duration::ZERO, version: 0 })
+    }
+
     /// This server's view, as soon as it is fresh enough.
     async fn fresh_view(&self, scope: &Scope) -> Result<Held, Unavailable> {
+        if let Some(part) = self.leader_part(scope).await {
+            return Ok(part);
+        }
         let handle = &self.dispatcher.handle;
         let mut changes = handle.leadership.subscribe();
         while !handle.view.load().caught_up {
@@ -258,7 +280,7 @@ impl Source for Rows {
             return Ok(self.held(scope));
         }
         let view = self.dispatcher.handle.view.load();
-        let fresh = self.is_fresh(&view);
+        let fresh = self.is_fresh(&view) && view.leader_ahead(clock::now()).is_none();
         fresh.then(|| self.seen(view, scope)).transpose()
     }
 

@@ -4,15 +4,21 @@
 
 use crate::consensus::{EngineId, Status};
 use crate::time::Instant;
-use crate::view::Health;
+use crate::view::{Health, SILENT_AFTER};
 use lictor_catalog::{Autopilot, Index};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a follower may lack entries without storing any. One with a full disk still responds to heartbeats.
+const STALL_MAX: Duration = Duration::from_secs(2);
 
 /// When each server was last heard, and since when it has been as healthy, or unhealthy, as it is.
 #[derive(Debug, Default)]
 pub struct Pulse {
     heard: BTreeMap<EngineId, Instant>,
     judged: BTreeMap<EngineId, (bool, Instant)>,
+    /// The servers that lack entries: where the log of each ends, and since when.
+    lagging: BTreeMap<EngineId, (Index, Instant)>,
 }
 
 impl Pulse {
@@ -21,14 +27,33 @@ impl Pulse {
         self.heard.insert(from, now);
     }
 
+    pub(super) fn is_reachable(&self, engine: EngineId, now: Instant) -> bool {
+        self.heard.get(&engine).is_some_and(|heard| now.since(*heard) < SILENT_AFTER)
+    }
+
+    /// For how long a server's log has stayed at `matched`, short of `last`.
+    fn stall(&mut self, now: Instant, engine: EngineId, matched: Index, last: Index) -> Duration {
+        if matched >= last {
+            self.lagging.remove(&engine);
+            return Duration::ZERO;
+        }
+        let (index, since) = self.lagging.entry(engine).or_insert((matched, now));
+        if *index != matched {
+            (*index, *since) = (matched, now);
+        }
+        now.since(*since)
+    }
+
     /// Forgets engines that are no longer servers, or everything if this server does not lead.
     pub fn forget(&mut self, status: &Status) {
         let known = |engine: &EngineId| status.leading && status.members.all().any(|member| member.engine == *engine);
         self.heard.retain(|engine, _| known(engine));
+        self.lagging.retain(|engine, _| known(engine));
         self.judged.retain(|engine, _| known(engine));
     }
 
-    /// The health of one server at `now`; `None` unless this server leads. `alive`: as gossip sees it.
+    /// The health of one server at `now`; `None` unless this server leads. `alive`: as gossip sees a follower; for the
+    /// leader, whether its disk works.
     pub fn judge(
         &mut self,
         now: Instant,
@@ -44,8 +69,8 @@ impl Pulse {
         let heard = if leader { Some(now) } else { self.heard.get(&engine).copied() };
         let last_contact = heard.map(|heard| now.since(heard));
         let matched = status.progress.get(&engine).copied().unwrap_or_default();
-        let keeps_up =
-            leader || (matched > Index(0) && matched.0.saturating_add(rules.max_trailing_logs) >= status.last.0);
+        let near = matched > Index(0) && matched.0.saturating_add(rules.max_trailing_logs) >= status.last.0;
+        let keeps_up = leader || (self.stall(now, engine, matched, status.last) <= STALL_MAX && near);
         let healthy = alive && keeps_up && last_contact.is_some_and(|silence| silence <= rules.last_contact_threshold);
         let (was, since) = *self.judged.entry(engine).or_insert((healthy, now));
         let since = if was == healthy { since } else { now };
@@ -58,7 +83,6 @@ impl Pulse {
 mod tests {
     use super::*;
     use crate::consensus::{Member, Members};
-    use std::time::Duration;
     use uuid::Uuid;
 
     const LEADER: EngineId = EngineId(1);

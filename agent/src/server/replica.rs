@@ -4,6 +4,9 @@
 //! It turns committed entries into a newer [`View`] and publishes it once per batch, before that batch's answers are given.
 //! It never touches a disk or a socket: what the engine asks for leaves as effects, in order.
 
+mod failover;
+
+use super::disk::DiskMonitor;
 use super::health::Pulse;
 use super::log_time::LogClock;
 use super::reads::{CatchUp, Reads};
@@ -16,6 +19,7 @@ use crate::rng::Rng;
 use crate::time::Instant;
 use crate::unserved::Unserved;
 use crate::view::{Leader, Server, View};
+use failover::Failover;
 use lictor_catalog::model::NodeName;
 use lictor_catalog::{Command, Entry, Index, Outcome, Store, Touched, Watch};
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,8 +99,8 @@ pub struct Replica {
     catch_up: CatchUp,
     status: Status,
     pulse: Pulse,
-    /// The disk is full: proposals are refused until it has space again.
-    disk_full: bool,
+    disk: DiskMonitor,
+    failover: Failover,
     diverging: Option<Diverging>,
 }
 
@@ -131,7 +135,8 @@ impl Replica {
             catch_up: CatchUp::default(),
             status,
             pulse: Pulse::default(),
-            disk_full: false,
+            disk: DiskMonitor::default(),
+            failover: Failover::default(),
             diverging: None,
         }
     }
@@ -211,13 +216,14 @@ impl Replica {
 
     /// Everything up to this batch is on the disk.
     pub fn stored(&mut self, batch: u64, effects: &mut Vec<Effect>) {
-        self.disk_full = false;
+        self.dirty |= self.disk.has_failed();
+        self.disk.complete(batch);
         let envelopes = self.engine.stored(Batch(batch));
         self.send(envelopes, effects);
     }
 
     pub fn disk_full(&mut self) {
-        self.disk_full = true;
+        self.disk.fail();
     }
 
     pub fn write(&mut self, ticket: Ticket, command: Command, now: Instant) {
@@ -241,7 +247,7 @@ impl Replica {
 
     /// Proposes a command, without a client that waits for its outcome.
     pub fn propose(&mut self, command: Command, now: Instant) -> Result<(Index, u64), Unserved> {
-        if self.disk_full || self.writes.len() >= WRITES_MAX {
+        if self.disk.has_failed() || self.writes.len() >= WRITES_MAX {
             return Err(Unserved::Busy);
         }
         let Some(time_ms) = self.log_time(now) else { return Err(Unserved::NoLeader) };
@@ -326,6 +332,7 @@ impl Replica {
         }
         self.next_tick = now + TICK;
         self.ticks += 1;
+        self.disk.tick();
         self.engine.tick();
         self.status = self.engine.status();
         if self.ticks.is_multiple_of(ASK_TICKS) {
@@ -360,6 +367,7 @@ impl Replica {
         if let Some(diverging) = self.diverging.take() {
             return Err(diverging);
         }
+        self.fail_over(now, effects);
         loop {
             while let Some(ready) = self.engine.ready() {
                 self.carry_out(ready, effects)?;
@@ -371,6 +379,7 @@ impl Replica {
         }
         self.arrived.clear();
         self.settle(now);
+        self.fail_pending_writes(now);
         self.publish(now, effects);
         effects.extend(self.answers.drain(..).map(|(ticket, answer)| Effect::Answer { ticket, answer }));
         Ok(())
@@ -413,6 +422,7 @@ impl Replica {
             effects.extend(before.map(|(_, store)| Effect::Retire(store)));
             state = Some(store);
         }
+        self.disk.submit(ready.batch.0);
         effects.push(Effect::Store(Job { batch: ready.batch.0, writes: ready.store, sync: ready.sync, state }));
         let mut upto = None;
         for committed in ready.apply {
@@ -561,20 +571,16 @@ impl Replica {
             .all()
             .map(|member| {
                 let peer = self.peers.get(&member.node);
+                let leader = self.status.leader == Some(member.engine);
+                let alive = if leader { !self.disk.has_failed() } else { peer.is_some_and(|peer| peer.alive) };
                 Server {
                     id: member.node,
                     name: peer.map(|peer| peer.name.clone()).unwrap_or_default(),
                     address: peer.map(|peer| peer.rpc.to_string()).unwrap_or_default(),
-                    leader: self.status.leader == Some(member.engine),
+                    leader,
                     voter: members.is_voter(member.engine),
                     last_index: self.status.progress.get(&member.engine).copied().unwrap_or_default(),
-                    health: self.pulse.judge(
-                        now,
-                        member.engine,
-                        peer.is_some_and(|peer| peer.alive),
-                        &self.status,
-                        self.store.autopilot(),
-                    ),
+                    health: self.pulse.judge(now, member.engine, alive, &self.status, self.store.autopilot()),
                 }
             })
             .collect()

@@ -4,13 +4,15 @@
 use super::Paxos;
 use super::codec::{Ballot, Body, Entry, Header, Heartbeat, Value};
 use super::instance::Instance;
-use crate::consensus::{ASKS_MAX, COMMAND_BYTES_MAX, Index, Peer, Refused};
+use crate::consensus::{ASKS_MAX, COMMAND_BYTES_MAX, HEARTBEAT_TICKS, Index, Peer, Refused};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Maximum size of the undecided entries, unless there is only one: phase 1 carries them all in one message.
 const UNDECIDED_BYTES_MAX: usize = COMMAND_BYTES_MAX;
 /// Number of election timeouts for which the proposer's disk alone may keep all writes waiting.
 const STALL_TIMEOUTS_MAX: u64 = 6;
+/// Number of ticks for which a transfer of leadership waits for the leader's own disk.
+const TRANSFER_STALL_TICKS: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Proposer {
@@ -148,7 +150,9 @@ impl Paxos {
             follower.heard = self.now;
             follower.round = follower.round.max(round);
             follower.accepted = follower.accepted.max(accepted);
-            follower.holds = follower.holds.max(accepted).max(header.decided);
+            // A voter also learns of decisions that its disk has not taken.
+            let stored = if self.configuration.members.is_voter(from) { accepted } else { header.decided };
+            follower.holds = follower.holds.max(stored);
         }
         Ok(())
     }
@@ -201,7 +205,7 @@ impl Paxos {
             return;
         };
         proposer.round += 1;
-        proposer.heartbeat_due = now + self.config.heartbeat_ticks();
+        proposer.heartbeat_due = now + HEARTBEAT_TICKS;
         let (leads, round, last) = (proposer.leads, proposer.round, self.log.last());
         for (peer, Follower { accepted, .. }) in proposer.followers.clone() {
             self.send(peer, Body::Heartbeat(Heartbeat { leads, round, last, accepted }));
@@ -214,11 +218,13 @@ impl Paxos {
         }
     }
 
-    /// Tells the successor once it has everything and no write waits for an answer.
+    /// Tells the successor once it has everything and no write waits for an answer. What a stalled disk keeps from
+    /// being decided here, the successor decides.
     fn hand_over(&mut self) {
         let Some(Proposer { transfer: Some(transfer), followers, .. }) = &mut self.proposer else { return };
         let last = self.log.last();
-        let due = self.now < transfer.until && self.log.vote.decided == last;
+        let drained = self.log.vote.decided == last || self.disk.stalled() >= TRANSFER_STALL_TICKS;
+        let due = self.now < transfer.until && drained;
         let level = |to: &mut Peer| due && followers.get(to).is_some_and(|follower| follower.accepted == last);
         if let Some(to) = transfer.to.take_if(level) {
             self.send(to, Body::TakeOver);

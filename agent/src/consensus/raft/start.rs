@@ -5,7 +5,9 @@ use super::codec::{Conf, Entry, Handle, Vote};
 use super::outgoing::APPEND_BYTES_MAX;
 use super::storage::{Memory, Trailing};
 use crate::consensus::store::Recovered;
-use crate::consensus::{Claim, Config, EngineId, Index, Member, Members, RecoverError, Snapshot, TURN_BYTES_MAX};
+use crate::consensus::{
+    Claim, Config, EngineId, HEARTBEAT_TICKS, Index, Member, Members, RecoverError, Snapshot, TURN_BYTES_MAX,
+};
 use crate::rng::Rng;
 use bytes::Bytes;
 use raft::eraftpb as pb;
@@ -151,7 +153,7 @@ fn settings(id: EngineId, applied: u64, config: &Config) -> raft::Config {
     raft::Config {
         id: id.0,
         election_tick: config.election_ticks() as usize,
-        heartbeat_tick: config.heartbeat_ticks() as usize,
+        heartbeat_tick: HEARTBEAT_TICKS as usize,
         applied,
         max_size_per_msg: APPEND_BYTES_MAX as u64,
         max_inflight_msgs: APPENDS_MAX,
