@@ -16,6 +16,7 @@ use crate::rpc::{self, Told};
 use crate::view::View;
 use lictor_catalog::acl::{Access, Denied, Resource, Right};
 use lictor_catalog::{AclCommand, Authorizer as _, Command, Index, Outcome, Query, Scope, Store, query};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,11 +61,17 @@ fn own_token(store: &Store, query: &str) -> Option<String> {
 /// [`Stranger`].
 pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
     let speakers = host.speakers();
-    if host.facts().config.server {
-        return identify_here(host, view, secret);
-    }
     if let Some(known) = speakers.without_catalog(secret)? {
         return Ok(known);
+    }
+    if host.facts().config.server {
+        // A server that cannot apply the log, as with a full disk, would never learn that a token was deleted.
+        if let Some(leader) = view.leader_ahead(host.now())
+            && let Some((response, Duration::ZERO)) = Box::pin(freshest_identity(host, vec![leader], secret)).await
+        {
+            return response.map(|identified| Arc::new(identified.into()));
+        }
+        return speakers.identify(view.store.acl(), secret, host.unix_ms());
     }
     let cached = || speakers.told(secret, host.now(), host.unix_ms());
     if let Some((speaker, true)) = cached() {
@@ -72,7 +79,7 @@ pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Ar
     }
     let requested = host.now();
     // Boxed, so that a cache miss does not make every waiting query larger.
-    if let Some((response, age)) = Box::pin(freshest_identity(host, secret)).await
+    if let Some((response, age)) = Box::pin(freshest_identity(host, servers(host), secret)).await
         && let Some(speaker) = speakers.admit(secret, response, requested, age)
     {
         return speaker;
@@ -81,9 +88,9 @@ pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Ar
 }
 
 /// Resolves a token at the first server that a quorum confirms, else at the one with the lowest age.
-async fn freshest_identity<H: Host>(host: &H, secret: &str) -> Option<(Told, Duration)> {
+async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: &str) -> Option<(Told, Duration)> {
     let mut responses = Vec::new();
-    for server in servers(host).into_iter().take(SERVERS_MAX) {
+    for server in servers.into_iter().take(SERVERS_MAX) {
         let response = match host.request(server, IDENTIFY, rpc::encode(&secret), IDENTIFY_TIMEOUT).await {
             Ok(Some(response)) => rpc::decode(&response).ok(),
             // Earlier releases report no age.

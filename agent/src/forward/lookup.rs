@@ -8,11 +8,12 @@ use super::walk::servers;
 use crate::config::{DnsConfig, DownPolicy};
 use crate::rpc::views::{Content, Update, VIEW, ViewRequest};
 use crate::rpc::{self, AskedPart, Failed};
+use crate::time::Instant;
 use futures_util::task::AtomicWaker;
-use lictor_catalog::{NodeCoordinate, Scope, Store};
+use lictor_catalog::{Command, NodeCoordinate, Scope, Store};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -128,11 +129,34 @@ impl Followed {
         (held.age <= max_age).then_some(held)
     }
 
+    /// Notes a command that this agent has submitted, so that its clients read their own writes.
+    pub(crate) fn submitted(&self, command: &Command, now: Instant) {
+        if matches!(command, Command::Register(_) | Command::Deregister(_) | Command::Txn(_) | Command::Restore(_)) {
+            self.parts().wrote(now);
+        }
+    }
+
     /// Passes a response for `token` to [`Parts::admit`].
     pub(crate) fn admit<H: Host>(&self, host: &H, token: &str, update: Update, mut rows: Store) -> Option<Held> {
         own_coordinate(host).into_iter().for_each(|own| rows.place(own));
         let mut parts = self.parts();
         parts.is_for(token).then(|| parts.admit(update, rows, host.now()))?
+    }
+}
+
+/// The leader's rows for DNS, on a server that cannot keep up with the log, as with a full disk. `None`: they are denied.
+pub(crate) async fn from_leader<H: Host>(host: &H, scope: &Scope) -> Result<Option<Held>, Failed> {
+    let leader = host.view().leader_ahead(host.now()).ok_or(Failed::NotSent)?;
+    let token = host.speakers().secret_for_dns();
+    let request = ViewRequest { sent: host.now().0, scope: scope.clone(), token, max_age: Duration::ZERO };
+    let (Update { stamp, content, .. }, mut rows) = request_view(host, leader, request).await?;
+    own_coordinate(host).into_iter().for_each(|own| rows.place(own));
+    match content {
+        _ if !stamp.age.is_zero() => Err(Failed::Lost),
+        Content::Rows { fingerprint, .. } => {
+            Ok(Some(Held { store: Arc::new(rows), age: stamp.age, version: fingerprint }))
+        }
+        _ => Ok(None),
     }
 }
 

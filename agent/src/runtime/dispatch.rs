@@ -40,7 +40,7 @@ use crate::unserved::Unserved;
 use crate::view::{LocalView, View};
 use bytes::Bytes;
 use lictor_catalog::model::Secret;
-use lictor_catalog::{Command, Index, NodeCoordinate, Scope, Store};
+use lictor_catalog::{Command, Index, NodeCoordinate, Outcome, Scope, Store};
 use percent_encoding::percent_decode_str;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -206,6 +206,7 @@ impl Dispatcher {
             }
         }
         self.speakers.set_tokens(|tokens| *which.of(tokens) = secret);
+        self.followed.want(|parts| parts.heed(&self.speakers.secret_for_dns()));
         match which {
             AgentToken::Default | AgentToken::Agent | AgentToken::Files => self.handle.act(Act::Resync, deadline).await,
             _ => Answer::Done,
@@ -220,6 +221,7 @@ impl Dispatcher {
             let kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
             self.speakers.set_tokens(|tokens| kept.apply(tokens));
         }
+        self.followed.want(|parts| parts.heed(&self.speakers.secret_for_dns()));
         let new = self.speakers.tokens();
         if (old.agent, old.default, old.files) != (new.agent, new.default, new.files) {
             self.handle.act(Act::Resync, deadline).await;
@@ -420,8 +422,8 @@ impl Host for Dispatcher {
 
     async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
         let submitted = self.asked(self.client.submit(to, submission).await);
-        if submitted.is_ok() && matches!(submission.command, Command::Register(_) | Command::Deregister(_)) {
-            self.followed.parts().wrote(clock::now());
+        if matches!(submitted, Ok(Submitted::Applied(Outcome::Done | Outcome::Txn(Ok(_))))) {
+            self.followed.submitted(&submission.command, clock::now());
         }
         submitted
     }

@@ -6,8 +6,7 @@ pub use crate::forward::lookup::Staleness;
 
 use crate::acl::May;
 use crate::config::{DnsConfig, Resolved};
-use crate::forward::{self, Host as _, STALE};
-use crate::rpc::AskedPart;
+use crate::forward::{self, STALE};
 use crate::runtime::clock;
 use crate::runtime::dispatch::Dispatcher;
 use crate::runtime::meter::Event;
@@ -180,26 +179,11 @@ impl Rows {
         view.caught_up && view.age(clock::now()) <= self.max_age()
     }
 
-    /// The leader's rows, if this server cannot keep up with it, as with a full disk.
-    async fn leader_part(&self, scope: &Scope) -> Option<Held> {
-        let dispatcher = &*self.dispatcher;
-        let (view, token) = (dispatcher.view(), dispatcher.speakers.secret_for_dns());
-        let leader = view.leader_ahead(clock::now())?;
-        let asked = AskedPart { scope: scope.clone(), known: None, token, current: true };
-        let fetch = tokio::time::timeout(LEADER_TIMEOUT, dispatcher.fetch(leader, &asked, LEADER_TIMEOUT));
-        let mut part = fetch.await.ok()?.ok()??;
-        if matches!(scope, Scope::Node(_)) {
-            // An agent is given all of its own node, whatever its token.
-            part = part.seen_by(&forward::identify(dispatcher, &view, &asked.token).await.ok()?.may);
-        }
-        dispatcher.place().into_iter().for_each(|own| part.place(own));
-        Some(Held { rows: Shown::Part(Arc::new(part)), age: Duration::ZERO, version: 0 })
-    }
-
     /// This server's view, as soon as it is fresh enough.
     async fn fresh_view(&self, scope: &Scope) -> Result<Held, Unavailable> {
-        if let Some(part) = self.leader_part(scope).await {
-            return Ok(part);
+        let from_leader = forward::lookup::from_leader(&*self.dispatcher, scope);
+        if let Ok(Ok(rows)) = tokio::time::timeout(LEADER_TIMEOUT, from_leader).await {
+            return rows.map(Held::from).ok_or(Unavailable);
         }
         let handle = &self.dispatcher.handle;
         let mut changes = handle.leadership.subscribe();
