@@ -27,6 +27,7 @@ pub use host::Host;
 pub use join::join;
 pub use parts::{Held, Parts, STALE, ToSave};
 pub(crate) use parts::{Position, Relation};
+pub(crate) use rows::{PartError, serve_part};
 pub use rows::{aliased, own_rows, part, seen, seen_by_agent};
 pub use views::changes;
 pub use walk::{By, admits, current, serve, serve_forwarded, servers, submit, submit_forwarded};

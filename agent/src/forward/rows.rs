@@ -7,6 +7,7 @@ use crate::acl::Stranger;
 use crate::checks::{Outcome, alias};
 use crate::local::{Credential, Fetched};
 use crate::rpc::AskedPart;
+use crate::unserved::Unserved;
 use crate::view::View;
 use lictor_catalog::model::{Secret, folded};
 use lictor_catalog::store::Scope;
@@ -15,6 +16,8 @@ use std::time::Duration;
 
 /// How long a server may take to send a part before the next one is asked.
 pub(super) const PART_TIMEOUT: Duration = Duration::from_millis(900);
+/// Maximum time to ask a majority what is committed.
+const CURRENT_TIMEOUT: Duration = Duration::from_millis(800);
 /// Maximum number of servers asked for one part.
 const SERVERS_MAX: usize = 3;
 /// Pauses between the attempts of one fetch. Servers that have just started need a moment.
@@ -49,6 +52,24 @@ pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, asked: &Asked
         Scope::Node(node) if folded(node) == folded(caller) => Ok(view.store.part(&asked.scope)),
         scope => seen(host, view, scope, &asked.token),
     }
+}
+
+/// Why a server does not send a part.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PartError {
+    #[error(transparent)]
+    Unserved(#[from] Unserved),
+    #[error(transparent)]
+    Token(#[from] Stranger),
+}
+
+/// Serves a [`Host::fetch`] of the agent on node `caller`.
+pub(crate) async fn serve_part<H: Host>(host: &H, caller: &str, request: &AskedPart) -> Result<Store, PartError> {
+    let view = if request.current { current(host, host.now() + CURRENT_TIMEOUT).await? } else { host.view() };
+    if !view.caught_up {
+        return Err(Unserved::NotCaughtUp.into());
+    }
+    Ok(seen_by_agent(host, &view, caller, request)?)
 }
 
 /// Asks servers for a part; `None` inside if it is the one that is known.

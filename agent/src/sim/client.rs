@@ -1,6 +1,7 @@
 //! Clients of the HTTP API. Each talks to one agent, and all operations are recorded with their results.
 
 use super::history::{Ended, Kind, Mode, Op};
+use super::production::Token;
 use super::world::World;
 use crate::call::{Call, Method, Params, Reply};
 use base64::Engine as _;
@@ -18,6 +19,12 @@ impl World {
     /// Sends a call to a node. The returned number identifies the operation in the history.
     pub fn call(&mut self, node: usize, method: Method, target: &str, body: &str) -> usize {
         self.operate(node, Kind::Other, call(method, target, body))
+    }
+
+    /// Sends a PUT as a service does: with its own token, where there are ACLs.
+    pub(super) fn put_as(&mut self, service: &str, node: usize, target: &str, body: &str) -> usize {
+        let token = if self.production { Token::of_service(service).secret() } else { String::new() };
+        self.operate(node, Kind::Other, Call { token, ..call(Method::Put, target, body) })
     }
 
     pub fn put(&mut self, node: usize, key: &str, value: &str) -> usize {
@@ -51,7 +58,10 @@ impl World {
         self.operate(node, kind, call(Method::Get, &format!("/v1/kv/{key}?index={index}&wait={wait_ms}ms"), ""))
     }
 
-    pub(super) fn operate(&mut self, node: usize, kind: Kind, call: Call) -> usize {
+    pub(super) fn operate(&mut self, node: usize, kind: Kind, mut call: Call) -> usize {
+        if self.production && call.token.is_empty() {
+            call.token = Token::Management.secret();
+        }
         let number = self.history.len();
         self.trace.mix(&[self.now, node as u64, 300, number as u64]);
         self.history.push(Op { node, kind, begun: self.now, ended: None, reply: None });

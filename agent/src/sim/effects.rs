@@ -13,10 +13,10 @@ use crate::consensus::store::WriteError;
 use crate::consensus::{EngineId, Envelope, News, Write};
 use crate::effect::{Effect, Ending, Job, Ticket};
 use crate::event::Event;
-use crate::forward::{self, By};
+use crate::forward::{self, By, Host as _};
 use crate::gossip::{DialError, MemberStatus};
 use crate::hub;
-use crate::local::{SyncTicket, Ticket as RecordTicket, Write as Record};
+use crate::local::{Credential, SyncTicket, Ticket as RecordTicket, Write as Record};
 use crate::runtime::mailbox::Lane;
 use crate::view::{LocalView, View};
 use bytes::Bytes;
@@ -89,7 +89,7 @@ impl World {
             Effect::PublishLocal(local) => self.publish_local(node, local),
             Effect::Answer { ticket, answer } => self.give(node, ticket, Given::Answer(answer)),
             Effect::Fetch { ticket, known } => self.fetch(node, ticket, known),
-            Effect::Push { ticket, command, credential: _ } => self.push(node, ticket, command),
+            Effect::Push { ticket, command, credential } => self.push(node, ticket, command, credential),
             Effect::Exit(ending) => {
                 let why = match ending {
                     Ending::Left => "left".to_owned(),
@@ -325,6 +325,7 @@ impl World {
     /// The hub first: a client that has seen the new view must find the hub at least as new.
     fn publish(&mut self, node: usize, view: Arc<View>, touched: Touched) {
         self.tell_hub(node, Message::Published(Arc::clone(&view), touched));
+        self.discovery.published(self.now, &view.store);
         let every = self.setup.hash_every;
         let Some(process) = self.running(node) else { return };
         let old = std::mem::replace(&mut process.view, Arc::clone(&view));
@@ -388,9 +389,10 @@ impl World {
         });
     }
 
-    fn push(&mut self, node: usize, ticket: SyncTicket, command: Command) {
+    fn push(&mut self, node: usize, ticket: SyncTicket, command: Command, credential: Credential) {
         self.spawn(node, Origin::Own, async move |desk| {
-            let result = forward::submit(&*desk, command, By::Token(""), || desk.tell(Event::Held)).await;
+            let token = desk.speakers().credential(&credential);
+            let result = forward::submit(&*desk, command, By::Token(&token), || desk.tell(Event::Held)).await;
             End::Event(Box::new(Event::Pushed { ticket, result }))
         });
     }

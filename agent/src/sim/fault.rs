@@ -2,9 +2,11 @@
 //! good only while the cluster is healthy, and the next one not before it is healthy again.
 
 mod leader;
+mod restore;
 
 use super::storm::{Rot, Storm};
 use super::world::{MS, SECOND};
+use crate::call::Method;
 use crate::server::replica::Replica;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -41,6 +43,9 @@ pub(super) static FAULTS: &[Fault] = &[
     fault("timeouts", 3, timeouts),
     fault("client-leaves", 2, client_leaves),
     fault("client-returns", 3, client_returns),
+    fault("client-restarts", 4, client_restarts),
+    fault("outdated-server", 3, outdated_server),
+    fault("restore", 6, restore::restore),
     fault("client-wiped", 1, client_wiped),
     fault("server-joins", 2, server_joins),
     fault("server-leaves", 3, server_leaves),
@@ -270,6 +275,32 @@ fn client_returns(storm: &mut Storm) -> bool {
     storm.note(format!("client agent {node} returns"));
     storm.world.nodes[node].wanted = true;
     storm.world.start(node);
+    true
+}
+
+/// A restart by SIGTERM: the agent leaves, so its node is removed from the catalog, and its supervisor starts it again.
+fn client_restarts(storm: &mut Storm) -> bool {
+    let Some(node) = storm.running(false) else { return false };
+    storm.note(format!("client agent {node} leaves and starts again"));
+    storm.world.call(node, Method::Put, "/v1/agent/leave", "");
+    true
+}
+
+/// Leaves the client agents with only a server that has missed changes.
+fn outdated_server(storm: &mut Storm) -> bool {
+    let Some(server) = storm.any_server() else { return false };
+    let others: Vec<usize> = storm.machines(true).into_iter().filter(|other| *other != server).collect();
+    let clients = storm.machines(false);
+    storm.note(format!("all is repaired, server {server} is cut off, and 6 s later client agents reach no other"));
+    storm.mend();
+    storm.world.net.partition(&[&[server], &others]);
+    for _ in 0..12 {
+        if let Some(node) = storm.any() {
+            storm.work_on_services(node);
+        }
+        storm.world.run(SECOND / 2);
+    }
+    storm.world.net.partition(&[&clients, &others]);
     true
 }
 

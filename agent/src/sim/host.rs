@@ -3,17 +3,22 @@
 //! While a task is polled, its requests are collected here. The world carries them out (`sim/task.rs`), puts the
 //! results here, and polls again.
 
-use super::node::DATACENTER;
+use super::node::{DATACENTER, Process};
 use super::rpc::Request;
+use super::stream::Outbox;
+use super::tls::Tls;
 use crate::acl::Speakers;
 use crate::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
 use crate::effect::Answer;
 use crate::event::Event;
 use crate::facts::Facts;
+use crate::forward::lookup::Followed;
+use crate::forward::views::ClusterMember;
 use crate::forward::{Attempt, Held, Host, Operation};
 use crate::hub::{Found, Recent, Unheard};
 use crate::rng::Rng;
 use crate::rpc::{self, Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use crate::tasks::dependencies::Dependencies;
 use crate::time::Instant;
 use crate::view::{LocalView, View};
 use bytes::Bytes;
@@ -23,7 +28,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::Poll;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -55,12 +60,18 @@ pub(super) struct Desk {
     facts: Arc<Facts>,
     speakers: Speakers,
     recent: Recent,
+    pub(super) cache: Followed,
+    pub(super) dependencies: Dependencies,
+    pub(super) tls: Mutex<Tls>,
+    pub(super) outbox: Outbox,
     state: Mutex<State>,
 }
 
 /// The process as its tasks see it during one poll, and their requests.
 struct State {
     now: Instant,
+    unix_ms: u64,
+    cluster: Option<Uuid>,
     view: Arc<View>,
     local: Arc<LocalView>,
     leadership: u64,
@@ -68,6 +79,7 @@ struct State {
     asked: Vec<(u64, Ask)>,
     told: Vec<Event>,
     given: BTreeMap<u64, Given>,
+    wakers: BTreeMap<u64, Waker>,
     numbers: u64,
 }
 
@@ -75,6 +87,8 @@ impl Desk {
     pub(super) fn new(facts: Arc<Facts>, rng: Rng) -> Self {
         let state = State {
             now: Instant::default(),
+            unix_ms: 0,
+            cluster: None,
             view: Arc::default(),
             local: Arc::default(),
             leadership: 0,
@@ -82,14 +96,16 @@ impl Desk {
             asked: Vec::new(),
             told: Vec::new(),
             given: BTreeMap::new(),
+            wakers: BTreeMap::new(),
             numbers: 0,
         };
         let speakers = Speakers::new(&facts.config.acl, DATACENTER, &facts.node_name);
-        Self { facts, speakers, recent: Recent::default(), state: Mutex::new(state) }
+        let (recent, cache, dependencies, tls, outbox) = Default::default();
+        Self { facts, speakers, recent, cache, dependencies, tls, outbox, state: Mutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// A number that is unique in this process.
@@ -100,9 +116,10 @@ impl Desk {
     }
 
     /// Updates what tasks see of the process.
-    pub(super) fn show(&self, now: Instant, view: &Arc<View>, local: &Arc<LocalView>) {
+    pub(super) fn show(&self, now: Instant, unix_ms: u64, process: &Process) {
         let mut state = self.state();
-        (state.now, state.view, state.local) = (now, Arc::clone(view), Arc::clone(local));
+        (state.now, state.unix_ms, state.cluster) = (now, unix_ms, process.hello.cluster);
+        (state.view, state.local) = (Arc::clone(&process.view), Arc::clone(&process.local));
     }
 
     /// Called when the leader, its readiness or the known servers have changed.
@@ -111,7 +128,9 @@ impl Desk {
     }
 
     pub(super) fn give(&self, id: u64, given: Given) {
-        self.state().given.insert(id, given);
+        let mut state = self.state();
+        state.given.insert(id, given);
+        state.wakers.remove(&id).into_iter().for_each(Waker::wake);
     }
 
     /// Sends an event to the agent while its task continues.
@@ -132,7 +151,15 @@ impl Desk {
     async fn ask(&self, ask: Ask) -> Given {
         let id = self.number();
         self.state().asked.push((id, ask));
-        std::future::poll_fn(|_| self.state().given.remove(&id).map_or(Poll::Pending, Poll::Ready)).await
+        std::future::poll_fn(|context| {
+            let mut state = self.state();
+            if let Some(given) = state.given.remove(&id) {
+                return Poll::Ready(given);
+            }
+            state.wakers.insert(id, context.waker().clone());
+            Poll::Pending
+        })
+        .await
     }
 
     async fn agent(&self, ask: Ask) -> Answer {
@@ -142,7 +169,7 @@ impl Desk {
         }
     }
 
-    async fn remote(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
+    pub(super) async fn remote(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
         match self.ask(Ask::Remote { to, request, timeout }).await {
             Given::Remote(answer) => answer,
             _ => Err(Failed::Lost),
@@ -150,7 +177,17 @@ impl Desk {
     }
 }
 
-fn decoded<T: DeserializeOwned>(answer: &Bytes) -> Result<T, Failed> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl ClusterMember for Desk {
+    fn cluster(&self) -> Option<Uuid> {
+        self.state().cluster
+    }
+}
+
+pub(super) fn decoded<T: DeserializeOwned>(answer: &Bytes) -> Result<T, Failed> {
     rpc::decode(answer).or(Err(Failed::Lost))
 }
 
@@ -172,7 +209,7 @@ impl Host for Desk {
     }
 
     fn unix_ms(&self) -> u64 {
-        self.state().now.0 / 1_000_000
+        self.state().unix_ms
     }
 
     fn speakers(&self) -> &Speakers {
@@ -188,6 +225,7 @@ impl Host for Desk {
     }
 
     async fn identify(&self, _: SocketAddr, _: &str, _: Duration) -> Result<Told, Failed> {
+        // Only servers of earlier releases get this request.
         Err(Failed::NotSent)
     }
 
@@ -259,14 +297,29 @@ impl Host for Desk {
 
     async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
         let timeout = Duration::from_millis(submission.budget_ms);
-        decoded(&self.remote(to, Request::Submit(rpc::encode(submission)), timeout).await?)
+        let request = Request::Submit(rpc::encode(&(submission, &submission.token)));
+        let response = self.remote(to, request, timeout).await?;
+        self.cache.submitted(&submission.command, self.now());
+        decoded(&response)
     }
 
-    fn held(&self, _: &Scope, _: bool) -> Option<Held> {
-        None
+    async fn request(
+        &self,
+        to: SocketAddr,
+        path: &'static str,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, Failed> {
+        self.remote(to, Request::Versioned { path, body }, timeout).await.map(Some)
     }
 
-    fn want(&self, _: Scope) {}
+    fn held(&self, scope: &Scope, late: bool) -> Option<Held> {
+        self.cache.held(self, scope, late)
+    }
+
+    fn want(&self, scope: Scope) {
+        self.cache.want(|parts| parts.want(scope, self.now()));
+    }
 
     async fn fetch(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
         let chunks = self.remote(to, Request::Part(asked.clone()), timeout).await?;

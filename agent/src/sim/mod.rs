@@ -1,18 +1,21 @@
 //! The simulator: a whole cluster as one value, in one thread, determined by one seed.
 //!
-//! Every node runs the real agent, hub, log store and handlers. Simulated is only what lies outside of them: the
-//! network, the disk's bytes, the clocks, randomness, and the checked endpoints. Calls take the same path as in the
+//! Every node runs the real agent, hub, log store, handlers and background tasks. Simulated is only what lies outside of
+//! them: the network, the disk's bytes, the clocks, randomness, cryptography, and the checked endpoints. Calls take the same path as in the
 //! program, through [`crate::forward`], polled by hand. The rest of the environment of the agent (`runtime/`) is
 //! replicated here, with the same order of events.
 //!
 //! The simulator makes none of the agent's decisions, and uses only its own clock and RNG. Two runs of one seed
 //! therefore have the same trace, and the tests check that.
 
+mod background;
 mod bug;
 mod call;
 mod client;
 mod clock;
+mod discovery;
 mod disk;
+mod dns;
 mod effects;
 mod fault;
 mod history;
@@ -23,9 +26,12 @@ mod locks;
 mod logs;
 mod net;
 mod node;
+mod production;
 mod rpc;
 mod storm;
+mod stream;
 mod task;
+mod tls;
 mod trace;
 mod world;
 

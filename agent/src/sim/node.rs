@@ -5,7 +5,8 @@ use super::clock::Clock;
 use super::disk::ByteDisk;
 use super::host::Desk;
 use super::logs::Logs;
-use super::task::{Asked, Task};
+use super::production;
+use super::task::{Asked, Task, Woken};
 use crate::agent::{self, Agent, Parts};
 use crate::config::{self, Resolved};
 use crate::consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage};
@@ -28,7 +29,7 @@ use lictor_catalog::{Autopilot, Node as CatalogNode, Store};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -45,6 +46,11 @@ const REAP_AFTER: Duration = Duration::from_secs(72 * 3600);
 /// What all nodes have in common; reading it takes longer than starting a node.
 static CONFIG: LazyLock<Resolved> =
     LazyLock::new(|| config::of("data_dir = \"/\" bind_addr = \"127.0.0.1\" connect { enabled = false }"));
+
+/// The wall clock of all machines at this time of the world.
+pub(super) const fn unix_ms(global: u64) -> u64 {
+    EPOCH_MS + global / 1_000_000
+}
 
 /// A simulated machine.
 pub struct Node {
@@ -73,6 +79,7 @@ pub struct Node {
     pub wanted: bool,
     pub process: Option<Process>,
     pub(super) bug: Option<Bug>,
+    pub(super) cache_file: Arc<Mutex<Option<Vec<u8>>>>,
 }
 
 /// A process with all its volatile state.
@@ -94,6 +101,7 @@ pub struct Process {
     pub(super) dials: BTreeMap<Ticket, (usize, u64, u64)>,
     pub(super) desk: Arc<Desk>,
     pub(super) tasks: BTreeMap<u64, Task>,
+    pub(super) woken: Woken,
     /// The requests that tasks wait for.
     pub(super) asks: BTreeMap<u64, Asked>,
     /// When the hub can take the next message; it gets them in order.
@@ -135,10 +143,17 @@ impl Node {
     }
 
     /// Assembles a process, in the order of `runtime/assemble.rs`.
-    pub(super) fn start(&mut self, global: u64, mut rng: Rng, logs: &mut Logs, at: usize) -> Result<(), String> {
+    pub(super) fn start(
+        &mut self,
+        facts: Facts,
+        global: u64,
+        mut rng: Rng,
+        logs: &mut Logs,
+        at: usize,
+    ) -> Result<(), String> {
         let now = self.clock.at(global);
-        self.starts = (self.starts + 1).max(EPOCH_MS + global / 1_000_000);
-        let facts = Arc::new(self.facts());
+        self.starts = (self.starts + 1).max(unix_ms(global));
+        let facts = Arc::new(facts);
         let (role, storage) = if self.server {
             let (found, store, log) = self.recover(rng.number())?;
             logs.recovered(at, found.snapshot.as_ref().map(|snapshot| snapshot.index.0), &found.log);
@@ -149,7 +164,7 @@ impl Node {
         };
         let node = self.catalog_node();
         let records = self.records.iter().map(|(name, content)| (name.clone(), content.clone())).collect();
-        let owned = Owned::start(self.owned_settings(node.clone()), records, rng.split(), now);
+        let owned = Owned::start(self.owned_settings(node.clone(), &facts.config), records, rng.split(), now);
         let mut seed = [0; 12];
         seed[..8].copy_from_slice(&rng.number().to_le_bytes());
         let me = Identity { id: self.id, counter: self.starts, address: self.gossip_address() };
@@ -184,6 +199,7 @@ impl Node {
             dials: BTreeMap::new(),
             desk,
             tasks: BTreeMap::new(),
+            woken: Woken::default(),
             asks: BTreeMap::new(),
             hub_free_at: 0,
             hub_timer: None,
@@ -208,8 +224,14 @@ impl Node {
         Ok((found, store, log))
     }
 
-    fn facts(&self) -> Facts {
-        let mut config = Resolved { node_name: self.name.clone(), server: self.server, ..CONFIG.clone() };
+    pub(super) fn facts(&self, number: usize, production: bool) -> Facts {
+        let common = if production { production::config(number, self.server) } else { CONFIG.clone() };
+        let mut config = Resolved { node_name: self.name.clone(), server: self.server, ..common };
+        match number % 4 {
+            0 => config.dns_config.max_stale = Duration::from_secs(3),
+            2 => config.dns_config.allow_stale = false,
+            _ => {}
+        }
         config.addresses.advertise = self.ip;
         config.http_config.session_ttl_exact = self.session_ttl_exact;
         Facts::new(self.id, config)
@@ -241,14 +263,14 @@ impl Node {
         }
     }
 
-    fn owned_settings(&self, node: CatalogNode) -> Settings {
+    fn owned_settings(&self, node: CatalogNode, config: &Resolved) -> Settings {
         let local = LocalOptions {
             persist: true,
             unix_ms_at_zero: EPOCH_MS.saturating_sub(self.clock.start / 1_000_000),
             boot: "one".to_owned(),
             ..LocalOptions::default()
         };
-        Settings { node, local, sync: SyncOptions::default(), services: Vec::new(), checks: Vec::new() }
+        Settings { node, local, sync: SyncOptions::default(), services: config.services.clone(), checks: Vec::new() }
     }
 
     /// The time on this node's clock.

@@ -3,28 +3,32 @@
 use super::bug;
 use super::host::Given;
 use super::node::Process;
+use super::stream::Pipes;
 use super::task::{Awaited, End, Origin};
+use super::tls;
 use super::world::{Happening, MS, SECOND, World};
-use crate::forward;
-use crate::rpc::{self, AskedPart, Failed, Forwarded, Submission};
-use crate::unserved::Unserved;
+use crate::forward::{self, views};
+use crate::rpc::{self, AskedCertificate, AskedPart, Failed, Forwarded, Submission};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 
 /// As `runtime/rpc/client.rs`.
-const CONNECT_TIMEOUT: u64 = 1_500 * MS;
+pub(super) const CONNECT_TIMEOUT: u64 = 1_500 * MS;
 /// Time of silence after which a connection counts as dead.
 const KEEP_ALIVE: u64 = 10 * SECOND;
 /// Pause before TCP sends again.
-const RESEND: u64 = 400 * MS;
+pub(super) const RESEND: u64 = 400 * MS;
 
-/// A request, encoded as on the network, except for that of a part of the catalog.
-#[derive(Clone, Debug)]
+/// A request, encoded as on the network, or as a value.
 pub(super) enum Request {
     Call(Bytes),
     Submit(Bytes),
     Part(AskedPart),
+    Versioned { path: &'static str, body: Bytes },
+    Subscribe { token: String, pipes: Pipes },
+    Certificate(AskedCertificate),
 }
 
 /// An agent that waits for an answer: its process, and the number of its request.
@@ -33,6 +37,10 @@ pub(super) struct Asker {
     pub(super) node: usize,
     pub(super) life: u64,
     pub(super) id: u64,
+}
+
+fn response(result: Result<Bytes, impl Display>) -> End {
+    result.map_or_else(|error| End::Refusal(error.to_string()), End::Response)
 }
 
 impl World {
@@ -86,26 +94,40 @@ impl World {
 
     /// A request arrives.
     pub(super) fn asked(&mut self, node: usize, asker: Asker, request: Request) {
+        let (origin, caller) = (Origin::Remote(asker), self.nodes[asker.node].name.clone());
         match request {
+            Request::Certificate(request) => {
+                self.spawn(node, origin, async move |desk| response(tls::sign(&desk, &request)))
+            }
+            _ if !self.handshake(asker.node, node) => self.respond(node, asker, Err(Failed::NotSent)),
             Request::Call(bytes) => self.decoded(node, asker, &bytes, |world, forwarded: Forwarded| {
-                world.spawn(node, Origin::Remote(asker), async move |desk| {
+                world.spawn(node, origin, async move |desk| {
                     End::Response(rpc::encode(&forward::serve_forwarded(&*desk, forwarded).await))
                 });
             }),
-            Request::Submit(bytes) => self.decoded(node, asker, &bytes, |world, submission: Submission| {
-                world.spawn(node, Origin::Remote(asker), async move |desk| {
-                    End::Response(rpc::encode(&forward::submit_forwarded(&*desk, submission).await))
-                });
+            Request::Submit(bytes) => {
+                self.decoded(node, asker, &bytes, |world, (submission, token): (Submission, String)| {
+                    world.spawn(node, origin, async move |desk| {
+                        End::Response(rpc::encode(
+                            &forward::submit_forwarded(&*desk, Submission { token, ..submission }).await,
+                        ))
+                    });
+                })
+            }
+            Request::Part(request) => self.spawn(node, origin, async move |desk| {
+                let rows = forward::serve_part(&*desk, &caller, &request).await;
+                response(rows.map(|rows| rpc::write_part(&rows, request.known)))
             }),
-            Request::Part(asked) => {
-                let Some(process) = self.running(node) else { return };
-                let view = &process.view;
-                let response = if view.caught_up {
-                    Ok(rpc::write_part(&view.store.part(&asked.scope), asked.known))
-                } else {
-                    Err(Failed::Refused(Unserved::NotCaughtUp.to_string()))
-                };
-                self.respond(node, asker, response);
+            Request::Versioned { path, body } => {
+                self.spawn(node, origin, async move |desk| response(views::serve(&*desk, &caller, path, &body).await));
+            }
+            Request::Subscribe { token, pipes } => {
+                let client = self.nodes[asker.node].ip;
+                self.spawn(node, Origin::Own, async move |desk| {
+                    views::subscription(&*desk, &token, pipes.accept(&desk, client)).await;
+                    End::Nothing
+                });
+                self.respond(node, asker, Ok(Bytes::new()));
             }
         }
     }

@@ -58,11 +58,18 @@ impl Plan {
         // With half of the seeds, servers that lag behind are sent a snapshot at once.
         let trailing_entries = if self.seed.is_multiple_of(2) { 0 } else { Config::default().trailing_entries };
         let consensus = Config { log_bytes_max: LOG_BYTES_MAX, trailing_entries, ..setup.consensus };
-        let mut world = World::started(Setup { bug: self.bug, consensus, session_ttl_exact, ..setup });
+        let setup = Setup { bug: self.bug, consensus, session_ttl_exact, ..setup };
+        // Four seeds of seven, a period that is independent of the other choices here.
+        let mut world = if self.seed % 7 >= 3 { World::production(setup) } else { World::started(setup) };
         world.supervised = true;
         world.install_time = if self.seed.is_multiple_of(3) { 0 } else { INSTALL_TIME };
         let mut storm = Storm::new(self.seed, world, Vec::new());
         storm.world.run_until(30 * SECOND, |world| world.leader().is_some());
+        if storm.world.production {
+            // Client agents get their certificates.
+            storm.world.run(2 * SECOND);
+        }
+        storm.world.start_discovery();
         for node in 0..self.servers + self.clients {
             storm.register(node);
         }
@@ -152,7 +159,7 @@ impl Storm {
     /// Registers a service with a passing check on a node.
     fn register(&mut self, node: usize) {
         let body = format!(r#"{{"Name":"web","ID":"web-{node}","Port":80,"Check":{{"TTL":"1h","Status":"passing"}}}}"#);
-        self.world.call(node, Method::Put, "/v1/agent/service/register", &body);
+        self.world.put_as("web", node, "/v1/agent/service/register", &body);
     }
 
     fn rage(&mut self, span: u64) {
@@ -224,7 +231,7 @@ impl Storm {
         answers.next().unwrap_or(0)
     }
 
-    fn work_on_services(&mut self, node: usize) -> usize {
+    pub(super) fn work_on_services(&mut self, node: usize) -> usize {
         let extra = self.rng.below(3);
         let (target, body) = match self.rng.below(6) {
             0 | 1 => {
@@ -237,7 +244,7 @@ impl Storm {
             4 => (format!("/v1/agent/check/warn/service:web-{node}"), String::new()),
             _ => (format!("/v1/agent/check/fail/service:web-{node}"), String::new()),
         };
-        self.world.call(node, Method::Put, &target, &body)
+        self.world.put_as(if target.contains("/check/") { "web" } else { "extra" }, node, &target, &body)
     }
 
     /// Empties the log store of a server that refuses to run with the damage, as an operator would.

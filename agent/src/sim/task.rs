@@ -2,7 +2,9 @@
 
 use super::bug;
 use super::call::Message;
-use super::host::{Ask, Desk, Given};
+use super::discovery::ProbeResult;
+use super::host::{Ask, Desk, Given, lock};
+use super::node::unix_ms;
 use super::rpc::Asker;
 use super::world::{Happening, MS, World};
 use crate::call::{Act, Call, Reply};
@@ -16,9 +18,10 @@ use crate::runtime::mailbox::Lane;
 use crate::time::Instant;
 use bytes::Bytes;
 use lictor_catalog::Index;
+use std::collections::BTreeSet;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Waker};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 /// For which caller a task works.
@@ -36,7 +39,10 @@ pub(super) enum Origin {
 pub(super) enum End {
     Reply(Reply),
     Response(Bytes),
+    Refusal(String),
     Event(Box<Event>),
+    /// The result of the probe with this number.
+    Probe(usize, ProbeResult),
     Nothing,
 }
 
@@ -44,6 +50,21 @@ pub(super) enum End {
 pub(super) struct Task {
     pub(super) origin: Origin,
     future: Pin<Box<dyn Future<Output = End> + Send>>,
+    waker: Waker,
+}
+
+/// The tasks of a process that are to be polled.
+pub(super) type Woken = Arc<Mutex<BTreeSet<u64>>>;
+
+struct TaskWaker {
+    woken: Woken,
+    task: u64,
+}
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<Self>) {
+        lock(&self.woken).insert(self.task);
+    }
 }
 
 /// A request that a task waits for.
@@ -67,7 +88,7 @@ pub(super) enum Awaited {
     },
 }
 
-fn nanos(span: Duration) -> u64 {
+pub(super) fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
@@ -80,8 +101,17 @@ impl World {
         let Some(process) = self.running(node) else { return };
         let future = Box::pin(task(Arc::clone(&process.desk)));
         let number = process.desk.number();
-        process.tasks.insert(number, Task { origin, future });
-        self.poll(node, number);
+        let waker = Waker::from(Arc::new(TaskWaker { woken: Arc::clone(&process.woken), task: number }));
+        waker.wake_by_ref();
+        process.tasks.insert(number, Task { origin, future, waker });
+        self.poll_woken(node);
+    }
+
+    /// Polls tasks until none is woken.
+    pub(super) fn poll_woken(&mut self, node: usize) {
+        while let Some(task) = self.process(node).and_then(|process| lock(&process.woken).pop_first()) {
+            self.poll(node, task);
+        }
     }
 
     /// Answers a client.
@@ -94,14 +124,17 @@ impl World {
 
     fn poll(&mut self, node: usize, number: u64) {
         let now = self.nodes[node].local_now(self.now);
+        let unix_ms = unix_ms(self.now);
         let Some(process) = self.running(node) else { return };
         let Some(mut task) = process.tasks.remove(&number) else { return };
-        process.desk.show(now, &process.view, &process.local);
-        let polled = task.future.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        process.desk.show(now, unix_ms, process);
+        let polled = task.future.as_mut().poll(&mut Context::from_waker(&task.waker));
         let (asked, told, origin) = (process.desk.asked(), process.desk.told(), task.origin);
         if polled.is_pending() {
             process.tasks.insert(number, task);
         }
+        let outbox = process.desk.outbox.clone();
+        self.send_frames(node, &outbox);
         for event in told {
             self.take(node, Lane::Probes, event);
         }
@@ -117,6 +150,8 @@ impl World {
         match (origin, end) {
             (Origin::Client(op), End::Reply(reply)) => self.client_answered(op, reply),
             (Origin::Remote(asker), End::Response(response)) => self.respond(node, asker, Ok(response)),
+            (Origin::Remote(asker), End::Refusal(why)) => self.respond(node, asker, Err(Failed::Refused(why))),
+            (_, End::Probe(number, result)) => self.probe_ended(number, result),
             (_, End::Event(event)) => {
                 let event = match *event {
                     Event::Pushed { ticket, result } => {
@@ -186,9 +221,10 @@ impl World {
     /// Passes a result to the task that waits for it. A late one is dropped.
     pub(super) fn give(&mut self, node: usize, id: u64, given: Given) {
         let Some(process) = self.running(node) else { return };
-        let Some(asked) = process.asks.remove(&id) else { return };
-        process.desk.give(id, given);
-        self.poll(node, asked.task);
+        if process.asks.remove(&id).is_some() {
+            process.desk.give(id, given);
+            self.poll_woken(node);
+        }
     }
 
     fn waiting(&mut self, node: usize, so: impl Fn(&Awaited) -> bool) -> Vec<u64> {

@@ -3,12 +3,14 @@
 use super::bug::{self, Bug};
 use super::call::Message;
 use super::clock::Clock;
+use super::discovery::Discovery;
 use super::disk::ByteDisk;
 use super::history::{Op, Seen, Sight};
 use super::logs::Logs;
 use super::net::Net;
 use super::node::{Node, Process};
 use super::rpc::{Asker, Request};
+use super::stream::Pipe;
 use super::task::Origin;
 use super::trace::Trace;
 use crate::agent::TURN_INTERVAL_MAX;
@@ -22,6 +24,7 @@ use crate::runtime::mailbox::Lane;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1_000 * MS;
@@ -102,6 +105,11 @@ pub(super) enum Happening {
         dial: u64,
         body: Bytes,
     },
+    /// A frame of a stream arrives.
+    Frame {
+        from: usize,
+        pipe: Pipe,
+    },
     /// An unreachable peer may be tried again.
     Rest(consensus::EngineId),
     /// Starts a process if none is running then.
@@ -125,6 +133,9 @@ pub struct World {
     /// Maximum time to install a state sent by the leader, in ns.
     pub install_time: u64,
     pub(super) setup: Setup,
+    /// Whether ACLs and certificates are in use.
+    pub(super) production: bool,
+    pub(super) discovery: Discovery,
     seq: u64,
     queue: BTreeMap<(u64, u64), (usize, u64, Happening)>,
     pub(super) leaders_seen: BTreeSet<(usize, u64, u64)>,
@@ -155,6 +166,8 @@ impl World {
             supervised: false,
             sync_time: (MS / 2, 4 * MS),
             install_time: 0,
+            production: false,
+            discovery: Discovery::new(setup.seed),
             setup,
             seq: 0,
             queue: BTreeMap::new(),
@@ -223,6 +236,7 @@ impl World {
                 continue;
             }
             self.happen(node, what);
+            self.tick_discovery();
         }
         self.now = self.now.max(until);
     }
@@ -265,6 +279,7 @@ impl World {
             Happening::Abandoned(asker) => self.abandon(node, Origin::Remote(asker)),
             Happening::Due { id } => self.due(node, id),
             Happening::Dialled { from, life, dial, body } => self.dialled(node, (from, life, dial), body),
+            Happening::Frame { from, pipe } => self.frame(node, from, pipe),
             Happening::Rest(peer) => self.rested(node, peer),
         }
     }
@@ -330,7 +345,8 @@ impl World {
             return;
         }
         self.trace.mix(&[now, node as u64, 100]);
-        if let Err(problem) = self.nodes[node].start(now, rng, &mut self.logs, node) {
+        let facts = self.nodes[node].facts(node, self.production);
+        if let Err(problem) = self.nodes[node].start(facts, now, rng, &mut self.logs, node) {
             self.trace.text(&problem);
             self.see(node, Sight::Dead(problem));
             if self.supervised {
@@ -342,6 +358,7 @@ impl World {
             self.see(node, Sight::Cluster(cluster));
         }
         self.next_turn(node);
+        self.start_tasks(node);
         let (remembered, named) = (self.nodes[node].peers.clone(), self.named(node));
         self.join_through(node, &remembered, 8);
         self.join_through(node, &named, 0);
@@ -367,8 +384,11 @@ impl World {
             let mut rng = self.rng.split();
             self.nodes[node].disk.crash(&mut rng);
         }
+        let outbox = process.as_ref().filter(|_| !power).map(|process| Arc::clone(&process.desk.outbox));
         // Dropped only now: a log store that is closed normally writes and syncs once more.
         drop(process);
+        // The kernel closes the streams of a killed process.
+        outbox.iter().for_each(|outbox| self.send_frames(node, outbox));
         self.nodes[node].paused_until = 0;
     }
 
@@ -389,6 +409,7 @@ impl World {
         node.disk.wipe();
         node.records.clear();
         node.peers.clear();
+        node.cache_file = Arc::default();
         (node.id, node.starts) = (id, 0);
     }
 
@@ -448,6 +469,7 @@ impl World {
 
     pub(super) fn ended(&mut self, node: usize, why: String) {
         self.see(node, Sight::Ended(why));
+        self.stop_tasks(node);
         self.crash(node, false);
         if self.supervised {
             self.start_later(node, 2 * SECOND);
@@ -478,6 +500,7 @@ fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng)
         wanted: true,
         process: None,
         bug: setup.bug,
+        cache_file: Arc::default(),
     }
 }
 
@@ -504,6 +527,7 @@ impl Happening {
             Self::Rest(_) => 16,
             Self::Start => 17,
             Self::Respond { .. } => 18,
+            Self::Frame { .. } => 19,
         }
     }
 }

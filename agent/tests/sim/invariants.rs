@@ -32,6 +32,11 @@ hold! {
     locks
     holders
     indexes
+    checks
+    answers
+    revoked
+    registered
+    background
     endings
     progress
     failover

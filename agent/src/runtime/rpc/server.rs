@@ -5,7 +5,7 @@ use crate::consensus::bootstrap::Message as BootstrapMessage;
 use crate::consensus::{EngineId, Envelope};
 use crate::event::Event;
 use crate::forward::views::{self, RequestError};
-use crate::forward::{self, Host as _, NotEnrolled};
+use crate::forward::{self, Host as _, NotEnrolled, PartError};
 use crate::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
 use crate::rpc::{
     self, AskedPart, AskedSettings, AskedToSave, CALL_MAX, ENVELOPE_MAX, Failed, Forwarded, Hello, Paths, Saved,
@@ -19,14 +19,12 @@ use crate::runtime::pieces::Pieces;
 use crate::runtime::silence::unless_silent;
 use crate::runtime::tls::{Tls, Trusted};
 use crate::unserved::Unserved;
-use crate::view::View;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use lictor_catalog::Store;
 use lictor_catalog::store::Restore;
 use std::convert::Infallible;
 use std::pin::pin;
@@ -43,8 +41,6 @@ const STREAMS_MAX: u32 = 16_384;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Maximum time until a connection has passed the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum time to ask a majority what is committed.
-const CURRENT_TIMEOUT: Duration = Duration::from_millis(800);
 /// Maximum size of a message that holds neither a call nor a command, in bytes.
 const MESSAGE_MAX: usize = 4096;
 
@@ -153,31 +149,8 @@ async fn answer(request: Request<Incoming>, dispatcher: &Arc<Dispatcher>, greete
         "/submit" => submit(message(body, CALL_MAX).await.map(|told| (told, String::new())), dispatcher).await,
         "/submit/2" => submit(message(body, CALL_MAX).await, dispatcher).await,
         "/identify" => message(body, MESSAGE_MAX).await.map(|secret: String| identify(&secret, dispatcher)),
-        "/part" => {
-            let asked = message(body, MESSAGE_MAX).await.map(|scope| AskedPart::without_token(scope, None));
-            asked.map(|asked| part(dispatcher.view(), &asked, dispatcher, greeted, Store::in_first_layout))
-        }
-        "/part/2" => {
-            let asked = message(body, MESSAGE_MAX).await.map(|scope| AskedPart::without_token(scope, None));
-            asked.map(|asked| part(dispatcher.view(), &asked, dispatcher, greeted, |part| part))
-        }
-        "/part/changed" => {
-            let asked = message(body, MESSAGE_MAX).await;
-            let asked = asked.map(|(scope, known)| AskedPart::without_token(scope, Some(known)));
-            asked.map(|asked| part(dispatcher.view(), &asked, dispatcher, greeted, |part| part))
-        }
-        "/part/3" => message(body, MESSAGE_MAX)
-            .await
-            .map(|asked| part(dispatcher.view(), &asked, dispatcher, greeted, |part| part)),
-        "/part/current" => {
-            match (
-                message(body, MESSAGE_MAX).await,
-                forward::current(&**dispatcher, dispatcher.now() + CURRENT_TIMEOUT).await,
-            ) {
-                (Ok(asked), Ok(view)) => Ok(part(view, &asked, dispatcher, greeted, |part| part)),
-                (Ok(_), Err(why)) => Ok(reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string())),
-                (Err(bad), _) => Err(bad),
-            }
+        "/part" | "/part/2" | "/part/changed" | "/part/3" | "/part/current" => {
+            part(&path, body, dispatcher, greeted).await
         }
         "/follow" => follow::feed(body, dispatcher).await.map(|news| Response::new(Either::Right(news))),
         SUBSCRIBE => subscription::serve(body, dispatcher).await.map(|updates| Response::new(Either::Right(updates))),
@@ -291,22 +264,28 @@ async fn save(told: Result<(AskedToSave, String), BadBody>, dispatcher: &Dispatc
 }
 
 /// The rows of a part that the caller may see, or nothing if it knows them by their fingerprint.
-fn part(
-    view: Arc<View>,
-    asked: &AskedPart,
+async fn part(
+    path: &str,
+    body: Incoming,
     dispatcher: &Dispatcher,
     greeted: &OnceLock<Hello>,
-    layout: fn(Store) -> Store,
-) -> Answer {
+) -> Result<Answer, BadBody> {
+    let asked = match path {
+        "/part" | "/part/2" => AskedPart::without_token(message(body, MESSAGE_MAX).await?, None),
+        "/part/changed" => {
+            let (scope, known) = message(body, MESSAGE_MAX).await?;
+            AskedPart::without_token(scope, Some(known))
+        }
+        _ => AskedPart { current: path == "/part/current", ..message(body, MESSAGE_MAX).await? },
+    };
     dispatcher.handle.meter.count(Figure::RpcRequest, 1);
-    if !view.caught_up {
-        return reply(StatusCode::SERVICE_UNAVAILABLE, Unserved::NotCaughtUp.to_string());
-    }
     let caller = greeted.get().map_or("", |hello| &hello.name);
-    match forward::seen_by_agent(dispatcher, &view, caller, asked) {
-        Ok(part) => reply(StatusCode::OK, rpc::write_part(&layout(part), asked.known)),
-        Err(stranger) => reply(StatusCode::FORBIDDEN, stranger.to_string()),
-    }
+    Ok(match forward::serve_part(dispatcher, caller, &asked).await {
+        Ok(part) if path == "/part" => reply(StatusCode::OK, rpc::write_part(&part.in_first_layout(), None)),
+        Ok(part) => reply(StatusCode::OK, rpc::write_part(&part, asked.known)),
+        Err(PartError::Unserved(why)) => reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+        Err(PartError::Token(why)) => reply(StatusCode::FORBIDDEN, why.to_string()),
+    })
 }
 
 /// The first frame names the sending and the receiving engine. Messages for another engine are refused: the sender

@@ -1,7 +1,10 @@
 //! The invariants of every storm, one file each. The tests and `examples/simulate.rs` check the same ones.
 
 mod acknowledged;
+mod answers;
+mod background;
 mod catalog;
+mod checks;
 mod cluster;
 mod completeness;
 mod critical;
@@ -16,6 +19,8 @@ mod matching;
 mod membership;
 mod once;
 mod progress;
+mod registered;
+mod revoked;
 mod stale;
 mod state_machine;
 mod waiters;
@@ -39,19 +44,29 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "state_machine", check: state_machine::check },
     Invariant { name: "acknowledged", check: acknowledged::check },
     Invariant { name: "once", check: once::check },
-    Invariant { name: "linearizable", check: linearizable::check },
-    Invariant { name: "stale", check: stale::check },
-    Invariant { name: "locks", check: locks::check },
-    Invariant { name: "holders", check: holders::check },
+    Invariant { name: "linearizable", check: |storm| unless_restored(storm, linearizable::check) },
+    Invariant { name: "stale", check: |storm| unless_restored(storm, stale::check) },
+    Invariant { name: "locks", check: |storm| unless_restored(storm, locks::check) },
+    Invariant { name: "holders", check: |storm| unless_restored(storm, holders::check) },
     Invariant { name: "indexes", check: indexes::check },
+    Invariant { name: "checks", check: checks::check },
+    Invariant { name: "answers", check: answers::check },
+    Invariant { name: "revoked", check: revoked::check },
+    Invariant { name: "registered", check: registered::check },
+    Invariant { name: "background", check: background::check },
     Invariant { name: "endings", check: endings::check },
     Invariant { name: "progress", check: progress::check },
-    Invariant { name: "failover", check: failover::check },
-    Invariant { name: "waiters", check: waiters::check },
+    Invariant { name: "failover", check: |storm| unless_restored(storm, failover::check) },
+    Invariant { name: "waiters", check: |storm| unless_restored(storm, waiters::check) },
     Invariant { name: "membership", check: membership::check },
     Invariant { name: "catalog", check: catalog::check },
     Invariant { name: "critical", check: critical::check },
 ];
+
+/// A restore takes keys and sessions back in time on purpose.
+fn unless_restored(storm: &Storm, check: fn(&Storm) -> Result<(), String>) -> Result<(), String> {
+    if storm.world.discovery.has_restored() { Ok(()) } else { check(storm) }
+}
 
 /// Every violated invariant with its description.
 #[must_use]
