@@ -232,6 +232,12 @@ fn envelopes_of_the_old_cluster_do_not_disturb_a_recovery_that_the_disk_delays()
             world.crash(*at, true);
         }
         world.run(30 * SECOND);
+        // Gossip may have spent the other survivor's new tags on dead members; the next full exchange brings them.
+        let knows_both = |world: &World| {
+            let members = &world.process(first).expect("it runs").local.members;
+            members.iter().any(|member| member.id == world.nodes[other].id && member.tags.contains_key("log_end"))
+        };
+        assert!(world.run_until(120 * SECOND, knows_both), "seed {seed}");
         let shown = ask(&mut world, first, Method::Get, "/v1/operator/raft/recover");
         let shown: serde_json::Value = serde_json::from_slice(&shown.body).expect("a prospect");
         let code = shown["Confirm"].as_str().expect("a code");

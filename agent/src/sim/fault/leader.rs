@@ -13,8 +13,8 @@ fn repair(storm: &mut Storm) -> Option<(usize, usize)> {
     let slowest = storm.wanted().map(|(_, node)| node.consensus.multiplier).max()?;
     storm.healthy().then(|| storm.world.run(u64::from(slowest) * 600 * MS))?;
     let leader = storm.world.leader()?;
-    // Uses up the sync failures that earlier faults have armed.
-    put(&mut storm.world, leader, "probe");
+    // Uses up the sync failures that earlier faults have armed. It also gives the key an index of its own.
+    put(&mut storm.world, leader, "watched");
     storm.world.run(SECOND / 2);
     let mut followers = storm.machines(true);
     followers.retain(|server| *server != leader);
