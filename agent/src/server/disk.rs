@@ -42,6 +42,11 @@ impl DiskMonitor {
         self.failed_ticks.is_some()
     }
 
+    /// Whether a new batch would queue behind one that has failed.
+    pub(super) const fn is_blocked(&self) -> bool {
+        self.has_failed() && self.pending.is_some()
+    }
+
     /// Whether pending writes should stop waiting for it.
     pub(super) fn is_overdue(&self) -> bool {
         self.failed_ticks.is_some_and(|ticks| ticks >= GRACE_TICKS)

@@ -422,8 +422,12 @@ impl Replica {
             effects.extend(before.map(|(_, store)| Effect::Retire(store)));
             state = Some(store);
         }
-        self.disk.submit(ready.batch.0);
-        effects.push(Effect::Store(Job { batch: ready.batch.0, writes: ready.store, sync: ready.sync, state }));
+        // Each heartbeat yields an empty batch, which must not pile up. A later batch reports it as stored.
+        let empty = ready.store.is_empty() && !ready.sync && ready.then == 0;
+        if !(empty && self.disk.is_blocked()) {
+            self.disk.submit(ready.batch.0);
+            effects.push(Effect::Store(Job { batch: ready.batch.0, writes: ready.store, sync: ready.sync, state }));
+        }
         let mut upto = None;
         for committed in ready.apply {
             upto = Some(committed.index());

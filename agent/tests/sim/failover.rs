@@ -71,7 +71,8 @@ fn a_leader_with_a_full_or_stalled_disk_is_replaced_and_rejoins() {
         assert!(error.starts_with(&format!("outcome unknown: the disk of server server-{leader} ")), "{error}");
         assert_eq!(put(&mut world, leader, "new"), "true");
         assert!(world.now < failed + 5 * SECOND);
-        world.run(3 * SECOND);
+        // Once for long enough to reach the limits of the queues.
+        world.run(if seed == 2 { 400 * SECOND } else { 3 * SECOND });
         assert_eq!(unhealthy(&world), [leader]);
         assert_eq!(value(&mut world, leader, "key").as_deref(), Some("new"));
         disk.fill(false);

@@ -8,6 +8,9 @@ use bytes::Bytes;
 use raft::eraftpb as pb;
 use raft::{GetEntriesContext, StateRole};
 
+/// Number of batches that wait for the disk, beyond which those without writes are not queued.
+const QUEUED_MAX: usize = 4096;
+
 impl Raft {
     pub(super) fn turn(&mut self) -> Option<Ready> {
         if !self.node.has_ready() && !self.can_hand_out() && self.compaction.is_none() {
@@ -23,6 +26,10 @@ impl Raft {
         self.hand_out(&mut turn);
         self.take_compaction(&mut turn);
         self.forget(&mut turn);
+        if self.queued.len() >= QUEUED_MAX && turn.store.is_empty() && !turn.sync {
+            // Heartbeats would pile up behind a full disk. What waits for it is dropped, as a network would.
+            return Some(turn);
+        }
         turn.then = queued.envelopes.len();
         queued.sync = turn.sync;
         queued.vote = self.written;
