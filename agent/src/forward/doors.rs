@@ -65,8 +65,9 @@ pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Ar
         return Ok(known);
     }
     if host.facts().config.server {
-        // A server that cannot apply the log, as with a full disk, would never learn that a token was deleted.
-        if let Some(leader) = view.leader_ahead(host.now())
+        // A server that is catching up, or has a full disk, does not know which tokens were deleted.
+        let starting = view.leader.as_ref().filter(|_| !view.caught_up).map(|leader| leader.rpc);
+        if let Some(leader) = starting.or_else(|| view.leader_ahead(host.now()))
             && let Some((response, Duration::ZERO)) = Box::pin(freshest_identity(host, vec![leader], secret)).await
         {
             return response.map(|identified| Arc::new(identified.into()));

@@ -84,7 +84,8 @@ async fn fetched<H: Host>(host: &H, asked: &AskedPart) -> Option<Option<Store>> 
 
 /// The catalog's rows of this node, unless they are those that are known.
 async fn changed<H: Host>(host: &H, asked: &AskedPart) -> Option<Fetched> {
-    if host.facts().config.server {
+    // A server with a full disk cannot become current, so it asks the others as a client agent does.
+    if host.facts().config.server && host.view().leader_ahead(host.now()).is_none() {
         let view = current(host, host.now() + PART_TIMEOUT).await.ok()?;
         return view.caught_up.then(|| Fetched::Rows(Box::new(view.store.clone())));
     }

@@ -190,7 +190,7 @@ async fn respond<H: Host>(host: &H, token: &str, request: Request) -> Option<(u6
 async fn next_change<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> Option<Response> {
     let AskedToFollow { scope, known } = watch;
     let acl = host.speakers().config();
-    let timeout = if acl.enabled { acl.ttl.min(acl.role_ttl).max(REEVALUATE_MIN) } else { REEVALUATE };
+    let timeout = if acl.enabled { acl.ttl.max(REEVALUATE_MIN) } else { REEVALUATE };
     let mut view = Some(host.view()).filter(|view| view.caught_up)?;
     loop {
         let Ok(may) = doors::reader(host, &view, scope, token) else {

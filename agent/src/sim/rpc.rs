@@ -16,8 +16,8 @@ use std::net::{IpAddr, SocketAddr};
 
 /// As `runtime/rpc/client.rs`.
 pub(super) const CONNECT_TIMEOUT: u64 = 1_500 * MS;
-/// Time of silence after which a connection counts as dead.
-const KEEP_ALIVE: u64 = 10 * SECOND;
+/// The interval of pings on a connection, and their timeout.
+const KEEP_ALIVE: u64 = 3 * SECOND;
 /// Pause before TCP sends again.
 pub(super) const RESEND: u64 = 400 * MS;
 
@@ -57,24 +57,38 @@ impl World {
         let target = self.owner(to.ip());
         let way = self.net.way(&mut self.rng) + if self.net.lost(&mut self.rng) { 200 * MS } else { 0 };
         let (now, life) = (self.now, self.nodes[node].life);
-        // Across a partition a new connection fails, while a request on an existing one is lost.
+        // Across a partition a new connection fails, while TCP repeats a request on an existing one.
         let stood = self.rng.below(2) == 0;
         let refusal = target.and_then(|target| self.not_admitted(node, target));
-        let open = target.filter(|target| self.net.reaches(node, *target));
         let answered = |answer| Happening::Answered { id, answer };
-        match (refusal, open) {
+        match (refusal, target) {
             (Some(reason), _) => self.at(now + 2 * way, node, answered(Err(Failed::Refused(reason)))),
-            (None, Some(target)) => {
-                let asker = Asker { node, life, id };
-                self.at_any(now + way, target, Happening::Asked { asker, request });
-                self.at(now + KEEP_ALIVE.min(timeout), node, Happening::KeepAlive { id });
+            (None, Some(target)) if self.net.reaches(node, target) => {
+                self.at_any(now + way, target, Happening::Asked { asker: Asker { node, life, id }, request });
             }
-            (None, None) if target.is_some() && stood => {
-                self.at(now + KEEP_ALIVE.min(timeout), node, answered(Err(Failed::Lost)));
-            }
-            (None, None) => self.at(now + CONNECT_TIMEOUT, node, answered(Err(Failed::NotSent))),
+            (None, Some(_)) if stood => self.at(now + RESEND, node, Happening::Resend { id, request }),
+            (None, _) => self.at(now + CONNECT_TIMEOUT, node, answered(Err(Failed::NotSent))),
         }
+        self.at(now + KEEP_ALIVE, node, Happening::KeepAlive { id, unanswered: false });
         self.at(now + timeout, node, answered(Err(Failed::Lost)));
+    }
+
+    /// The node and process that a request still waits for.
+    fn peer(&self, node: usize, id: u64) -> Option<(usize, u64)> {
+        match self.process(node)?.asks.get(&id)?.awaited {
+            Awaited::Remote { to, life } => Some((to, life)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn resend(&mut self, node: usize, id: u64, request: Request) {
+        let Some((to, life)) = self.peer(node, id) else { return };
+        if self.net.reaches(node, to) {
+            let (way, asker) = (self.net.way(&mut self.rng), Asker { node, life: self.nodes[node].life, id });
+            self.at_life(self.now + way, to, life, Happening::Asked { asker, request });
+        } else {
+            self.at(self.now + RESEND, node, Happening::Resend { id, request });
+        }
     }
 
     fn not_admitted(&self, node: usize, target: usize) -> Option<String> {
@@ -161,12 +175,14 @@ impl World {
         self.give(node, id, Given::Remote(answer));
     }
 
-    pub(super) fn keep_alive(&mut self, node: usize, id: u64) {
-        let asked = self.running(node).and_then(|process| process.asks.get(&id));
-        let Some(Awaited::Remote { to, life }) = asked.map(|asked| asked.awaited) else { return };
+    pub(super) fn keep_alive(&mut self, node: usize, id: u64, unanswered: bool) {
+        let Some((to, life)) = self.peer(node, id) else { return };
         let stands = self.nodes.get(to).is_some_and(|target| target.life == life && target.process.is_some());
-        if stands && self.net.reaches(node, to) && self.net.reaches(to, node) {
-            self.at(self.now + KEEP_ALIVE, node, Happening::KeepAlive { id });
+        let reachable = self.net.reaches(node, to) && self.net.reaches(to, node);
+        // A ping is reset at once by a machine whose process is gone, and times out in a partition.
+        let alive = if reachable { stands } else { !unanswered };
+        if alive {
+            self.at(self.now + KEEP_ALIVE, node, Happening::KeepAlive { id, unanswered: !reachable });
         } else {
             self.answered(node, id, Err(Failed::Lost));
         }

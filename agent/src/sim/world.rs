@@ -94,6 +94,13 @@ pub(super) enum Happening {
     /// Checks whether the connection of a call is still alive.
     KeepAlive {
         id: u64,
+        /// Whether the previous ping met a partition.
+        unanswered: bool,
+    },
+    /// TCP repeats a request that a partition has held up.
+    Resend {
+        id: u64,
+        request: Request,
     },
     /// The time for a task's request is over.
     Due {
@@ -275,7 +282,8 @@ impl World {
             Happening::Asked { asker, request } => self.asked(node, asker, request),
             Happening::Answered { id, answer } => self.answered(node, id, answer),
             Happening::Respond { asker, response } => self.respond(node, asker, response),
-            Happening::KeepAlive { id } => self.keep_alive(node, id),
+            Happening::KeepAlive { id, unanswered } => self.keep_alive(node, id, unanswered),
+            Happening::Resend { id, request } => self.resend(node, id, request),
             Happening::Abandoned(asker) => self.abandon(node, Origin::Remote(asker)),
             Happening::Due { id } => self.due(node, id),
             Happening::Dialled { from, life, dial, body } => self.dialled(node, (from, life, dial), body),
@@ -528,6 +536,7 @@ impl Happening {
             Self::Start => 17,
             Self::Respond { .. } => 18,
             Self::Frame { .. } => 19,
+            Self::Resend { .. } => 20,
         }
     }
 }
