@@ -3,6 +3,7 @@
 pub mod acl;
 pub mod agent;
 pub mod archive;
+mod backoff;
 pub mod ca;
 pub mod call;
 pub mod cause;

@@ -40,7 +40,7 @@ pub struct View {
 }
 
 /// Age from which a view is outdated: longer than an election takes.
-const OUTDATED_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const OUTDATED_AFTER: Duration = Duration::from_secs(2);
 
 impl View {
     /// How long ago nothing was missing in it. A leader with a lease misses nothing.

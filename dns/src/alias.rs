@@ -8,12 +8,13 @@ use crate::message::Question;
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::points_to;
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, select};
 use hickory_proto::rr::{Name, RData};
 use lictor_catalog::Store;
 use lictor_catalog::store::Scope;
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::pin::pin;
 
 /// Maximum number of names that are fetched for one response. Further SRV targets get their addresses in later responses.
 const FETCHES_MAX: usize = 64;
@@ -78,7 +79,18 @@ impl<'a> Draft<'a> {
     }
 
     /// Resolves all aliases. Fails if the answer section would end in a bare CNAME, which clients take for "no address".
-    pub(crate) async fn fetch<S: Source>(&mut self, source: &S) -> Result<(), Unavailable> {
+    /// Additional records are optional, and are left out once `timeout` completes.
+    pub(crate) async fn fetch<S: Source>(&mut self, source: &S, timeout: impl Future) -> Result<(), Unavailable> {
+        if self.aliases.iter().any(|(_, section)| *section == Section::Answer) {
+            return self.fetch_all(source).await;
+        }
+        match select(pin!(self.fetch_all(source)), pin!(timeout)).await {
+            Either::Left((result, _)) => result,
+            Either::Right(_) => Ok(()),
+        }
+    }
+
+    async fn fetch_all<S: Source>(&mut self, source: &S) -> Result<(), Unavailable> {
         let mut budget = FETCHES_MAX;
         loop {
             self.load(source);

@@ -185,7 +185,8 @@ pub(crate) fn respond_traced<S: Source>(
     }
 }
 
-/// Fetches the rows of `scope` and of the names that they point to, and writes the reply.
+/// Fetches the rows of `scope` and of the names that they point to, and writes the reply. Additional records are
+/// waited for until `additionals_timeout` completes.
 ///
 /// # Errors
 /// What recursors must be asked first.
@@ -194,6 +195,7 @@ pub async fn resolve<S: Source>(
     scope: Scope,
     settings: &Settings,
     source: &S,
+    additionals_timeout: impl Future,
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
 ) -> Result<(), Recursion> {
@@ -205,7 +207,7 @@ pub async fn resolve<S: Source>(
     if let Ok(rows) = rows {
         question.report(source, &rows);
         let mut draft = Draft::new(question, &rows, settings, now_unix, rng);
-        if draft.fetch(source).await.is_ok() {
+        if draft.fetch(source, additionals_timeout).await.is_ok() {
             let Draft { answer, stale, .. } = draft;
             question.stale = stale;
             return question.conclude(answer, settings, out);

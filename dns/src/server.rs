@@ -43,6 +43,8 @@ const FETCHES_MAX: usize = 1024;
 const RECURSIONS_MAX: usize = 1024;
 /// Timeout for fetching a part of the catalog: no resolver waits longer.
 const FETCH_TIME: Duration = Duration::from_secs(5);
+/// Timeout for the addresses of SRV targets, without which an answer is still of use.
+const ADDITIONALS_TIME: Duration = Duration::from_millis(500);
 
 /// Returns the current settings, so that a reload applies to the next question.
 pub trait CurrentSettings: Fn() -> Arc<Settings> + Send + Sync + 'static {}
@@ -203,7 +205,9 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
         };
         let mut rng = rng();
         let draw = &mut |sides| rng.below(sides);
-        let resolving = message::resolve(&mut question, scope, settings, &*self.source, draw, out);
+        // In a block, so that the time counts from the first poll.
+        let timeout = async { tokio::time::sleep(ADDITIONALS_TIME).await };
+        let resolving = message::resolve(&mut question, scope, settings, &*self.source, timeout, draw, out);
         let resolved = tokio::time::timeout(FETCH_TIME, resolving).await;
         let finished = resolved.unwrap_or_else(|_| {
             message::finish(&question, Err(Unavailable), settings, self.source.now_unix(), draw, out)

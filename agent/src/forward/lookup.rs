@@ -4,23 +4,24 @@ use super::doors;
 use super::host::Host;
 use super::parts::{Held, Parts, STALE, row_count};
 use super::rows::PART_TIMEOUT;
+use super::timing::{sleep, unless};
 use super::walk::servers;
 use crate::config::{DnsConfig, DownPolicy};
 use crate::rpc::views::{Content, Update, VIEW, ViewRequest};
 use crate::rpc::{self, AskedPart, Failed};
 use crate::time::Instant;
+use crate::view::OUTDATED_AFTER;
 use futures_util::task::AtomicWaker;
 use lictor_catalog::{Command, NodeCoordinate, Scope, Store};
 use std::net::SocketAddr;
+use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
-/// The age of a server's state from which other servers are tried.
-pub(crate) const LAGGING: Duration = Duration::from_secs(2);
-/// Maximum number of servers that are tried for one view. Their timeouts add up to less than a resolver's 5 s.
-const SERVERS_MAX: usize = 5;
+/// Maximum time for a fetch from all servers together. It leaves time to answer from the cache before a resolver gives up.
+const FETCH_TIMEOUT: Duration = Duration::from_millis(3500);
 /// Assumed for a server that has no quorum and reports no age. Only a `max_stale` that is meant as unlimited allows it.
 const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -53,6 +54,9 @@ pub struct Followed {
     has_work: AtomicBool,
     subscriber: AtomicWaker,
 }
+
+// `AtomicWaker` does not declare it, but a panic cannot leave it inconsistent.
+impl RefUnwindSafe for Followed {}
 
 impl Followed {
     pub fn parts(&self) -> MutexGuard<'_, Parts> {
@@ -96,37 +100,37 @@ impl Followed {
 
     /// Fetches a view that is at most this old, and subscribes to it. Falls back to the cache.
     pub(crate) async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
+        let mut fetched = None;
+        unless(sleep(host, FETCH_TIMEOUT), self.try_servers(host, scope, max_age, &mut fetched)).await;
+        let cached = self.parts().last(scope, host.now());
+        let (wanted, ttl) = match &fetched {
+            Some(held) => (cached.is_some() || row_count(&held.store) > 0, host.speakers().config().ttl.max(STALE)),
+            None => (cached.is_some(), STALE),
+        };
+        if wanted && !max_age.is_zero() {
+            self.want(|parts| parts.want(scope.clone(), host.now()));
+        }
+        fetched.or(cached).filter(|held| held.age <= max_age && is_authorized(host, &self.parts(), held, ttl))
+    }
+
+    /// Requests a view from one server after the other, until `newest` is fresh.
+    async fn try_servers<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration, newest: &mut Option<Held>) {
         let token = host.speakers().secret_for_dns();
         self.parts().heed(&token);
         let own_write = self.parts().recent_write(host.now()).is_some();
-        let good_age = if own_write { Duration::ZERO } else { max_age.min(LAGGING) };
+        let max_age = if own_write { Duration::ZERO } else { max_age.min(OUTDATED_AFTER) };
         let (subscribed, mut servers) = (*self.server(), servers(host));
         servers.sort_by_key(|server| Some(*server) != subscribed);
-        let mut newest = None;
-        for server in servers.into_iter().take(SERVERS_MAX) {
+        for server in servers {
             let sent = self.parts().next_request(host.now());
-            let request = ViewRequest { sent, scope: scope.clone(), token: token.clone(), max_age: good_age };
+            let request = ViewRequest { sent, scope: scope.clone(), token: token.clone(), max_age };
             let Ok((update, rows)) = request_view(host, server, request).await else { continue };
             let denied = !matches!(update.content, Content::Rows { .. }) && update.stamp.age.is_zero();
-            newest = self.admit(host, &token, update, rows);
-            if denied || newest.as_ref().is_some_and(|held| held.age <= good_age) {
-                break;
+            *newest = self.admit(host, &token, update, rows);
+            if denied || newest.as_ref().is_some_and(|held| held.age <= max_age) {
+                return;
             }
         }
-        let held = match newest {
-            Some(held) => {
-                let ttl = host.speakers().config().ttl.max(STALE);
-                is_authorized(host, &self.parts(), &held, ttl).then_some(held)?
-            }
-            None => {
-                let mut parts = self.parts();
-                parts.last(scope, host.now()).filter(|held| is_authorized(host, &parts, held, STALE))?
-            }
-        };
-        if !max_age.is_zero() && (row_count(&held.store) > 0 || self.parts().last(scope, host.now()).is_some()) {
-            self.want(|parts| parts.want(scope.clone(), host.now()));
-        }
-        (held.age <= max_age).then_some(held)
     }
 
     /// Notes a command that this agent has submitted, so that its clients read their own writes.
@@ -183,7 +187,7 @@ async fn request_view<H: Host>(host: &H, server: SocketAddr, request: ViewReques
 async fn request_part<H: Host>(host: &H, server: SocketAddr, request: ViewRequest) -> Result<(Update, Store), Failed> {
     let ViewRequest { sent, scope, token, .. } = request;
     let Ok(caller) = doors::identify(host, &host.view(), &token).await else {
-        return Ok((Update::without_history(sent, None, Duration::ZERO, Content::UnknownToken), Store::default()));
+        return Ok((Update::without_history(sent, None, Duration::ZERO, Content::Denied(scope)), Store::default()));
     };
     let mut request = AskedPart { scope, known: None, token, current: true };
     let mut response = host.fetch(server, &request, PART_TIMEOUT).await;

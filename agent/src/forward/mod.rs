@@ -18,6 +18,7 @@ pub(crate) mod lookup;
 mod parts;
 pub(crate) mod restore;
 mod rows;
+pub(crate) mod timing;
 pub(crate) mod views;
 pub(crate) mod walk;
 

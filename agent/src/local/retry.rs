@@ -1,5 +1,6 @@
 //! When anti-entropy retries after a failure, and which failures it logs.
 
+use crate::backoff::Backoff;
 use crate::rng::Rng;
 use crate::time::Instant;
 use std::collections::BTreeMap;
@@ -12,22 +13,26 @@ const LOG_AFTER: Duration = Duration::from_secs(1);
 /// Interval between two log lines about the same failure.
 const LOG_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Exponential backoff with jitter. All failures of one attempt count as one.
+/// The retries of a full sync. All failures of one attempt count as one.
 #[derive(Debug, Default)]
-pub(super) struct Backoff {
-    delay: Duration,
+pub(super) struct Retries {
+    /// `None` until the first failure.
+    backoff: Option<Backoff>,
     attempt_failed: bool,
 }
 
-impl Backoff {
+impl Retries {
     /// Records a failure. Returns the delay until the next attempt, unless that is already scheduled.
     pub(super) fn fail(&mut self, max: Duration, rng: &mut Rng) -> Option<Duration> {
         if std::mem::replace(&mut self.attempt_failed, true) {
             return None;
         }
-        let delay = self.delay.min(max);
-        self.delay = (delay * 2).max(BACKOFF_MIN);
-        Some(delay / 2 + rng.span(delay / 2))
+        let Some(backoff) = &mut self.backoff else {
+            self.backoff = Some(Backoff::new(BACKOFF_MIN, max));
+            return Some(Duration::ZERO);
+        };
+        backoff.set_max(max);
+        Some(backoff.delay(rng))
     }
 
     pub(super) const fn begin_attempt(&mut self) {
@@ -37,7 +42,7 @@ impl Backoff {
     /// Resets the delay if the attempt had no failure.
     pub(super) const fn end_attempt(&mut self) {
         if !self.attempt_failed {
-            self.delay = Duration::ZERO;
+            self.backoff = None;
         }
     }
 }

@@ -13,7 +13,7 @@
 use super::credential::Credential;
 use super::diff::ServiceDiff;
 use super::remote::{Remote, is_misplaced, same_check_but_output, same_node};
-use super::retry::{Backoff, FailureLog};
+use super::retry::{FailureLog, Retries};
 use super::state::{Key, Local};
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -144,7 +144,7 @@ pub struct Sync {
     waiting: Waiting,
     /// Tokens that are not tried again for a unit until it changes or the catalog is read again.
     denied: BTreeMap<Unit, Vec<Credential>>,
-    backoff: Backoff,
+    retries: Retries,
     failures: FailureLog,
     /// The node's coordinate, and when it is next compared with the catalog's.
     place: Option<Coordinate>,
@@ -189,7 +189,7 @@ impl Sync {
             leader_known: false,
             waiting: Waiting::default(),
             denied: BTreeMap::new(),
-            backoff: Backoff::default(),
+            retries: Retries::default(),
             failures: FailureLog::default(),
             place: None,
             place_at: None,
@@ -215,7 +215,7 @@ impl Sync {
     pub fn resync(&mut self, now: Instant) {
         self.known = None;
         self.fetch = None;
-        self.backoff = Backoff::default();
+        self.retries = Retries::default();
         self.pushes.values_mut().for_each(|push| push.outdated = true);
         self.schedule_full(now);
     }
@@ -400,7 +400,7 @@ impl Sync {
     }
 
     fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
-        if let Some(delay) = self.backoff.fail(backoff_max * scale(self.members), rng) {
+        if let Some(delay) = self.retries.fail(backoff_max * scale(self.members), rng) {
             self.schedule_full(now + delay);
         }
     }
@@ -456,7 +456,7 @@ impl Sync {
             self.fetch = Some((ticket, now));
             self.full_at = None;
             self.overlapping.clear();
-            self.backoff.begin_attempt();
+            self.retries.begin_attempt();
             effects.push(SyncEffect::Fetch { ticket, known: self.known });
         }
         let Some(remote) = self.remote.take() else { return };
@@ -479,7 +479,7 @@ impl Sync {
         }
         self.remote = Some(remote);
         if self.fetch.is_none() && self.pushes.is_empty() {
-            self.backoff.end_attempt();
+            self.retries.end_attempt();
             self.failures.prune();
         }
     }

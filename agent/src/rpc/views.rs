@@ -77,7 +77,7 @@ pub(crate) enum Content {
     Rows { scope: Scope, whole: bool, fingerprint: u64 },
     /// The server has no room for another watch.
     Overloaded(Scope),
-    /// The prepared query's own token does not exist.
+    /// The token for this view, such as a prepared query's own, does not exist.
     Denied(Scope),
     /// The client's token does not exist.
     UnknownToken,

@@ -52,7 +52,8 @@ pub(super) async fn look_up(desk: Arc<Desk>, service: &str) -> Option<Instances>
     let (settings, mut response) = (Settings::default(), Vec::new());
     let outcome = message::respond(&request, client, &settings, &source, &mut |_| 0, &mut response);
     if let Outcome::Waits(mut question, Needs::Part(scope)) = outcome {
-        let resolved = message::resolve(&mut question, scope, &settings, &source, &mut |_| 0, &mut response).await;
+        let resolved =
+            message::resolve(&mut question, scope, &settings, &source, async {}, &mut |_| 0, &mut response).await;
         resolved.expect("no recursors are configured");
     }
     let response = Message::from_vec(&response).expect("the agent's own response");

@@ -74,9 +74,9 @@ impl Drop for StreamEnd {
     }
 }
 
-impl Duplex<views::Request, (Update, Store)> for StreamEnd {
-    async fn send(&mut self, request: views::Request) -> Result<(), Failed> {
-        self.write(Ok(rpc::encode(&request)));
+impl Duplex<Vec<views::Request>, (Update, Store)> for StreamEnd {
+    async fn send(&mut self, requests: Vec<views::Request>) -> Result<(), Failed> {
+        requests.iter().for_each(|request| self.write(Ok(rpc::encode(request))));
         Ok(())
     }
 

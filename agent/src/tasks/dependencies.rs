@@ -1,9 +1,10 @@
 //! Notices which services are asked for from this node, over DNS and by watches, and tells the catalog, so that it can be seen
 //! who depends on whom.
 
-use super::backoff::Backoff;
-use super::{LOG, sleep};
+use super::LOG;
+use crate::backoff::Backoff;
 use crate::effect::Pushed;
+use crate::forward::timing::sleep;
 use crate::forward::{self, By, Host};
 use crate::local::Credential;
 use crate::server::offered_level;

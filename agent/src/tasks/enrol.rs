@@ -1,8 +1,9 @@
 //! When a client agent requests its settings and its certificate from the servers, and how it retries.
 
-use super::backoff::Backoff;
-use super::{LOG, sleep, unless};
+use super::LOG;
+use crate::backoff::Backoff;
 use crate::facts::Facts;
+use crate::forward::timing::{sleep, unless};
 use crate::forward::{self, Host};
 use crate::rng::Rng;
 use crate::rpc::{AskedCertificate, Failed};

@@ -1,6 +1,6 @@
 //! The loop behind everything that a leader must keep true in the catalog.
 
-use super::backoff::Backoff;
+use crate::backoff::Backoff;
 use crate::effect::Answer;
 use crate::forward::Host;
 use crate::forward::walk::CALL_TIMEOUT;

@@ -4,11 +4,11 @@
 
 use super::dependencies::Dependencies;
 use crate::call::Act;
-use crate::forward::lookup::LAGGING;
 use crate::forward::views::{self, ClusterMember};
 use crate::forward::{self, Position, Relation};
 use crate::rpc;
 use crate::rpc::views::{REGISTRATION, Registration};
+use crate::view::OUTDATED_AFTER;
 use bytes::Bytes;
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ async fn poll<H: ClusterMember>(host: &H) -> Option<Registration> {
     for server in forward::servers(host) {
         if let Ok(Some(response)) = host.request(server, REGISTRATION, Bytes::new(), TIMEOUT).await
             && let Ok(registration) = rpc::decode::<Registration>(&response)
-            && registration.stamp.age < LAGGING
+            && registration.stamp.age < OUTDATED_AFTER
         {
             return Some(registration);
         }

@@ -1,12 +1,13 @@
 //! Keeps the client cache up to date: subscribes to one server, and to another when that one fails or loses its leader.
 
-use super::backoff::Backoff;
-use super::{sleep, unless};
-use crate::forward::lookup::{Followed, LAGGING};
+use crate::backoff::Backoff;
+use crate::forward::lookup::Followed;
+use crate::forward::timing::{sleep, unless};
 use crate::forward::{self, Host};
 use crate::rpc::views::{Content, Duplex, Request, Update};
 use crate::rpc::{BEAT, Failed};
 use crate::time::Instant;
+use crate::view::OUTDATED_AFTER;
 use lictor_catalog::Store;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -29,7 +30,7 @@ const SAVE_ALWAYS_EVERY: u32 = 10;
 
 /// An agent that can open subscriptions.
 pub(crate) trait Subscriber: Host {
-    type Stream: Duplex<Request, (Update, Store)>;
+    type Stream: Duplex<Vec<Request>, (Update, Store)>;
 
     /// Opens a stream within a bounded time. `None`: the server's release has no subscriptions.
     fn subscribe(
@@ -89,7 +90,7 @@ async fn connect<H: Subscriber>(
     let (mut lagging, mut error) = (Vec::new(), ConnectError::Unreachable);
     for server in forward::servers(host) {
         match open(host, cache, server, token).await {
-            Ok(Some(connection)) if connection.age < LAGGING => return Ok(connection),
+            Ok(Some(connection)) if connection.age < OUTDATED_AFTER => return Ok(connection),
             Ok(Some(connection)) => lagging.push(connection),
             Ok(None) => error = ConnectError::Unsupported,
             Err(_) => {}
@@ -106,7 +107,7 @@ async fn open<H: Subscriber>(
 ) -> Result<Option<Connection<H::Stream>>, Failed> {
     let Some(mut stream) = host.subscribe(server, token).await? else { return Ok(None) };
     let sent = cache.parts().next_request(host.now());
-    stream.send(Request::Heartbeat { sent }).await?;
+    stream.send(vec![Request::Heartbeat { sent }]).await?;
     let (greeting, _) = unless(sleep(host, CONNECT_TIMEOUT), stream.receive()).await.ok_or(Failed::Lost)??;
     Ok(Some(Connection { server, stream, age: greeting.stamp.age }))
 }
@@ -118,27 +119,27 @@ async fn receive_updates<H: Subscriber>(
     token: &str,
     Connection { mut stream, age, .. }: Connection<H::Stream>,
 ) -> Result<(), Failed> {
-    let (started, mut had_leader) = (host.now(), age < LAGGING);
+    let (started, mut had_leader) = (host.now(), age < OUTDATED_AFTER);
     cache.parts().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let (mut in_flight, mut deadline) = (None, started);
     while host.speakers().secret_for_dns() == token {
         let watches = cache.parts().watches(host.now());
-        for watch in watches {
-            stream.send(watch).await?;
+        if !watches.is_empty() {
+            stream.send(watches).await?;
         }
         if host.now() >= deadline {
             if in_flight.is_some() {
                 return Err(Failed::Lost);
             }
             let sent = cache.parts().next_request(host.now());
-            stream.send(Request::Heartbeat { sent }).await?;
+            stream.send(vec![Request::Heartbeat { sent }]).await?;
             (in_flight, deadline) = (Some(sent), host.now() + SILENCE);
         }
         let interrupt = unless(cache.wanted(), sleep(host, deadline.since(host.now())));
         let Some(response) = unless(interrupt, stream.receive()).await else { continue };
         let (update, rows) = response?;
-        let (request, has_leader) = (update.request, update.stamp.age < LAGGING);
+        let (request, has_leader) = (update.request, update.stamp.age < OUTDATED_AFTER);
         let token_unknown = update.content == Content::UnknownToken;
         cache.admit(host, token, update, rows);
         if in_flight == Some(request) {

@@ -18,7 +18,7 @@ const FLOORS: &[&[&str]] = &[
     &["ca", "checks", "view"],
     &["extension"],
     &["consensus", "gossip", "json"],
-    &["time"],
+    &["backoff", "time"],
     &["cause", "rng", "meta", "metrics", "nearest", "order", "origin", "unserved"],
 ];
 

@@ -37,6 +37,9 @@ impl Source for Partial {
     }
 
     async fn fetch(&self, scope: Scope) -> Result<Box<Store>, Unavailable> {
+        if scope == Scope::Service("silent".to_owned()) {
+            return std::future::pending().await;
+        }
         if self.unavailable.as_ref() == Some(&scope) { Err(Unavailable) } else { Ok(Box::new(self.store.part(&scope))) }
     }
 
@@ -51,7 +54,7 @@ async fn response(source: &Partial, query: &str) -> String {
     let outcome = respond(&query, Transport::Tcp, &settings, source, &mut |_| 0, &mut out);
     if let Outcome::Waits(mut question, Needs::Part(scope)) = outcome {
         assert!(!source.cached, "cached rows need no task");
-        resolve(&mut question, scope, &settings, source, &mut |_| 0, &mut out).await.unwrap();
+        resolve(&mut question, scope, &settings, source, async {}, &mut |_| 0, &mut out).await.unwrap();
     }
     written(&Message::from_vec(&out).unwrap())
 }
@@ -79,5 +82,15 @@ async fn an_unavailable_target_fails_an_address_query_but_not_an_srv_query() {
     assert_eq!(
         response(&source, "db.service.consul. SRV").await,
         "NOERROR aa\ndb.service.consul. 0 SRV 1 1 1 postgres.service.consul."
+    );
+}
+
+#[tokio::test]
+async fn an_srv_answer_does_not_wait_for_a_target_beyond_the_timeout() {
+    let store = catalog("node n1 10.0.0.1\n service n1 db db 1 addr=silent.service.consul");
+    let source = Partial { store, cached: false, unavailable: None };
+    assert_eq!(
+        response(&source, "db.service.consul. SRV").await,
+        "NOERROR aa\ndb.service.consul. 0 SRV 1 1 1 silent.service.consul."
     );
 }

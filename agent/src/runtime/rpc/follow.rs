@@ -57,7 +57,7 @@ impl Feed {
     /// # Errors
     /// When the connection has ended.
     pub async fn ask(&self, part: &AskedToFollow) -> Result<(), Failed> {
-        self.stream.write(rpc::encode(part)).await
+        self.stream.write(&[part]).await
     }
 
     /// The next message, with the rows in it. May be dropped while it waits.
@@ -105,16 +105,19 @@ impl FeedAdapter {
     }
 }
 
-impl Duplex<Request, (Update, Store)> for FeedAdapter {
-    async fn send(&mut self, request: Request) -> Result<(), Failed> {
-        match request {
-            Request::Heartbeat { sent } => self.heartbeat = Some(sent),
-            Request::Watch { sent, view, .. } => {
-                self.feed.ask(&view).await?;
-                self.watches.insert(view.scope, (sent, view.known.map(|(fingerprint, _)| fingerprint)));
+impl Duplex<Vec<Request>, (Update, Store)> for FeedAdapter {
+    async fn send(&mut self, requests: Vec<Request>) -> Result<(), Failed> {
+        let mut views = Vec::new();
+        for request in requests {
+            match request {
+                Request::Heartbeat { sent } => self.heartbeat = Some(sent),
+                Request::Watch { sent, view, .. } => {
+                    self.watches.insert(view.scope.clone(), (sent, view.known.map(|(fingerprint, _)| fingerprint)));
+                    views.push(view);
+                }
             }
         }
-        Ok(())
+        if views.is_empty() { Ok(()) } else { self.feed.stream.write(&views).await }
     }
 
     async fn receive(&mut self) -> Result<(Update, Store), Failed> {

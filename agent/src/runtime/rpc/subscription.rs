@@ -16,6 +16,7 @@ use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use lictor_catalog::Store;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -48,8 +49,10 @@ impl ClientEnd {
         Ok(Self { requests, responses: Frames::new(body, CALL_MAX), _link: link })
     }
 
-    pub(super) async fn write(&self, message: Bytes) -> Result<(), Failed> {
-        self.requests.send_timeout(Part::Chunk(frame(&message)), TIMEOUT).await.or(Err(Failed::Lost))
+    /// Sends messages in one chunk: HTTP/2 treats thousands of unread small frames as an attack.
+    pub(super) async fn write(&self, messages: &[impl Serialize + Sync]) -> Result<(), Failed> {
+        let chunk = messages.iter().flat_map(|message| frame(&rpc::encode(message))).collect();
+        self.requests.send_timeout(Part::Chunk(chunk), TIMEOUT).await.or(Err(Failed::Lost))
     }
 
     pub(super) async fn read<T: DeserializeOwned>(&mut self) -> Result<(T, Store), Failed> {
@@ -64,11 +67,11 @@ pub(crate) enum Stream {
     Follow(FeedAdapter),
 }
 
-impl Duplex<Request, (Update, Store)> for Stream {
-    async fn send(&mut self, request: Request) -> Result<(), Failed> {
+impl Duplex<Vec<Request>, (Update, Store)> for Stream {
+    async fn send(&mut self, requests: Vec<Request>) -> Result<(), Failed> {
         match self {
-            Self::Subscribe(stream) => stream.write(rpc::encode(&request)).await,
-            Self::Follow(feed) => feed.send(request).await,
+            Self::Subscribe(stream) => stream.write(&requests).await,
+            Self::Follow(feed) => feed.send(requests).await,
         }
     }
 
@@ -124,6 +127,7 @@ impl<T: DeserializeOwned> Duplex<Bytes, T> for ServerEnd {
 pub(super) async fn serve(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<Pieces, BadBody> {
     let (stream, token, response) = ServerEnd::accept(body).await?;
     let dispatcher = Arc::clone(dispatcher);
-    tokio::spawn(async move { views::subscription(&*dispatcher, &token, stream).await });
+    // Cooperative scheduling would suspend watches that are ready, and let a heartbeat overtake them.
+    tokio::spawn(tokio::task::unconstrained(async move { views::subscription(&*dispatcher, &token, stream).await }));
     Ok(response)
 }

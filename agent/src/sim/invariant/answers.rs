@@ -28,15 +28,12 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
                 None if converged => return Err(format!("SERVFAIL without a fault: {probe:?}")),
                 None => continue,
             };
-            let max_age = match nanos(*max_age) {
-                0 => 0,
-                _ if converged => CURRENT,
-                max_age => max_age.saturating_add(ALLOWANCE),
-            };
+            let current = converged || max_age.is_zero();
+            let max_age = if current { CURRENT } else { nanos(*max_age).saturating_add(ALLOWANCE) };
             let given = given.entry((probe.node, probe.life)).or_default();
             let earlier = given.iter().filter(|(ended, _)| *ended <= probe.begun).map(|(_, period)| *period).max();
             let known = &timeline[..timeline.partition_point(|period| period.from <= *ended)];
-            let period = locate(known, instances, probe, earlier.unwrap_or(0), max_age.max(CURRENT));
+            let period = locate(known, instances, probe, earlier.unwrap_or(0), max_age);
             given.push((*ended, period.map_err(|problem| format!("an answer {problem}: {probe:?}"))?));
         }
     }

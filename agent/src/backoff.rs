@@ -5,17 +5,21 @@ use std::time::Duration;
 
 /// Delays that double up to a maximum. Each is shortened by up to half, so that agents do not retry in step.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Backoff {
+pub(crate) struct Backoff {
     next: Duration,
     max: Duration,
 }
 
 impl Backoff {
-    pub(super) const fn new(first: Duration, max: Duration) -> Self {
+    pub(crate) const fn new(first: Duration, max: Duration) -> Self {
         Self { next: first, max }
     }
 
-    pub(super) fn delay(&mut self, rng: &mut Rng) -> Duration {
+    pub(crate) fn set_max(&mut self, max: Duration) {
+        (self.next, self.max) = (self.next.min(max), max);
+    }
+
+    pub(crate) fn delay(&mut self, rng: &mut Rng) -> Duration {
         let delay = self.next;
         self.next = (delay * 2).min(self.max);
         delay - rng.span(delay / 2)
