@@ -3,6 +3,7 @@
 use crate::cluster::{Agent, lictor, until};
 use crate::dig;
 use crate::production::Secure;
+use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
 use std::net::TcpListener;
 
@@ -141,4 +142,45 @@ async fn a_restore_into_a_new_cluster_keeps_its_configured_tokens_and_drops_the_
     expect_ports(&new.servers, "web", &WEB_PORTS[..1]).await;
     new.order("PUT", "/v1/agent/service/deregister/web", Value::Null).await;
     expect_ports(&new.servers, "web", &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_agent_undoes_what_a_restore_did_to_its_services_and_drops_cached_tokens() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(4, "app1").await;
+    let (token, register) = (secure.service_token("web").await, "/v1/agent/service/register");
+    secure.put(&client, &token, register, json!({"Name": "web", "Port": WEB_PORTS[0]})).await;
+    expect_ports(&secure.servers, "web", &WEB_PORTS[..1]).await;
+    let backup = secure.cluster.dir.join("backup").display().to_string();
+    snapshot(&secure, "save", &backup);
+    secure.put(&client, &token, register, json!({"Name": "web", "Port": WEB_PORTS[1]})).await;
+    let removed = secure.service_token("shop").await;
+    let status = async || secure.ask(&client, &removed, "GET", "/v1/agent/services", Value::Null).await.0;
+    assert_eq!(status().await, 200);
+
+    snapshot(&secure, "restore", &backup);
+    expect_ports(&secure.servers, "web", &WEB_PORTS[1..2]).await;
+    until("the removed token to be refused", async || (status().await == 403).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_address_that_is_another_service_follows_that_service_on_every_agent() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(4, "app1").await;
+    let register = async |name: &str, address: &str| {
+        let body =
+            json!({"Node": name, "Address": secure.cluster.ip(9), "Service": {"Service": name, "Address": address}});
+        secure.order("PUT", "/v1/catalog/register", body).await;
+    };
+    register("db", "postgres.service.consul").await;
+    for address in ["192.0.2.1", "192.0.2.2"] {
+        register("postgres", address).await;
+        for agent in [&client, &secure.servers[0]] {
+            until(&format!("{address} at {}", agent.name), async || {
+                let response = dig::udp(agent.ip, "db.service.consul", RecordType::A).await?;
+                (response.answers.last()?.data.to_string() == address).then_some(())
+            })
+            .await;
+        }
+    }
 }
