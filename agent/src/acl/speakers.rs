@@ -277,14 +277,20 @@ impl Speakers {
         response: Result<Identified, Stranger>,
         requested: Instant,
         age: Duration,
+        now_ms: u64,
     ) -> Option<Result<Arc<Speaker>, Stranger>> {
         let (mut known, confirmed) = (write(&self.known), requested - age);
-        let cached = known.speakers.get(secret).map(|(_, confirmed)| *confirmed);
-        if confirmed < cached.unwrap_or(known.revoked) {
-            let usable = age.is_zero() || (cached.is_none() && response.is_err());
-            return usable.then(|| response.map(|identified| Arc::new(identified.into())));
-        }
-        let speaker = known.insert(secret, response, confirmed);
+        let cached = known.speakers.get(secret).cloned();
+        let speaker = match cached {
+            _ if confirmed >= cached.as_ref().map_or(known.revoked, |(_, at)| *at) => {
+                known.insert(secret, response, confirmed)
+            }
+            // A later request has overtaken this one.
+            _ if age.is_zero() => response.map(|identified| Arc::new(identified.into())),
+            Some((speaker, _)) if speaker.expires_ms.is_none_or(|end| now_ms < end) => Ok(speaker),
+            // It may be a token that is known to be gone.
+            _ => Err(Stranger::Unknown),
+        };
         (speaker.is_err() || age <= self.config.ttl || self.config.down != DownPolicy::Deny).then_some(speaker)
     }
 
@@ -323,5 +329,45 @@ impl From<Identified> for Speaker {
     fn from(identified: Identified) -> Self {
         let Identified { accessor, rights, expires_ms, by_roles } = identified;
         Self { who: accessor.map_or(Who::Anonymous, Who::Token), may: rights.into(), expires_ms, by_roles }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether the token is accepted after a response at `second`; `None` if `down_policy` decides.
+    fn admit(cache: &Speakers, exists: bool, second: u64, age: u64) -> Option<bool> {
+        let token = Identified { accessor: None, rights: Rights::new(false, &[]), expires_ms: None, by_roles: false };
+        let response = exists.then_some(token).ok_or(Stranger::Unknown);
+        cache.admit("secret", response, at(second), Duration::from_secs(age), 0).map(|caller| caller.is_ok())
+    }
+
+    fn at(second: u64) -> Instant {
+        Instant(0) + Duration::from_secs(second)
+    }
+
+    fn cache(down: DownPolicy) -> Speakers {
+        let config = AclConfig { enabled: true, down, ttl: Duration::from_secs(30), ..AclConfig::default() };
+        Speakers::new(&config, "dc1", &"node".into())
+    }
+
+    #[test]
+    fn an_outdated_server_neither_revokes_nor_revives_a_token() {
+        for down in [DownPolicy::ExtendCache, DownPolicy::Allow] {
+            let cache = cache(down);
+            assert_eq!(admit(&cache, true, 100, 0), Some(true));
+            assert_eq!(admit(&cache, false, 140, 90), Some(true));
+            assert_eq!(admit(&cache, false, 150, 0), Some(false));
+            assert_eq!(admit(&cache, true, 160, 40), Some(false));
+        }
+    }
+
+    #[test]
+    fn the_ttl_counts_from_the_last_confirmation_by_a_leader() {
+        let cache = cache(DownPolicy::Deny);
+        assert_eq!(admit(&cache, true, 100, 20), Some(true));
+        assert_eq!([109, 110].map(|second| cache.told("secret", at(second), 0).unwrap().1), [true, false]);
+        assert_eq!(admit(&cache, true, 111, 31), None);
     }
 }

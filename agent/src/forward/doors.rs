@@ -81,7 +81,7 @@ pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Ar
     let requested = host.now();
     // Boxed, so that a cache miss does not make every waiting query larger.
     if let Some((response, age)) = Box::pin(freshest_identity(host, servers(host), secret)).await
-        && let Some(speaker) = speakers.admit(secret, response, requested, age)
+        && let Some(speaker) = speakers.admit(secret, response, requested, age, host.unix_ms())
     {
         return speaker;
     }
