@@ -64,6 +64,10 @@ pub(crate) fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Arc<
         return Err(NotEnrolled::Elsewhere);
     }
     let authority = view.store.authority().filter(|_| view.caught_up).ok_or(Unserved::NotCaughtUp)?;
+    // Its root may have been replaced by a restore, and the agent's token deleted.
+    if view.is_outdated(host.now()) {
+        return Err(Unserved::NoLeader.into());
+    }
     may_register(host, &view, &asked.token, &asked.node).map_err(NotEnrolled::Denied)?;
     Ok(Arc::clone(authority))
 }

@@ -4,6 +4,8 @@ use super::host::{Desk, lock};
 use super::task::{End, Origin};
 use super::tls;
 use super::world::World;
+use crate::agent::LEAVE_TIMEOUT;
+use crate::call::Act;
 use crate::forward::Host as _;
 use crate::tasks::{acl, ca, dependencies, enrol, registration, subscription};
 use futures_util::FutureExt as _;
@@ -49,6 +51,11 @@ impl World {
                 ca::ensure_root(&*desk, || Ok::<_, Infallible>(tls::root(desk.secret()))).await
             });
         }
+    }
+
+    /// Makes an agent leave as SIGTERM does, which needs no token.
+    pub(super) fn terminate(&mut self, node: usize) {
+        self.spawn_own(node, async |desk| desk.act(Act::Leave, desk.now() + LEAVE_TIMEOUT).await);
     }
 
     /// Does what an agent does before it stops in an orderly way.

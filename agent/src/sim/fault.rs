@@ -6,7 +6,6 @@ mod restore;
 
 use super::storm::{Rot, Storm};
 use super::world::{MS, SECOND};
-use crate::call::Method;
 use crate::server::replica::Replica;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -264,7 +263,8 @@ fn rename(storm: &mut Storm) -> bool {
 fn client_leaves(storm: &mut Storm) -> bool {
     let Some(node) = storm.running(false) else { return false };
     storm.note(format!("client agent {node} leaves"));
-    storm.world.leave(node);
+    storm.world.nodes[node].wanted = false;
+    storm.world.terminate(node);
     true
 }
 
@@ -282,7 +282,7 @@ fn client_returns(storm: &mut Storm) -> bool {
 fn client_restarts(storm: &mut Storm) -> bool {
     let Some(node) = storm.running(false) else { return false };
     storm.note(format!("client agent {node} leaves and starts again"));
-    storm.world.call(node, Method::Put, "/v1/agent/leave", "");
+    storm.world.terminate(node);
     true
 }
 
@@ -329,7 +329,8 @@ fn server_leaves(storm: &mut Storm) -> bool {
     }
     let Some(node) = storm.running(true) else { return false };
     storm.note(format!("server {node} leaves"));
-    storm.world.leave(node);
+    storm.world.nodes[node].wanted = false;
+    storm.world.terminate(node);
     true
 }
 

@@ -14,10 +14,8 @@ use std::time::Duration;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_millis(1500));
 /// Number of attempts from one log line to the next.
 const LOG_EVERY: u32 = 30;
-/// Minimum time between two renewals. It grows while servers keep rejecting the agent, as the cause is then another.
-const RENEWAL: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
-/// Time without a rejection after which that backoff starts over.
-const ACCEPTED_AFTER: Duration = Duration::from_secs(10);
+/// Minimum time between two renewals.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The certificate that a client agent presents to servers.
 pub(crate) trait AgentCertificate: Sync {
@@ -93,19 +91,14 @@ pub(crate) async fn obtain(
 
 /// Replaces the certificate after two thirds of its life, and when a server rejects it: a restore can replace the CA.
 pub(crate) async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
-    let mut backoff = RENEWAL;
     loop {
-        let since = host.now();
         unless(certificate.rejected(), sleep(host, certificate.validity() / 3 * 2)).await;
-        if host.now().since(since) >= ACCEPTED_AFTER {
-            backoff = RENEWAL;
-        }
         let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());
         while let Err(problem) =
             obtain(certificate, host.facts(), forward::servers(host), host.speakers().tokens().for_agent()).await
         {
             host.pause(retry.failed(&problem), host.leadership()).await;
         }
-        sleep(host, backoff.delay(&mut host.rng())).await;
+        sleep(host, RENEWAL_INTERVAL).await;
     }
 }
