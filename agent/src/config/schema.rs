@@ -311,7 +311,7 @@ const TABLE: &[Row] = rows! {
     "performance.grpc_keepalive_interval" Duration Unused("30s") "Pause between signs of life on gRPC connections.";
     "performance.grpc_keepalive_timeout" Duration Unused("20s") "How long an answer to them may take.";
     "performance.leave_drain_time" Duration Works("5s") "How long a server that has left still answers, as long as clients ask it.";
-    "performance.raft_multiplier" Number Works("0") "Scales heartbeats and elections, up to 10; 0 is the same as 1.";
+    "performance.raft_multiplier" Number Works("0") "Scales election timeouts, up to 10; 0 is the same as 1.";
     "performance.rpc_hold_timeout" Duration Works("7s") "How long a call waits for a leader.";
     "pid_file" Text Works("") "File for the process id.";
     "ports.dns" Number Works("8600") "Port for DNS; -1 switches it off.";

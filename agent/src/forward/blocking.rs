@@ -4,6 +4,7 @@
 //! leader if that server knows one, else back to its sender. Wherever it goes, it waits for the rest of its time.
 
 use super::host::Host;
+use super::timing::unless;
 use super::walk::{CALL_TIMEOUT, Way, pass, trusted};
 use super::{Attempt, Where, place_write};
 use crate::call::{Blocking, Call, Consistency, Method, Read, Reply, Subject};
@@ -11,15 +12,15 @@ use crate::http::options;
 use crate::hub::{Found, RELEASE_INTERVAL, Unheard};
 use crate::time::Instant;
 use crate::unserved::Unserved;
-use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::pin::pin;
-use std::task::Poll;
 use std::time::Duration;
 
 /// An attempt that took this long has waited at a server, which does not count towards the hold time. Below the hub's
 /// interval, so that stale queries outlast any time without a leader.
 pub(super) const WAITED_MIN: Duration = RELEASE_INTERVAL.saturating_sub(Duration::from_secs(1));
+/// How long the first server holds a forwarded query that has waited, so that it outlasts an election. Client agents of
+/// earlier releases do not retry such a query.
+pub(super) const ELECTION_HOLD: Duration = Duration::from_millis(1500);
 /// Delay up to which a query is forwarded with its original `wait`.
 const DELAY_MAX: Duration = Duration::from_millis(100);
 
@@ -49,7 +50,9 @@ impl Wait {
 
     /// Whether a server has responded early only because it has no leader.
     pub(super) fn is_cut_short(self, reply: &Reply, now: Instant) -> bool {
+        // A refusal reports no leader either, as in Consul.
         now < self.until
+            && reply.status != 403
             && reply.header("x-consul-knownleader") == Some("false")
             && reply.index().is_some_and(|index| index <= self.index)
     }
@@ -83,7 +86,8 @@ pub(super) async fn wait<H: Host>(
         let now = host.now();
         let released = found.view.is_outdated(now) && found.index <= blocking.min_index && now < until;
         if read.consistency == Consistency::Stale {
-            if released && (stays || found.view.leader_ahead(now).is_some()) {
+            let only_the_hub_lags = !host.view().is_outdated(now);
+            if released && (stays || only_the_hub_lags || found.view.leader_ahead(now).is_some()) {
                 continue;
             }
             return Ok(found);
@@ -102,22 +106,16 @@ pub(super) async fn wait<H: Host>(
 /// Forwards a request to the leader. A blocking query is withdrawn when that server no longer leads, since a leader
 /// that is cut off cannot return it.
 pub(super) async fn pass_to_leader<H: Host>(host: &H, way: &Way<'_>, leader: SocketAddr) -> Attempt<Reply> {
-    let mut response = pin!(pass(host, way, vec![leader]));
     if Wait::of(host, way).is_none() {
-        return response.await;
+        return pass(host, way, vec![leader]).await;
     }
-    // Boxed, so that queries that are not forwarded stay small.
-    let mut deposition = Box::pin(async {
+    let deposition = async {
         let mut seen = host.leadership();
         while place_write(&host.view()) == Where::There(leader) {
             host.pause(CALL_TIMEOUT, seen).await;
             seen = host.leadership();
         }
-        Attempt::Unserved(Unserved::NoLeader)
-    });
-    poll_fn(|context| match response.as_mut().poll(context) {
-        Poll::Pending => deposition.as_mut().poll(context),
-        ready => ready,
-    })
-    .await
+    };
+    // Boxed, so that queries that are not forwarded stay small.
+    Box::pin(unless(deposition, pass(host, way, vec![leader]))).await.unwrap_or(Attempt::Unserved(Unserved::NoLeader))
 }

@@ -16,12 +16,14 @@ use lictor_catalog::{Command, NodeCoordinate, Scope, Store};
 use std::net::SocketAddr;
 use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
 /// Maximum time for a fetch from all servers together. It leaves time to answer from the cache before a resolver gives up.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(3500);
+/// How long a server reuses the rows that it has fetched from the leader.
+const LEADER_ROWS_TTL: Duration = Duration::from_millis(250);
 /// Assumed for a server that has no quorum and reports no age. Only a `max_stale` that is meant as unlimited allows it.
 const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -148,19 +150,22 @@ impl Followed {
     }
 }
 
-/// The leader's rows for DNS, on a server that cannot keep up with the log, as with a full disk. `None`: they are denied.
-pub(crate) async fn from_leader<H: Host>(host: &H, scope: &Scope) -> Result<Option<Held>, Failed> {
-    let leader = host.view().leader_ahead(host.now()).ok_or(Failed::NotSent)?;
-    let token = host.speakers().secret_for_dns();
-    let request = ViewRequest { sent: host.now().0, scope: scope.clone(), token, max_age: Duration::ZERO };
-    let (Update { stamp, content, .. }, mut rows) = request_view(host, leader, request).await?;
-    own_coordinate(host).into_iter().for_each(|own| rows.place(own));
-    match content {
-        _ if !stamp.age.is_zero() => Err(Failed::Lost),
-        Content::Rows { fingerprint, .. } => {
-            Ok(Some(Held { store: Arc::new(rows), age: stamp.age, version: fingerprint }))
-        }
-        _ => Ok(None),
+/// On a server that cannot keep up with the log, as with a full disk, DNS is served from the leader's state.
+impl Followed {
+    /// The result of a very recent [`Followed::fetch_from_leader`], so that the leader does not get this server's DNS load.
+    pub(crate) fn recent<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
+        self.parts().peek(scope, host.now()).filter(|held| held.age <= max_age.min(LEADER_ROWS_TTL))
+    }
+
+    /// `None`: the rows are denied.
+    pub(crate) async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<Held>, Failed> {
+        let leader = host.view().leader_ahead(host.now()).ok_or(Failed::NotSent)?;
+        let token = host.speakers().secret_for_dns();
+        self.parts().heed(&token);
+        let request =
+            ViewRequest { sent: host.now().0, scope: scope.clone(), token: token.clone(), max_age: Duration::ZERO };
+        let (update, rows) = request_view(host, leader, request).await?;
+        update.stamp.age.is_zero().then(|| self.admit(host, &token, update, rows)).ok_or(Failed::Lost)
     }
 }
 

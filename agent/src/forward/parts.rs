@@ -139,6 +139,11 @@ impl Parts {
         view.held(now)
     }
 
+    /// Any view, also one that is not subscribed to.
+    pub(crate) fn peek(&self, scope: &Scope, now: Instant) -> Option<Held> {
+        self.views.get(scope)?.held(now)
+    }
+
     /// This agent has changed something in the catalog, and its clients may ask for it at once.
     pub const fn wrote(&mut self, now: Instant) {
         self.own_write = Some(now);

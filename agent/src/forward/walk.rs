@@ -1,6 +1,6 @@
 //! Handles a call: finds its route, carries out the plan here, or forwards it to where that can be done.
 
-use super::blocking::{self, WAITED_MIN, Wait, pass_to_leader};
+use super::blocking::{self, ELECTION_HOLD, WAITED_MIN, Wait, pass_to_leader};
 use super::host::Host;
 use super::{
     Attempt, Journey, Next, Operation, Where, acted, given_up, outcome_unknown, place, place_write, proposed,
@@ -11,7 +11,7 @@ use crate::acl::{self, Speaker};
 use crate::call::{Call, Consistency, Method, Plan, Read, Reply, Subject, WriteAnswer};
 use crate::effect::{Answer, Pushed};
 use crate::http::answer::{self, Freshness};
-use crate::http::route::{Permission, Route, ServedBy};
+use crate::http::route::{Route, ServedBy};
 use crate::http::routes::{self, Found};
 use crate::http::{self, Context};
 use crate::rpc::{Answered, Failed, Forwarded, HOPS_MAX, Submission, Submitted};
@@ -187,8 +187,8 @@ async fn repeat_blocking<H: Host, T, F: Future<Output = Attempt<T>>>(
         let begun = blocks_until.and_then(|until| Some(host.now()).filter(|now| *now < until));
         let result = attempt().await;
         let now = host.now();
-        if begun.is_some_and(|begun| now.since(begun) >= WAITED_MIN) {
-            journey.hold_until = now + host.hold();
+        if hops < HOPS_MAX && begun.is_some_and(|begun| now.since(begun) >= WAITED_MIN) {
+            journey = Journey::new(0, operation, now + if hops == 0 { host.hold() } else { ELECTION_HOLD });
         }
         match journey.after(result, now, &mut host.rng()) {
             Next::Done(answer) => return Ok(Some(answer)),
@@ -300,12 +300,6 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
             unserved => follow::answer(host, way, true).map_or(unserved, Attempt::Done),
         };
     }
-    if let Some(leader) = authorizing_leader(host, way) {
-        match pass_to_leader(host, way, leader).await {
-            Attempt::Unserved(_) => {}
-            ended => return ended,
-        }
-    }
     let (speaker, view) = match doors::admitted(host, host.view(), way).await {
         Ok(admitted) => admitted,
         Err(ended) => return ended,
@@ -342,12 +336,6 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
         // By now this server leads, which the next attempt will see.
         Plan::Leader => Attempt::Unserved(Unserved::NoLeader),
     }
-}
-
-/// The leader, if it must authorize this request because the tokens known here are outdated.
-fn authorizing_leader<H: Host>(host: &H, way: &Way<'_>) -> Option<SocketAddr> {
-    let guarded = host.speakers().enabled() && way.route.permission != Permission::Open;
-    (guarded && way.route.served_by == ServedBy::Catalog).then(|| host.view().leader_ahead(host.now()))?
 }
 
 /// Proposes a command that was permitted.
@@ -464,7 +452,9 @@ async fn read<H: Host>(
             host.find(&view, &read)
         }
     };
-    let freshness = Freshness::of(&found.view, host.now());
+    let mut freshness = Freshness::of(&found.view, host.now());
+    // A quorum has just confirmed the leader, even if that took longer than a lease lasts.
+    freshness.known_leader |= read.blocking.is_none() && read.consistency != Consistency::Stale;
     let filtered = found.filtered && speaker.hears_of_filters();
     let reply = answer::read_reply(&read, found.index, &found.encoded, freshness, filtered);
     let asks = way.call.params.has("cached");

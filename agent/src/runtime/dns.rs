@@ -152,8 +152,8 @@ impl Rows {
     ///
     /// # Errors
     /// [`Unavailable`] if there is no such token.
-    fn seen(&self, view: Guard<Arc<View>>, scope: &Scope) -> Result<Held, Unavailable> {
-        let (dispatcher, age, version) = (&*self.dispatcher, view.age(clock::now()), view.applied.0);
+    fn seen(&self, view: Guard<Arc<View>>, scope: &Scope, now: Instant) -> Result<Held, Unavailable> {
+        let (dispatcher, age, version) = (&*self.dispatcher, view.age(now), view.applied.0);
         if !dispatcher.speakers.enabled() {
             return Ok(Held { rows: Shown::View(view), age, version });
         }
@@ -175,13 +175,13 @@ impl Rows {
     }
 
     /// Whether this server may answer from its view without asking a quorum.
-    fn is_fresh(&self, view: &View) -> bool {
-        view.caught_up && view.age(clock::now()) <= self.max_age()
+    fn is_fresh(&self, view: &View, now: Instant) -> bool {
+        view.caught_up && view.age(now) <= self.max_age()
     }
 
     /// This server's view, as soon as it is fresh enough.
     async fn fresh_view(&self, scope: &Scope) -> Result<Held, Unavailable> {
-        let from_leader = forward::lookup::from_leader(&*self.dispatcher, scope);
+        let from_leader = self.dispatcher.followed.fetch_from_leader(&*self.dispatcher, scope);
         if let Ok(Ok(rows)) = tokio::time::timeout(LEADER_TIMEOUT, from_leader).await {
             return rows.map(Held::from).ok_or(Unavailable);
         }
@@ -190,10 +190,10 @@ impl Rows {
         while !handle.view.load().caught_up {
             changes.changed().await.or(Err(Unavailable))?;
         }
-        if !self.is_fresh(&handle.view.load()) {
+        if !self.is_fresh(&handle.view.load(), clock::now()) {
             forward::current(&*self.dispatcher, clock::now() + FRESH_TIMEOUT).await.or(Err(Unavailable))?;
         }
-        self.seen(handle.view.load(), scope)
+        self.seen(handle.view.load(), scope, clock::now())
     }
 }
 
@@ -205,8 +205,11 @@ impl Source for Rows {
             return Ok(self.dispatcher.followed.cached(&*self.dispatcher, scope, self.max_age()).map(Held::from));
         }
         let view = self.dispatcher.handle.view.load();
-        let fresh = self.is_fresh(&view) && view.leader_ahead(clock::now()).is_none();
-        fresh.then(|| self.seen(view, scope)).transpose()
+        let now = clock::now();
+        if view.leader_ahead(now).is_some() {
+            return Ok(self.dispatcher.followed.recent(&*self.dispatcher, scope, self.max_age()).map(Held::from));
+        }
+        self.is_fresh(&view, now).then(|| self.seen(view, scope, now)).transpose()
     }
 
     async fn fetch(&self, scope: Scope) -> Result<Held, Unavailable> {

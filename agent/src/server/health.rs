@@ -4,7 +4,7 @@
 
 use crate::consensus::{EngineId, Status};
 use crate::time::Instant;
-use crate::view::{Health, SILENT_AFTER};
+use crate::view::Health;
 use lictor_catalog::{Autopilot, Index};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,8 +27,8 @@ impl Pulse {
         self.heard.insert(from, now);
     }
 
-    pub(super) fn is_reachable(&self, engine: EngineId, now: Instant) -> bool {
-        self.heard.get(&engine).is_some_and(|heard| now.since(*heard) < SILENT_AFTER)
+    pub(super) fn heard_within(&self, engine: EngineId, span: Duration, now: Instant) -> bool {
+        self.heard.get(&engine).is_some_and(|heard| now.since(*heard) < span)
     }
 
     /// For how long a server's log has stayed at `matched`, short of `last`.

@@ -18,7 +18,7 @@ use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::unserved::Unserved;
-use crate::view::{Leader, Server, View};
+use crate::view::{Leader, OUTDATED_AFTER, Server, View};
 use failover::Failover;
 use lictor_catalog::model::NodeName;
 use lictor_catalog::{Command, Entry, Index, Outcome, Store, Touched, Watch};
@@ -531,7 +531,10 @@ impl Replica {
         }
         let caught_up = self.view.caught_up || self.settled() || self.catch_up.done;
         let lease_until = self.lease.until(&self.status);
-        let leader = self.status.leader.and_then(|peer| {
+        // The engine names a silent leader until its election timeout, or for ever with a full disk. Requests must not
+        // wait for that one.
+        let is_heard = |peer: &EngineId| self.status.leading || self.pulse.heard_within(*peer, OUTDATED_AFTER, now);
+        let leader = self.status.leader.filter(is_heard).and_then(|peer| {
             let id = self.status.members.node(peer)?;
             self.peers.get(&id).map(|peer| Leader { id, rpc: peer.rpc })
         });

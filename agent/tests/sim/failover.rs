@@ -27,7 +27,10 @@ fn put(world: &mut World, node: usize, value: &str) -> String {
 }
 
 fn body(world: &World, op: usize) -> String {
-    world.history[op].reply.as_ref().map_or("no response".into(), |reply| String::from_utf8_lossy(&reply.body).into())
+    world.history[op]
+        .reply
+        .as_ref()
+        .map_or_else(|| "no response".into(), |reply| String::from_utf8_lossy(&reply.body).into())
 }
 
 /// Starts several blocking queries for the key at each node: a client agent picks a server at random.
@@ -222,5 +225,15 @@ fn a_paxos_candidate_that_waits_for_a_full_disk_gives_up() {
         world.net.heal();
         world.net.partition(&[&[favourite, full], &[leader, other]]);
         assert!(first_acked(&mut world, bridge, 10 * SECOND).is_some());
+    });
+}
+
+#[test]
+fn a_follower_stops_naming_a_silent_leader_before_its_election_timeout() {
+    replay::each(2, "failover::a_follower_stops", |seed| {
+        let (mut world, leader, [follower, _]) = cluster(seed, 10);
+        world.pause(leader, 10 * SECOND);
+        world.run(2_200 * MS);
+        assert_eq!(world.process(follower).expect("it runs").view.leader, None, "DNS would wait for it");
     });
 }

@@ -184,3 +184,11 @@ async fn an_address_that_is_another_service_follows_that_service_on_every_agent(
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_blocking_query_without_permission_is_refused_through_a_client_agent() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(4, "app1").await;
+    let token = secure.service_token("web").await;
+    assert_eq!(secure.ask(&client, &token, "GET", "/v1/kv/secret?index=1000000", Value::Null).await.0, 403);
+}

@@ -8,6 +8,7 @@ use crate::consensus::EngineId;
 use crate::effect::{Answer, Effect};
 use crate::server::voters::keeps_quorum;
 use crate::time::Instant;
+use crate::view::SILENT_AFTER;
 use std::time::Duration;
 
 /// Interval between two attempts to hand leadership over.
@@ -33,7 +34,7 @@ impl Replica {
         let is_ready = |voter: &EngineId| {
             status.leader != Some(*voter)
                 && status.progress.get(voter) == Some(&status.last)
-                && self.pulse.is_reachable(*voter, now)
+                && self.pulse.heard_within(*voter, SILENT_AFTER, now)
         };
         let successors: Vec<_> = status.members.voters.iter().map(|voter| voter.engine).filter(is_ready).collect();
         if !keeps_quorum(successors.len(), status.members.voters.len()) {
