@@ -22,7 +22,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of wanted views. The least recently used are evicted.
+/// Maximum number of wanted views. Empty ones are evicted first, then the least recently used.
 const PARTS_MAX: usize = 4096;
 /// Maximum number of other views. Names that do not exist must not evict those that do.
 const UNWANTED_MAX: usize = 1024;
@@ -171,10 +171,10 @@ impl Parts {
         let Update { request, stamp, token_expires_ms, content } = update;
         let confirmed = Confirmation::new(Instant(request), stamp.age);
         let relation = self.position.advance(&stamp, Instant(request), now);
-        if relation == Relation::NewHistory {
+        if relation == Relation::Successor {
             self.invalidate();
         }
-        let is_current = |index| relation != Relation::OldHistory && stamp.index.is_none_or(|theirs| theirs >= index);
+        let is_current = |index| relation != Relation::Superseded && stamp.index.is_none_or(|theirs| theirs >= index);
         self.token_expires_ms = token_expires_ms.or(self.token_expires_ms);
         let (scope, rows) = match content {
             Content::Unchanged => {
@@ -280,7 +280,9 @@ impl Parts {
         }
         while lacks_rows(self) || (view.wanted && self.wanted >= PARTS_MAX) {
             let wanted = self.views.iter().filter(|(_, view)| view.wanted);
-            let Some((_, oldest)) = wanted.map(|(scope, view)| (view.used, scope)).min() else { break };
+            let Some((.., oldest)) = wanted.map(|(scope, view)| (view.size() > 0, view.used, scope)).min() else {
+                break;
+            };
             self.evict(&oldest.clone());
         }
         self.rows += view.size();

@@ -23,11 +23,11 @@ pub(crate) async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies)
         let (leadership, requested) = (host.leadership(), host.now());
         if let Some(Registration { stamp, node: created }) = poll(host).await {
             let relation = position.advance(&stamp, requested, host.now());
-            let replaced = relation == Relation::NewHistory;
+            let replaced = relation == Relation::Successor;
             if replaced {
                 host.speakers().invalidate(requested - stamp.age);
             }
-            let is_newest = relation != Relation::OldHistory && stamp.index == Some(position.index());
+            let is_newest = relation != Relation::Superseded && stamp.index == Some(position.index());
             let previous = node;
             node = created.filter(|_| is_newest).or(node);
             // Before the first poll that found the node, it may already have been removed once.

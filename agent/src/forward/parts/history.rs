@@ -38,11 +38,11 @@ impl Confirmation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Relation {
     /// Indexes and fingerprints are comparable.
-    SameHistory,
+    Comparable,
     /// It replaces everything seen before.
-    NewHistory,
+    Successor,
     /// It has been replaced.
-    OldHistory,
+    Superseded,
 }
 
 /// The newest state that any server has responded from.
@@ -65,9 +65,9 @@ impl Position {
     pub(crate) fn advance(&mut self, stamp: &Stamp, requested: Instant, now: Instant) -> Relation {
         let relation = self.relation(stamp, requested);
         match relation {
-            Relation::OldHistory => return relation,
-            Relation::NewHistory => *self = Self::default(),
-            Relation::SameHistory => {}
+            Relation::Superseded => return relation,
+            Relation::Successor => *self = Self::default(),
+            Relation::Comparable => {}
         }
         self.confirmed = self.confirmed.max(Confirmation::new(requested, stamp.age));
         if let Some(index) = stamp.index.filter(|index| *index >= self.index) {
@@ -90,8 +90,8 @@ impl Position {
             }
             _ if rolled_back => true,
             Some((ours, theirs)) if ours.restore != theirs.restore => !behind,
-            _ => return Relation::SameHistory,
+            _ => return Relation::Comparable,
         };
-        if is_new { Relation::NewHistory } else { Relation::OldHistory }
+        if is_new { Relation::Successor } else { Relation::Superseded }
     }
 }

@@ -280,3 +280,12 @@ fn a_file_of_format_1_is_read() {
     cache.restore(&file, at(20), 1_007_000).unwrap();
     assert_eq!(Server::new(&["a"], 1).fetch(&mut cache, "web", 20), Some((2, 7)), "with its index and age");
 }
+
+#[test]
+fn subscriptions_to_missing_services_evict_each_other() {
+    let mut cache = watching(&Server::new(&["a"], 10));
+    for name in 0..PARTS_MAX + 10 {
+        cache.want(scope(name), at(20));
+    }
+    assert_eq!(summary(cache.get(&scope("web"), at(20))), Some((1, 10)));
+}
