@@ -41,7 +41,9 @@ pub struct Identified {
 struct Known {
     /// On a server: the tables that they were made from.
     tables: Acl,
-    /// On a client agent: the last time at which a token was known to be gone. An older state may still have it.
+    /// On a client agent: when tokens were last known to be gone, by digest. An older state may still have them.
+    gone: HashMap<[u8; 32], Instant>,
+    /// The same for any token: the time of a restore, or of the entries that `gone` had no room for.
     revoked: Instant,
     /// By secret; on a client agent with the time at which a leader last confirmed each.
     speakers: HashMap<String, (Arc<Speaker>, Instant)>,
@@ -64,9 +66,11 @@ impl Known {
                 Ok(speaker)
             }
             Err(stranger) => {
-                if self.speakers.remove(secret).is_some() {
-                    self.revoked = self.revoked.max(confirmed);
+                if self.gone.len() >= KNOWN_MAX {
+                    self.revoked = self.gone.drain().map(|(_, at)| at).fold(self.revoked, Instant::max);
                 }
+                self.gone.insert(digest(secret), confirmed);
+                self.speakers.remove(secret);
                 Err(stranger)
             }
         }
@@ -256,7 +260,7 @@ impl Speakers {
         Some((speaker, fresh))
     }
 
-    /// Remembers what a server told of a token. That it is unknown is never remembered.
+    /// Remembers what a server told of a token. One that is unknown is asked for again each time.
     ///
     /// # Errors
     /// [`Stranger`], as told.
@@ -281,10 +285,9 @@ impl Speakers {
     ) -> Option<Result<Arc<Speaker>, Stranger>> {
         let (mut known, confirmed) = (write(&self.known), requested - age);
         let cached = known.speakers.get(secret).cloned();
+        let gone = known.gone.get(&digest(secret)).map_or(known.revoked, |at| known.revoked.max(*at));
         let speaker = match cached {
-            _ if confirmed >= cached.as_ref().map_or(known.revoked, |(_, at)| *at) => {
-                known.insert(secret, response, confirmed)
-            }
+            _ if confirmed >= cached.as_ref().map_or(gone, |(_, at)| *at) => known.insert(secret, response, confirmed),
             // A later request has overtaken this one.
             _ if age.is_zero() => response.map(|identified| Arc::new(identified.into())),
             Some((speaker, _)) if speaker.expires_ms.is_none_or(|end| now_ms < end) => Ok(speaker),
@@ -361,6 +364,14 @@ mod tests {
             assert_eq!(admit(&cache, false, 150, 0), Some(false));
             assert_eq!(admit(&cache, true, 160, 40), Some(false));
         }
+    }
+
+    #[test]
+    fn a_token_that_was_only_ever_refused_stays_refused_until_it_is_created() {
+        let cache = cache(DownPolicy::ExtendCache);
+        assert_eq!(admit(&cache, false, 100, 0), Some(false));
+        assert_eq!(admit(&cache, true, 110, 40), Some(false));
+        assert_eq!(admit(&cache, true, 120, 0), Some(true));
     }
 
     #[test]

@@ -89,7 +89,7 @@ macro_rules! rows {
 /// Every key by its path, in alphabetical order: type, effect with the default, and what it is for, as the manual and `-h`
 /// say it. A block is named by the paths of its keys.
 const TABLE: &[Row] = rows! {
-    "acl.create_tokens" Boolean Works("false") "The first leader makes the tokens of `acl.tokens.agent` and `acl.tokens.dns`. Not in Consul.";
+    "acl.create_tokens" Boolean Works("false") "After an election or restore, the leader creates `acl.tokens.agent` and `acl.tokens.dns` if they are missing. Not in Consul.";
     "acl.default_policy" OneOf("allow deny") Works("allow") "Policy for requests that no rule covers.";
     "acl.disabled_ttl" Duration Unused("0s") "How long an agent waits before it asks again whether access control is on.";
     "acl.down_policy" OneOf("allow deny extend-cache async-cache") Works("extend-cache") "What counts on a client agent while no server can be asked.";

@@ -60,9 +60,17 @@ fn own_token(store: &Store, query: &str) -> Option<String> {
 /// # Errors
 /// [`Stranger`].
 pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
+    Ok(resolve(host, view, secret).await?.unwrap_or_else(|| {
+        let cached = host.speakers().told(secret, host.now(), host.unix_ms());
+        host.speakers().without_servers(secret, cached.map(|(speaker, _)| speaker), host.unix_ms())
+    }))
+}
+
+/// As [`identify`], but `None` where `down_policy` has to decide.
+pub(super) async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
     let speakers = host.speakers();
     if let Some(known) = speakers.without_catalog(secret)? {
-        return Ok(known);
+        return Ok(Some(known));
     }
     if host.facts().config.server {
         // A server that is catching up, or has a full disk, does not know which tokens were deleted.
@@ -70,22 +78,17 @@ pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Ar
         if let Some(leader) = starting.or_else(|| view.leader_ahead(host.now()))
             && let Some((response, Duration::ZERO)) = Box::pin(freshest_identity(host, vec![leader], secret)).await
         {
-            return response.map(|identified| Arc::new(identified.into()));
+            return Ok(Some(Arc::new(response?.into())));
         }
-        return speakers.identify(view.store.acl(), secret, host.unix_ms());
-    }
-    let cached = || speakers.told(secret, host.now(), host.unix_ms());
-    if let Some((speaker, true)) = cached() {
-        return Ok(speaker);
+        return speakers.identify(view.store.acl(), secret, host.unix_ms()).map(Some);
     }
     let requested = host.now();
-    // Boxed, so that a cache miss does not make every waiting query larger.
-    if let Some((response, age)) = Box::pin(freshest_identity(host, servers(host), secret)).await
-        && let Some(speaker) = speakers.admit(secret, response, requested, age, host.unix_ms())
-    {
-        return speaker;
+    if let Some((speaker, true)) = speakers.told(secret, requested, host.unix_ms()) {
+        return Ok(Some(speaker));
     }
-    Ok(speakers.without_servers(secret, cached().map(|(speaker, _)| speaker), host.unix_ms()))
+    // Boxed, so that a cache miss does not make every waiting query larger.
+    let response = Box::pin(freshest_identity(host, servers(host), secret)).await;
+    response.and_then(|(response, age)| speakers.admit(secret, response, requested, age, host.unix_ms())).transpose()
 }
 
 /// Resolves a token at the first server that a quorum confirms, else at the one with the lowest age.

@@ -5,6 +5,7 @@ use super::host::Host;
 use super::walk::Way;
 use crate::acl::May;
 use crate::call::{Consistency, Method, Plan, Read, Reply, Subject};
+use crate::config::DownPolicy;
 use crate::http::Context;
 use crate::http::acl::stranger;
 use crate::http::answer::{self, Freshness};
@@ -20,6 +21,8 @@ use std::sync::Arc;
 const NAME_MAX: usize = 255;
 /// The `X-Consul-LastContact` from which a server may be cut off, in ms.
 const CUT_OFF_MS: u64 = 500;
+const UNCONFIRMED: &str = "Permission denied: no leader has confirmed the token within acl.token_ttl, and \
+                           acl.down_policy is deny; try again when the cluster has a leader";
 
 /// A server's response, unless that server is cut off and this agent knows better: that the token was deleted, or a newer
 /// state of the service.
@@ -28,11 +31,13 @@ pub(super) async fn unless_outdated<H: Host>(host: &H, way: &Way<'_>, reply: Rep
     if last_contact.is_none_or(|ms| ms < CUT_OFF_MS) {
         return reply;
     }
-    // Boxed, so that this rare case does not make every waiting query larger.
-    if way.route.permission != Permission::Open
-        && let Err(error) = Box::pin(doors::identify(host, &host.view(), &way.secret)).await
-    {
-        return stranger(error, way.route.permission);
+    if way.route.permission != Permission::Open {
+        // Boxed, so that this rare case does not make every waiting query larger.
+        match Box::pin(doors::resolve(host, &host.view(), &way.secret)).await {
+            Err(error) => return stranger(error, way.route.permission),
+            Ok(None) if host.speakers().config().down == DownPolicy::Deny => return Reply::text(403, UNCONFIRMED),
+            Ok(_) => {}
+        }
     }
     answer(host, way, true).filter(|cached| cached.index() > reply.index()).unwrap_or(reply)
 }

@@ -100,6 +100,8 @@ pub struct Parts {
     unwatched: BTreeSet<Scope>,
     /// Whether all of them do, because a new subscription has started.
     resubscribe: bool,
+    /// Whether no server is reachable, so that a fetch would only wait for its timeout.
+    offline: bool,
     position: Position,
     /// The highest index of a view that was dropped. A new view starts there, as it may be one of those.
     floor: Index,
@@ -127,7 +129,7 @@ impl Parts {
     /// A view that can be served without a fetch.
     pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<Held> {
         let own_write = self.recent_write(now);
-        let view = self.views.get_mut(scope).filter(|view| view.live)?;
+        let view = self.views.get_mut(scope).filter(|view| view.live || (self.offline && view.wanted))?;
         view.used = now;
         view.held(now).filter(|_| own_write.is_none_or(|written| view.confirmed.age(written).is_zero()))
     }
@@ -336,6 +338,10 @@ impl Parts {
     /// Starts a new subscription, in which no view is watched yet.
     pub const fn follow_another(&mut self) {
         self.resubscribe = true;
+    }
+
+    pub(crate) const fn set_offline(&mut self, offline: bool) {
+        self.offline = offline;
     }
 
     /// No server offers subscriptions, so every query needs a fetch.

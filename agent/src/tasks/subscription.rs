@@ -60,7 +60,11 @@ pub(crate) async fn run<H: Subscriber>(host: &H, cache: &Followed) {
         }
         let (leadership, started, token) = (host.leadership(), host.now(), host.speakers().secret_for_dns());
         cache.parts().heed(&token);
-        match connect(host, cache, &token).await {
+        // With no server in sight, a fetch fails at once.
+        let has_servers = !forward::servers(host).is_empty();
+        let connection = connect(host, cache, &token).await;
+        cache.parts().set_offline(has_servers && matches!(connection, Err(ConnectError::Unreachable)));
+        match connection {
             Ok(connection) => {
                 *cache.server() = Some(connection.server);
                 // Whatever ends it, the remedy is another subscription.

@@ -192,3 +192,22 @@ async fn a_blocking_query_without_permission_is_refused_through_a_client_agent()
     let token = secure.service_token("web").await;
     assert_eq!(secure.ask(&client, &token, "GET", "/v1/kv/secret?index=1000000", Value::Null).await.0, 403);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_down_policy_of_a_client_agent_decides_stale_reads_without_a_leader() {
+    let mut secure = Secure::new(3).await;
+    let (lenient, mut strict) = (secure.client(4, "app1").await, secure.client(5, "app2").await);
+    secure.configure(&strict, "acl.json", json!({"acl": {"down_policy": "deny", "token_ttl": "1s"}})).await;
+    strict.stop().await;
+    strict.start();
+    let token = secure.service_token("web").await;
+    let status = async |secure: &Secure, agent: &Agent| {
+        let request = secure.cluster.http.get(agent.url("/v1/catalog/nodes?stale")).bearer_auth(&token);
+        request.send().await.ok().map(|response| response.status().as_u16())
+    };
+    until("a read with a leader", async || status(&secure, &strict).await.filter(|code| *code == 200)).await;
+    secure.healthy().await;
+    secure.servers[1..].iter_mut().for_each(Agent::kill);
+    until("a refusal", async || status(&secure, &strict).await.filter(|code| *code == 403)).await;
+    assert_eq!(status(&secure, &lenient).await, Some(200));
+}

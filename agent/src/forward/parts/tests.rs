@@ -289,3 +289,14 @@ fn subscriptions_to_missing_services_evict_each_other() {
     }
     assert_eq!(summary(cache.get(&scope("web"), at(20))), Some((1, 10)));
 }
+
+#[test]
+fn views_from_the_file_need_no_fetch_while_servers_are_unreachable() {
+    let file = watching(&Server::new(&["a"], 10)).to_save(at(10), 10_000).unwrap().encode();
+    let mut cache = Parts::default();
+    cache.restore(&file, at(30), 30_000).unwrap();
+    for offline in [true, false] {
+        cache.set_offline(offline);
+        assert_eq!(summary(cache.get(&scope("web"), at(30))), offline.then_some((1, 20)));
+    }
+}
