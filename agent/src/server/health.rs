@@ -44,10 +44,10 @@ impl Pulse {
         now.since(*since)
     }
 
-    /// Forgets engines that are no longer servers, or everything if this server does not lead.
+    /// Forgets engines that are no longer servers, or all but the leader if this server does not lead.
     pub fn forget(&mut self, status: &Status) {
         let known = |engine: &EngineId| status.leading && status.members.all().any(|member| member.engine == *engine);
-        self.heard.retain(|engine, _| known(engine));
+        self.heard.retain(|engine, _| known(engine) || status.leader == Some(*engine));
         self.lagging.retain(|engine, _| known(engine));
         self.judged.retain(|engine, _| known(engine));
     }
