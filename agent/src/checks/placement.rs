@@ -22,6 +22,10 @@ impl Placement {
         if of_node || marked { Self::Standalone } else { Self::Embedded }
     }
 
+    pub(crate) fn is_embedded(&self) -> bool {
+        *self == Self::Embedded
+    }
+
     /// The value of [`Check::definition`] for a check of this service; the empty id stands for the node.
     pub(crate) fn marker(self, service_id: &str) -> Option<Box<CheckDefinition>> {
         (self == Self::Standalone && !service_id.is_empty()).then(Box::default)

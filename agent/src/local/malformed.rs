@@ -2,7 +2,7 @@
 
 use super::record::{Record, State};
 use super::{Change, Effect, Local, LocalOptions, ServiceSpec, Write};
-use crate::checks::CheckSpec;
+use crate::checks::{CheckSpec, Placement};
 use crate::malformed::property::{Seeds, Verdict, survives};
 use crate::time::Instant;
 use lictor_catalog::{Node, Status};
@@ -45,7 +45,8 @@ pub(crate) fn records() -> Seeds {
     };
     vec![
         ("service", Record::Service { service: Box::new(service), token }.encode()),
-        ("check", Record::Check { spec: Box::new(check), placement: crate::checks::Placement::Standalone }.encode()),
+        ("check", Record::Check { spec: Box::new(check.clone()), placement: Placement::Embedded }.encode()),
+        ("standalone-check", Record::Check { spec: Box::new(check), placement: Placement::Standalone }.encode()),
         ("maintenance", Record::Maintenance { service_id: String::new(), reason: "a reason".to_owned() }.encode()),
         ("state", Record::State(state).encode()),
     ]

@@ -6,7 +6,8 @@
 use crate::checks::{CheckSpec, Placement};
 use lictor_catalog::model::folded;
 use lictor_catalog::{Service, Status};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
+use serde_json::value::RawValue;
 
 const FORMAT: u32 = 1;
 const MAGIC: &str = "lictor-record";
@@ -52,11 +53,12 @@ pub(super) enum Record {
         service: Box<Service>,
         token: String,
     },
+    #[serde(deserialize_with = "read_check")]
     Check {
         #[serde(flatten)]
         spec: Box<CheckSpec>,
         /// Earlier releases neither write nor read it.
-        #[serde(default)]
+        #[serde(skip_serializing_if = "Placement::is_embedded")]
         placement: Placement,
     },
     Maintenance {
@@ -64,6 +66,18 @@ pub(super) enum Record {
         reason: String,
     },
     State(State),
+}
+
+/// Parses the object twice, since `flatten` would buffer it in several times its size.
+fn read_check<'de, D: Deserializer<'de>>(deserializer: D) -> Result<(Box<CheckSpec>, Placement), D::Error> {
+    #[derive(Deserialize)]
+    struct Extension {
+        #[serde(default)]
+        placement: Placement,
+    }
+    let json = <&RawValue>::deserialize(deserializer)?.get();
+    let Extension { placement } = serde_json::from_str(json).map_err(de::Error::custom)?;
+    Ok((serde_json::from_str(json).map_err(de::Error::custom)?, placement))
 }
 
 /// The last known status of a check.

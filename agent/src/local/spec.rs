@@ -148,6 +148,7 @@ fn connect(object: &Object<'_>) -> Result<Connect, SpecError> {
 
 /// The checks of the definition, with the ids and names that Consul gives them. Empty objects are ignored.
 fn inner_checks(object: &Object<'_>, service: &Service) -> Result<Vec<CheckSpec>, SpecError> {
+    let token = object.string("Token")?;
     let is_check = |value: &&Value| !value.is_null() && value.as_object().is_none_or(|fields| !fields.is_empty());
     let single = object.get("Check").filter(is_check).and_then(|value| match CheckSpec::parse_inner(value) {
         // Some clients send every field, including `"TTL": "0s"`.
@@ -174,7 +175,7 @@ fn inner_checks(object: &Object<'_>, service: &Service) -> Result<Vec<CheckSpec>
         }
         check.service_id = service.id.clone();
         if check.token.is_empty() {
-            check.token = object.string("Token")?;
+            check.token.clone_from(&token);
         }
         check.sign_warnings();
     }
