@@ -2,7 +2,7 @@
 
 use super::property::{Seeds, Verdict, survives};
 use crate::call::{Call, Method, Params, Reply};
-use crate::rpc::views::{Registration, Request, Update, ViewRequest};
+use crate::rpc::views::{Content, History, Registration, Request, Stamp, Update, ViewRequest};
 use crate::rpc::{
     Answered, AskedToFollow, ENVELOPE_MAX, Forwarded, Hello, Malformed, News, Signature, Submission, Submitted,
     VERSION, decode, encode,
@@ -19,6 +19,7 @@ use std::convert::Infallible;
 use std::fmt::Debug;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 use uuid::Uuid;
 
 /// A body, decoded as every type of message: a sender can send any of them to any path.
@@ -73,7 +74,16 @@ pub(super) fn messages() -> Seeds {
     };
     let command = Command::Kv(KvCommand::Set { key: "a".to_owned(), value: Bytes::from_static(b"v"), flags: 3 });
     let scope = Scope::Service("web".to_owned());
+    let history = Some(History { cluster: Uuid::from_u128(7), restore: Some(2) });
+    let stamp = Stamp { history, index: Some(Index(9)), age: Duration::from_millis(40) };
+    let content = Content::Rows { scope: scope.clone(), whole: false, fingerprint: 7 };
+    let view = AskedToFollow { scope: scope.clone(), known: Some((7, Index(3))) };
+    let fetch = ViewRequest { sent: 5, scope: scope.clone(), token: "secret".to_owned(), max_age: stamp.age };
     vec![
+        ("view", encode(&fetch).to_vec()),
+        ("watch", encode(&Request::Watch { sent: 5, view, min_index: Index(8) }).to_vec()),
+        ("update", encode(&Update { request: 5, stamp, token_expires_ms: Some(1000), content }).to_vec()),
+        ("registration", encode(&Registration { stamp, node: Some(Index(4)) }).to_vec()),
         ("hello", encode(&hello).to_vec()),
         ("call", encode(&Forwarded { call, hops: 1, budget_ms: 7000 }).to_vec()),
         ("reply", encode(&Answered::Reply(Reply::json("[]").with("x-consul-index", "7"))).to_vec()),

@@ -38,7 +38,7 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::RefutationIgnored => (provoke::short_pauses, 4, "false_alarm"),
         Bug::PromiseNotPersisted => (provoke::crash_while_bootstrapping, 4, "cluster"),
         Bug::ReusedEngineId => (provoke::emptied_voter, 3, "survives"),
-        Bug::ForgetfulSync => (provoke::registered_without_a_leader, 5, "catalog"),
+        Bug::ForgetfulSync => (provoke::registered_without_a_leader, 9, "catalog"),
         Bug::VoteInsideLease => (provoke::restart_inside_a_lease, 3, "fresh_reads"),
         Bug::LeaseInTransfer => (provoke::cut_off_while_handing_over, 3, "fresh_reads"),
         Bug::ElectionWhileInstalling => (storm, 4, "panic"),

@@ -1,7 +1,7 @@
 //! The public interface of the cache, for callers of `/part` and `/follow`, whose responses carry no history.
 
 use super::history::Confirmation;
-use super::{Parts, Watch, row_count};
+use super::{Held, Parts, Watch, row_count};
 use crate::rpc::AskedToFollow;
 use crate::rpc::views::{Content, Request, Update};
 use crate::time::Instant;
@@ -22,7 +22,10 @@ impl Parts {
         let fingerprint = store.fingerprint().unwrap_or_default();
         let content = Content::Rows { scope: scope.clone(), whole: true, fingerprint };
         let update = Update::without_history(self.next_request(now), Some(store.index()), Duration::ZERO, content);
-        if self.admit(update, Arc::unwrap_or_clone(store), now).is_some_and(|held| row_count(&held.store) > 0) {
+        if self
+            .admit_unconfirmed(update, Arc::unwrap_or_clone(store), now)
+            .is_some_and(|held| row_count(&held.store) > 0)
+        {
             self.want(scope, now);
         }
     }
@@ -44,11 +47,17 @@ impl Parts {
             None => return,
         };
         let content = Content::Rows { scope: scope.clone(), whole, fingerprint };
-        self.admit(
+        self.admit_unconfirmed(
             Update::without_history(request, Some(changes.index()), self.age(Instant(request)), content),
             changes,
             now,
         );
+    }
+
+    /// No leader has confirmed these updates, so a lower index is no sign that the servers were rolled back.
+    fn admit_unconfirmed(&mut self, update: Update, rows: Store, now: Instant) -> Option<Held> {
+        self.position.reached = Confirmation::new(now, Duration::ZERO);
+        self.admit(update, rows, now)
     }
 
     /// Confirms all watched views as of that time.
