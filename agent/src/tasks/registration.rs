@@ -44,7 +44,7 @@ pub(crate) async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies)
 
 /// This node's registration, from a server that is in contact with a leader.
 async fn poll<H: ClusterMember>(host: &H) -> Option<Registration> {
-    if host.facts().config.server {
+    if host.facts().config.server && host.view().leader_ahead(host.now()).is_none() {
         return views::registration(host, &host.facts().node_name).ok();
     }
     for server in forward::servers(host) {

@@ -7,7 +7,8 @@ use crate::sim::task::nanos;
 use crate::sim::{SECOND, Storm};
 use std::collections::BTreeMap;
 
-/// How long a server may follow a deposed leader, as in [`super::stale`].
+/// How long a server may follow a deposed leader, as in [`super::stale`], and a leader with a slow disk may trail its
+/// followers with a write that is not acknowledged yet.
 const ALLOWANCE: u64 = 2 * SECOND;
 /// The time without faults after which every query must succeed, with an answer of at most [`CURRENT`] age.
 const CONVERGED_AFTER: u64 = 8 * SECOND;
@@ -28,8 +29,7 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
                 None if converged => return Err(format!("SERVFAIL without a fault: {probe:?}")),
                 None => continue,
             };
-            let current = converged || max_age.is_zero();
-            let max_age = if current { CURRENT } else { nanos(*max_age).saturating_add(ALLOWANCE) };
+            let max_age = if converged { CURRENT } else { nanos(*max_age).saturating_add(ALLOWANCE) };
             let given = given.entry((probe.node, probe.life)).or_default();
             let earlier = given.iter().filter(|(ended, _)| *ended <= probe.begun).map(|(_, period)| *period).max();
             let known = &timeline[..timeline.partition_point(|period| period.from <= *ended)];
