@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// Interval between two attempts to hand leadership over.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a former leader that is cut off waits to learn the outcome of its pending writes.
+/// How long a former leader waits to learn the outcome of its pending writes.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The attempts to hand leadership over.
@@ -21,6 +21,8 @@ const OUTCOME_TIMEOUT: Duration = Duration::from_secs(7);
 pub(super) struct Failover {
     attempts: usize,
     next_attempt: Instant,
+    /// Since when this server does not lead.
+    deposed: Option<Instant>,
 }
 
 impl Replica {
@@ -41,7 +43,8 @@ impl Replica {
             return;
         }
         let successor = successors[self.failover.attempts % successors.len()];
-        self.failover = Failover { attempts: self.failover.attempts + 1, next_attempt: now + TRANSFER_INTERVAL };
+        self.failover.attempts += 1;
+        self.failover.next_attempt = now + TRANSFER_INTERVAL;
         if self.transfer(successor, now, effects).is_ok() {
             tracing::warn!("this server's disk is full or stalled; handing leadership over");
         }
@@ -50,9 +53,12 @@ impl Replica {
     /// Fails the pending writes if this server will not learn their outcome soon.
     pub(super) fn fail_pending_writes(&mut self, now: Instant) {
         let deposed = !self.status.leading;
+        self.failover.deposed = self.failover.deposed.or(Some(now)).filter(|_| deposed);
+        // Even in contact with the new leader: an idle log never reaches the index of a write that it has dropped.
+        let waited = self.failover.deposed.map(|since| now.since(since).max(self.view.age(now)));
         let answer = if self.disk.is_overdue() || (deposed && self.disk.has_failed()) {
             Answer::DiskFailed
-        } else if deposed && self.view.age(now) > OUTCOME_TIMEOUT {
+        } else if waited > Some(OUTCOME_TIMEOUT) {
             Answer::Unknown
         } else {
             return;
