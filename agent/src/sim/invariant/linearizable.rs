@@ -3,7 +3,8 @@
 
 use crate::sim::linear::{self, Action, Operation};
 use crate::sim::{Ended, Kind, Mode, Op, Storm};
-use std::collections::BTreeMap;
+use lictor_catalog::{Command, KvCommand};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The value that each `ModifyIndex` of a key stood for, according to reads.
 type Known<'a> = BTreeMap<(&'a str, u64), &'a str>;
@@ -11,12 +12,28 @@ type Known<'a> = BTreeMap<(&'a str, u64), &'a str>;
 pub(super) fn check(storm: &Storm) -> Result<(), String> {
     let history = &storm.world.history;
     let known: Known<'_> = history.iter().filter_map(read).collect();
+    let agreed: BTreeSet<_> = storm.world.logs.commands.iter().filter_map(|entry| value(&entry.command)).collect();
+    // Each write with an unknown outcome doubles the search. Leaving one out only makes the check stricter.
+    let is_lost = |operation: &Operation| match &operation.action {
+        Action::Put(value) | Action::Cas { value, .. } => {
+            operation.ended.is_none() && !agreed.contains(value.as_bytes())
+        }
+        _ => false,
+    };
+    let operations = history.iter().enumerate().filter_map(|(at, op)| Some((at, operation(op, &known)?)));
     let (places, operations): (Vec<usize>, Vec<Operation>) =
-        history.iter().enumerate().filter_map(|(at, op)| Some((at, operation(op, &known)?))).unzip();
+        operations.filter(|(_, operation)| !is_lost(operation)).unzip();
     linear::check(&operations).map_err(|violation| {
         let first = places.first().copied().unwrap_or_default();
         format!("{violation}\n(operations that say nothing are left out; the first is number {first})")
     })
+}
+
+fn value(command: &Command) -> Option<&[u8]> {
+    match command {
+        Command::Kv(KvCommand::Set { value, .. } | KvCommand::Cas { value, .. }) => Some(value),
+        _ => None,
+    }
 }
 
 fn read(op: &Op) -> Option<((&str, u64), &str)> {
