@@ -85,6 +85,14 @@ impl Followed {
         self.server.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Switches the cache to the current DNS token. It is read under the lock, so that a newer one is never undone.
+    fn token<H: Host>(&self, host: &H) -> String {
+        let mut parts = self.parts();
+        let token = host.speakers().secret_for_dns();
+        parts.heed(&token);
+        token
+    }
+
     /// A view that is at most this old, if it needs no fetch.
     pub(crate) fn cached<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
         let mut parts = self.parts();
@@ -117,8 +125,7 @@ impl Followed {
 
     /// Requests a view from one server after the other, until `newest` is fresh.
     async fn try_servers<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration, newest: &mut Option<Held>) {
-        let token = host.speakers().secret_for_dns();
-        self.parts().heed(&token);
+        let token = self.token(host);
         let own_write = self.parts().recent_write(host.now()).is_some();
         let max_age = if own_write { Duration::ZERO } else { max_age.min(OUTDATED_AFTER) };
         let (subscribed, mut servers) = (*self.server(), servers(host));
@@ -160,8 +167,7 @@ impl Followed {
     /// `None`: the rows are denied.
     pub(crate) async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<Held>, Failed> {
         let leader = host.view().leader_ahead(host.now()).ok_or(Failed::NotSent)?;
-        let token = host.speakers().secret_for_dns();
-        self.parts().heed(&token);
+        let token = self.token(host);
         let request =
             ViewRequest { sent: host.now().0, scope: scope.clone(), token: token.clone(), max_age: Duration::ZERO };
         let (update, rows) = request_view(host, leader, request).await?;
