@@ -8,7 +8,7 @@ use super::host::Host;
 use super::walk::{Way, servers, trusted};
 use crate::acl::{self, May, Speaker, Stranger, Who};
 use crate::call::{Act, Consistency, Read, Reply, Subject};
-use crate::http::acl::{denied, stranger};
+use crate::http::acl::{MISSING_RULE, denied, stranger};
 use crate::http::answer;
 use crate::http::route::Permission;
 use crate::rpc::views::IDENTIFY;
@@ -221,7 +221,8 @@ fn refused_read(refused: Denied, speaker: &Speaker, permission: Permission) -> R
         Denied::Lacks(right) => denied(speaker, &right, permission),
         Denied::Operations(lacking) => {
             let told = |(at, right): (usize, Right)| (at, speaker.lacks(&right));
-            answer::refused_looks(lacking.into_iter().map(told))
+            let rule = lacking.first().map(|(_, right)| right.rule().to_string()).unwrap_or_default();
+            answer::refused_looks(lacking.into_iter().map(told)).with(MISSING_RULE, rule)
         }
         Denied::Unknown(_) | Denied::Leader => Reply::text(403, "Permission denied"),
     }

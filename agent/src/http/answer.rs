@@ -15,7 +15,7 @@ use crate::view::View;
 use bytes::Bytes;
 use lictor_catalog::query::Linked;
 use lictor_catalog::store::Acl;
-use lictor_catalog::{Index, Outcome, Query, Refusal};
+use lictor_catalog::{Index, Outcome, Query, Refusal, TxnFailure, TxnFault};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -225,11 +225,22 @@ pub fn write_reply(outcome: &Outcome, answer: WriteAnswer, pretty: bool, (datace
             Reply::json(wire::shown(&[WireSession::from(&**session)], pretty))
         }
         (Outcome::Key(key), WriteAnswer::Key) => Reply::json(wire::shown(key, pretty)),
-        (Outcome::Txn(result), WriteAnswer::Results) => wire::transaction(result, pretty, datacenter).into(),
+        (Outcome::Txn(result), WriteAnswer::Results) => {
+            let failures = result.as_ref().err().map(Vec::as_slice).unwrap_or_default();
+            with_missing_rule(wire::transaction(result, pretty, datacenter).into(), failures)
+        }
         (_, WriteAnswer::Session(id)) => no_session(id),
         (_, WriteAnswer::Boolean | WriteAnswer::Id | WriteAnswer::Key | WriteAnswer::Results | WriteAnswer::Acl(_)) => {
             boolean(true, pretty)
         }
+    }
+}
+
+/// Names the first rule that an operation of a transaction lacks.
+pub(super) fn with_missing_rule(reply: Reply, failures: &[TxnFailure]) -> Reply {
+    match failures.first().map(|failure| &failure.fault) {
+        Some(TxnFault::Refused(Refusal::Denied { rule, .. })) => reply.with(acl::MISSING_RULE, rule.clone()),
+        _ => reply,
     }
 }
 

@@ -10,7 +10,7 @@ use lictor_catalog::model::{
     Check, CheckDefinition, CheckId, Connect, Node, NodeName, Service, ServiceId, ServiceKind, ServiceName, Status,
     Weights, folded,
 };
-use lictor_catalog::{Deregister, Register, Store};
+use lictor_catalog::{Command, Deregister, Register, Store};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 /// Why a body was refused.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Bad {
+pub(crate) enum Bad {
     #[error("Request decode failed: {0}")]
     Field(#[from] BadField),
     #[error("Request decode failed: Service.Kind: unknown kind {0:?}")]
@@ -69,10 +69,28 @@ pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Resu
     options::here_by(context, call, &object)?;
     let register = read_register(&object)?;
     // The store refuses this too, but without naming the check. Only the leader knows for sure what is registered.
-    if context.view.leading {
-        known_services(&context.view.store, &register)?;
+    let store = &context.view.store;
+    if context.view.leading
+        && let Err(unknown) = known_services(store, &register)
+        && Command::Register(Box::new(register.clone())).permit(store, &context.speaker.may).is_ok()
+    {
+        return Err(unknown.into());
     }
     Ok(register)
+}
+
+/// Validates a registration and fills in its defaults, whichever port it came by.
+pub(crate) fn complete(register: Register) -> Result<Register, Bad> {
+    let Register { node, skip_node_update, service, checks } = register;
+    if node.name.is_empty() {
+        return Err(Bad::NoNode);
+    }
+    if node.address.is_empty() && !skip_node_update {
+        return Err(Bad::NoAddress);
+    }
+    let service = service.map(|service| complete_service(service, &node.name)).transpose()?;
+    let checks = checks.into_iter().map(|check| complete_check(check, &node.name)).collect::<Result<_, _>>()?;
+    Ok(Register { node, skip_node_update, service, checks })
 }
 
 /// Checks that the service of each check is registered, or part of the registration.
@@ -119,17 +137,9 @@ fn read_register(object: &Object<'_>) -> Result<Register, Bad> {
     let node = read_node(object, "NodeMeta")?;
     let service = service.map(|service| read_service(&service)).transpose()?;
     let checks = checks.iter().map(read_check).collect::<Result<Vec<_>, _>>()?;
-    if node.name.is_empty() {
-        return Err(Bad::NoNode);
-    }
-    let id = node_id(object)?;
-    if node.address.is_empty() && !skip_node_update {
-        return Err(Bad::NoAddress);
-    }
-    let node = Node { id, ..node };
-    let service = service.map(|service| complete_service(service, &node.name)).transpose()?;
-    let checks = checks.into_iter().map(|check| complete_check(check, &node.name)).collect::<Result<_, _>>()?;
-    Ok(Register { node, skip_node_update, service, checks })
+    // A missing name is reported before a bad id, as in Consul.
+    let id = if node.name.is_empty() { None } else { node_id(object)? };
+    complete(Register { node: Node { id, ..node }, skip_node_update, service, checks })
 }
 
 /// A node inside a transaction, where its fields have other names.

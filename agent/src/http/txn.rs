@@ -6,14 +6,15 @@
 use super::openapi::body as b;
 use super::registration::{self, Bad};
 use super::session::{self, NoHolder};
-use super::{Context, lock, options, refusal, value, wire};
+use super::{Context, answer, lock, options, refusal, value, wire};
+use crate::acl::{self, Speaker};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
 use crate::json::{BadField, Object};
 use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine as _};
 use bytes::Bytes;
 use lictor_catalog::{
-    Command, Deregister, Entry, Index, KvCommand, Outcome, Query, Store, Txn, TxnFailure, TxnLook, TxnOp, TxnPut,
+    Authorizer, Command, Deregister, Index, KvCommand, Outcome, Query, Store, Txn, TxnFailure, TxnLook, TxnOp, TxnPut,
 };
 use serde_json::Value;
 use uuid::Uuid;
@@ -96,11 +97,11 @@ pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
         if !context.view.leading {
             return Ok(Plan::Leader);
         }
-        let others = failures(&context.view.store, Txn { fence: None, ops });
-        unfit.extend(others.into_iter().map(|failure| (places[failure.op], refusal::fault(&failure.fault))));
+        let others = failures(&context.view.store, ops, context.speaker);
+        unfit.extend(others.iter().map(|failure| (places[failure.op], refusal::fault(&failure.fault))));
         unfit.sort_by_key(|(at, _)| *at);
         let pretty = super::pretty(context.facts, call);
-        return Ok(Plan::Answer(wire::transaction_failed(unfit, pretty).into()));
+        return Ok(Plan::Answer(answer::with_missing_rule(wire::transaction_failed(unfit, pretty).into(), &others)));
     }
     match looks(&ops).filter(|_| fence.is_none()) {
         Some(looks) => options::read_now(context, call, Query::Txn { looks }),
@@ -108,14 +109,28 @@ pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     }
 }
 
-/// The failures of a transaction, tried on a copy of the state, so that the client gets all of its errors at once.
-fn failures(store: &Store, txn: Txn) -> Vec<TxnFailure> {
-    let mut copy = store.clone();
-    let (index, entry) =
-        (Index(copy.index().0 + 1), Entry { time_ms: copy.time_ms(), id: 0, command: Command::Txn(txn) });
-    match copy.apply(index, &entry).outcome {
-        Outcome::Txn(Err(failures)) => failures,
-        _ => Vec::new(),
+/// The operations that are denied, or else those that would fail, so that the client gets all of its errors at once.
+fn failures(store: &Store, mut ops: Vec<TxnOp>, speaker: &Speaker) -> Vec<TxnFailure> {
+    for op in &mut ops {
+        if matches!(op, TxnOp::Look(look) if !may_fail(look, &speaker.may)) {
+            *op = TxnOp::Look(TxnLook::KeyOrEmpty(String::new()));
+        }
+    }
+    let command = Command::Txn(Txn { fence: None, ops });
+    let outcome = match command.permit(store, &speaker.may) {
+        Ok(()) => store.dry_run(command).outcome,
+        Err(denied) => acl::refusal(denied, speaker),
+    };
+    if let Outcome::Txn(Err(failures)) = outcome { failures } else { Vec::new() }
+}
+
+/// Whether a read can fail for this caller. That a row is missing is reported only to those who would see it.
+fn may_fail(look: &TxnLook, may: &dyn Authorizer) -> bool {
+    match look {
+        TxnLook::Key(key) => may.key_read(key),
+        TxnLook::Node(_, node) | TxnLook::Service(node, _) | TxnLook::Check(node, _) => may.node_read(node),
+        TxnLook::KeyIndex(..) | TxnLook::KeyHolder(..) | TxnLook::NoKey(_) => true,
+        TxnLook::KeyOrEmpty(_) | TxnLook::Tree(_) => false,
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::{Access, Authorizer, Resource, Right};
 use crate::command::{Command, Deregister, KvCommand, PreparedCommand, Register, SessionCommand};
-use crate::model::{Check, Node, PreparedQuery, Sequencer, folded};
+use crate::model::{Check, Node, PreparedQuery, Sequencer, Service, folded};
 use crate::query::Query;
 use crate::store::Store;
 use crate::txn::{Txn, TxnLook, TxnOp, TxnPut, TxnRow, TxnThing};
@@ -91,24 +91,36 @@ fn register(register: &Register, store: &Store, may: &dyn Authorizer) -> Asked {
             (&node.address, &node.tagged_addresses, &node.meta) == (&old.address, &old.tagged_addresses, &old.meta);
         *skip_node_update || id && rest
     });
-    if !same {
+    // Success alone would reveal the node and its address.
+    let is_probe = service.is_none() && checks.is_empty() && !may.node_read(&node.name);
+    if !same || is_probe {
         put_node(node, store, may)?;
     }
     if let Some(service) = service {
-        ask(may, Access::Write, Resource::Service, &service.name)?;
-        // It would take the place of this one.
-        if let Some(old) = store.service(&node.name, &service.id) {
-            ask(may, Access::Write, Resource::Service, &old.name)?;
-        }
+        put_service(&node.name, service, store, may)?;
     }
     checks.iter().try_for_each(|check| {
-        let along = service.as_ref().filter(|service| folded(&service.id) == folded(&check.service_id));
+        let along = service
+            .as_ref()
+            .filter(|service| folded(id_or_name(&service.id, &service.name)) == folded(&check.service_id));
         match along {
             Some(service) => ask(may, Access::Write, Resource::Service, &service.name)
                 .and_then(|()| replaced(&node.name, check, store, may)),
             None => of_check(&node.name, check, store, may),
         }
     })
+}
+
+/// The store uses the name of a row that has no id.
+const fn id_or_name<'a>(id: &'a str, name: &'a str) -> &'a str {
+    if id.is_empty() { name } else { id }
+}
+
+/// An instance replaces the one that has its id.
+fn put_service(node: &str, service: &Service, store: &Store, may: &dyn Authorizer) -> Asked {
+    ask(may, Access::Write, Resource::Service, &service.name)?;
+    let old = store.service(node, id_or_name(&service.id, &service.name));
+    old.map_or(Ok(()), |old| ask(may, Access::Write, Resource::Service, &old.name))
 }
 
 /// A node's name counts as the catalog has it, which finds it in any case.
@@ -134,12 +146,19 @@ fn of_check(node: &str, check: &Check, store: &Store, may: &dyn Authorizer) -> A
 }
 
 fn replaced(node: &str, check: &Check, store: &Store, may: &dyn Authorizer) -> Asked {
-    store.check(node, &check.id).map_or(Ok(()), |old| of_owner(node, &old.service_id, store, may))
+    let old = store.check(node, id_or_name(&check.id, &check.name));
+    old.map_or(Ok(()), |old| of_owner(node, &old.service_id, store, may))
 }
 
 fn of_owner(node: &str, service: &str, store: &Store, may: &dyn Authorizer) -> Asked {
     match store.service(node, service).filter(|_| !service.is_empty()) {
-        Some(service) => ask(may, Access::Write, Resource::Service, &service.name),
+        Some(service) => {
+            // A caller who may not see the instance is refused as if it did not exist.
+            if !may.service_read(&service.name) {
+                of_node(node, store, may)?;
+            }
+            ask(may, Access::Write, Resource::Service, &service.name)
+        }
         None => of_node(node, store, may),
     }
 }
@@ -187,11 +206,7 @@ fn operation(op: &TxnOp, store: &Store, may: &dyn Authorizer) -> Asked {
         TxnOp::Look(look) => self::look(look, may),
         TxnOp::Kv(command) => key(command, may),
         TxnOp::Put(TxnPut::Node(node), _) => put_node(node, store, may),
-        TxnOp::Put(TxnPut::Service(service), _) => {
-            ask(may, Access::Write, Resource::Service, &service.name)?;
-            let old = store.service(&service.node, &service.id);
-            old.map_or(Ok(()), |old| ask(may, Access::Write, Resource::Service, &old.name))
-        }
+        TxnOp::Put(TxnPut::Service(service), _) => put_service(&service.node, service, store, may),
         TxnOp::Put(TxnPut::Check(check), _) => of_check(&check.node, check, store, may),
         TxnOp::Remove(what, _) => match deregister(what, store, may) {
             Ok(()) => Ok(()),

@@ -3,7 +3,7 @@
 use super::acl::without_token;
 use super::{Instance, health, order, services};
 use crate::acl::Authorizer;
-use crate::model::{Index, PreparedQuery, ServiceQuery, Status, Ttl, folded};
+use crate::model::{Index, Node, PreparedQuery, Service, ServiceQuery, Status, Ttl, folded};
 use crate::splitmix::SplitMix64;
 use crate::store::Store;
 use std::collections::BTreeMap;
@@ -82,9 +82,7 @@ pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Op
     let connect = wanted.connect || execution.connect;
     let mut instances: Vec<Instance> = services::rows(store, &folded(&wanted.service))
         .filter(|(node, service)| {
-            meta_match(&node.meta, &wanted.node_meta)
-                && meta_match(&service.meta, &wanted.service_meta)
-                && tags_match(&service.tags, &wanted.tags)
+            wanted.selects(node, service)
                 && (!connect || service.connect.native)
                 && super::may_read_instance(may, service)
         })
@@ -115,6 +113,15 @@ fn near_node<'a>(store: &'a Store, execution: &'a Execution, near: &'a str) -> O
         "_agent" => Some(&execution.agent),
         "_ip" => super::node_at(store, execution.source?).map(|node| &*node.name),
         node => Some(node),
+    }
+}
+
+impl ServiceQuery {
+    /// Whether an instance has the tags and metadata that the query requires.
+    pub(crate) fn selects(&self, node: &Node, service: &Service) -> bool {
+        meta_match(&node.meta, &self.node_meta)
+            && meta_match(&service.meta, &self.service_meta)
+            && tags_match(&service.tags, &self.tags)
     }
 }
 

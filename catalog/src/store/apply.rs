@@ -42,6 +42,12 @@ impl Change {
 }
 
 impl Store {
+    /// What a command would do as the next entry. This store does not change.
+    #[must_use]
+    pub fn dry_run(&self, command: Command) -> Applied {
+        self.clone().apply(Index(self.index.0 + 1), &Entry { time_ms: self.time_ms, id: 0, command })
+    }
+
     /// Applies the entry of the log at `index`. A refused command, and one whose effect is already there, changes only
     /// [`Store::index`] and [`Store::time_ms`].
     ///

@@ -20,7 +20,7 @@ pub enum Scope {
     Node(String),
     /// The nodes, and the instances with their nodes, that have this address.
     Address(IpAddr),
-    /// The prepared query that this name or id refers to, and the service that it looks up.
+    /// The prepared query that this name or id refers to, and the instances that it selects.
     Prepared(String),
     /// The servers: the service `consul`.
     Servers,
@@ -74,7 +74,7 @@ impl Store {
     }
 
     /// This part without what may not be seen: it answers every query as if the rest were not there. Prepared queries stay,
-    /// as running one takes no right, but without their tokens.
+    /// as running one takes no right, but without their tokens and sessions.
     #[must_use]
     pub fn seen_by(&self, may: &dyn Authorizer) -> Self {
         let mut seen = self.without_rows();
@@ -91,7 +91,7 @@ impl Store {
             seen.checks.insert(Arc::clone(check));
         }
         for query in self.prepared.rows().values() {
-            seen.prepared.insert(Arc::new(PreparedQuery { token: String::new(), ..(**query).clone() }));
+            seen.prepared.insert(Arc::new(PreparedQuery { token: String::new(), session: None, ..(**query).clone() }));
         }
         seen.take_near(self);
         seen
@@ -258,7 +258,14 @@ impl Store {
         let Some(row) = whole.prepared.resolve(name) else { return };
         self.prepared.insert(Arc::clone(row));
         if let Some(query) = query::resolve(whole, name) {
-            self.take_instances(whole, &folded(&query.service.service));
+            let name = folded(&query.service.service);
+            // The query's own token must not reveal the instances that the query leaves out.
+            for service in whole.services.of_name(&name) {
+                if whole.node(&service.node).is_some_and(|node| query.service.selects(node, service)) {
+                    self.take_instance(whole, service);
+                }
+            }
+            self.take_name_index(whole, &name);
         }
         self.take_near(whole);
     }
