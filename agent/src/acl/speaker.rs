@@ -14,6 +14,13 @@ pub struct May(
     Option<(Arc<Rights>, u64)>,
 );
 
+impl May {
+    /// No permission at all.
+    pub(crate) fn nothing() -> Self {
+        Rights::new(false, &[]).into()
+    }
+}
+
 impl From<Rights> for May {
     fn from(rights: Rights) -> Self {
         let mut hasher = DefaultHasher::new();

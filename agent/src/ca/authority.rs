@@ -3,6 +3,7 @@
 //!
 //! Everything is ECDSA over P-256, the default of Consul's own authority.
 
+use super::identity::{AgentIdentity, Identity, ROOT_NAME};
 use bytes::Bytes;
 use lictor_catalog::model::Signing;
 use lictor_catalog::{Authority, Index};
@@ -16,7 +17,6 @@ use ring::digest;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use time::OffsetDateTime;
 use uuid::Uuid;
-use x509_parser::extensions::GeneralName;
 
 /// Allowed clock difference between two machines, in seconds.
 const SKEW: u64 = 60;
@@ -86,7 +86,7 @@ fn root(trust_domain: Uuid) -> Result<CertificateParams, Error> {
     let uri = format!("spiffe://{}", self::trust_domain(trust_domain));
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri)?)];
-    params.distinguished_name = named(&format!("lictor {trust_domain}"));
+    params.distinguished_name = named(&format!("{ROOT_NAME}{trust_domain}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
     params.use_authority_key_identifier_extension = true;
@@ -123,14 +123,30 @@ pub fn certify_agent(
     authority: &Authority,
     datacenter: &str,
     node: &str,
+    valid_for: (&[String], &[IpAddr]),
+    key: &[u8],
+    unix_s: u64,
+) -> Result<Vec<u8>, Error> {
+    let identity = AgentIdentity { node: node.to_owned(), token: None };
+    certify_identity(authority, datacenter, &identity, valid_for, key, unix_s)
+}
+
+/// As [`certify_agent`], with the token that the certificate is bound to.
+pub(crate) fn certify_identity(
+    authority: &Authority,
+    datacenter: &str,
+    identity: &AgentIdentity,
     (names, addresses): (&[String], &[IpAddr]),
     key: &[u8],
     unix_s: u64,
 ) -> Result<Vec<u8>, Error> {
-    let (domain, node) = (trust_domain(authority.trust_domain), utf8_percent_encode(node, SEGMENT));
+    let (domain, node) = (trust_domain(authority.trust_domain), utf8_percent_encode(&identity.node, SEGMENT));
     let uri = format!("spiffe://{domain}/agent/client/dc/{datacenter}/id/{node}");
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
+    if let Some(token) = identity.token {
+        params.distinguished_name.push(DnType::OrganizationalUnitName, token.to_string());
+    }
     params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri)?)];
     for name in ["localhost"].into_iter().chain(names.iter().map(String::as_str)) {
         params.subject_alt_names.push(SanType::DnsName(Ia5String::try_from(name)?));
@@ -150,20 +166,13 @@ pub enum Holder {
     Other,
 }
 
-/// Whom a certificate in DER is for, by the URI that [`certify`] and [`certify_agent`] write.
+/// Whom a certificate in DER is for.
 #[must_use]
 pub fn holder(certificate: &[u8]) -> Holder {
-    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else { return Holder::Service };
-    let Ok(names) = parsed.subject_alternative_name() else { return Holder::Service };
-    let names = names.into_iter().flat_map(|names| &names.value.general_names);
-    let mut paths = names.filter_map(|name| match name {
-        GeneralName::URI(uri) => uri.strip_prefix("spiffe://")?.split_once('/').map(|(_, path)| path),
-        _ => None,
-    });
-    match paths.next() {
-        Some(path) if path.starts_with("agent/client/") => Holder::Agent,
-        Some(path) if path.starts_with("ns/") => Holder::Service,
-        _ => Holder::Other,
+    match Identity::of(certificate) {
+        Identity::Agent(_) => Holder::Agent,
+        Identity::Service => Holder::Service,
+        Identity::External => Holder::Other,
     }
 }
 

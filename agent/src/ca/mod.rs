@@ -3,5 +3,6 @@
 
 pub mod agents;
 pub mod authority;
+pub(crate) mod identity;
 pub mod pem;
 pub mod settings;

@@ -45,7 +45,7 @@ impl TlsFace {
 /// Certificates that client agents get from servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AutoEncrypt {
-    /// Servers give them.
+    /// Servers give them to every agent that the ACL policy allows (`allow_tls`).
     pub give: bool,
     /// This client agent asks for one.
     pub take: bool,
@@ -161,8 +161,7 @@ impl Stanza<'_> {
 
 fn auto_encrypt(settings: &Settings<'_>, server: bool) -> Result<AutoEncrypt, ConfigError> {
     let take = !server && settings.on("auto_encrypt.tls");
-    // An agent that has got its settings from servers gets its certificate from them, too.
-    let give = server && (settings.on("auto_encrypt.allow_tls") || settings.on("auto_config.authorization.enabled"));
+    let give = server && settings.on("auto_encrypt.allow_tls");
     let both = |first: &str, second: &str| [settings.texts(first), settings.texts(second)].concat();
     let addresses = both("auto_encrypt.ip_san", "auto_config.ip_sans");
     let addresses: Result<_, AddrParseError> = addresses.iter().map(|text| text.parse()).collect();
@@ -199,6 +198,8 @@ pub(super) fn read(
     config.incomplete = if config.verify_outgoing && !config.rpc.has_authorities() {
         let key = rpc.path(if named { "verify_server_hostname" } else { "verify_outgoing" });
         Some(format!("{key}: servers are verified by their authority: name it with ca_file or ca_path"))
+    } else if config.auto_encrypt.take && !config.rpc.has_authorities() {
+        Some("auto_encrypt.tls: servers are verified by their authority: name it with ca_file or ca_path".to_owned())
     } else {
         rpc.lacks(&config.rpc, certified).or_else(|| https.lacks(&config.https, certified))
     };

@@ -6,7 +6,7 @@
 use super::Attempt;
 use super::host::Host;
 use super::walk::{Way, servers, trusted};
-use crate::acl::{self, May, Speaker, Stranger, Who};
+use crate::acl::{self, May, Speaker, Stranger};
 use crate::call::{Act, Consistency, Read, Reply, Subject};
 use crate::http::acl::{MISSING_RULE, denied, stranger};
 use crate::http::answer;
@@ -15,7 +15,7 @@ use crate::rpc::views::IDENTIFY;
 use crate::rpc::{self, Told};
 use crate::view::View;
 use lictor_catalog::acl::{Access, Denied, Resource, Right};
-use lictor_catalog::{AclCommand, Authorizer as _, Command, Index, Outcome, Query, Scope, Store, query};
+use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, query};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -122,7 +122,8 @@ pub fn may_save<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), Stri
 /// # Errors
 /// The refusal.
 pub(super) fn may_register<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
-    permitted_here(host, view, secret, Resource::Node, node)
+    // Rules are case-sensitive, and the catalog is not.
+    permitted_here(host, view, secret, Resource::Node, view.store.node(node).map_or(node, |row| &row.name))
 }
 
 fn permitted_here<H: Host>(host: &H, view: &View, secret: &str, what: Resource, name: &str) -> Result<(), String> {
@@ -226,17 +227,6 @@ fn refused_read(refused: Denied, speaker: &Speaker, permission: Permission) -> R
         }
         Denied::Unknown(_) | Denied::Leader => Reply::text(403, "Permission denied"),
     }
-}
-
-/// Whether this client may have a command done; if not, what that comes to.
-///
-/// # Errors
-/// The outcome in place of that of the command.
-pub(super) fn admit_write(store: &Store, command: &Command, speaker: &Speaker) -> Result<(), Outcome> {
-    if speaker.who == Who::Anyone {
-        return Ok(());
-    }
-    command.permit(store, &speaker.may).map_err(|refused| acl::refusal(refused, speaker))
 }
 
 /// Lets an operator make another first token who has access to the files of the leader.

@@ -1,23 +1,29 @@
 //! What a server gives to agents that are new: a certificate, and the settings that they lack.
 
+mod tokens;
+
 use super::doors::may_register;
 use super::host::Host;
-use super::walk::{By, submit};
+use crate::acl::digest;
 use crate::acl::jwt::{BadJwt, BadTrust, Trust};
-use crate::acl::{digest, draw};
-use crate::ca::authority::certify_agent;
+use crate::ca::authority::certify_identity;
+use crate::ca::identity::{AgentIdentity, TokenBinding};
 use crate::call::filter::Filter;
 use crate::call::filter::shape::LOGIN;
-use crate::config::Authorization;
+use crate::config::{Authorization, DownPolicy};
 use crate::gossip::{Key, MemberStatus};
 use crate::rpc::{AskedCertificate, AskedSettings};
+use crate::time::format_duration;
 use crate::unserved::Unserved;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use lictor_catalog::model::{Authority, Grants, NodeIdentity, NodeName, Secret, Token};
-use lictor_catalog::{AclCommand, AclRow, Command};
+use lictor_catalog::Authorizer as _;
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::model::{Authority, NodeName, Token};
 use serde_json::json;
 use std::sync::Arc;
+use tokens::Invitation;
+use uuid::Uuid;
 
 /// Why an agent gets nothing.
 #[derive(Debug, thiserror::Error)]
@@ -42,6 +48,13 @@ pub enum NotEnrolled {
     NoToken,
     #[error(transparent)]
     Unserved(#[from] Unserved),
+    #[error(
+        "Permission denied: a certificate needs a token with 'node:write' on {0:?}: enrol the agent by auto_config, or \
+         set auto_encrypt.allow_tls on the servers"
+    )]
+    NoCredential(NodeName),
+    #[error("the invitation for {0:?} was used already: make a new one with `lictor secure join-token`")]
+    InvitationUsed(NodeName),
 }
 
 /// A certificate for a client agent, in DER, by the cluster's own authority.
@@ -49,15 +62,18 @@ pub enum NotEnrolled {
 /// # Errors
 /// [`NotEnrolled`].
 pub fn certificate<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Vec<u8>, NotEnrolled> {
-    let (authority, valid_for) = (issuer(host, asked)?, (&asked.names[..], &asked.addresses[..]));
-    certify_agent(&authority, &asked.datacenter, &asked.node, valid_for, &asked.key, host.unix_ms() / 1000)
+    let ((authority, identity), valid_for) = (issuer(host, asked)?, (&asked.names[..], &asked.addresses[..]));
+    certify_identity(&authority, &asked.datacenter, &identity, valid_for, &asked.key, host.unix_ms() / 1000)
         .map_err(|error| NotEnrolled::Unsigned { node: asked.node.clone(), cause: error.to_string() })
 }
 
-/// Authorizes a request for a certificate, and returns the CA that signs it.
-pub(crate) fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Arc<Authority>, NotEnrolled> {
+/// Authorizes a request for a certificate, and returns the CA that signs it and whom it identifies.
+pub(crate) fn issuer<H: Host>(
+    host: &H,
+    asked: &AskedCertificate,
+) -> Result<(Arc<Authority>, AgentIdentity), NotEnrolled> {
     let (config, view) = (&host.facts().config, host.view());
-    if !config.tls.auto_encrypt.give {
+    if !config.tls.auto_encrypt.give && config.auto_config.authorization.is_none() {
         return Err(NotEnrolled::NoCertificates);
     }
     if asked.datacenter != config.datacenter {
@@ -69,7 +85,19 @@ pub(crate) fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Arc<
         return Err(Unserved::NoLeader.into());
     }
     may_register(host, &view, &asked.token, &asked.node).map_err(NotEnrolled::Denied)?;
-    Ok(Arc::clone(authority))
+    let acl = view.store.acl();
+    let token = acl.token_by(&digest(&asked.token)).filter(|token| token.accessor != Token::ANONYMOUS);
+    // Without `allow_tls`, neither the default policy nor the anonymous token is a credential.
+    let has_rule = |token: &Arc<Token>| {
+        acl.rights(&token.grants, &config.datacenter, false).allows(Access::Write, Resource::Node, &asked.node)
+    };
+    if !config.tls.auto_encrypt.give && !token.is_some_and(has_rule) {
+        return Err(NotEnrolled::NoCredential(asked.node.clone()));
+    }
+    // Operators rotate the tokens that they made, which must not cut agents off.
+    let token = token.filter(|token| tokens::is_from_enrolment(token));
+    let token = token.map(|token| TokenBinding::new(token, token.create_index.min(view.store.index())));
+    Ok((Arc::clone(authority), AgentIdentity { node: asked.node.to_string(), token }))
 }
 
 /// The settings for an agent that has shown its introduction, as a configuration in JSON. Only the leader gives them.
@@ -78,6 +106,16 @@ pub(crate) fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Arc<
 /// # Errors
 /// [`NotEnrolled`].
 pub async fn settings<H: Host>(host: &H, asked: &AskedSettings, key: Option<&Key>) -> Result<String, NotEnrolled> {
+    settings_for(host, asked, None, key).await
+}
+
+/// As [`settings`]. An invitation admits only the `machine` that used it first.
+pub(crate) async fn settings_for<H: Host>(
+    host: &H,
+    asked: &AskedSettings,
+    machine: Option<Uuid>,
+    key: Option<&Key>,
+) -> Result<String, NotEnrolled> {
     let config = &host.facts().config;
     let authorization = config.auto_config.authorization.as_ref().ok_or(NotEnrolled::NoSettings)?;
     if asked.datacenter != config.datacenter {
@@ -87,7 +125,15 @@ pub async fn settings<H: Host>(host: &H, asked: &AskedSettings, key: Option<&Key
     if !host.view().leading {
         return Err(Unserved::NoLeader.into());
     }
-    let token = token_for(host, &asked.node).await.ok_or(NotEnrolled::NoToken)?;
+    let secrets = match Invitation::of(&asked.token, authorization) {
+        Some(invitation) => invitation.redeem(host, &asked.node, machine).await?,
+        None => tokens::create(host, &asked.node).await?,
+    };
+    let down_policy = match config.acl.down {
+        DownPolicy::ExtendCache => "extend-cache",
+        DownPolicy::Deny => "deny",
+        DownPolicy::Allow => "allow",
+    };
     let local = host.local();
     let members = local.members.iter().filter(|member| member.status == MemberStatus::Alive && member.is_server());
     let settings = json!({
@@ -99,7 +145,13 @@ pub async fn settings<H: Host>(host: &H, asked: &AskedSettings, key: Option<&Key
         "acl": {
             "enabled": true,
             "default_policy": if config.acl.open { "allow" } else { "deny" },
-            "tokens": {"agent": token.reveal(), "dns": config.acl.tokens.dns.reveal()},
+            "down_policy": down_policy,
+            "token_ttl": format_duration(config.acl.ttl),
+            "policy_ttl": format_duration(config.acl.ttl),
+            "role_ttl": format_duration(config.acl.role_ttl),
+            "enable_key_list_policy": config.acl.list_keys,
+            "enable_token_persistence": config.acl.persist,
+            "tokens": {"agent": secrets.agent.reveal(), "dns": secrets.dns.reveal()},
         },
     });
     Ok(settings.to_string())
@@ -118,25 +170,6 @@ fn admit(authorization: &Authorization, jwt: &str, node: &str, unix_s: u64) -> R
         Some(assertion) => Err(NotEnrolled::Assertion(assertion.clone())),
         None => Ok(()),
     }
-}
-
-/// A new token with which the agent speaks for its node.
-async fn token_for<H: Host>(host: &H, node: &NodeName) -> Option<Secret> {
-    let datacenter = host.facts().config.datacenter.clone();
-    let token = Token {
-        description: format!("Auto Config Token for Node {node:?}"),
-        grants: Grants { nodes: vec![NodeIdentity { node: node.to_string(), datacenter }], ..Grants::default() },
-        local: true,
-        created_ms: host.unix_ms(),
-        ..Token::default()
-    };
-    let mut command = AclCommand::Create(AclRow::Token(Arc::new(token)));
-    draw(&mut command, || host.secret());
-    let AclCommand::Create(AclRow::Token(drawn)) = &command else { return None };
-    let secret = drawn.secret.clone();
-    submit(host, Command::Acl(command), By::Leader, || {}).await;
-    // If the answer was lost, the command was repeated, and refused as the token was there.
-    host.view().store.acl().token_by(&digest(secret.reveal())).map(|_| secret)
 }
 
 #[cfg(test)]

@@ -8,11 +8,11 @@ use super::timing::{sleep, unless};
 use super::walk::servers;
 use crate::config::{DnsConfig, DownPolicy};
 use crate::rpc::views::{Content, Update, VIEW, ViewRequest};
-use crate::rpc::{self, AskedPart, Failed};
+use crate::rpc::{self, AskedPart, Failed, Submitted};
 use crate::time::Instant;
 use crate::view::OUTDATED_AFTER;
 use futures_util::task::AtomicWaker;
-use lictor_catalog::{Command, NodeCoordinate, Scope, Store};
+use lictor_catalog::{Command, NodeCoordinate, Outcome, Scope, Store};
 use std::net::SocketAddr;
 use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -143,8 +143,9 @@ impl Followed {
     }
 
     /// Notes a command that this agent has submitted, so that its clients read their own writes.
-    pub(crate) fn submitted(&self, command: &Command, now: Instant) {
-        if matches!(command, Command::Register(_) | Command::Deregister(_) | Command::Txn(_) | Command::Restore(_)) {
+    pub(crate) fn submitted(&self, command: &Command, response: &Submitted, now: Instant) {
+        let is_visible = matches!(command, Command::Register(_) | Command::Deregister(_) | Command::Restore(_));
+        if is_visible && *response == Submitted::Applied(Outcome::Done) {
             self.parts().wrote(now);
         }
     }

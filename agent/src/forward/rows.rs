@@ -1,13 +1,13 @@
 //! How an agent gets a part of the catalog for itself: for anti-entropy and for DNS.
 
 use super::doors;
+use super::filtered::Filtered;
 use super::host::Host;
-use super::walk::{current, servers};
-use crate::acl::Stranger;
+use super::walk::{current, follows_log, servers};
+use crate::acl::{May, Stranger};
 use crate::checks::{Outcome, alias};
 use crate::local::{Credential, Fetched};
 use crate::rpc::AskedPart;
-use crate::unserved::Unserved;
 use crate::view::View;
 use lictor_catalog::model::{Secret, folded};
 use lictor_catalog::store::Scope;
@@ -16,8 +16,6 @@ use std::time::Duration;
 
 /// How long a server may take to send a part before the next one is asked.
 pub(super) const PART_TIMEOUT: Duration = Duration::from_millis(900);
-/// Maximum time to ask a majority what is committed.
-const CURRENT_TIMEOUT: Duration = Duration::from_millis(800);
 /// Maximum number of servers asked for one part.
 const SERVERS_MAX: usize = 3;
 /// Pauses between the attempts of one fetch. Servers that have just started need a moment.
@@ -39,8 +37,16 @@ pub async fn part<H: Host>(host: &H, scope: &Scope, token: &str, current: bool) 
 /// # Errors
 /// [`Stranger`].
 pub fn seen<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<Store, Stranger> {
-    let part = view.store.part(scope);
-    if host.speakers().enabled() { Ok(part.seen_by(&doors::reader(host, view, scope, token)?)) } else { Ok(part) }
+    filtered(host, view, scope, token).map(Filtered::into_inner)
+}
+
+pub(super) fn filtered<H: Host>(
+    host: &H,
+    view: &View,
+    scope: &Scope,
+    token: &str,
+) -> Result<Filtered<Store>, Stranger> {
+    Ok(Filtered::rows(&view.store, scope, &doors::reader(host, view, scope, token)?))
 }
 
 /// A part that another agent asked for. What is on its own node, `caller`, it may see whatever token it has.
@@ -49,27 +55,16 @@ pub fn seen<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Resul
 /// [`Stranger`].
 pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, asked: &AskedPart) -> Result<Store, Stranger> {
     match &asked.scope {
-        Scope::Node(node) if folded(node) == folded(caller) => Ok(view.store.part(&asked.scope)),
+        Scope::Node(node) if folded(node) == folded(caller) => Ok(of_own_node(view, node).into_inner()),
         scope => seen(host, view, scope, &asked.token),
     }
 }
 
-/// Why a server does not send a part.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PartError {
-    #[error(transparent)]
-    Unserved(#[from] Unserved),
-    #[error(transparent)]
-    Token(#[from] Stranger),
-}
-
-/// Serves a [`Host::fetch`] of the agent on node `caller`.
-pub(crate) async fn serve_part<H: Host>(host: &H, caller: &str, request: &AskedPart) -> Result<Store, PartError> {
-    let view = if request.current { current(host, host.now() + CURRENT_TIMEOUT).await? } else { host.view() };
-    if !view.caught_up {
-        return Err(Unserved::NotCaughtUp.into());
-    }
-    Ok(seen_by_agent(host, &view, caller, request)?)
+/// All rows of a node, for its own agent.
+pub(super) fn of_own_node(view: &View, node: &str) -> Filtered<Store> {
+    // The rows of a missing node can include another one, whose name lies below it.
+    let may = if view.store.node(node).is_some() { May::default() } else { May::nothing() };
+    Filtered::rows(&view.store, &Scope::Node(node.to_owned()), &may)
 }
 
 /// Asks servers for a part; `None` inside if it is the one that is known.
@@ -84,8 +79,7 @@ async fn fetched<H: Host>(host: &H, asked: &AskedPart) -> Option<Option<Store>> 
 
 /// The catalog's rows of this node, unless they are those that are known.
 async fn changed<H: Host>(host: &H, asked: &AskedPart) -> Option<Fetched> {
-    // A server with a full disk cannot become current, so it asks the others as a client agent does.
-    if host.facts().config.server && host.view().leader_ahead(host.now()).is_none() {
+    if follows_log(host) {
         let view = current(host, host.now() + PART_TIMEOUT).await.ok()?;
         return view.caught_up.then(|| Fetched::Rows(Box::new(view.store.clone())));
     }
@@ -96,9 +90,8 @@ async fn changed<H: Host>(host: &H, asked: &AskedPart) -> Option<Fetched> {
 /// The catalog's rows of this node. Never from a cache or a server that lags: anti-entropy would take an old state for
 /// the current one. `held` is called after each failed attempt.
 pub async fn own_rows<H: Host>(host: &H, known: Option<u64>, held: impl Fn() + Sync) -> Option<Fetched> {
-    // An agent sees what is on its own node, whatever token it has.
     let scope = Scope::Node(host.facts().node_name.to_string());
-    let asked = AskedPart { current: true, ..AskedPart::without_token(scope, known) };
+    let asked = AskedPart { scope, known, token: host.speakers().credential(&Credential::Agent), current: true };
     for pause in PAUSES_MS {
         let seen = host.leadership();
         let found = changed(host, &asked).await;

@@ -6,10 +6,8 @@ use super::{doors, rows};
 use crate::acl::May;
 use crate::call::{Blocking, Consistency, Encoding, Read, Subject};
 use crate::hub::{Found, Unheard};
-use crate::rpc::views::{
-    Content, Duplex, History, IDENTIFY, REGISTRATION, Registration, Request, Stamp, Update, VIEW, ViewRequest,
-};
-use crate::rpc::{self, AskedToFollow, Malformed, News, write_news};
+use crate::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
+use crate::rpc::{self, AskedToFollow, News, Told, write_news};
 use crate::unserved::Unserved;
 use crate::view::View;
 use bytes::Bytes;
@@ -83,51 +81,27 @@ impl Response {
     }
 }
 
-/// Why a request was not served.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum RequestError {
-    #[error(transparent)]
-    Malformed(#[from] Malformed),
-    #[error(transparent)]
-    Unserved(#[from] Unserved),
-}
-
-/// Serves a [`Host::request`] of the agent on node `caller`.
-pub(crate) async fn serve<H: ClusterMember>(
-    host: &H,
-    caller: &str,
-    path: &str,
-    body: &[u8],
-) -> Result<Bytes, RequestError> {
-    Ok(match path {
-        VIEW => fetch(host, rpc::decode(body)?).await?,
-        IDENTIFY => identify(host, &rpc::decode::<String>(body)?).await?,
-        REGISTRATION => rpc::encode(&registration(host, caller)?),
-        _ => return Err(Malformed.into()),
-    })
-}
-
-async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> Result<Bytes, Unserved> {
+pub(super) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> Result<Bytes, Unserved> {
     let ViewRequest { sent, scope, token, max_age } = request;
     let (view, age) = recent_view(host, max_age).await?;
-    let response = match rows::seen(host, &view, &scope, &token) {
+    let response = match rows::filtered(host, &view, &scope, &token) {
         Ok(rows) => {
             let content = Content::Rows { scope, whole: true, fingerprint: rows.fingerprint().unwrap_or_default() };
-            Response { view, content, rows: rpc::write_part(&rows, None) }
+            Response { view, content, rows: rows.encode(None) }
         }
         Err(_) => Response::without_rows(view, Content::Denied(scope)),
     };
     Ok(response.encode(host, &token, sent, age))
 }
 
-async fn identify<H: Host>(host: &H, secret: &str) -> Result<Bytes, Unserved> {
+pub(super) async fn identify<H: Host>(host: &H, secret: &str) -> Result<(Told, Duration), Unserved> {
     let (view, age) = recent_view(host, Duration::ZERO).await?;
-    Ok(rpc::encode(&(host.speakers().look_up(view.store.acl(), secret, host.unix_ms()), age)))
+    Ok((host.speakers().look_up(view.store.acl(), secret, host.unix_ms()), age))
 }
 
-pub(crate) fn registration<H: ClusterMember>(host: &H, node: &str) -> Result<Registration, Unserved> {
+pub(crate) fn registration<H: ClusterMember>(host: &H, node: Option<&str>) -> Result<Registration, Unserved> {
     let view = host.view();
-    let node = view.store.node(node).map(|node| node.create_index);
+    let node = node.and_then(|node| view.store.node(node)).map(|node| node.create_index);
     let stamp = stamp(host, &view, view.age(host.now()));
     view.caught_up.then_some(Registration { stamp, node }).ok_or(Unserved::NotCaughtUp)
 }

@@ -1,17 +1,18 @@
 //! Handles a call: finds its route, carries out the plan here, or forwards it to where that can be done.
 
 use super::blocking::{self, ELECTION_HOLD, WAITED_MIN, Wait, pass_to_leader};
+use super::execute::{Grant, execute};
+use super::filtered::Filtered;
 use super::host::Host;
 use super::{
-    Attempt, Journey, Next, Operation, Where, acted, given_up, outcome_unknown, place, place_write, proposed,
-    still_leads,
+    Attempt, Journey, Next, Operation, Where, acted, given_up, outcome_unknown, place, place_write, still_leads,
 };
 use super::{doors, follow};
-use crate::acl::{self, Speaker};
+use crate::acl::{self, May, Speaker};
 use crate::call::{Call, Consistency, Method, Plan, Read, Reply, Subject, WriteAnswer};
 use crate::effect::{Answer, Pushed};
 use crate::http::answer::{self, Freshness};
-use crate::http::route::{Route, ServedBy};
+use crate::http::route::{Body, Route, ServedBy};
 use crate::http::routes::{self, Found};
 use crate::http::{self, Context};
 use crate::rpc::{Answered, Failed, Forwarded, HOPS_MAX, Submission, Submitted};
@@ -33,6 +34,9 @@ const BUDGET_MAX: Duration = Duration::from_secs(24 * 60);
 const DISK_HOLD: Duration = Duration::from_secs(3);
 /// Interval at which a read that waits for an index checks that this server still follows the log.
 const REACH_INTERVAL: Duration = Duration::from_secs(2);
+/// Size up to which a forwarded transaction is accepted, whatever this server's own limit is.
+const FORWARDED_TRANSACTION_MAX: usize = 16 << 20;
+const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint only on its own HTTP ports";
 
 /// A call, its route, and how far it has come.
 pub(super) struct Way<'a> {
@@ -98,6 +102,12 @@ pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answere
     let Forwarded { call, hops, budget_ms } = forwarded;
     let way = match routes::find(host.facts(), &call) {
         Found::Answer(reply) => return Answered::Reply(reply),
+        Found::Route(route, _) if route.served_by == ServedBy::Agent => {
+            return Answered::Reply(Reply::text(403, NOT_FORWARDED));
+        }
+        Found::Route(route, _) if call.body.len() > forwarded_body_max(host, route.body) => {
+            return Answered::Reply(answer::too_large(call.body.len(), route.body, host.facts()));
+        }
         Found::Route(route, rest) => {
             let secret = call.secret().to_owned();
             Way { call: &call, route, rest, secret, hops, begun: host.now(), deadline: deadline(host, budget_ms) }
@@ -109,6 +119,15 @@ pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answere
     match walk(host, &way).await {
         Ok(reply) => Answered::Reply(reply),
         Err(why) => Answered::Unserved(why),
+    }
+}
+
+/// The agent that the client called applies the configurable limits, and may have higher ones than this server.
+fn forwarded_body_max<H: Host>(host: &H, body: Body) -> usize {
+    match body {
+        Body::KvValue => usize::MAX,
+        Body::Transaction => body.max(host.facts()).max(FORWARDED_TRANSACTION_MAX),
+        _ => body.max(host.facts()),
     }
 }
 
@@ -125,7 +144,7 @@ pub async fn submit<H: Host>(host: &H, command: Command, by: By<'_>, held: impl 
         attempt
     };
     match repeat(host, 0, Operation::Repeatable, attempt).await {
-        Ok(Some(outcome)) => Pushed::Applied(outcome),
+        Ok(Some(outcome)) => Pushed::Applied(outcome.into_inner()),
         Ok(None) | Err(_) => Pushed::Failed,
     }
 }
@@ -133,14 +152,14 @@ pub async fn submit<H: Host>(host: &H, command: Command, by: By<'_>, held: impl 
 /// As [`submit`], for a command that a client waits for; `None` if it is unknown whether it was applied.
 pub(crate) async fn step<H: Host>(host: &H, command: &Command, by: By<'_>) -> Result<Option<Outcome>, Unserved> {
     let until = host.now() + CALL_TIMEOUT;
-    repeat(host, 0, Operation::Repeatable, || propose(host, command, by, 0, until)).await
+    Ok(repeat(host, 0, Operation::Repeatable, || propose(host, command, by, 0, until)).await?.map(Filtered::into_inner))
 }
 
 /// Applies a command that another agent forwarded. It is tried once: the origin repeats it.
 pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Submitted {
     let Submission { command, hops, budget_ms, token } = submission;
     match propose(host, &command, By::Token(&token), hops, deadline(host, budget_ms)).await {
-        Attempt::Done(outcome) => Submitted::Applied(outcome),
+        Attempt::Done(outcome) => Submitted::Applied(outcome.into_inner()),
         Attempt::Unserved(why) => Submitted::Unserved(why),
         Attempt::Lost => Submitted::Unknown,
     }
@@ -199,6 +218,11 @@ async fn repeat_blocking<H: Host, T, F: Future<Output = Attempt<T>>>(
     }
 }
 
+/// Whether this agent's own state is kept current. A server with a full disk asks the others, as a client agent does.
+pub(crate) fn follows_log<H: Host>(host: &H) -> bool {
+    host.facts().config.server && host.view().leader_ahead(host.now()).is_none()
+}
+
 /// The living servers of this datacenter, in random order.
 pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     let mut servers = crate::server::rpc_addresses(&host.local().members, &host.facts().config.datacenter);
@@ -244,15 +268,16 @@ pub(crate) async fn ask_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
 }
 
 /// One attempt at a command: here, if this server leads, else at the leader.
-async fn propose<H: Host>(host: &H, command: &Command, by: By<'_>, hops: u8, deadline: Instant) -> Attempt<Outcome> {
+async fn propose<H: Host>(
+    host: &H,
+    command: &Command,
+    by: By<'_>,
+    hops: u8,
+    deadline: Instant,
+) -> Attempt<Filtered<Outcome>> {
     let servers = match elsewhere(host, place_write(&host.view()), hops) {
         Ok(Some(servers)) => servers,
-        Ok(None) => {
-            return match permitted(host, command, by).await {
-                Ok(()) => proposed(host.write(command.clone(), deadline).await),
-                Err(refused) => Attempt::Done(refused),
-            };
-        }
+        Ok(None) => return propose_here(host, command, by, deadline).await,
         Err(why) => return Attempt::Unserved(why),
     };
     let token = match by {
@@ -265,16 +290,28 @@ async fn propose<H: Host>(host: &H, command: &Command, by: By<'_>, hops: u8, dea
     asked.await.unwrap_or(Attempt::Unserved(Unserved::Unreachable))
 }
 
-/// Whether a command may be proposed here; if not, what that comes to.
-async fn permitted<H: Host>(host: &H, command: &Command, by: By<'_>) -> Result<(), Outcome> {
-    let By::Token(secret) = by else { return Ok(()) };
-    if !host.speakers().enabled() {
-        return Ok(());
+async fn propose_here<H: Host>(
+    host: &H,
+    command: &Command,
+    by: By<'_>,
+    deadline: Instant,
+) -> Attempt<Filtered<Outcome>> {
+    let speaker = match by {
+        By::Leader => Ok(host.speakers().anyone()),
+        By::Token(secret) => doors::identify_here(host, &host.view(), secret),
+    };
+    match speaker {
+        Ok(speaker) => execute(host, command.clone(), &speaker, Grant::Token, deadline)
+            .await
+            .map_or_else(|answer| not_applied(&answer), Attempt::Done),
+        Err(stranger) => Attempt::Done(Filtered::outcome(acl::unknown(stranger), &May::nothing())),
     }
-    let view = host.view();
-    match doors::identify(host, &view, secret).await {
-        Ok(speaker) => doors::admit_write(&view.store, command, &speaker),
-        Err(stranger) => Err(acl::unknown(stranger)),
+}
+
+const fn not_applied<T>(answer: &Answer) -> Attempt<T> {
+    match answer {
+        Answer::Unserved(why) => Attempt::Unserved(*why),
+        _ => Attempt::Lost,
     }
 }
 
@@ -282,9 +319,9 @@ async fn propose_at<H: Host>(
     host: &H,
     submission: &Submission,
     server: SocketAddr,
-) -> Result<Attempt<Outcome>, Failed> {
+) -> Result<Attempt<Filtered<Outcome>>, Failed> {
     host.forward_command(server, submission).await.map(|submitted| match submitted {
-        Submitted::Applied(outcome) => Attempt::Done(outcome),
+        Submitted::Applied(outcome) => Attempt::Done(Filtered::relayed(outcome)),
         Submitted::Unserved(why) => Attempt::Unserved(why),
         Submitted::Unknown => Attempt::Lost,
     })
@@ -315,16 +352,12 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
         Where::There(leader) => return pass_to_leader(host, way, leader).await,
         Where::Nowhere(why) => return Attempt::Unserved(why),
     }
-    let pretty = http::pretty(host.facts(), way.call);
     match plan {
         Plan::Answer(reply) => Attempt::Done(reply),
         Plan::Stream(source) => Attempt::Done(Reply::stream(source)),
         Plan::Read(read) => self::read(host, view, read, (&speaker, way)).await,
-        Plan::Write(command, how) => match doors::admit_write(&view.store, &command, &speaker) {
-            Ok(()) => write(host, command, how, (&speaker, way)).await,
-            Err(refused) => Attempt::Done(answered(host, &refused, how, pretty)),
-        },
-        Plan::Granted(command, how) => write(host, command, how, (&speaker, way)).await,
+        Plan::Write(command, how) => write(host, command, Grant::Token, how, (&speaker, way)).await,
+        Plan::Granted(command, how) => write(host, command, Grant::Handler, how, (&speaker, way)).await,
         // On the heap, so that this rare case does not make every waiting query larger.
         Plan::Act(act) => match doors::admit_act(host, &act, &speaker, way.route.permission) {
             Ok(()) => acted(Box::pin(host.act(act, host.now() + CALL_TIMEOUT)).await, host.facts(), way.call),
@@ -338,10 +371,11 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
     }
 }
 
-/// Proposes a command that was permitted.
+/// Executes the command of a request.
 async fn write<H: Host>(
     host: &H,
     mut command: Command,
+    grant: Grant,
     how: WriteAnswer,
     (speaker, way): (&Speaker, &Way<'_>),
 ) -> Attempt<Reply> {
@@ -353,7 +387,11 @@ async fn write<H: Host>(
     }
     let pretty = http::pretty(host.facts(), way.call);
     let seen = host.leadership();
-    let answer = host.write(command, way.deadline).await;
+    // Boxed, so that it does not make every waiting query larger.
+    let answer = match Box::pin(execute(host, command, speaker, grant, way.deadline)).await {
+        Ok(outcome) => return Attempt::Done(answered(host, &outcome, how, pretty)),
+        Err(answer) => answer,
+    };
     match answer {
         Answer::DiskFailed => {
             let effect = "the write may or may not have happened, read it back before trying again";
@@ -368,19 +406,14 @@ async fn write<H: Host>(
         }
         _ => {}
     }
-    proposed(answer).map(|mut outcome| {
-        if let Outcome::Txn(Ok(rows)) = &mut outcome {
-            rows.retain(|row| row.is_seen(&speaker.may));
-        }
-        answered(host, &outcome, how, pretty)
-    })
+    not_applied(&answer)
 }
 
 fn disk_failure<H: Host>(host: &H) -> String {
     format!("the disk of server {} is full or stalled", host.facts().node_name)
 }
 
-fn answered<H: Host>(host: &H, outcome: &Outcome, how: WriteAnswer, pretty: bool) -> Reply {
+fn answered<H: Host>(host: &H, outcome: &Filtered<Outcome>, how: WriteAnswer, pretty: bool) -> Reply {
     // This view has what was applied: the agent shows it before it answers.
     let view = host.view();
     answer::write_reply(outcome, how, pretty, (&host.facts().config.datacenter, view.store.acl()))

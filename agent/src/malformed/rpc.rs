@@ -4,8 +4,8 @@ use super::property::{Seeds, Verdict, survives};
 use crate::call::{Call, Method, Params, Reply};
 use crate::rpc::views::{Content, History, Registration, Request, Stamp, Update, ViewRequest};
 use crate::rpc::{
-    Answered, AskedToFollow, ENVELOPE_MAX, Forwarded, Hello, Malformed, News, Signature, Submission, Submitted,
-    VERSION, decode, encode,
+    Answered, AskedCertificate, AskedPart, AskedSettings, AskedToFollow, ENVELOPE_MAX, Forwarded, Hello, Malformed,
+    News, Signature, Submission, Submitted, Told, VERSION, decode, decode_request, encode,
 };
 use crate::runtime::rpc::{Frames, frame};
 use crate::unserved::Unserved;
@@ -38,12 +38,17 @@ pub(super) fn message(bytes: &[u8]) -> Verdict {
         one::<Request>(bytes),
         one::<Update>(bytes),
         one::<Registration>(bytes),
+        one::<(Submission, String)>(bytes),
+        one::<AskedPart>(bytes),
+        one::<AskedCertificate>(bytes),
+        one::<AskedSettings>(bytes),
+        one::<Told>(bytes),
     ];
     if accepted.contains(&true) { Ok(()) } else { Err(Malformed.to_string()) }
 }
 
 fn one<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) -> bool {
-    match decode::<T>(bytes) {
+    match decode_request::<T>(bytes) {
         Ok(message) => {
             survives(&message, encode, decode::<T>);
             true

@@ -28,12 +28,17 @@
 //! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
 //! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
 //!
+//! `forward::port` decides which caller may use which path.
+//!
 //! A message never changes: a new format gets a new path. An agent uses it if the answer to `/hello` lists it, and the
 //! old one otherwise, so that servers can be upgraded in any order. Agents that know no tokens count as clients without one.
 //!
 //! This module opens no socket, and no term or ballot passes through it in the clear.
 
+mod bounded;
 pub(crate) mod views;
+
+pub(crate) use bounded::decode_request;
 
 use crate::acl::{Identified, Stranger};
 use crate::call::{Call, Consistency, Reply};
@@ -78,6 +83,8 @@ const FIRST_PATHS: usize = 8;
 pub const ENVELOPE_MAX: usize = COMMAND_BYTES_MAX + (1 << 20);
 /// Maximum size of one forwarded call or answer in bytes.
 pub const CALL_MAX: usize = 256 << 20;
+/// The optional header of `/settings` by which a machine is recognized when it retries: a random id.
+pub(crate) const MACHINE: &str = "x-lictor-machine";
 /// Maximum number of times that a call may be forwarded inside a datacenter.
 pub const HOPS_MAX: u8 = 2;
 

@@ -406,11 +406,14 @@ fn start_tasks(tasks: &mut JoinSet<()>, config: &Resolved, dispatcher: &Arc<Disp
         follow::restore(dispatcher);
         tasks.spawn(follow::run(Arc::clone(dispatcher)));
     }
-    if config.tls.auto_encrypt.give {
+    if config.tls.auto_encrypt.give || config.auto_config.authorization.is_some() {
         tasks.spawn(enrol::trust(Arc::clone(dispatcher), Arc::clone(tls)));
     }
     if config.tls.auto_encrypt.take {
         tasks.spawn(enrol::renew(Arc::clone(dispatcher), Arc::clone(tls)));
+    }
+    if config.auto_config.introduction.is_some() {
+        tasks.spawn(enrol::follow_servers(Arc::clone(dispatcher)));
     }
     if config.server && config.acl.enabled {
         tasks.spawn(acl::keep(Arc::clone(dispatcher)));

@@ -40,7 +40,7 @@ use crate::unserved::Unserved;
 use crate::view::{LocalView, View};
 use bytes::Bytes;
 use lictor_catalog::model::Secret;
-use lictor_catalog::{Command, Index, NodeCoordinate, Outcome, Scope, Store};
+use lictor_catalog::{Command, Index, NodeCoordinate, Scope, Store};
 use percent_encoding::percent_decode_str;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -421,11 +421,9 @@ impl Host for Dispatcher {
     }
 
     async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
-        let submitted = self.asked(self.client.submit(to, submission).await);
-        if matches!(submitted, Ok(Submitted::Applied(Outcome::Done | Outcome::Txn(Ok(_))))) {
-            self.followed.submitted(&submission.command, clock::now());
-        }
-        submitted
+        let response = self.asked(self.client.submit(to, submission).await)?;
+        self.followed.submitted(&submission.command, &response, clock::now());
+        Ok(response)
     }
 
     async fn request(

@@ -2,7 +2,7 @@
 //! certificate. The agent cannot start without them, so it waits for the servers as long as it takes.
 
 use super::clock;
-use super::datadir::replace;
+use super::datadir::{random_uuid, replace};
 use super::dispatch::Dispatcher;
 use super::join::{resolve, resolve_configured};
 use super::mdns::Neighbours;
@@ -17,8 +17,9 @@ use crate::tasks;
 use crate::tasks::enrol::{AgentCertificate, Retry, first_response, obtain};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateSec1KeyDer};
+use serde_json::Value;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,8 @@ use uuid::Uuid;
 const FILE: &str = "auto-config.json";
 /// The certificate in the data directory, with which the agent starts while no server answers.
 const CERTIFICATE: &str = "auto-encrypt.pem";
+/// The random id by which servers recognize this machine when it repeats its enrolment.
+const MACHINE: &str = "auto-config-id";
 
 /// Repeats a request until it succeeds. `subject` starts the log line about a failure.
 async fn until_given<T>(subject: &'static str, mut request: impl AsyncFnMut() -> Result<T, String>) -> T {
@@ -49,7 +52,7 @@ pub async fn settings(config: &Resolved, introduction: &Introduction) -> Result<
     let unusable = |path: &Path, error: &io::Error| format!("{}: cannot be read: {error}", path.display());
     if let Some(file) = &file {
         match std::fs::read_to_string(file) {
-            Ok(kept) => return Ok(kept),
+            Ok(kept) => return Ok(with_server_addresses(kept, introduction)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(unusable(file, &error)),
         }
@@ -64,15 +67,66 @@ pub async fn settings(config: &Resolved, introduction: &Introduction) -> Result<
     let client = Client::new(hello(config, Uuid::nil()), tls);
     let (datacenter, node) = (config.datacenter.clone(), config.node_name.as_str().into());
     let asked = AskedSettings { datacenter, node, token, passed: false };
+    let machine = Some(machine_id(config.data_dir.as_deref())?);
     let given = until_given("waiting for settings from the servers", async || {
         let servers = resolve(&introduction.servers, config.ports.server).await?;
-        first_response(servers, |server| client.settings(server, &asked)).await
+        first_response(servers, |server| client.settings_for(server, &asked, machine)).await
     })
     .await;
     if let Some(file) = &file {
         replace(file, given.as_bytes()).map_err(|error| format!("{}: cannot be written: {error}", file.display()))?;
     }
-    Ok(given)
+    Ok(with_server_addresses(given, introduction))
+}
+
+/// Saved before the first request, whose response may be lost.
+fn machine_id(data_dir: Option<&Path>) -> Result<Uuid, String> {
+    let file = data_dir.map(|dir| dir.join(MACHINE));
+    if let Some(id) = file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok()) {
+        return Ok(id);
+    }
+    let id = random_uuid().map_err(|error| error.to_string())?;
+    if let Some(file) = &file {
+        replace(file, id.to_string().as_bytes())
+            .map_err(|error| format!("{}: cannot be written: {error}", file.display()))?;
+    }
+    Ok(id)
+}
+
+/// Edits `retry_join` in saved settings; `None` if they are damaged, which reading them as a configuration reports.
+fn with_retry_join(settings: &str, edit: impl FnOnce(&mut Vec<Value>)) -> Option<String> {
+    let mut settings: Value = serde_json::from_str(settings).ok()?;
+    edit(settings.get_mut("retry_join")?.as_array_mut()?);
+    Some(settings.to_string())
+}
+
+/// Also joins gossip at the hosts of `server_addresses`, in case all saved servers have moved.
+fn with_server_addresses(settings: String, introduction: &Introduction) -> String {
+    let hosts = introduction.servers.iter().map(|server| match server.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() && server.parse::<IpAddr>().is_err() => host,
+        _ => server,
+    });
+    let hosts = hosts.map(|host| Value::from(host.trim_matches(['[', ']'])));
+    with_retry_join(&settings, |members| members.extend(hosts)).unwrap_or(settings)
+}
+
+/// Keeps the servers' addresses in the saved settings current. Runs for ever.
+pub(super) async fn follow_servers(dispatcher: Arc<Dispatcher>) {
+    let file = dispatcher.handle.facts.config.data_dir.as_ref().map(|dir| dir.join(FILE));
+    tasks::enrol::follow_servers(&*dispatcher, |servers| {
+        let Some(file) = &file else { return };
+        let save = || {
+            let old = std::fs::read_to_string(file)?;
+            let new = with_retry_join(&old, |members| {
+                *members = servers.iter().map(|server| server.to_string().into()).collect()
+            });
+            new.filter(|new| *new != old).map_or(Ok(()), |new| replace(file, new.as_bytes()))
+        };
+        if let Err(error) = tokio::task::block_in_place(save) {
+            tracing::warn!("the servers' addresses are not saved for the next start: {}: {error}", file.display());
+        }
+    })
+    .await;
 }
 
 /// How the agent introduces itself to servers.
@@ -90,7 +144,15 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
         let asked = async {
             let found =
                 if names.is_empty() { Vec::new() } else { resolve_configured(&names, facts, &neighbours).await? };
-            let servers = found.iter().map(|member| SocketAddr::new(member.ip(), config.ports.server)).collect();
+            let mut servers = match &config.auto_config.introduction {
+                Some(introduction) => resolve(&introduction.servers, config.ports.server).await.unwrap_or_default(),
+                None => Vec::new(),
+            };
+            for server in found.iter().map(|member| SocketAddr::new(member.ip(), config.ports.server)) {
+                if !servers.contains(&server) {
+                    servers.push(server);
+                }
+            }
             obtain(&Certificate { client, tls, config }, facts, servers, tokens.for_agent()).await
         };
         let Err(problem) = asked.await else { return Ok(()) };

@@ -145,9 +145,12 @@ async fn secure(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher: Arc<
         }
         Ok(None) | Err(_) => return,
     }
-    if let Some(stream) = tls.accept(stream, within).await {
+    if let Some((stream, session)) = tls.accept_session(stream, within).await {
         let settings = if stream.get_ref().1.alpn_protocol() == Some(b"h2") { &ANY } else { &HTTP1 };
-        connection(Box::new(stream) as Box<dyn Stream>, settings, Some(from), dispatcher).await;
+        tokio::select! {
+            () = connection(Box::new(stream) as Box<dyn Stream>, settings, Some(from), dispatcher) => {}
+            () = session.ended(tls) => {}
+        }
     }
 }
 

@@ -292,15 +292,15 @@ impl Host for Desk {
 
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, _: bool) -> Result<Answered, Failed> {
         let timeout = Duration::from_millis(forwarded.budget_ms);
-        decoded(&self.remote(to, Request::Call(rpc::encode(forwarded)), timeout).await?)
+        decoded(&self.remote(to, Request::Unary { path: "/call", body: rpc::encode(forwarded) }, timeout).await?)
     }
 
     async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
         let timeout = Duration::from_millis(submission.budget_ms);
-        let request = Request::Submit(rpc::encode(&(submission, &submission.token)));
-        let response = self.remote(to, request, timeout).await?;
-        self.cache.submitted(&submission.command, self.now());
-        decoded(&response)
+        let request = Request::Unary { path: "/submit/2", body: rpc::encode(&(submission, &submission.token)) };
+        let response = decoded(&self.remote(to, request, timeout).await?)?;
+        self.cache.submitted(&submission.command, &response, self.now());
+        Ok(response)
     }
 
     async fn request(
@@ -310,7 +310,7 @@ impl Host for Desk {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Option<Bytes>, Failed> {
-        self.remote(to, Request::Versioned { path, body }, timeout).await.map(Some)
+        self.remote(to, Request::Unary { path, body }, timeout).await.map(Some)
     }
 
     fn held(&self, scope: &Scope, late: bool) -> Option<Held> {
@@ -322,7 +322,8 @@ impl Host for Desk {
     }
 
     async fn fetch(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
-        let chunks = self.remote(to, Request::Part(asked.clone()), timeout).await?;
+        let path = if asked.current { "/part/current" } else { "/part/3" };
+        let chunks = self.remote(to, Request::Unary { path, body: rpc::encode(asked) }, timeout).await?;
         rpc::read_part(&chunks, asked.known)
     }
 }

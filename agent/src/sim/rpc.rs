@@ -7,10 +7,10 @@ use super::stream::Pipes;
 use super::task::{Awaited, End, Origin};
 use super::tls;
 use super::world::{Happening, MS, SECOND, World};
-use crate::forward::{self, views};
-use crate::rpc::{self, AskedCertificate, AskedPart, Failed, Forwarded, Submission};
+use crate::forward::port::{self, Endpoint};
+use crate::forward::views;
+use crate::rpc::{AskedCertificate, Failed};
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 
@@ -23,10 +23,7 @@ pub(super) const RESEND: u64 = 400 * MS;
 
 /// A request, encoded as on the network, or as a value.
 pub(super) enum Request {
-    Call(Bytes),
-    Submit(Bytes),
-    Part(AskedPart),
-    Versioned { path: &'static str, body: Bytes },
+    Unary { path: &'static str, body: Bytes },
     Subscribe { token: String, pipes: Pipes },
     Certificate(AskedCertificate),
 }
@@ -108,32 +105,18 @@ impl World {
 
     /// A request arrives.
     pub(super) fn asked(&mut self, node: usize, asker: Asker, request: Request) {
-        let (origin, caller) = (Origin::Remote(asker), self.nodes[asker.node].name.clone());
+        let (origin, caller) = (Origin::Remote(asker), self.caller(asker.node));
         match request {
             Request::Certificate(request) => {
                 self.spawn(node, origin, async move |desk| response(tls::sign(&desk, &request)))
             }
             _ if !self.handshake(asker.node, node) => self.respond(node, asker, Err(Failed::NotSent)),
-            Request::Call(bytes) => self.decoded(node, asker, &bytes, |world, forwarded: Forwarded| {
-                world.spawn(node, origin, async move |desk| {
-                    End::Response(rpc::encode(&forward::serve_forwarded(&*desk, forwarded).await))
-                });
-            }),
-            Request::Submit(bytes) => {
-                self.decoded(node, asker, &bytes, |world, (submission, token): (Submission, String)| {
-                    world.spawn(node, origin, async move |desk| {
-                        End::Response(rpc::encode(
-                            &forward::submit_forwarded(&*desk, Submission { token, ..submission }).await,
-                        ))
-                    });
+            Request::Unary { path, body } => {
+                self.spawn(node, origin, async move |desk| match port::admit(&*desk, &caller, path) {
+                    Ok(Endpoint::Unary(request)) => response(port::serve(&*desk, &caller, request, body).await),
+                    Ok(other) => unreachable!("{other:?} is sent as a request of its own kind"),
+                    Err(error) => response(Err(error)),
                 })
-            }
-            Request::Part(request) => self.spawn(node, origin, async move |desk| {
-                let rows = forward::serve_part(&*desk, &caller, &request).await;
-                response(rows.map(|rows| rpc::write_part(&rows, request.known)))
-            }),
-            Request::Versioned { path, body } => {
-                self.spawn(node, origin, async move |desk| response(views::serve(&*desk, &caller, path, &body).await));
             }
             Request::Subscribe { token, pipes } => {
                 let client = self.nodes[asker.node].ip;
@@ -143,19 +126,6 @@ impl World {
                 });
                 self.respond(node, asker, Ok(Bytes::new()));
             }
-        }
-    }
-
-    fn decoded<T: DeserializeOwned>(
-        &mut self,
-        node: usize,
-        asker: Asker,
-        bytes: &[u8],
-        serve: impl FnOnce(&mut Self, T),
-    ) {
-        match rpc::decode(bytes) {
-            Ok(message) => serve(self, message),
-            Err(malformed) => self.respond(node, asker, Err(Failed::Refused(malformed.to_string()))),
         }
     }
 

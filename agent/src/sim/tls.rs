@@ -4,8 +4,10 @@ use super::host::{Desk, decoded, lock};
 use super::node::unix_ms;
 use super::rpc::{CONNECT_TIMEOUT, Request};
 use super::world::World;
+use crate::ca::identity::AgentIdentity;
+use crate::forward::port::{Caller, Peer};
 use crate::forward::{Host as _, NotEnrolled, enrol};
-use crate::rpc::{self, AskedCertificate, Failed};
+use crate::rpc::{self, AskedCertificate, Failed, Hello, VERSION};
 use crate::tasks::enrol::AgentCertificate;
 use bytes::Bytes;
 use lictor_catalog::model::Authority;
@@ -22,6 +24,7 @@ const LIFE_MS: u64 = 45_000;
 struct Certificate {
     root: Bytes,
     expires_ms: u64,
+    identity: AgentIdentity,
 }
 
 /// The TLS state of a process.
@@ -39,8 +42,8 @@ pub(super) fn root(trust_domain: Uuid) -> Authority {
 }
 
 pub(super) fn sign(server: &Desk, request: &AskedCertificate) -> Result<Bytes, NotEnrolled> {
-    let root = enrol::issuer(server, request)?.id.clone();
-    Ok(rpc::encode(&Certificate { root, expires_ms: server.unix_ms() + LIFE_MS }))
+    let (root, identity) = enrol::issuer(server, request)?;
+    Ok(rpc::encode(&Certificate { root: root.id.clone(), identity, expires_ms: server.unix_ms() + LIFE_MS }))
 }
 
 impl AgentCertificate for Desk {
@@ -66,6 +69,24 @@ impl AgentCertificate for Desk {
 }
 
 impl World {
+    /// An agent as the server port sees it. Every other client agent counts as having a shared certificate.
+    pub(super) fn caller(&self, agent: usize) -> Caller {
+        let process = self.process(agent);
+        let peer = match process.filter(|process| process.facts.config.tls.auto_encrypt.take) {
+            Some(_) if agent.is_multiple_of(2) => Peer::Client,
+            Some(process) => Peer::Agent(lock(&process.desk.tls).certificate.identity.clone()),
+            None => Peer::Server,
+        };
+        // A request can arrive after its sender has crashed.
+        let name = self.nodes[agent].name.clone();
+        let crashed = Hello { version: VERSION, datacenter: String::new(), cluster: None, node: Uuid::nil(), name };
+        let hello = process.map_or(&crashed, |process| &process.hello);
+        let caller = Caller::new(peer, true);
+        // If this fails, so does the request.
+        let _ = caller.greet(hello, hello.clone());
+        caller
+    }
+
     /// Whether a server would accept the certificate of an agent.
     pub(super) fn trusts(&self, server: usize, agent: usize) -> bool {
         let (Some(server), Some(agent)) = (self.process(server), self.process(agent)) else { return true };
@@ -73,7 +94,7 @@ impl World {
             return true;
         }
         let trusted = lock(&server.desk.tls).trusted.clone();
-        let Certificate { root, expires_ms } = &lock(&agent.desk.tls).certificate;
+        let Certificate { root, expires_ms, .. } = &lock(&agent.desk.tls).certificate;
         *root == trusted && unix_ms(self.now) < *expires_ms
     }
 

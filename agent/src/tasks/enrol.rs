@@ -2,13 +2,16 @@
 
 use super::LOG;
 use crate::backoff::Backoff;
+use crate::call::Act;
 use crate::facts::Facts;
 use crate::forward::timing::{sleep, unless};
 use crate::forward::{self, Host};
+use crate::gossip::MemberStatus;
 use crate::rng::Rng;
 use crate::rpc::{AskedCertificate, Failed};
 use lictor_catalog::model::Secret;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_millis(1500));
@@ -16,6 +19,10 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_m
 const LOG_EVERY: u32 = 30;
 /// Minimum time between two renewals.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often an enrolled agent looks for servers that have moved.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of server addresses that it saves.
+const SERVERS_MAX: usize = 16;
 
 /// The certificate that a client agent presents to servers.
 pub(crate) trait AgentCertificate: Sync {
@@ -54,20 +61,20 @@ impl Retry {
     }
 }
 
-/// The first response of one of these servers, or why the last one gave none.
+/// The first response of one of these servers, or why they gave none.
 pub(crate) async fn first_response<T, F: Future<Output = Result<T, Failed>>>(
     servers: Vec<SocketAddr>,
     request: impl Fn(SocketAddr) -> F,
 ) -> Result<T, String> {
-    let mut problem = "no server is known: name some in retry_join".to_owned();
+    let (mut refusal, mut silence) = (None, "no server is known: name some in retry_join".to_owned());
     for server in servers {
         match request(server).await {
             Ok(response) => return Ok(response),
-            Err(Failed::Refused(why)) => problem = format!("{server}: {why}"),
-            Err(Failed::NotSent | Failed::Lost) => problem = format!("{server} does not answer"),
+            Err(Failed::Refused(why)) => refusal = Some(format!("{server}: {why}")),
+            Err(Failed::NotSent | Failed::Lost) => silence = format!("{server} does not answer"),
         }
     }
-    Err(problem)
+    Err(refusal.unwrap_or(silence))
 }
 
 /// Requests a new certificate from one of these servers.
@@ -100,5 +107,25 @@ pub(crate) async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate
             host.pause(retry.failed(&problem), host.leadership()).await;
         }
         sleep(host, RENEWAL_INTERVAL).await;
+    }
+}
+
+/// Passes the gossip addresses of the living servers to `save` when one is new. While none is left, it joins the
+/// configured ones again, whose names may resolve to new addresses.
+pub(crate) async fn follow_servers<H: Host>(host: &H, save: impl Fn(&[SocketAddr])) {
+    let mut saved = Vec::new();
+    loop {
+        host.pause(FOLLOW_INTERVAL, host.leadership()).await;
+        let members = Arc::clone(&host.local().members);
+        let lives = |status| matches!(status, MemberStatus::Alive | MemberStatus::Suspect);
+        let servers = members.iter().filter(|member| lives(member.status) && member.is_server());
+        let servers: Vec<_> = servers.map(|member| member.address).take(SERVERS_MAX).collect();
+        if servers.is_empty() && !saved.is_empty() {
+            let names = host.facts().config.join.retry_join.clone();
+            host.act(Act::JoinConfigured(names), host.now() + FOLLOW_INTERVAL).await;
+        } else if servers.iter().any(|server| !saved.contains(server)) {
+            save(&servers);
+            saved = servers;
+        }
     }
 }

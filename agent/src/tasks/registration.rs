@@ -44,8 +44,8 @@ pub(crate) async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies)
 
 /// This node's registration, from a server that is in contact with a leader.
 async fn poll<H: ClusterMember>(host: &H) -> Option<Registration> {
-    if host.facts().config.server && host.view().leader_ahead(host.now()).is_none() {
-        return views::registration(host, &host.facts().node_name).ok();
+    if forward::walk::follows_log(host) {
+        return views::registration(host, Some(&host.facts().node_name)).ok();
     }
     for server in forward::servers(host) {
         if let Ok(Some(response)) = host.request(server, REGISTRATION, Bytes::new(), TIMEOUT).await

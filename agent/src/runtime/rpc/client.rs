@@ -31,6 +31,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
+use uuid::Uuid;
 
 /// Maximum size of the answer to the first request on a connection, in bytes.
 const EARLY_MAX: usize = 64 << 10;
@@ -137,7 +138,7 @@ impl Client {
     pub(super) async fn connect(&self, to: SocketAddr) -> Result<Link, Failed> {
         let mut sender = self.open(to, false).await?;
         let hello = rpc::encode(&self.hello());
-        let answer = asked_early(&mut sender, "/hello", hello, CONNECT_TIMEOUT).await;
+        let answer = asked_early(&mut sender, request("/hello", full(hello)), CONNECT_TIMEOUT).await;
         let answer = answer.inspect_err(|_why| self.hello_failed.notify_one())?;
         Ok(Link { sender, paths: Arc::new(Paths::read(&answer)) })
     }
@@ -147,7 +148,8 @@ impl Client {
     /// # Errors
     /// [`Failed`].
     pub async fn certificate(&self, to: SocketAddr, asked: &AskedCertificate) -> Result<Bytes, Failed> {
-        asked_early(&mut self.open(to, true).await?, "/certificate", rpc::encode(asked), GIVING_TIMEOUT).await
+        asked_early(&mut self.open(to, true).await?, request("/certificate", full(rpc::encode(asked))), GIVING_TIMEOUT)
+            .await
     }
 
     /// Asks for the settings that an agent lacks.
@@ -155,8 +157,21 @@ impl Client {
     /// # Errors
     /// [`Failed`].
     pub async fn settings(&self, to: SocketAddr, asked: &AskedSettings) -> Result<String, Failed> {
-        let answer =
-            asked_early(&mut self.open(to, true).await?, "/settings", rpc::encode(asked), GIVING_TIMEOUT).await?;
+        self.settings_for(to, asked, None).await
+    }
+
+    /// As [`Client::settings`], for a machine that the servers recognize when it retries.
+    pub(crate) async fn settings_for(
+        &self,
+        to: SocketAddr,
+        asked: &AskedSettings,
+        machine: Option<Uuid>,
+    ) -> Result<String, Failed> {
+        let mut request = request("/settings", full(rpc::encode(asked)));
+        if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
+            request.headers_mut().insert(rpc::MACHINE, machine);
+        }
+        let answer = asked_early(&mut self.open(to, true).await?, request, GIVING_TIMEOUT).await?;
         String::from_utf8(answer.into()).or(Err(Failed::Lost))
     }
 
@@ -397,8 +412,8 @@ impl Client {
 }
 
 /// The answer to the first request on a connection.
-async fn asked_early(sender: &mut Sender, path: &'static str, body: Bytes, timeout: Duration) -> Result<Bytes, Failed> {
-    let asked = tokio::time::timeout(timeout, post(sender, path, full(body))).await;
+async fn asked_early(sender: &mut Sender, request: Request<Payload>, timeout: Duration) -> Result<Bytes, Failed> {
+    let asked = tokio::time::timeout(timeout, sender.send_request(request)).await;
     let Ok(Ok(response)) = asked else { return Err(Failed::NotSent) };
     if response.status() != StatusCode::OK {
         return Err(refusal(response).await);
@@ -417,6 +432,10 @@ fn full(body: Bytes) -> Payload {
 }
 
 pub(super) async fn post(sender: &mut Sender, path: &'static str, body: Payload) -> hyper::Result<Response<Incoming>> {
+    sender.send_request(request(path, body)).await
+}
+
+fn request(path: &'static str, body: Payload) -> Request<Payload> {
     let mut request = Request::new(body);
     *request.method_mut() = http::Method::POST;
     // HTTP/2 requires an authority, but its value does not matter here.
@@ -426,7 +445,7 @@ pub(super) async fn post(sender: &mut Sender, path: &'static str, body: Payload)
         .path_and_query(path)
         .build()
         .expect("the parts are constants");
-    sender.send_request(request).await
+    request
 }
 
 /// An item of a queue. Messages are encoded when they leave it, which saves work on the agent's thread and copies in

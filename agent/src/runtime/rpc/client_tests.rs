@@ -4,7 +4,6 @@ use super::*;
 use crate::config::TlsConfig;
 use hyper::service::service_fn;
 use tokio::net::TcpListener;
-use uuid::Uuid;
 
 const CALLERS: usize = 200;
 

@@ -2,36 +2,34 @@
 
 use super::{BadBody, Frames, follow, frame, subscription, whole};
 use crate::consensus::bootstrap::Message as BootstrapMessage;
-use crate::consensus::{EngineId, Envelope};
+use crate::consensus::{COMMAND_BYTES_MAX, EngineId, Envelope};
 use crate::event::Event;
-use crate::forward::views::{self, RequestError};
-use crate::forward::{self, Host as _, NotEnrolled, PartError};
-use crate::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
-use crate::rpc::{
-    self, AskedPart, AskedSettings, AskedToSave, CALL_MAX, ENVELOPE_MAX, Failed, Forwarded, Hello, Paths, Saved,
-    Signature, Submission, Told,
-};
+use crate::forward::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
+use crate::forward::{self, NotEnrolled, enrol};
+use crate::rpc::{self, AskedSettings, ENVELOPE_MAX, Failed, MACHINE, Malformed, Paths, Saved, Signature};
 use crate::runtime::dispatch::Dispatcher;
 use crate::runtime::limits;
 use crate::runtime::mailbox::Lane;
 use crate::runtime::meter::Event as Figure;
 use crate::runtime::pieces::Pieces;
-use crate::runtime::silence::unless_silent;
-use crate::runtime::tls::{Tls, Trusted};
+use crate::runtime::tls::Tls;
+use crate::runtime::tls::session::CHECK_INTERVAL;
 use crate::unserved::Unserved;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{Either, Full};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use lictor_catalog::store::Restore;
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
 
 /// Maximum number of connections; further ones wait in the kernel's queue.
 const CONNECTIONS_MAX: usize = 16_384;
@@ -41,8 +39,22 @@ const STREAMS_MAX: u32 = 16_384;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Maximum time until a connection has passed the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of a message that holds neither a call nor a command, in bytes.
-const MESSAGE_MAX: usize = 4096;
+/// Maximum number of concurrent requests of a caller without a certificate, who can only enrol.
+const UNVERIFIED_STREAMS_MAX: u32 = 2;
+/// Maximum size of a request for a certificate or settings, in bytes. JWTs can have many claims.
+const ENROLMENT_MAX: usize = 32 << 10;
+/// Maximum time until the body of a request is complete.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long before its certificate expires a connection stops taking requests, so that open ones can finish.
+const DRAIN: Duration = Duration::from_secs(60);
+
+/// What the requests of one connection share.
+struct Connection {
+    dispatcher: Arc<Dispatcher>,
+    caller: Caller,
+    /// One permit for each byte of the large requests in progress.
+    bytes: Semaphore,
+}
 
 /// Serves the port until the task is dropped.
 pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
@@ -51,7 +63,7 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
         let Ok((stream, _)) = listener.accept().await else {
             // Out of file descriptors: wait until some connections have ended.
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            sleep(Duration::from_millis(50)).await;
             continue;
         };
         if limits::is_reserved(&stream) {
@@ -68,49 +80,77 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
 
 async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls) {
     let _ = stream.set_nodelay(true);
-    let Some((stream, trusted)) = tls.admit(stream, GREETING_TIMEOUT).await else { return };
-    let greeted = Arc::new(OnceLock::<Hello>::new());
+    let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
+    let caller = Caller::new(session.peer(), session.encrypted);
+    let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
+    let connection = Arc::new(Connection { dispatcher, caller, bytes: Semaphore::new(COMMAND_BYTES_MAX) });
     let service = service_fn({
-        let greeted = Arc::clone(&greeted);
+        let connection = Arc::clone(&connection);
         move |request: Request<Incoming>| {
-            let (dispatcher, greeted) = (Arc::clone(&dispatcher), Arc::clone(&greeted));
-            async move {
-                Ok::<_, Infallible>(match distrusted(request.uri().path(), trusted) {
-                    Some(why) => reply(StatusCode::FORBIDDEN, why),
-                    None => answer(request, &dispatcher, &greeted).await,
-                })
-            }
+            let connection = Arc::clone(&connection);
+            async move { Ok::<_, Infallible>(answer(request, &connection).await.unwrap_or_else(|why| refusal(&why))) }
         }
     });
-    let serving = pin!(
+    let mut serving = pin!(
         hyper::server::conn::http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
-            .max_concurrent_streams(STREAMS_MAX)
+            .max_concurrent_streams(streams_max)
             // HTTP/2 treats many cancelled calls as an attack. Here the callers are agents, whose clients may all go
             // away at once; connections without a valid greeting are closed soon.
             .max_pending_accept_reset_streams(STREAMS_MAX as usize)
             .max_local_error_reset_streams(None)
             .serve_connection(TokioIo::new(stream), service)
     );
-    unless_silent(serving, || greeted.get().is_some(), GREETING_TIMEOUT).await;
+    let drained = async {
+        let open_for = session.remaining().checked_sub(DRAIN).unwrap_or(DRAIN);
+        if timeout(open_for, serving.as_mut()).await.is_err() {
+            serving.as_mut().graceful_shutdown();
+            let _ = serving.await;
+        }
+    };
+    tokio::select! {
+        () = drained => {}
+        () = session.ended(tls) => {}
+        () = connection.revoked() => {}
+        () = connection.silent() => {}
+    }
 }
 
-/// Why a caller may not use a path.
-fn distrusted(path: &str, trusted: Trusted) -> Option<&'static str> {
-    match path {
-        "/certificate" => None,
-        "/settings" if !trusted.is_secret => Some("settings hold secrets, and are given over TLS only"),
-        "/settings" => None,
-        _ if !trusted.as_agent => Some(
-            "this server speaks only with agents that have a certificate of its authority: set cert_file, key_file and \
-             verify_outgoing in tls.internal_rpc, or auto_encrypt.tls",
-        ),
-        "/letters" | "/state" | "/bootstrap" if !trusted.as_server => {
-            Some("only servers take part in consensus, and the certificate of this agent does not name one")
+impl Connection {
+    /// Completes when the caller's certificate is revoked.
+    async fn revoked(&self) {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if self.caller.check_revocation(&*self.dispatcher).is_err() {
+                return;
+            }
         }
-        _ => None,
+    }
+
+    /// Completes if the caller has not greeted in time.
+    async fn silent(&self) {
+        sleep(GREETING_TIMEOUT).await;
+        if self.caller.hello().is_some() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    async fn unary(&self, request: Unary, body: Incoming) -> Result<Bytes, PortError> {
+        let declared = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
+        let length = declared.unwrap_or(usize::MAX).min(request.body_max());
+        // A server forwards for many agents, each of which has this limit.
+        let counted = if length > MESSAGE_MAX && self.caller.peer != Peer::Server { length } else { 0 };
+        let Ok(_permits) = self.bytes.try_acquire_many(u32::try_from(counted).unwrap_or(u32::MAX)) else {
+            return request.busy();
+        };
+        let body = timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(Malformed))??;
+        // Idle agents poll their registration, which would drown the metric.
+        if request != Unary::Registration {
+            self.dispatcher.handle.meter.count(Figure::RpcRequest, 1);
+        }
+        port::serve(&*self.dispatcher, &self.caller, request, body).await
     }
 }
 
@@ -122,51 +162,43 @@ fn reply(status: StatusCode, body: impl Into<Bytes>) -> Answer {
     response
 }
 
-async fn answer(request: Request<Incoming>, dispatcher: &Arc<Dispatcher>, greeted: &OnceLock<Hello>) -> Answer {
-    let path = request.uri().path().to_owned();
+async fn answer(request: Request<Incoming>, connection: &Connection) -> Result<Answer, PortError> {
+    let Connection { dispatcher, caller, .. } = connection;
+    let endpoint = port::admit(&**dispatcher, caller, request.uri().path())?;
+    let machine = request.headers().get(MACHINE).and_then(|id| Uuid::try_parse_ascii(id.as_bytes()).ok());
     let body = request.into_body();
-    // What an agent may ask for before it is one.
-    match path.as_str() {
-        "/certificate" => {
-            let asked = message(body, MESSAGE_MAX).await;
-            return asked.map_or_else(|_| malformed(), |asked| given(forward::certificate(&**dispatcher, &asked)));
+    Ok(match endpoint {
+        Endpoint::Certificate => given(forward::certificate(&**dispatcher, &message(body, ENROLMENT_MAX).await?)),
+        Endpoint::Settings => Box::pin(settings(message(body, ENROLMENT_MAX).await?, machine, dispatcher)).await,
+        Endpoint::Hello => {
+            let greeted = caller.greet(&dispatcher.client.hello(), message(body, MESSAGE_MAX).await?);
+            greeted.inspect_err(|refusal| tracing::warn!("refused an RPC connection: {refusal}"))?;
+            reply(StatusCode::OK, Paths::of_this_release())
         }
-        "/settings" => {
-            return match message(body, MESSAGE_MAX).await {
-                Ok(asked) => settings(asked, dispatcher).await,
-                Err(_) => malformed(),
-            };
-        }
-        _ => {}
-    }
-    if path != "/hello" && greeted.get().is_none() {
-        return reply(StatusCode::FORBIDDEN, "say hello first: this is lictor's internal RPC port");
-    }
-    let answered = match path.as_str() {
-        "/hello" => hello(body, dispatcher, greeted).await,
-        "/call" => call(body, dispatcher).await,
-        // Agents of earlier releases know no tokens.
-        "/submit" => submit(message(body, CALL_MAX).await.map(|told| (told, String::new())), dispatcher).await,
-        "/submit/2" => submit(message(body, CALL_MAX).await, dispatcher).await,
-        "/identify" => message(body, MESSAGE_MAX).await.map(|secret: String| identify(&secret, dispatcher)),
-        "/part" | "/part/2" | "/part/changed" | "/part/3" | "/part/current" => {
-            part(&path, body, dispatcher, greeted).await
-        }
-        "/follow" => follow::feed(body, dispatcher).await.map(|news| Response::new(Either::Right(news))),
-        SUBSCRIBE => subscription::serve(body, dispatcher).await.map(|updates| Response::new(Either::Right(updates))),
-        VIEW | IDENTIFY | REGISTRATION => versioned(&path, body, dispatcher, greeted).await,
-        "/save" => save(message(body, MESSAGE_MAX).await.map(|asked| (asked, String::new())), dispatcher).await,
-        "/save/2" => save(message(body, MESSAGE_MAX).await, dispatcher).await,
-        "/letters" => envelopes(body, dispatcher, greeted).await,
-        "/state" => state(body, dispatcher, greeted).await,
-        "/bootstrap" => bootstrap(body, dispatcher).await,
-        _ => return reply(StatusCode::NOT_FOUND, format!("this release's RPC has no {path}")),
-    };
-    answered.unwrap_or_else(|_: BadBody| malformed())
+        Endpoint::Unary(request) => reply(StatusCode::OK, connection.unary(request, body).await?),
+        Endpoint::Follow => Response::new(Either::Right(follow::feed(body, dispatcher).await?)),
+        Endpoint::Subscribe => Response::new(Either::Right(subscription::serve(body, dispatcher).await?)),
+        Endpoint::Save { token } => save(body, token, dispatcher).await?,
+        Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
+        Endpoint::State => state(body, dispatcher, caller).await?,
+        Endpoint::Bootstrap => bootstrap(body, dispatcher).await?,
+    })
 }
 
-fn malformed() -> Answer {
-    reply(StatusCode::BAD_REQUEST, rpc::Malformed.to_string())
+impl From<BadBody> for PortError {
+    fn from(_: BadBody) -> Self {
+        Malformed.into()
+    }
+}
+
+fn refusal(why: &PortError) -> Answer {
+    let status = match why {
+        PortError::Path(_) => StatusCode::NOT_FOUND,
+        PortError::Malformed(_) => StatusCode::BAD_REQUEST,
+        PortError::Unserved(_) => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::FORBIDDEN,
+    };
+    reply(status, why.to_string())
 }
 
 /// What an agent gets that is new, or why not.
@@ -179,13 +211,13 @@ fn given<T: Into<Bytes>>(given: Result<T, NotEnrolled>) -> Answer {
 }
 
 /// Settings come from the leader, which may be another server.
-async fn settings(asked: AskedSettings, dispatcher: &Dispatcher) -> Answer {
+async fn settings(asked: AskedSettings, machine: Option<Uuid>, dispatcher: &Dispatcher) -> Answer {
     let key = dispatcher.handle.gossip_key.load_full();
-    let settings = forward::settings(dispatcher, &asked, key.as_deref()).await;
+    let settings = enrol::settings_for(dispatcher, &asked, machine, key.as_deref()).await;
     let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);
     match (settings, leader) {
         (Err(NotEnrolled::Unserved(Unserved::NoLeader)), Some(leader)) if !asked.passed => {
-            match dispatcher.client.settings(leader, &AskedSettings { passed: true, ..asked }).await {
+            match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..asked }, machine).await {
                 Ok(settings) => reply(StatusCode::OK, settings),
                 Err(Failed::Refused(why)) => reply(StatusCode::FORBIDDEN, why),
                 Err(Failed::NotSent | Failed::Lost) => given::<Bytes>(Err(Unserved::NoLeader.into())),
@@ -199,92 +231,13 @@ async fn message<T: serde::de::DeserializeOwned>(body: Incoming, max: usize) -> 
     rpc::decode(&whole(body, max).await?).or(Err(BadBody::Broken))
 }
 
-async fn hello(body: Incoming, dispatcher: &Dispatcher, greeted: &OnceLock<Hello>) -> Result<Answer, BadBody> {
-    let theirs: Hello = message(body, MESSAGE_MAX).await?;
-    if let Err(refusal) = dispatcher.client.hello().admit(&theirs) {
-        tracing::warn!("refused an RPC connection: {refusal}");
-        return Ok(reply(StatusCode::FORBIDDEN, refusal.to_string()));
-    }
-    let _ = greeted.set(theirs);
-    Ok(reply(StatusCode::OK, Paths::of_this_release()))
-}
-
-async fn call(body: Incoming, dispatcher: &Dispatcher) -> Result<Answer, BadBody> {
-    let forwarded: Forwarded = message(body, CALL_MAX).await?;
-    dispatcher.handle.meter.count(Figure::RpcRequest, 1);
-    let answered = forward::serve_forwarded(dispatcher, forwarded).await;
-    Ok(reply(StatusCode::OK, rpc::encode(&answered)))
-}
-
-async fn submit(told: Result<(Submission, String), BadBody>, dispatcher: &Dispatcher) -> Result<Answer, BadBody> {
-    let (submission, token) = told?;
-    dispatcher.handle.meter.count(Figure::RpcRequest, 1);
-    let submitted = forward::submit_forwarded(dispatcher, Submission { token, ..submission }).await;
-    Ok(reply(StatusCode::OK, rpc::encode(&submitted)))
-}
-
-/// Serves the requests whose responses carry the age of this server's state.
-async fn versioned(
-    path: &str,
-    body: Incoming,
-    dispatcher: &Dispatcher,
-    greeted: &OnceLock<Hello>,
-) -> Result<Answer, BadBody> {
-    // Idle agents poll their registration, which would drown the metric.
-    if path != REGISTRATION {
-        dispatcher.handle.meter.count(Figure::RpcRequest, 1);
-    }
-    let caller = greeted.get().map_or("", |hello| &hello.name);
-    match views::serve(dispatcher, caller, path, &whole(body, MESSAGE_MAX).await?).await {
-        Ok(response) => Ok(reply(StatusCode::OK, response)),
-        Err(RequestError::Unserved(why)) => Ok(reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string())),
-        Err(RequestError::Malformed(_)) => Err(BadBody::Broken),
-    }
-}
-
-/// Who speaks with this secret.
-fn identify(secret: &str, dispatcher: &Dispatcher) -> Answer {
-    dispatcher.handle.meter.count(Figure::RpcRequest, 1);
-    let view = dispatcher.handle.view.load_full();
-    if !view.caught_up {
-        return reply(StatusCode::SERVICE_UNAVAILABLE, Unserved::NotCaughtUp.to_string());
-    }
-    let told: Told = dispatcher.speakers().look_up(view.store.acl(), secret, dispatcher.unix_ms());
-    reply(StatusCode::OK, rpc::encode(&told))
-}
-
-async fn save(told: Result<(AskedToSave, String), BadBody>, dispatcher: &Dispatcher) -> Result<Answer, BadBody> {
-    let (asked, token) = told?;
+async fn save(body: Incoming, token: bool, dispatcher: &Dispatcher) -> Result<Answer, PortError> {
+    let (asked, token) = port::with_token(&whole(body, MESSAGE_MAX).await?, token)?;
     let head = |head: &Result<Saved, Unserved>| frame(&rpc::encode(head));
     Ok(match dispatcher.save_forwarded(asked, &token).await {
         Ok(Ok((saved, archive))) => Response::new(Either::Right(archive.after(head(&Ok(saved))))),
         Ok(Err(refused)) => reply(StatusCode::FORBIDDEN, refused),
         Err(why) => reply(StatusCode::OK, head(&Err(why))),
-    })
-}
-
-/// The rows of a part that the caller may see, or nothing if it knows them by their fingerprint.
-async fn part(
-    path: &str,
-    body: Incoming,
-    dispatcher: &Dispatcher,
-    greeted: &OnceLock<Hello>,
-) -> Result<Answer, BadBody> {
-    let asked = match path {
-        "/part" | "/part/2" => AskedPart::without_token(message(body, MESSAGE_MAX).await?, None),
-        "/part/changed" => {
-            let (scope, known) = message(body, MESSAGE_MAX).await?;
-            AskedPart::without_token(scope, Some(known))
-        }
-        _ => AskedPart { current: path == "/part/current", ..message(body, MESSAGE_MAX).await? },
-    };
-    dispatcher.handle.meter.count(Figure::RpcRequest, 1);
-    let caller = greeted.get().map_or("", |hello| &hello.name);
-    Ok(match forward::serve_part(dispatcher, caller, &asked).await {
-        Ok(part) if path == "/part" => reply(StatusCode::OK, rpc::write_part(&part.in_first_layout(), None)),
-        Ok(part) => reply(StatusCode::OK, rpc::write_part(&part, asked.known)),
-        Err(PartError::Unserved(why)) => reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
-        Err(PartError::Token(why)) => reply(StatusCode::FORBIDDEN, why.to_string()),
     })
 }
 
@@ -295,11 +248,11 @@ async fn sender(frames: &mut Frames<Incoming>, dispatcher: &Dispatcher) -> Resul
     if Some(signature.to) == dispatcher.client.engine() { Ok(signature.from) } else { Err(BadBody::Broken) }
 }
 
-async fn envelopes(body: Incoming, dispatcher: &Dispatcher, greeted: &OnceLock<Hello>) -> Result<Answer, BadBody> {
+async fn envelopes(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<Answer, BadBody> {
     let mut frames = Frames::new(body, ENVELOPE_MAX);
     let from = sender(&mut frames, dispatcher).await?;
     // A sender without a cluster has nothing to send. Once it joins one, it greets again.
-    let cluster = Some(greeted.get().and_then(|hello| hello.cluster).ok_or(BadBody::Broken)?);
+    let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BadBody::Broken)?);
     while let Some(bytes) = frames.next().await? {
         let envelope = Envelope::decode(&bytes).or(Err(BadBody::Broken))?;
         // A full lane drops the message: Raft repeats what matters.
@@ -309,11 +262,11 @@ async fn envelopes(body: Incoming, dispatcher: &Dispatcher, greeted: &OnceLock<H
     Ok(reply(StatusCode::OK, Bytes::new()))
 }
 
-async fn state(body: Incoming, dispatcher: &Dispatcher, greeted: &OnceLock<Hello>) -> Result<Answer, BadBody> {
+async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<Answer, BadBody> {
     let mut frames = Frames::new(body, ENVELOPE_MAX);
     let from = sender(&mut frames, dispatcher).await?;
     // As above: a sender without a cluster has nothing to send.
-    let cluster = Some(greeted.get().and_then(|hello| hello.cluster).ok_or(BadBody::Broken)?);
+    let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BadBody::Broken)?);
     let envelope = Envelope::decode(&frames.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
     let mut restore = Restore::new();
     while let Some(chunk) = frames.rest().await? {

@@ -2,11 +2,13 @@
 
 use super::files::{Found, Own, TlsError};
 use super::verifier::{Shown, Trust, Verifier};
-use crate::ca::authority::{self, Holder};
+use crate::ca::identity::Identity;
 use crate::config::{TlsConfig, TlsFace};
+use crate::forward::port::Peer;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
@@ -15,6 +17,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+pub(super) type ClientVerifier = Arc<dyn ClientCertVerifier>;
+
 /// What there is of TLS at the moment.
 pub(super) struct Faces {
     /// `None` without a certificate.
@@ -22,8 +26,9 @@ pub(super) struct Faces {
     pub(super) rpc: Option<TlsAcceptor>,
     /// `None`: without TLS.
     pub(super) to_servers: Option<ToServers>,
-    /// Whether agents must have a certificate of an authority that counts here (`verify_incoming`).
-    agents_certified: bool,
+    /// `None` without `verify_incoming`.
+    pub(super) https_clients: Option<ClientVerifier>,
+    pub(super) rpc_clients: Option<ClientVerifier>,
     /// The name that a certificate must have to be a server's; `None` if any will do.
     pub(super) server_name: Option<ServerName<'static>>,
     /// When the first of the agent's certificates expires, in seconds since 1970.
@@ -42,23 +47,22 @@ pub struct Trusted {
 }
 
 impl Faces {
-    pub(super) const fn trust_in_plain_text(&self) -> Trusted {
-        let open = !self.agents_certified;
-        Trusted { is_secret: false, as_agent: open, as_server: open }
-    }
-
-    /// `shown`: the certificate that the other end has proved to have.
-    pub(super) fn trust(&self, shown: Option<&CertificateDer<'_>>) -> Trusted {
-        let holder = shown.map(|certificate| authority::holder(certificate));
-        let names_server = |certificate: &CertificateDer<'_>| {
-            let Some(name) = &self.server_name else { return true };
+    /// Who is at the other end of the server port, by the certificate that the handshake has verified.
+    pub(super) fn peer(&self, certificate: Option<&CertificateDer<'_>>) -> Peer {
+        if self.rpc_clients.is_none() {
+            return Peer::Server;
+        }
+        let Some(certificate) = certificate else { return Peer::Unverified };
+        let has_name = |name| {
             ParsedCertificate::try_from(certificate).and_then(|parsed| verify_server_name(&parsed, name)).is_ok()
         };
-        let is_server = holder == Some(Holder::Other) && shown.is_some_and(names_server);
-        // The cluster's own authority signs for services as well, and any name that a client agent asks for.
-        let is_agent = matches!(holder, Some(Holder::Other | Holder::Agent));
-        let open = !self.agents_certified;
-        Trusted { is_secret: true, as_agent: open || is_agent, as_server: open || is_server }
+        // The cluster's own CA signs any name that a client agent asks for.
+        match Identity::of(certificate) {
+            Identity::Agent(agent) => Peer::Agent(agent),
+            Identity::Service => Peer::Unverified,
+            Identity::External if self.server_name.as_ref().is_none_or(has_name) => Peer::Server,
+            Identity::External => Peer::Client,
+        }
     }
 }
 
@@ -66,6 +70,7 @@ impl Faces {
 pub(super) struct ToServers {
     /// With the agent's certificate, if it has one.
     pub(super) named: TlsConnector,
+    /// For enrolment: without a certificate, and always verified.
     pub(super) unnamed: TlsConnector,
     /// Whether a server without TLS is left alone.
     pub(super) required: bool,
@@ -133,56 +138,55 @@ impl Parts {
 
     pub(super) fn faces(&self) -> Result<Faces, TlsError> {
         let server_name = self.config.server_name.clone().and_then(|name| ServerName::try_from(name).ok());
+        let https_clients = client_verifier(&self.config.https, &self.https.authorities, false)?;
+        // An agent without a certificate is told so, or asks for one.
+        let rpc_clients = client_verifier(&self.config.rpc, self.rpc.authorities.iter().chain(&self.root), true)?;
         Ok(Faces {
-            https: self.https()?,
-            rpc: self.rpc()?,
-            to_servers: self.to_servers(server_name.clone())?,
-            agents_certified: self.config.rpc.verify_incoming,
+            https: self.https(https_clients.clone())?,
+            rpc: self.rpc(rpc_clients.clone())?,
+            to_servers: self.to_servers(server_name.as_ref())?,
+            https_clients,
+            rpc_clients,
             server_name,
             ends: self.shown().map(|own| own.not_after).min(),
         })
     }
 
-    fn https(&self) -> Result<Option<TlsAcceptor>, TlsError> {
+    fn https(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {
         let Some(own) = self.own(&self.https) else { return Ok(None) };
-        let face = &self.config.https;
-        let clients = face.verify_incoming.then(|| roots(face, &self.https.authorities)).transpose()?;
-        let mut server = server(face, own, clients, false)?;
+        let mut server = server(&self.config.https, own, clients)?;
         // The last one is DNS (RFC 7858), which has a port of its own.
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"dot".to_vec()];
         Ok(Some(TlsAcceptor::from(Arc::new(server))))
     }
 
-    fn rpc(&self) -> Result<Option<TlsAcceptor>, TlsError> {
+    fn rpc(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {
         let Some(own) = self.own(&self.rpc) else { return Ok(None) };
-        let face = &self.config.rpc;
-        let agents = self.rpc.authorities.iter().chain(&self.root);
-        let agents = face.verify_incoming.then(|| roots(face, agents)).transpose()?;
-        // An agent without a certificate is told so, or asks for one.
-        Ok(Some(TlsAcceptor::from(Arc::new(server(face, own, agents, true)?))))
+        Ok(Some(TlsAcceptor::from(Arc::new(server(&self.config.rpc, own, clients)?))))
     }
 
-    fn to_servers(&self, server_name: Option<ServerName<'static>>) -> Result<Option<ToServers>, TlsError> {
-        let (face, required) = (&self.config.rpc, self.config.verify_outgoing);
+    fn to_servers(&self, server_name: Option<&ServerName<'static>>) -> Result<Option<ToServers>, TlsError> {
+        let (face, required) = (&self.config.rpc, self.config.verify_outgoing || self.config.auto_encrypt.take);
         if !face.has_authorities() && !self.config.auto_encrypt.take {
             return Ok(None);
         }
         let provider = Arc::new(provider(face));
-        let trust = match required {
-            true => Servers::Of { authorities: roots(face, &self.rpc.authorities)?, name: server_name },
-            false => Servers::Any,
-        };
-        let verifier = Arc::new(Verifier { trust, provider: Arc::clone(&provider) });
-        let client = || {
+        let authorities = roots(face, &self.rpc.authorities)?;
+        let client = |verified| {
+            let trust = match verified {
+                true => Servers::Of { authorities: Arc::clone(&authorities), name: server_name.cloned() },
+                false => Servers::Any,
+            };
+            let verifier = Arc::new(Verifier { trust, provider: Arc::clone(&provider) });
             let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
             let builder = builder.with_protocol_versions(&versions(face)).map_err(unusable(face))?;
-            Ok(builder.dangerous().with_custom_certificate_verifier(Arc::clone(&verifier) as _))
+            Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
         };
-        let unnamed = TlsConnector::from(Arc::new(client()?.with_no_client_auth()));
-        let named = match self.as_client().1 {
-            Some(own) => TlsConnector::from(Arc::new(client()?.with_client_cert_resolver(own))),
-            None => unnamed.clone(),
-        };
+        let unnamed = TlsConnector::from(Arc::new(client(true)?.with_no_client_auth()));
+        let named = TlsConnector::from(Arc::new(match self.as_client().1 {
+            Some(own) => client(required)?.with_client_cert_resolver(own),
+            None => client(required)?.with_no_client_auth(),
+        }));
         Ok(Some(ToServers { named, unnamed, required }))
     }
 }
@@ -194,22 +198,25 @@ fn unusable(face: &TlsFace) -> impl FnOnce(Error) -> TlsError {
     |source| TlsError::Unusable { path, source }
 }
 
-fn server(
+/// `optional`: whether a client without a certificate completes the handshake.
+fn client_verifier<'a>(
     face: &TlsFace,
-    own: &Own,
-    clients: Option<Arc<RootCertStore>>,
+    authorities: impl IntoIterator<Item = &'a CertificateDer<'static>>,
     optional: bool,
-) -> Result<ServerConfig, TlsError> {
-    let provider = Arc::new(provider(face));
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(&versions(face));
+) -> Result<Option<ClientVerifier>, TlsError> {
+    if !face.verify_incoming {
+        return Ok(None);
+    }
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots(face, authorities)?, Arc::new(provider(face)));
+    let verifier = if optional { verifier.allow_unauthenticated() } else { verifier };
+    verifier.build().map(Some).map_err(|error| unusable(face)(Error::General(error.to_string())))
+}
+
+fn server(face: &TlsFace, own: &Own, clients: Option<ClientVerifier>) -> Result<ServerConfig, TlsError> {
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider(face))).with_protocol_versions(&versions(face));
     let builder = builder.map_err(unusable(face))?;
     let builder = match clients {
-        Some(clients) => {
-            let verifier = WebPkiClientVerifier::builder_with_provider(clients, provider);
-            let verifier = if optional { verifier.allow_unauthenticated() } else { verifier };
-            let verifier = verifier.build().map_err(|error| unusable(face)(Error::General(error.to_string())))?;
-            builder.with_client_cert_verifier(verifier)
-        }
+        Some(clients) => builder.with_client_cert_verifier(clients),
         None => builder.with_no_client_auth(),
     };
     Ok(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key)))))

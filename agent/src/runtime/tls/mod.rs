@@ -1,8 +1,10 @@
 //! TLS for the HTTP API and between agents, with the certificates that the configuration names. They are read again with it:
-//! new connections get the new ones, open ones go on. If a file cannot be used, the last good ones stay.
+//! new connections get the new ones, open ones go on while their client is trusted.
+//! If a file cannot be used, the last good ones stay.
 
 mod faces;
 mod files;
+pub(super) mod session;
 pub(super) mod verifier;
 
 pub use faces::Trusted;
@@ -10,11 +12,13 @@ pub use files::TlsError;
 
 use super::{clock, linger};
 use crate::config::TlsConfig;
+use crate::forward::port::Peer;
 use arc_swap::ArcSwap;
 use faces::{Faces, Parts, ToServers};
 use files::Own;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
+use session::{Port, Session};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -131,10 +135,20 @@ impl Tls {
 
     /// Begins TLS on a connection of a client of the HTTP API. `None`: it has failed, or there is no certificate.
     pub async fn accept(&self, stream: TcpStream, within: Duration) -> Option<TlsStream<TcpStream>> {
-        let acceptor = self.faces.load().https.clone()?;
-        let peer = stream.peer_addr().ok()?;
-        let begun = begin(&acceptor, stream, within).await;
-        begun.inspect_err(|error| tracing::debug!("no TLS with {peer}: {error}")).ok()
+        self.accept_session(stream, within).await.map(|(stream, _)| stream)
+    }
+
+    /// As [`Tls::accept`], with the session that limits the connection's life.
+    pub(super) async fn accept_session(
+        &self,
+        stream: TcpStream,
+        within: Duration,
+    ) -> Option<(TlsStream<TcpStream>, Session)> {
+        let (faces, peer) = (self.faces.load_full(), stream.peer_addr().ok()?);
+        let begun = begin(faces.https.as_ref()?, stream, within).await;
+        let stream = begun.inspect_err(|error| tracing::debug!("no TLS with {peer}: {error}")).ok()?;
+        let session = Session::new(Port::Https, faces, Some(stream.get_ref().1));
+        (!session.remaining().is_zero()).then_some((stream, session))
     }
 
     /// Begins a connection of a client of DNS, with TLS if it does so.
@@ -148,10 +162,28 @@ impl Tls {
 
     /// Begins a connection of an agent, with TLS if it does so, and says how far it is trusted.
     pub async fn admit(&self, stream: TcpStream, within: Duration) -> Option<(Box<dyn Stream>, Trusted)> {
+        let (stream, session) = self.admit_session(stream, within).await?;
+        let peer = session.peer();
+        Some((
+            stream,
+            Trusted {
+                is_secret: session.encrypted,
+                as_agent: peer != Peer::Unverified,
+                as_server: peer == Peer::Server,
+            },
+        ))
+    }
+
+    /// As [`Tls::admit`], with the session that identifies the agent and limits the connection's life.
+    pub(super) async fn admit_session(
+        &self,
+        stream: TcpStream,
+        within: Duration,
+    ) -> Option<(Box<dyn Stream>, Session)> {
         let is_tls = timeout(within, begins_tls(&stream)).await.ok()??;
         let faces = self.faces.load_full();
         if !is_tls {
-            return Some((Box::new(stream), faces.trust_in_plain_text()));
+            return Some((Box::new(stream), Session::new(Port::Rpc, faces, None)));
         }
         let peer = stream.peer_addr().ok()?;
         let Some(acceptor) = faces.rpc.clone() else {
@@ -160,11 +192,13 @@ impl Tls {
         };
         let begun = begin(&acceptor, stream, within).await;
         let stream = begun.inspect_err(|error| tracing::warn!("no TLS with the agent at {peer}: {error}")).ok()?;
-        let trusted = faces.trust(stream.get_ref().1.peer_certificates().and_then(<[_]>::first));
-        Some((Box::new(stream), trusted))
+        let session = Session::new(Port::Rpc, faces, Some(stream.get_ref().1));
+        // A resumed handshake does not verify the certificate again.
+        (!session.remaining().is_zero()).then_some((Box::new(stream), session))
     }
 
-    /// Opens a connection to a server. `unnamed`: without the agent's certificate, which may have expired.
+    /// Opens a connection to a server. `unnamed`: for enrolment, so always over verified TLS, and without the agent's
+    /// certificate, which may have expired.
     ///
     /// # Errors
     /// `Ok(None)` if there is no answer; a sentence if there is no trust.
@@ -172,12 +206,15 @@ impl Tls {
         let faces = self.faces.load_full();
         let Some(stream) = open(to).await else { return Ok(None) };
         let Some(ToServers { named, unnamed: without, required }) = &faces.to_servers else {
-            return Ok(Some(Box::new(stream)));
+            return match unnamed {
+                true => Err(format!("the server at {to} cannot be verified: set tls.internal_rpc.ca_file")),
+                false => Ok(Some(Box::new(stream))),
+            };
         };
         let name = faces.server_name.clone().unwrap_or_else(|| ServerName::from(to.ip()));
         match if unnamed { without } else { named }.connect(name, stream).await {
             Ok(stream) => Ok(Some(Box::new(stream))),
-            Err(error) if *required => Err(format!(
+            Err(error) if *required || unnamed => Err(format!(
                 "no TLS with the server at {to}: {error}; see tls.internal_rpc of both agents: is TLS on there, and the \
                  authority the same?"
             )),

@@ -1,0 +1,64 @@
+//! Rows that may leave a server. Responses are built from [`Filtered`] values only, and only this module creates them.
+
+use crate::acl::May;
+use crate::rpc;
+use bytes::Bytes;
+use lictor_catalog::{Outcome, Scope, Store};
+use std::ops::Deref;
+
+/// A value without the rows that its receiver may not see.
+#[derive(Debug)]
+pub(crate) struct Filtered<T>(T);
+
+impl<T> Filtered<T> {
+    pub(crate) fn into_inner(self) -> T {
+        self.0
+    }
+}
+
+impl<T> Deref for Filtered<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl Filtered<Store> {
+    pub(super) fn rows(store: &Store, scope: &Scope, may: &May) -> Self {
+        let rows = store.part(scope);
+        Self(if *may == May::default() { rows } else { rows.seen_by(may) })
+    }
+
+    pub(super) fn in_first_layout(self) -> Self {
+        Self(self.0.in_first_layout())
+    }
+
+    /// The rows on the wire; nothing if the receiver knows them by this fingerprint.
+    pub(super) fn encode(&self, known: Option<u64>) -> Bytes {
+        rpc::write_part(&self.0, known)
+    }
+}
+
+impl Filtered<Outcome> {
+    pub(super) fn outcome(mut outcome: Outcome, may: &May) -> Self {
+        match &mut outcome {
+            Outcome::Txn(Ok(rows)) => rows.retain(|row| row.is_seen(may)),
+            // These hold only what the caller was permitted to write.
+            Outcome::Txn(Err(_))
+            | Outcome::Done
+            | Outcome::Matched(_)
+            | Outcome::Session(_)
+            | Outcome::Made(_)
+            | Outcome::Key(_)
+            | Outcome::Refused(_)
+            | Outcome::Acl(_) => {}
+        }
+        Self(outcome)
+    }
+
+    /// An outcome that the leader has filtered for the same token.
+    pub(super) const fn relayed(outcome: Outcome) -> Self {
+        Self(outcome)
+    }
+}
