@@ -1,6 +1,8 @@
 //! Access control on live agents: rules against a plain reading of them, and secrets that must not be told.
 
 use crate::cluster::{Agent, Cluster, ask, lictor, seed, until};
+use crate::port::client::{Port, certificate_of};
+use crate::production::Secure;
 use lictor_agent::rng::Rng;
 use serde_json::{Value, json};
 use std::fs;
@@ -121,11 +123,44 @@ fn operation(rng: &mut Rng, rules: &[Rule]) -> (Value, bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_live_agent_allows_what_the_rules_say() {
-    let seed = seed(SEED);
     let cluster = Cluster::new();
     let agent = agent(&cluster, &[&acl("")]).await;
+    follows_the_rules(ROOT, async |token, method, path, body| ask(&cluster, &agent, token, method, path, body).await)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_agent_allows_what_the_rules_say() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(2, "dev1").await;
+    follows_the_rules(&secure.root, async |token, method, path, body| {
+        ask(&secure.cluster, &client, token, method, path, body).await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_server_port_allows_what_the_rules_say() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(2, "dev1").await;
+    let port = Port::open(&secure, Some(&certificate_of(&client)), "dev1").await;
+    follows_the_rules(&secure.root, async |token, method, path, body| match path {
+        "/v1/agent/service/register" => {
+            let command = crate::port::registration("dev1", body["Name"].as_str().unwrap());
+            (200, format!("{:?}", port.submit(token, command).await))
+        }
+        // Events travel by gossip.
+        _ if path.starts_with("/v1/event/") => ask(&secure.cluster, &client, token, method, path, body).await,
+        _ => port.call(token, method, path, body).await,
+    })
+    .await;
+}
+
+/// Compares the responses to random requests with a plain reading of random rules.
+async fn follows_the_rules(root: &str, send: impl AsyncFn(&str, &str, &str, &Value) -> (u16, String)) {
+    let seed = seed(SEED);
     for key in NAMES {
-        assert_eq!(ask(&cluster, &agent, ROOT, "PUT", &format!("/v1/kv/{key}"), &json!("v")).await.0, 200);
+        assert_eq!(send(root, "PUT", &format!("/v1/kv/{key}"), &json!("v")).await.0, 200);
     }
     let mut rng = Rng::new(seed);
     let (mut yes, mut no) = (0, 0);
@@ -139,22 +174,22 @@ async fn a_live_agent_allows_what_the_rules_say() {
             // Two blocks of one name are two rules, which one policy may have, too.
             let text: String = rules.iter().map(Rule::written).collect();
             let body = json!({"Name": format!("p{number}-{half}"), "Rules": text});
-            let (status, answer) = ask(&cluster, &agent, ROOT, "PUT", "/v1/acl/policy", &body).await;
+            let (status, answer) = send(root, "PUT", "/v1/acl/policy", &body).await;
             assert_eq!(status, 200, "{answer}: {text}");
             policies.push(json!({"Name": format!("p{number}-{half}")}));
         }
-        let (_, token) = ask(&cluster, &agent, ROOT, "PUT", "/v1/acl/token", &json!({"Policies": policies})).await;
+        let (_, token) = send(root, "PUT", "/v1/acl/token", &json!({"Policies": policies})).await;
         let token: Value = serde_json::from_str(&token).unwrap();
         let secret = token["SecretID"].as_str().unwrap();
         for _ in 0..REQUESTS {
             let (method, path, body, expected) = request(&mut rng, &rules);
-            let (status, answer) = ask(&cluster, &agent, secret, method, &path, &body).await;
+            let (status, answer) = send(secret, method, &path, &body).await;
             let denied = answer.contains("Permission denied");
             let written: String = rules.iter().map(Rule::written).collect();
             assert_eq!(!denied, expected, "LICTOR_SEED={seed}: {method} {path} {body}: {status} {answer}\n{written}");
             if expected { yes += 1 } else { no += 1 }
         }
-        let (_, keys) = ask(&cluster, &agent, secret, "GET", "/v1/kv/?keys", &Value::Null).await;
+        let (_, keys) = send(secret, "GET", "/v1/kv/?keys", &Value::Null).await;
         let keys: Vec<String> = serde_json::from_str(&keys).unwrap_or_default();
         let seen: Vec<&str> = NAMES.into_iter().filter(|key| allowed(&rules, "key", key, false)).collect();
         assert_eq!(keys, seen, "LICTOR_SEED={seed}: what a token sees of the keys");

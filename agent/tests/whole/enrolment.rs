@@ -1,0 +1,116 @@
+//! How client agents get their settings and certificates, and lose them.
+
+use crate::cluster::{Agent, until, write};
+use crate::port::client::{Port, certificate_of};
+use crate::port::closed;
+use crate::production::Secure;
+use lictor_agent::rpc::{AskedCertificate, encode};
+use lictor_agent::runtime::rpc::frame;
+use serde_json::{Value, json};
+use std::fs;
+
+async fn logged(agent: &Agent, text: &str) {
+    until(text, async || agent.log().contains(text).then_some(())).await;
+}
+
+async fn tokens_of(secure: &Secure, node: &str) -> Vec<Value> {
+    let tokens: Vec<Value> = serde_json::from_str(&secure.order("GET", "/v1/acl/tokens", Value::Null).await).unwrap();
+    tokens.into_iter().filter(|token| token["Description"].as_str().unwrap().contains(node)).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_invitation_admits_one_machine_until_its_token_is_deleted() {
+    let secure = Secure::new(3).await;
+    let mut first = secure.client(8, "web1").await;
+    let tokens = tokens_of(&secure, "web1").await;
+    let copy = secure.agent(9, "copy", &secure.config_dir("web1"), &["-node=web1"]);
+    logged(&copy, "was used already").await;
+
+    // As if the response had been lost.
+    let enrol_again = |agent: &mut Agent| {
+        agent.kill();
+        fs::remove_file(agent.dir.join("auto-config.json")).unwrap();
+        agent.start();
+    };
+    enrol_again(&mut first);
+    secure.joined(&first).await;
+    assert_eq!(tokens_of(&secure, "web1").await, tokens);
+
+    let certificate = certificate_of(&first);
+    let stream = Port::open(&secure, Some(&certificate), "web1").await.stream("/follow", frame(&encode(&""))).await;
+    let token = tokens.iter().find(|token| token["NodeIdentities"].is_array()).unwrap();
+    secure.order("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null).await;
+    closed(stream).await;
+    assert_eq!(Port::open(&secure, Some(&certificate), "web1").await.hello, 403);
+    enrol_again(&mut first);
+    logged(&first, "was used already").await;
+}
+
+/// Restarts the only server with more settings.
+async fn reconfigure(secure: &mut Secure, config: &Value) {
+    write(&secure.folder.join("server1/more.json"), &config.to_string());
+    secure.servers[0].kill();
+    secure.servers[0].start();
+    secure.healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_needs_tls_and_a_credential_unless_allow_tls_is_set() {
+    let mut secure = Secure::new(1).await;
+    let request = |token: &str| {
+        let key = lictor_agent::ca::authority::generate().unwrap().public;
+        let (datacenter, node, token) = ("dc1".to_owned(), "web1".into(), token.to_owned());
+        encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token }).to_vec()
+    };
+    let acl = json!({"default_policy": "allow", "down_policy": "deny", "token_ttl": "7s"});
+    reconfigure(&mut secure, &json!({"acl": acl})).await;
+    let client = secure.client(2, "web1").await;
+    let (_, own) = secure.ask(&client, &secure.root, "GET", "/v1/agent/self", Value::Null).await;
+    assert!(own.contains(r#""ACLDownPolicy":"deny""#) && own.contains(r#""ACLTokenTTL":"7s""#), "{own}");
+    for token in ["", "anonymous", &secure.service_token("web").await] {
+        let (status, text) = secure.told(None, "/certificate", request(token)).await;
+        assert!(status == 403 && text.contains("needs a token"), "{status} {text}");
+    }
+
+    reconfigure(&mut secure, &json!({"acl": acl, "auto_encrypt": {"allow_tls": true}})).await;
+    assert_eq!(secure.told(None, "/certificate", request("")).await.0, 200);
+    let plain = reqwest::Client::builder().no_proxy().http2_prior_knowledge().build().unwrap();
+    let plain = plain.post(format!("http://{}:8300/certificate", secure.servers[0].ip)).body(request(""));
+    assert_eq!(plain.send().await.unwrap().status(), 403);
+
+    // The server's own certificate is not its CA, and `verify_outgoing` is not set.
+    let wrong = secure.folder.join("server1/certificate.pem");
+    let tls = format!("-hcl=auto_encrypt {{ tls = true }} tls {{ defaults {{ ca_file = \"{}\" }} }}", wrong.display());
+    let agent = secure.cluster.agent(3, "web2", &[&tls, &format!("-retry-join={}", secure.servers[0].ip)]);
+    logged(&agent, "no TLS with the server").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_invited_agent_follows_its_servers_to_new_addresses() {
+    let mut secure = Secure::new(1).await;
+    let mut client = secure.client(9, "web1").await;
+    let [first, second, third] = [1, 2, 3].map(|host| secure.cluster.ip(host));
+
+    // While it is down, the operator corrects `server_addresses`.
+    client.kill();
+    secure.servers[0].kill();
+    secure.servers[0].start_at(second, &[]);
+    let config = secure.config_dir("web1").join("agent.json");
+    write(&config, &fs::read_to_string(&config).unwrap().replace(&first.to_string(), &second.to_string()));
+    fs::remove_file(client.dir.join("auto-encrypt.pem")).unwrap();
+    client.start();
+    secure.joined(&client).await;
+
+    // While it runs, it learns of the move by gossip.
+    secure.servers[0].kill();
+    secure.servers[0].start_at(third, &[client.ip]);
+    let settings = client.dir.join("auto-config.json");
+    until("the saved address", async || {
+        fs::read_to_string(&settings).unwrap().contains(&third.to_string()).then_some(())
+    })
+    .await;
+    client.kill();
+    fs::remove_file(client.dir.join("auto-encrypt.pem")).unwrap();
+    client.start();
+    secure.joined(&client).await;
+}

@@ -1,0 +1,144 @@
+//! Every path of the server port, with every kind of caller.
+
+use super::client::{Port, certificate_of, contains, forwarded, hello, submission};
+use super::{SECRET, cluster, registration};
+use crate::production::Secure;
+use bytes::Bytes;
+use lictor_agent::call::Consistency;
+use lictor_agent::rpc::{
+    AskedCertificate, AskedPart, AskedSettings, AskedToFollow, AskedToSave, Submitted, Told, decode, encode,
+};
+use lictor_agent::runtime::rpc::frame;
+use lictor_catalog::{Authorizer as _, Index, Outcome, Scope};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Each request is about another machine's node or service. `-`: 403. `o`: a response without data or effect. `Y`: served.
+///
+/// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
+/// server's; and, to show that the request is valid, an agent's with the management token.
+const TABLE: [(&str, &str); 22] = [
+    ("/hello", "--YYYYY"),
+    ("/call", "--ooooY"),
+    ("/submit", "--ooooo"),
+    ("/submit/2", "--ooooY"),
+    ("/identify", "--ooooY"),
+    ("/identify/2", "--ooooY"),
+    ("/part", "--ooooo"),
+    ("/part/2", "--ooooo"),
+    ("/part/changed", "--ooooo"),
+    ("/part/3", "--ooooY"),
+    ("/part/current", "--ooooY"),
+    ("/view", "--ooooY"),
+    ("/follow", "--ooooY"),
+    ("/subscribe", "--ooooY"),
+    // It is about the node in the greeting, which the certificate or the node's id must confirm.
+    ("/registration", "--YYooY"),
+    ("/save", "-------"),
+    ("/save/2", "------Y"),
+    ("/letters", "-----Y-"),
+    ("/state", "-----Y-"),
+    ("/bootstrap", "-----Y-"),
+    ("/certificate", "------Y"),
+    ("/settings", "-------"),
+];
+
+fn request(path: &str, token: &str) -> Bytes {
+    let (scope, node, datacenter) = (Scope::Node("db1".to_owned()), "db1".into(), "dc1".to_owned());
+    let watch = AskedToFollow { scope: scope.clone(), known: None };
+    let save = AskedToSave { consistency: Consistency::Default, hops: 1, budget_ms: 20_000 };
+    let stream = |first: Bytes| [frame(&encode(&token)), frame(&first)].concat().into();
+    let token = token.to_owned();
+    match path {
+        "/hello" => hello("web1", Uuid::nil()),
+        "/call" => forwarded(&token, "GET", "/v1/catalog/node/db1", ""),
+        "/submit" => encode(&submission(registration("web1", SECRET))),
+        "/submit/2" => encode(&(submission(registration("web1", SECRET)), token)),
+        "/identify" | "/identify/2" => encode(&token),
+        "/part" | "/part/2" => encode(&scope),
+        "/part/changed" => encode(&(scope, 1_u64)),
+        "/part/3" | "/part/current" => encode(&AskedPart { scope, known: None, token, current: false }),
+        "/view" => encode(&(1_u64, scope, token, Duration::ZERO)),
+        "/follow" => stream(encode(&watch)),
+        "/subscribe" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
+        "/save" => encode(&save),
+        "/save/2" => encode(&(save, token)),
+        "/certificate" => {
+            let key = lictor_agent::ca::authority::generate().unwrap().public;
+            encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token })
+        }
+        "/settings" => encode(&AskedSettings { datacenter, node, token, passed: false }),
+        _ => Bytes::new(),
+    }
+}
+
+async fn response(port: &Port, path: &str, token: &str) -> (u16, Bytes) {
+    if !matches!(path, "/follow" | "/subscribe") {
+        return port.post(path, request(path, token)).await;
+    }
+    let mut stream = port.stream(path, request(path, token)).await;
+    let mut update = Bytes::new();
+    while stream.status() == 200 && !contains(&update, "db1") {
+        update = stream.chunk().await.unwrap().unwrap();
+    }
+    (stream.status().as_u16(), update)
+}
+
+async fn verdict(port: &Port, path: &str, token: &str) -> char {
+    let (status, body) = response(port, path, token).await;
+    let served = match (status, path) {
+        (403, _) => return '-',
+        // The empty message has reached its decoder.
+        (400, "/letters" | "/state" | "/bootstrap") => true,
+        (200, "/hello" | "/save" | "/save/2" | "/certificate" | "/settings") => true,
+        (200, "/submit" | "/submit/2") => decode(&body) == Ok(Submitted::Applied(Outcome::Done)),
+        (200, "/identify") => decode::<Told>(&body).unwrap().unwrap().rights.service_read(SECRET),
+        (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
+        // The message ends with the node's optional index.
+        (200, "/registration") => body.last() != Some(&0),
+        (200, _) => contains(&body, SECRET),
+        _ => panic!("{path}: {status} {body:?}"),
+    };
+    if served { 'Y' } else { 'o' }
+}
+
+async fn service_certificate(secure: &Secure) -> Vec<u8> {
+    let leaf: Value =
+        serde_json::from_str(&secure.order("GET", "/v1/agent/connect/ca/leaf/web", Value::Null).await).unwrap();
+    ["CertPEM", "PrivateKeyPEM"].map(|field| leaf[field].as_str().unwrap()).concat().into()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_path_serves_only_what_its_caller_may_have() {
+    let (secure, client) = cluster(3).await;
+    let narrow = secure.token("web", r#"service "web" { policy = "write" } node_prefix "" { policy = "read" }"#).await;
+    let (agent, service) = (certificate_of(&client), service_certificate(&secure).await);
+    let (shared, server) = (secure.certificate("-client"), secure.certificate("-server"));
+    let callers: [(Option<&[u8]>, &str, &str); 7] = [
+        (None, "db1", ""),
+        (Some(&service), "db1", ""),
+        (Some(&agent), "web1", ""),
+        (Some(&agent), "web1", &narrow),
+        (Some(&shared), "db1", ""),
+        (Some(&server), "db1", ""),
+        (Some(&agent), "web1", &secure.root),
+    ];
+
+    let (_, paths) = response(&Port::open(&secure, Some(&agent), "web1").await, "/hello", "").await;
+    let paths: BTreeSet<_> = std::str::from_utf8(&paths).unwrap().lines().collect();
+    assert_eq!(paths, TABLE.iter().map(|(path, _)| *path).collect(), "each path needs a row");
+
+    // The leader, and the followers that forward to it.
+    for server in &secure.servers {
+        for (path, expected) in TABLE {
+            let mut row = String::new();
+            for (certificate, name, token) in callers {
+                let port = Port::open_at(&secure, server, certificate, hello(name, Uuid::nil())).await;
+                row.push(verdict(&port, path, token).await);
+            }
+            assert_eq!(row, expected, "{path} at {}", server.name);
+        }
+    }
+}
