@@ -1,7 +1,7 @@
 //! Whom a verified certificate identifies.
 
+use lictor_catalog::Store;
 use lictor_catalog::model::Token;
-use lictor_catalog::{Index, Store};
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -32,30 +32,31 @@ pub(crate) struct AgentIdentity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TokenBinding {
     accessor: Uuid,
-    /// An index at which the token existed, so that a server that lags does not take it for deleted.
-    index: Index,
+    /// Unix time in ms, so that a server that lags does not take a new token for deleted.
+    created_ms: u64,
 }
 
 impl TokenBinding {
-    pub(crate) const fn new(token: &Token, index: Index) -> Self {
-        Self { accessor: token.accessor, index }
+    pub(crate) const fn new(token: &Token) -> Self {
+        Self { accessor: token.accessor, created_ms: token.created_ms }
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let (accessor, index) = text.strip_prefix("token ")?.split_once(' ')?;
-        Some(Self { accessor: accessor.parse().ok()?, index: Index(index.parse().ok()?) })
+        let (accessor, created_ms) = text.strip_prefix("token ")?.split_once(' ')?;
+        Some(Self { accessor: accessor.parse().ok()?, created_ms: created_ms.parse().ok()? })
     }
 }
 
 impl fmt::Display for TokenBinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "token {} {}", self.accessor, self.index.0)
+        write!(f, "token {} {}", self.accessor, self.created_ms)
     }
 }
 
 impl AgentIdentity {
-    pub(crate) fn is_revoked(&self, store: &Store) -> bool {
-        self.token.is_some_and(|token| store.index() >= token.index && store.acl().token(token.accessor).is_none())
+    /// `as_of_ms`: the Unix time at which a leader last confirmed `store`.
+    pub(crate) fn is_revoked(&self, store: &Store, as_of_ms: u64) -> bool {
+        self.token.is_some_and(|token| token.created_ms < as_of_ms && store.acl().token(token.accessor).is_none())
     }
 
     fn read(certificate: &X509Certificate<'_>) -> Option<Self> {

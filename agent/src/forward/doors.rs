@@ -122,6 +122,7 @@ pub fn may_save<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), Stri
 /// # Errors
 /// The refusal.
 pub(super) fn may_register<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
+    permitted_here(host, view, secret, Resource::Node, node)?;
     // Rules are case-sensitive, and the catalog is not.
     permitted_here(host, view, secret, Resource::Node, view.store.node(node).map_or(node, |row| &row.name))
 }

@@ -95,8 +95,7 @@ pub(crate) fn issuer<H: Host>(
         return Err(NotEnrolled::NoCredential(asked.node.clone()));
     }
     // Operators rotate the tokens that they made, which must not cut agents off.
-    let token = token.filter(|token| tokens::is_from_enrolment(token));
-    let token = token.map(|token| TokenBinding::new(token, token.create_index.min(view.store.index())));
+    let token = token.filter(|token| tokens::is_from_enrolment(token)).map(|token| TokenBinding::new(token));
     Ok((Arc::clone(authority), AgentIdentity { node: asked.node.to_string(), token }))
 }
 

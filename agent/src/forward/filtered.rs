@@ -44,7 +44,7 @@ impl Filtered<Outcome> {
     pub(super) fn outcome(mut outcome: Outcome, may: &May) -> Self {
         match &mut outcome {
             Outcome::Txn(Ok(rows)) => rows.retain(|row| row.is_seen(may)),
-            // These hold only what the caller was permitted to write.
+            // These hold no rows but those that the caller was permitted to write.
             Outcome::Txn(Err(_))
             | Outcome::Done
             | Outcome::Matched(_)

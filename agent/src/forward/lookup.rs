@@ -86,7 +86,7 @@ impl Followed {
     }
 
     /// Switches the cache to the current DNS token. It is read under the lock, so that a newer one is never undone.
-    fn token<H: Host>(&self, host: &H) -> String {
+    pub(crate) fn token<H: Host>(&self, host: &H) -> String {
         let mut parts = self.parts();
         let token = host.speakers().secret_for_dns();
         parts.heed(&token);

@@ -58,8 +58,7 @@ pub(crate) async fn run<H: Subscriber>(host: &H, cache: &Followed) {
         while cache.parts().is_empty() {
             cache.wanted().await;
         }
-        let (leadership, started, token) = (host.leadership(), host.now(), host.speakers().secret_for_dns());
-        cache.parts().heed(&token);
+        let (leadership, started, token) = (host.leadership(), host.now(), cache.token(host));
         // With no server in sight, a fetch fails at once.
         let has_servers = !forward::servers(host).is_empty();
         let connection = connect(host, cache, &token).await;

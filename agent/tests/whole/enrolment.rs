@@ -1,6 +1,6 @@
 //! How client agents get their settings and certificates, and lose them.
 
-use crate::cluster::{Agent, until, write};
+use crate::cluster::{Agent, lictor, until, write};
 use crate::port::client::{Port, certificate_of};
 use crate::port::closed;
 use crate::production::Secure;
@@ -113,4 +113,24 @@ async fn an_invited_agent_follows_its_servers_to_new_addresses() {
     fs::remove_file(client.dir.join("auto-encrypt.pem")).unwrap();
     client.start();
     secure.joined(&client).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revocation_outlasts_a_restore_into_a_new_cluster() {
+    let (old, new) = (Secure::new(1).await, Secure::new(1).await);
+    // The new cluster's log stays shorter than the old one's.
+    for number in 0..100 {
+        old.order("PUT", "/v1/kv/a", json!(number)).await;
+    }
+    let (kept, lost) = (certificate_of(&old.client(8, "kept").await), certificate_of(&old.client(9, "lost").await));
+    for token in tokens_of(&old, "lost").await {
+        old.order("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null).await;
+    }
+    let backup = old.cluster.dir.join("backup").display().to_string();
+    for (secure, command) in [(&old, "save"), (&new, "restore")] {
+        let token = format!("-token={}", secure.root);
+        assert_eq!(lictor(Some(&secure.servers[0]), &["snapshot", command, &token, &backup]).0, 0);
+    }
+    assert_eq!(Port::open(&new, Some(&kept), "kept").await.hello, 200);
+    assert_eq!(Port::open(&new, Some(&lost), "lost").await.hello, 403);
 }

@@ -125,7 +125,10 @@ fn put_service(node: &str, service: &Service, store: &Store, may: &dyn Authorize
 
 /// A node's name counts as the catalog has it, which finds it in any case.
 fn of_node(name: &str, store: &Store, may: &dyn Authorizer) -> Asked {
-    ask(may, Access::Write, Resource::Node, store.node(name).map_or(name, |node| &node.name))
+    let write = |name| ask(may, Access::Write, Resource::Node, name);
+    let stored = store.node(name).map_or(name, |node| &node.name);
+    // The stored spelling in a refusal would reveal the node.
+    write(stored).or_else(|right| if may.node_read(stored) { Err(right) } else { write(name).and(Err(right)) })
 }
 
 /// A node takes the place of the one that had its id.

@@ -23,6 +23,8 @@ const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
 const RECEIPT: &str = "Used invitation of node";
 /// How long a receipt outlives its invitation: more than the default leeway and the clocks' difference, in seconds.
 const RECEIPT_MARGIN: u64 = 3600;
+/// How long a machine without an id may retry, unless its node joins first.
+const RETRY_WINDOW_MS: u64 = 120_000;
 
 /// The secrets that an enrolled agent uses.
 pub(super) struct Secrets {
@@ -74,11 +76,15 @@ impl<'a> Invitation<'a> {
         let used = || NotEnrolled::InvitationUsed(node.clone());
         let agent = stored(host, self.accessor(AGENT_TOKEN)).ok_or_else(used)?;
         let is_for = |machine| receipt.digest == digest(receipt_secret(&agent, machine).reveal());
-        // A machine without an id may retry until it has written its node.
         let has_joined = host.view().store.node(node).is_some_and(|row| row.modify_index > receipt.create_index);
-        let is_same_machine = if is_for(None) { !has_joined } else { is_for(machine) };
-        let dns = stored(host, self.accessor(DNS_TOKEN));
-        let dns = dns.map_or_else(|| host.facts().config.acl.tokens.dns.clone(), |token| token.secret.clone());
+        let is_recent = host.unix_ms() < receipt.created_ms + RETRY_WINDOW_MS;
+        let is_same_machine = if is_for(None) { is_recent && !has_joined } else { is_for(machine) };
+        let dns = match stored(host, self.accessor(DNS_TOKEN)) {
+            Some(copy) => copy.secret.clone(),
+            // The operator has yet to create it.
+            None if shared_dns_token(host).is_none() => host.speakers().tokens().dns,
+            None => Secret::default(),
+        };
         is_same_machine.then(|| Secrets { agent: agent.secret.clone(), dns }).ok_or_else(used)
     }
 
@@ -96,8 +102,7 @@ impl<'a> Invitation<'a> {
             ..Token::default()
         };
         // A copy, so that it can be revoked with the machine.
-        let shared = host.view().store.acl().token_by(&digest(host.speakers().tokens().dns.reveal())).cloned();
-        if let Some(shared) = shared {
+        if let Some(shared) = shared_dns_token(host) {
             ensure(host, Token { grants: shared.grants.clone(), expires_ms: shared.expires_ms, ..token(DNS_TOKEN) })
                 .await?;
         }
@@ -119,6 +124,10 @@ fn agent_token<H: Host>(host: &H, accessor: Uuid, node: &NodeName) -> Token {
     let identity = NodeIdentity { node: node.to_string(), datacenter: host.facts().config.datacenter.clone() };
     let grants = Grants { nodes: vec![identity], ..Grants::default() };
     Token { accessor, description: format!("{AGENT_TOKEN} {node:?}"), grants, ..Token::default() }
+}
+
+fn shared_dns_token<H: Host>(host: &H) -> Option<Arc<Token>> {
+    host.view().store.acl().token_by(&digest(host.speakers().tokens().dns.reveal())).cloned()
 }
 
 fn stored<H: Host>(host: &H, accessor: Uuid) -> Option<Arc<Token>> {

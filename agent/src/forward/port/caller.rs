@@ -9,6 +9,7 @@ use crate::rpc::{AskedPart, Hello};
 use crate::view::View;
 use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 /// What a connection has proved in its handshake. It never grants access to data beyond the caller's own node.
@@ -30,13 +31,20 @@ pub(crate) struct Caller {
     pub(crate) peer: Peer,
     pub(super) encrypted: bool,
     hello: OnceLock<Hello>,
+    pub(super) subscribed: AtomicBool,
     /// The token with which the caller last wrote its node. Earlier releases send none when they read it.
     node_token: Mutex<String>,
 }
 
 impl Caller {
     pub(crate) const fn new(peer: Peer, encrypted: bool) -> Self {
-        Self { peer, encrypted, hello: OnceLock::new(), node_token: Mutex::new(String::new()) }
+        Self {
+            peer,
+            encrypted,
+            hello: OnceLock::new(),
+            subscribed: AtomicBool::new(false),
+            node_token: Mutex::new(String::new()),
+        }
     }
 
     pub(crate) fn hello(&self) -> Option<&Hello> {
@@ -66,10 +74,13 @@ impl Caller {
 
     /// Refuses a certificate whose token was deleted.
     pub(crate) fn check_revocation<H: Host>(&self, host: &H) -> Result<(), PortError> {
-        match &self.peer {
-            Peer::Agent(agent) if agent.is_revoked(&host.view().store) => Err(PortError::Revoked(agent.node.clone())),
-            _ => Ok(()),
+        let Peer::Agent(agent) = &self.peer else { return Ok(()) };
+        let view = host.view();
+        let age_ms = u64::try_from(view.age(host.now()).as_millis()).unwrap_or(u64::MAX);
+        if view.caught_up && agent.is_revoked(&view.store, host.unix_ms().saturating_sub(age_ms)) {
+            return Err(PortError::Revoked(agent.node.clone()));
         }
+        Ok(())
     }
 
     /// The caller's node: by its certificate, or else by a greeting that has the node's id.

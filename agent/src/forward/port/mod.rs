@@ -20,6 +20,7 @@ use crate::view::View;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Maximum size of a message that holds neither a call nor a command, in bytes.
@@ -165,6 +166,10 @@ pub(crate) fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<En
         Endpoint::Hello | Endpoint::Unary(_) | Endpoint::Follow | Endpoint::Subscribe | Endpoint::Save { .. } => {
             caller.check_revocation(host)?;
         }
+    }
+    // Agents open a connection for each subscription.
+    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe) && caller.subscribed.swap(true, Ordering::Relaxed) {
+        return Err(Unserved::Busy.into());
     }
     (endpoint == Endpoint::Hello || caller.hello().is_some()).then_some(endpoint).ok_or(PortError::NoHello)
 }

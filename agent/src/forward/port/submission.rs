@@ -52,7 +52,8 @@ fn validate(command: Command, size: usize, caller: &Caller) -> Result<Command, P
         // Clients' writes arrive as HTTP requests, whose handlers validate them.
         _ => return Err(PortError::Command),
     };
-    if size > COMMAND_MAX || names.iter().chain([&node]).any(|name| name.len() > NAME_MAX) {
+    // The node's name is copied into each row.
+    if size + node.len() * names.len() > COMMAND_MAX || names.iter().chain([&node]).any(|name| name.len() > NAME_MAX) {
         return Err(PortError::TooLarge { command: COMMAND_MAX, name: NAME_MAX });
     }
     caller.speaks_for(node)?;

@@ -2,7 +2,7 @@
 
 use super::{BadBody, Frames, follow, frame, subscription, whole};
 use crate::consensus::bootstrap::Message as BootstrapMessage;
-use crate::consensus::{COMMAND_BYTES_MAX, EngineId, Envelope};
+use crate::consensus::{EngineId, Envelope};
 use crate::event::Event;
 use crate::forward::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
 use crate::forward::{self, NotEnrolled, enrol};
@@ -22,12 +22,13 @@ use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use lictor_catalog::store::Restore;
+use serde::de::DeserializeOwned;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -43,6 +44,8 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 const UNVERIFIED_STREAMS_MAX: u32 = 2;
 /// Maximum size of a request for a certificate or settings, in bytes. JWTs can have many claims.
 const ENROLMENT_MAX: usize = 32 << 10;
+/// Maximum size of the large requests that all client agents have in progress, in bytes.
+const BYTES_MAX: usize = 96 << 20;
 /// Maximum time until the body of a request is complete.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long before its certificate expires a connection stops taking requests, so that open ones can finish.
@@ -52,13 +55,14 @@ const DRAIN: Duration = Duration::from_secs(60);
 struct Connection {
     dispatcher: Arc<Dispatcher>,
     caller: Caller,
-    /// One permit for each byte of the large requests in progress.
-    bytes: Semaphore,
+    /// What is left of [`BYTES_MAX`].
+    bytes: Arc<Semaphore>,
 }
 
 /// Serves the port until the task is dropped.
 pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let bytes = Arc::new(Semaphore::new(BYTES_MAX));
     loop {
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
         let Ok((stream, _)) = listener.accept().await else {
@@ -70,20 +74,20 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
             continue;
         }
         dispatcher.handle.meter.count(Figure::RpcAccept, 1);
-        let (dispatcher, tls) = (Arc::clone(&dispatcher), Arc::clone(&tls));
+        let (dispatcher, tls, bytes) = (Arc::clone(&dispatcher), Arc::clone(&tls), Arc::clone(&bytes));
         tokio::spawn(async move {
-            connection(stream, dispatcher, &tls).await;
+            connection(stream, dispatcher, &tls, bytes).await;
             drop(place);
         });
     }
 }
 
-async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls) {
+async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls, bytes: Arc<Semaphore>) {
     let _ = stream.set_nodelay(true);
     let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
     let caller = Caller::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
-    let connection = Arc::new(Connection { dispatcher, caller, bytes: Semaphore::new(COMMAND_BYTES_MAX) });
+    let connection = Arc::new(Connection { dispatcher, caller, bytes });
     let service = service_fn({
         let connection = Arc::clone(&connection);
         move |request: Request<Incoming>| {
@@ -137,15 +141,24 @@ impl Connection {
         }
     }
 
-    async fn unary(&self, request: Unary, body: Incoming) -> Result<Bytes, PortError> {
+    /// Reads a body, which counts towards [`BYTES_MAX`] while the permit lives. `None`: there is no room for it.
+    async fn read(&self, body: Incoming, max: usize) -> Result<Option<(Bytes, SemaphorePermit<'_>)>, BadBody> {
         let declared = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
-        let length = declared.unwrap_or(usize::MAX).min(request.body_max());
-        // A server forwards for many agents, each of which has this limit.
-        let counted = if length > MESSAGE_MAX && self.caller.peer != Peer::Server { length } else { 0 };
-        let Ok(_permits) = self.bytes.try_acquire_many(u32::try_from(counted).unwrap_or(u32::MAX)) else {
-            return request.busy();
-        };
-        let body = timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(Malformed))??;
+        let length = declared.unwrap_or(max).min(max);
+        // Servers forward what they have counted, and callers without a certificate must not take the agents' room.
+        let counts = length > MESSAGE_MAX && matches!(self.caller.peer, Peer::Agent(_) | Peer::Client);
+        let permits = if counts { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
+        let Ok(permit) = self.bytes.try_acquire_many(permits) else { return Ok(None) };
+        Ok(Some((timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(BadBody::Broken))??, permit)))
+    }
+
+    async fn message<T: DeserializeOwned>(&self, body: Incoming, max: usize) -> Result<T, PortError> {
+        let (body, _permit) = self.read(body, max).await?.ok_or(Unserved::Busy)?;
+        Ok(rpc::decode_request(&body)?)
+    }
+
+    async fn unary(&self, request: Unary, body: Incoming) -> Result<Bytes, PortError> {
+        let Some((body, _permit)) = self.read(body, request.body_max()).await? else { return request.busy() };
         // Idle agents poll their registration, which would drown the metric.
         if request != Unary::Registration {
             self.dispatcher.handle.meter.count(Figure::RpcRequest, 1);
@@ -168,10 +181,14 @@ async fn answer(request: Request<Incoming>, connection: &Connection) -> Result<A
     let machine = request.headers().get(MACHINE).and_then(|id| Uuid::try_parse_ascii(id.as_bytes()).ok());
     let body = request.into_body();
     Ok(match endpoint {
-        Endpoint::Certificate => given(forward::certificate(&**dispatcher, &message(body, ENROLMENT_MAX).await?)),
-        Endpoint::Settings => Box::pin(settings(message(body, ENROLMENT_MAX).await?, machine, dispatcher)).await,
+        Endpoint::Certificate => {
+            given(forward::certificate(&**dispatcher, &connection.message(body, ENROLMENT_MAX).await?))
+        }
+        Endpoint::Settings => {
+            Box::pin(settings(connection.message(body, ENROLMENT_MAX).await?, machine, dispatcher)).await
+        }
         Endpoint::Hello => {
-            let greeted = caller.greet(&dispatcher.client.hello(), message(body, MESSAGE_MAX).await?);
+            let greeted = caller.greet(&dispatcher.client.hello(), connection.message(body, MESSAGE_MAX).await?);
             greeted.inspect_err(|refusal| tracing::warn!("refused an RPC connection: {refusal}"))?;
             reply(StatusCode::OK, Paths::of_this_release())
         }
@@ -225,10 +242,6 @@ async fn settings(asked: AskedSettings, machine: Option<Uuid>, dispatcher: &Disp
         }
         (settings, _) => given(settings),
     }
-}
-
-async fn message<T: serde::de::DeserializeOwned>(body: Incoming, max: usize) -> Result<T, BadBody> {
-    rpc::decode(&whole(body, max).await?).or(Err(BadBody::Broken))
 }
 
 async fn save(body: Incoming, token: bool, dispatcher: &Dispatcher) -> Result<Answer, PortError> {

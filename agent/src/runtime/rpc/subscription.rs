@@ -23,8 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, Sender};
 
-/// Maximum size of a client's frame, in bytes.
-const REQUEST_MAX: usize = 4096;
+/// Maximum size of a client's frame, in bytes: a token, or a name.
+const REQUEST_MAX: usize = 1100;
 /// Maximum number of queued frames in each direction.
 const QUEUE: usize = 16;
 /// Maximum time until a server accepts the stream or a frame.
