@@ -18,6 +18,8 @@ use std::collections::BTreeMap;
 const LEEWAY: i64 = 150;
 /// Allowed clock difference in seconds.
 const SKEW: i64 = 60;
+/// Maximum length of a token in bytes: its header is parsed before its signature is verified.
+const TOKEN_MAX: usize = 64 << 10;
 
 /// The fields of a configuration, and which of them are numbers.
 const FIELDS: [(&str, bool); 15] = [
@@ -171,6 +173,9 @@ impl Trust {
         if token.is_empty() {
             return Err(BadJwt::Missing);
         }
+        if token.len() > TOKEN_MAX {
+            return Err(BadJwt::Syntax("it is longer than 64 KiB"));
+        }
         let parts: Vec<&str> = token.split('.').collect();
         let [head, body, signature] = parts[..] else {
             return Err(BadJwt::Syntax("it must have three parts"));
@@ -178,6 +183,10 @@ impl Trust {
         let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part).or(Err(BadJwt::Syntax("a part is not in base64")));
         let json = |bytes: &[u8]| serde_json::from_slice(bytes).or(Err(BadJwt::Syntax("a part is not JSON")));
         let header: Value = json(&decoded(head)?)?;
+        // No extension is implemented, so every critical one is unknown (RFC 7515 §4.1.11).
+        if header.get("crit").is_some() {
+            return Err(BadJwt::Syntax("its header names a critical extension (crit) that is not supported"));
+        }
         let algorithm = header["alg"].as_str().unwrap_or_default();
         let allowed = self.algorithms.is_empty() || self.algorithms.iter().any(|name| name == algorithm);
         let signed = format!("{head}.{body}");
@@ -195,6 +204,9 @@ impl Trust {
     }
 
     fn check_time(&self, claims: &Value, now: i64) -> Result<(), BadJwt> {
+        if ["iat", "nbf", "exp"].iter().any(|name| claims.get(name).is_some_and(|time| !time.is_number())) {
+            return Err(BadJwt::Claims("iat, nbf and exp must be numbers of seconds"));
+        }
         #[expect(clippy::cast_possible_truncation, reason = "it saturates")]
         let time = |name: &str| claims[name].as_f64().map(|seconds| seconds as i64).filter(|seconds| *seconds != 0);
         let (issued, begins, ends) = (time("iat"), time("nbf"), time("exp"));
@@ -218,10 +230,12 @@ impl Trust {
     }
 
     fn check_audience(&self, claims: &Value) -> Result<(), BadJwt> {
-        let audiences: Vec<&str> = match &claims["aud"] {
-            Value::Array(list) => list.iter().filter_map(Value::as_str).collect(),
-            one => one.as_str().into_iter().collect(),
+        let audiences: Option<Vec<&str>> = match &claims["aud"] {
+            Value::Null => Some(Vec::new()),
+            Value::Array(list) => list.iter().map(Value::as_str).collect(),
+            one => one.as_str().map(|one| vec![one]),
         };
+        let audiences = audiences.ok_or(BadJwt::Claims("aud must be a string or a list of strings"))?;
         if self.audiences.is_empty() && !audiences.is_empty() {
             return Err(BadJwt::Claims("audience claim found in JWT but no audiences are bound"));
         }
@@ -435,7 +449,13 @@ mod tests {
             (json!({"iss": "else"}), "issuer"),
             (json!({"aud": "other"}), "does not match any bound audience"),
             (json!({"aud": null}), "does not match any bound audience"),
-            (json!({"iat": null}), "no issue time"),
+            (json!({"iat": 0}), "no issue time"),
+            (json!({"exp": "1"}), "must be numbers"),
+            (json!({"exp": null}), "must be numbers"),
+            (json!({"nbf": [NOW]}), "must be numbers"),
+            (json!({"iat": true, "exp": NOW}), "must be numbers"),
+            (json!({"aud": ["lictor", 1]}), "must be a string"),
+            (json!({"more": "x".repeat(TOKEN_MAX)}), "longer than"),
             (json!({"exp": NOW - 61}), "expired"),
             (json!({"nbf": NOW + 61}), "not valid yet"),
             (json!({"iat": NOW + 61}), "not valid yet"),
@@ -447,6 +467,8 @@ mod tests {
         for algorithm in ["none", "HS256", "RS256", "ES384", ""] {
             assert!(refused(json!({}), algorithm).contains("no known key"), "{algorithm}");
         }
+        let critical = format!("{}.e30.", URL_SAFE_NO_PAD.encode(r#"{"alg":"ES256","crit":["x"],"x":1}"#));
+        assert!(trust.claims(&critical, NOW).expect_err("refused").to_string().contains("(crit)"));
         let (stranger, _) = signer();
         assert_eq!(trust.claims(&signed(&stranger, "ES256", &claims), NOW), Err(BadJwt::Signature));
         for damaged in ["", "a", "a.b", "a.b.c.d", "!.!.!", "e30.e30."] {
