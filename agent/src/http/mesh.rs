@@ -4,6 +4,7 @@
 use super::{Context, named, options, wire};
 use crate::call::{Call, Encoding, Form, Plan, Reply};
 use lictor_catalog::Query;
+use lictor_catalog::acl::{Access, Resource};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -45,6 +46,7 @@ pub fn matched(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Repl
         return Err(Reply::text(500, "'by' parameter must be one of 'source' or 'destination'"));
     }
     required(call, "name")?;
+    call.params.all("name").try_for_each(|name| context.require(Access::Read, Resource::Intention, name))?;
     let none: BTreeMap<&str, [(); 0]> = call.params.all("name").map(|name| (name, [])).collect();
     Ok(Plan::Answer(wire::reply(context, call, &none)))
 }
@@ -56,12 +58,13 @@ pub(super) struct Allowed {
     allowed: bool,
 }
 
-/// Whether one service may connect to another: without access control each may.
+/// Whether one service may connect to another: there are no intentions, so the default policy decides.
 pub fn check(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     required(call, "source")?;
-    required(call, "destination")?;
-    Ok(Plan::Answer(wire::reply(context, call, &Allowed { allowed: true })))
+    context.require(Access::Read, Resource::Service, required(call, "destination")?)?;
+    let acl = &context.facts.config.acl;
+    Ok(Plan::Answer(wire::reply(context, call, &Allowed { allowed: !acl.enabled || acl.open })))
 }
 
 fn required<'c>(call: &'c Call, name: &str) -> Result<&'c str, Reply> {

@@ -125,7 +125,7 @@ impl Entry {
 }
 
 /// Reads of the catalog whose refusals do not tell its index.
-const SILENT: [&str; 9] = [
+const SILENT: [&str; 10] = [
     "/v1/kv/",
     "/v1/lock/",
     "/v1/health/service/",
@@ -133,6 +133,7 @@ const SILENT: [&str; 9] = [
     "/v1/health/ingress/",
     "/v1/peerings",
     "/v1/connect/ca/",
+    "/v1/connect/intentions/check",
     "/v1/operator/raft/",
     "/v1/operator/autopilot/",
 ];

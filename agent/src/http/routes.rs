@@ -266,7 +266,7 @@ pub static ROUTES: &[Route] = &[
         .says("The intentions about services: none", &[p::HERE, p::MATCH], one::<BTreeMap<String, Vec<()>>>())
         .or(&[UNSET]),
     get("/v1/connect/intentions/check", Filtered, Catalog, mesh::check)
-        .says("Whether a service may connect to another: each may", &[p::HERE, p::MAY_CONNECT], one::<mesh::Allowed>())
+        .says("Whether a service may connect to another", &[p::HERE, p::MAY_CONNECT], one::<mesh::Allowed>())
         .or(&[UNSET]),
     get("/v1/peerings", Read(R::Peering), Catalog, mesh::none).says(
         "The clusters that are peers: none",
