@@ -40,7 +40,7 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
         let query = if call.params == Params::default() { String::new() } else { format!("?{}", call.params.encode()) };
         return Found::Answer(Reply::empty(301).with("location", clean + &query));
     }
-    if facts.config.http_config.block_endpoints.iter().any(|prefix| path.starts_with(prefix.as_str())) {
+    if is_blocked(&facts.config.http_config.block_endpoints, path) {
         return Found::Answer(Reply::text(403, "Endpoint is blocked by agent configuration"));
     }
     if !may_write(facts, call) {
@@ -81,6 +81,21 @@ pub fn plan(context: &Context<'_>, call: &Call) -> Plan {
             (route.handler)(context, call, &rest).unwrap_or_else(Plan::Answer)
         }
     }
+}
+
+/// Whether a path begins with one of these prefixes, however either is spelled.
+fn is_blocked(prefixes: &[String], path: &str) -> bool {
+    if prefixes.is_empty() {
+        return false;
+    }
+    // `/v1/kv` is served as `/v1/kv/`.
+    let path = best(path).map_or_else(|| path.to_owned(), |(pattern, id)| pattern.path(id));
+    let decoded = decode(&path).unwrap_or_default();
+    prefixes.iter().any(|prefix| {
+        path.starts_with(prefix)
+            || decoded.starts_with(prefix)
+            || decode(prefix).is_some_and(|prefix| decoded.starts_with(&*prefix))
+    })
 }
 
 /// Whether the client may change anything. A call from another agent was already checked there; a unix socket is
