@@ -43,7 +43,12 @@ impl HttpCheck {
             429 => Status::Warning,
             _ => Status::Critical,
         };
-        let output = format!("HTTP {} {}: {code} {reason} Output: {}", self.method(), self.url, body.text());
+        let output = format!(
+            "HTTP {} {}: {code} {reason} Output: {}",
+            self.method(),
+            crate::redact::url(&self.url),
+            body.text()
+        );
         Verdict::of(status, output)
     }
 }

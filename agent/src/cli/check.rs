@@ -63,7 +63,7 @@ pub(crate) fn history(matches: &ArgMatches, world: &World) -> Result<Output, Fai
     }
     let row = |Transition { time, status, output }| vec![time, status, output];
     let rows: Vec<Vec<String>> = transitions.into_iter().map(row).collect();
-    Ok(Output::text(table::render(&["Time", "Status", "Output"], &rows, world.bold)))
+    Ok(Output::table(table::render(&["Time", "Status", "Output"], &rows, world.bold)))
 }
 
 fn given(matches: &ArgMatches) -> &str {

@@ -54,7 +54,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     }
     let detailed = matches.get_one::<bool>("detailed") == Some(&true);
     let text = if found.is_empty() { String::new() } else { show(&found, detailed, world.bold) };
-    Ok(Output { code, ..Output::text(text) })
+    Ok(Output { code, ..Output::table(text) })
 }
 
 /// The exit code when no member matches, for scripts.

@@ -1,6 +1,6 @@
 //! The command line, with Consul's commands, flags, texts and exit codes. A command is a file with `arguments` for clap
 //! and a `run` that returns what to print. Only `verb.rs` prints, and `agent`, `debug`, `lock`, `monitor` and `watch`,
-//! which keep running.
+//! which keep running. All of them print through `terminal.rs`.
 //!
 //! Client commands talk to an agent over HTTP, like any other client, and use none of its internals.
 
@@ -42,6 +42,7 @@ mod secure;
 mod services;
 mod snapshot;
 mod table;
+mod terminal;
 mod tls;
 mod troubles;
 mod validate;

@@ -1,6 +1,7 @@
 //! `monitor`: shows the agent's log as it is written. It prints by itself, because it does not end.
 
 use super::client;
+use super::terminal;
 use super::verb::{Failure, Output, World};
 use crate::config::flags::switch;
 use clap::{Arg, ArgMatches, Command};
@@ -26,7 +27,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     if matches.get_one::<bool>("log-json") == Some(&true) {
         query.push(("logjson", String::new()));
     }
-    let mut stdout = std::io::stdout();
+    let mut stdout = terminal::stdout();
     let show = |piece: &[u8]| stdout.write_all(piece).and_then(|()| stdout.flush());
     let followed = world.client(matches)?.follow("/v1/agent/monitor", &query, show);
     match followed.map_err(Failure::doing("Error starting monitor"))? {

@@ -55,7 +55,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     }
     let rows: Vec<Vec<String>> = troubles.into_iter().map(Trouble::row).collect();
     let heads = ["Status", "Since", "Name", "Extent", "Check", "Output"];
-    Ok(Output { code, ..Output::text(table::render_toned(&heads, &rows, world.bold, tone)) })
+    Ok(Output { code, ..Output::table(table::render_toned(&heads, &rows, world.bold, tone)) })
 }
 
 fn tone(row: &[String]) -> Tone {
@@ -124,5 +124,5 @@ pub(crate) fn changes(matches: &ArgMatches, world: &World) -> Result<Output, Fai
         return Ok(format::json(&changes));
     }
     let rows: Vec<Vec<String>> = changes.into_iter().map(Change::row).collect();
-    Ok(Output::text(table::render(&["Time", "Kind", "About", "Is now", "Output"], &rows, world.bold)))
+    Ok(Output::table(table::render(&["Time", "Kind", "About", "Is now", "Output"], &rows, world.bold)))
 }

@@ -1,6 +1,7 @@
 //! What a command is given, and what it returns.
 
 use super::client::{Client, ClientError, Options};
+use super::terminal;
 use crate::cause::cause;
 use clap::ArgMatches;
 use std::io::Write;
@@ -12,12 +13,19 @@ pub(crate) struct Output {
     pub(crate) stdout: Vec<u8>,
     pub(crate) stderr: String,
     pub(crate) code: u8,
+    /// The escape sequences in `stdout` are the command's own.
+    pub(crate) styled: bool,
 }
 
 impl Output {
     /// Unchanged text on standard output.
     pub(crate) fn text(text: impl Into<String>) -> Self {
         Self { stdout: text.into().into_bytes(), ..Self::default() }
+    }
+
+    /// What `table::render` made: it may be coloured, and its cells have no control characters.
+    pub(crate) fn table(text: String) -> Self {
+        Self { styled: true, ..Self::text(text) }
     }
 
     /// One line.
@@ -31,10 +39,10 @@ impl Output {
 
     /// Prints the self. If the reader has gone (`lictor members | head -1`), that is no failure.
     pub(super) fn print(&self) -> ExitCode {
-        let mut stdout = std::io::stdout().lock();
+        let stdout: &mut dyn Write = if self.styled { &mut std::io::stdout() } else { &mut terminal::stdout() };
         let printed = stdout.write_all(&self.stdout).and_then(|()| stdout.flush());
-        let mut stderr = std::io::stderr().lock();
-        let _ = stderr.write_all(self.stderr.as_bytes());
+        let mut stderr = terminal::stderr();
+        let _ = stderr.write_all(crate::redact::urls(&self.stderr).as_bytes());
         match printed {
             Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
                 let _ = writeln!(stderr, "Error writing to standard output: {}", cause(&error));
@@ -110,7 +118,7 @@ impl World {
     pub(crate) fn client(&self, matches: &ArgMatches) -> Result<Client, Failure> {
         let options = Options::read(matches, &self.env)?;
         for warning in &options.warnings {
-            let _ = writeln!(std::io::stderr(), "Warning: {warning}");
+            let _ = writeln!(terminal::stderr(), "Warning: {warning}");
         }
         Ok(Client::new(options)?)
     }

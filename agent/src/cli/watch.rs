@@ -4,6 +4,7 @@
 use super::child::{Ended, Program, Signals, outcome};
 use super::client;
 use super::client::{Answer, Client, ClientError, escape};
+use super::terminal;
 use super::verb::{Failure, Output, World};
 use crate::config::flags::switch;
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -237,7 +238,7 @@ async fn follow(client: &Client, wanted: &Wanted, program: &Program, mut seen: S
 }
 
 fn complain(problem: &str) {
-    let _ = writeln!(std::io::stderr(), "{problem}");
+    let _ = writeln!(terminal::stderr(), "{problem}");
 }
 
 /// Waits until the watched data differs from what was seen. While the agent is unreachable, it keeps trying.

@@ -174,7 +174,8 @@ impl Handler {
         let (mut url, mut method, mut timeout, mut trusting) = (None, Method::POST, REQUEST_TIMEOUT, false);
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         for (key, value) in config {
-            let wrong = |problem: &dyn std::fmt::Display| format!("{key} = {value}: {problem}");
+            // Without the value, since a URL or header may hold a credential.
+            let wrong = |problem: &dyn std::fmt::Display| format!("{key}: {problem}");
             match (key.to_lowercase().as_str(), value) {
                 ("path", Value::String(text)) => url = Some(text.parse::<Url>().map_err(|error| wrong(&error))?),
                 ("method", Value::String(text)) => method = text.parse().map_err(|error| wrong(&error))?,

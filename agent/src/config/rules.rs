@@ -155,7 +155,8 @@ pub(crate) fn join(
     for entry in settings.texts(path) {
         if entry.starts_with("exec=") || entry.split_whitespace().any(|word| word == "provider=mdns") {
             found.push(entry);
-        } else if entry.contains("provider=") {
+        } else if entry.contains("provider=") || (entry.contains('=') && !entry.contains("{{")) {
+            let entry = crate::redact::join_entry(&entry);
             warnings.push(format!(
                 "{path} {entry:?}: the only provider is mdns; give addresses, or exec= and a program that prints them"
             ));

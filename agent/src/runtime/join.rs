@@ -25,12 +25,13 @@ const PROGRAM_OUTPUT_MAX: u64 = 64 * 1024;
 async fn told_by(command: &str) -> Result<Vec<String>, String> {
     let mut words = command.split_whitespace();
     let program = words.next().ok_or("exec= needs a program")?;
+    // Errors name only the program: its arguments may be credentials.
     let mut started = Command::new(program);
     started.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0).kill_on_drop(true);
     for name in super::manager::VARIABLES {
         started.env_remove(name);
     }
-    let mut child = started.spawn().map_err(|error| format!("{command:?} cannot be started: {error}"))?;
+    let mut child = started.spawn().map_err(|error| format!("{program:?} cannot be started: {error}"))?;
     let group = Group::of(child.id());
     let mut printed = Vec::new();
     let ended = async {
@@ -41,14 +42,14 @@ async fn told_by(command: &str) -> Result<Vec<String>, String> {
     };
     match timeout(PROGRAM_WITHIN, ended).await {
         Ok(Ok(status)) if status.success() => group.release(),
-        Ok(Ok(status)) => return Err(format!("{command:?} failed: {status}")),
-        Ok(Err(error)) => return Err(format!("{command:?} cannot be read: {error}")),
-        Err(_late) => return Err(format!("{command:?} did not end within {PROGRAM_WITHIN:?}")),
+        Ok(Ok(status)) => return Err(format!("{program:?} failed: {status}")),
+        Ok(Err(error)) => return Err(format!("{program:?} cannot be read: {error}")),
+        Err(_late) => return Err(format!("{program:?} did not end within {PROGRAM_WITHIN:?}")),
     }
     let text = String::from_utf8_lossy(&printed);
     let names: Vec<String> =
         text.split([' ', '\t', '\r', '\n', ',']).filter(|name| !name.is_empty()).map(str::to_owned).collect();
-    if names.is_empty() { Err(format!("{command:?} names no members")) } else { Ok(names) }
+    if names.is_empty() { Err(format!("{program:?} names no members")) } else { Ok(names) }
 }
 
 /// As [`resolve`], with `exec=PROGRAM ARGUMENTS` and `provider=mdns` among the names. Only for those of the configuration:
@@ -97,6 +98,7 @@ pub async fn resolve(names: &[String], port: u16) -> Result<Vec<SocketAddr>, Str
             found.push(SocketAddr::new(ip, port));
         } else {
             let with_port = if name.contains(':') { name.to_owned() } else { format!("{name}:{port}") };
+            let name = crate::redact::join_entry(name);
             match timeout(RESOLVE_WITHIN, tokio::net::lookup_host(&with_port)).await {
                 Ok(Ok(addresses)) => found.extend(addresses),
                 Ok(Err(error)) => problems.push(format!("{name:?} does not resolve: {error}")),

@@ -5,6 +5,7 @@ use super::monitor::{Ear, Monitor};
 use super::syslog;
 use crate::cause::cause;
 use crate::config::{LogConfig, LogLevel};
+use crate::{escape, redact};
 use std::fmt::{self, Write as _};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -20,6 +21,9 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+/// Maximum length of a message or field in bytes.
+const FIELD_MAX: usize = 4 << 10;
+
 struct Lines {
     json: bool,
 }
@@ -33,15 +37,25 @@ struct Fields {
 
 impl field::Visit for Fields {
     fn record_str(&mut self, field: &field::Field, value: &str) {
+        let value = truncated(redact::urls(value));
         match field.name() {
-            "message" => value.clone_into(&mut self.message),
-            name => self.rest.push((name, value.to_owned())),
+            "message" => self.message = value,
+            name => self.rest.push((name, value)),
         }
     }
 
     fn record_debug(&mut self, field: &field::Field, value: &dyn fmt::Debug) {
         self.record_str(field, &format!("{value:?}"));
     }
+}
+
+/// Cuts a text that is too long for a log.
+pub(super) fn truncated(mut text: String) -> String {
+    if text.len() > FIELD_MAX {
+        text.truncate((0..=FIELD_MAX).rfind(|&end| text.is_char_boundary(end)).unwrap_or_default());
+        text.push_str("...");
+    }
+    text
 }
 
 pub(super) fn level(event: &Event<'_>) -> LogLevel {
@@ -108,7 +122,7 @@ fn compose(json: bool, level: LogLevel, module: &str, fields: Fields) -> String 
         for (key, value) in fields.rest {
             set(key, value);
         }
-        return format!("{}\n", serde_json::Value::Object(object));
+        return escape::line(&serde_json::Value::Object(object).to_string()) + "\n";
     }
     let level = format!("[{}]", level.name());
     let mut line = format!("{time} {level:<7} {module}: {}", fields.message);
@@ -118,8 +132,7 @@ fn compose(json: bool, level: LogLevel, module: &str, fields: Fields) -> String 
     for (key, value) in fields.rest {
         let _ = write!(line, " {key}={value}");
     }
-    line.push('\n');
-    line
+    escape::line(&line) + "\n"
 }
 
 /// The log's targets. Libraries log only warnings and errors.

@@ -30,7 +30,10 @@ impl Wanted {
                 Some(("service", name)) => service = name,
                 Some(("domain", name)) => domain = name.trim_matches('.'),
                 Some(("timeout", span)) => timeout = parse_duration(span).map_err(|bad| bad.to_string())?,
-                _ => return Err(format!("{entry:?}: {word:?} is not known; write service=, domain= or timeout=")),
+                _ => {
+                    let (entry, name) = (crate::redact::join_entry(entry), word.split('=').next().unwrap_or_default());
+                    return Err(format!("{entry:?}: {name:?} is not known; write service=, domain= or timeout="));
+                }
             }
         }
         Ok(Self { service: format!("{service}.{domain}."), timeout })
@@ -109,6 +112,6 @@ mod tests {
             |service: &str, seconds| Ok(Wanted { service: service.to_owned(), timeout: Duration::from_secs(seconds) });
         assert_eq!(Wanted::read("provider=mdns"), wanted("_lictor._tcp.local.", 5));
         assert_eq!(Wanted::read("provider=mdns service=_a._tcp domain=x. timeout=2s"), wanted("_a._tcp.x.", 2));
-        assert!(Wanted::read("provider=mdns v6=true").expect_err("unknown").contains("\"v6=true\" is not known"));
+        assert!(Wanted::read("provider=mdns v6=true").expect_err("unknown").contains("\"v6\" is not known"));
     }
 }

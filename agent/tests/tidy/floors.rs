@@ -19,7 +19,7 @@ const FLOORS: &[&[&str]] = &[
     &["extension"],
     &["consensus", "gossip", "json"],
     &["backoff", "time"],
-    &["cause", "rng", "meta", "metrics", "nearest", "order", "origin", "unserved"],
+    &["cause", "escape", "redact", "rng", "meta", "metrics", "nearest", "order", "origin", "unserved"],
 ];
 
 /// Rooms that write log lines. A line names its room as its module, by which people filter: lines that move to another

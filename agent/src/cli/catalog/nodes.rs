@@ -89,7 +89,7 @@ fn show(nodes: &[Node], detailed: bool, bold: bool) -> Output {
     } else {
         &["Node", "ID", "Address", "DC"]
     };
-    Output::text(table::render(heads, &nodes.iter().map(row).collect::<Vec<_>>(), bold))
+    Output::table(table::render(heads, &nodes.iter().map(row).collect::<Vec<_>>(), bold))
 }
 
 #[cfg(test)]

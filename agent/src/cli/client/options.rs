@@ -131,6 +131,7 @@ impl Options {
             None => format!("{}://{address}", if tls { "https" } else { "http" }),
         };
         if let Err(error) = reqwest::Url::parse(&base) {
+            let address = crate::redact::url(address);
             let problem = format!("{address:?}: {error}; use host:port, http://, https:// or unix:///path");
             return Err(ClientError::Option { option: "-http-addr", problem });
         }
@@ -142,7 +143,7 @@ impl Options {
     pub(super) fn address(&self) -> String {
         match &self.unix {
             Some(path) => format!("unix://{}", path.display()),
-            None => self.base.clone(),
+            None => crate::redact::url(&self.base),
         }
     }
 }

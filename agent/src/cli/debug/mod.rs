@@ -7,6 +7,7 @@ mod bundle;
 mod record;
 
 use super::client;
+use super::terminal;
 use super::verb::{Failure, Output, World};
 use crate::cause::cause;
 use crate::config::flags::switch;
@@ -169,16 +170,16 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 
 /// Prints a line of its own.
 fn say(line: impl Display) {
-    let _ = writeln!(std::io::stdout().lock(), "==> {line}");
+    let _ = writeln!(terminal::stdout(), "==> {line}");
 }
 
 /// Prints a line that belongs to the previous one.
 fn add(line: impl Display) {
-    let _ = writeln!(std::io::stdout().lock(), "    {line}");
+    let _ = writeln!(terminal::stdout(), "    {line}");
 }
 
 fn complain(line: impl Display) {
-    let _ = writeln!(std::io::stderr().lock(), "==> {line}");
+    let _ = writeln!(terminal::stderr(), "==> {line}");
 }
 
 #[cfg(test)]

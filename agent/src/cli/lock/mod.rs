@@ -6,6 +6,7 @@ mod slots;
 use super::child::{Input, Program, Running, Signals, outcome};
 use super::client;
 use super::client::Client;
+use super::terminal;
 use super::verb::{Failure, Output, World};
 use crate::config::flags::switch;
 use crate::time::parse_duration;
@@ -100,7 +101,7 @@ impl Wanted {
 
     fn say(&self, line: impl Display) {
         if self.verbose {
-            let _ = writeln!(std::io::stdout().lock(), "{line}");
+            let _ = writeln!(terminal::stdout(), "{line}");
         }
     }
 }

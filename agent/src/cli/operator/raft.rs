@@ -138,7 +138,7 @@ fn agreed(plan: &str) -> bool {
     if !stdin.is_terminal() || !stderr.is_terminal() {
         return false;
     }
-    let asked = write!(stderr, "{plan}\nGo on? Type yes: ").and_then(|()| stderr.flush());
+    let asked = write!(crate::cli::terminal::stderr(), "{plan}\nGo on? Type yes: ").and_then(|()| stderr.flush());
     let mut answer = String::new();
     asked.is_ok() && stdin.read_line(&mut answer).is_ok() && answer.trim() == "yes"
 }
@@ -169,7 +169,7 @@ pub(crate) fn list_peers(matches: &ArgMatches, world: &World) -> Result<Output, 
         .get("/v1/operator/raft/configuration", &[])
         .map_err(Failure::doing("Error getting peers"))?;
     Ok(match format {
-        Format::Pretty => Output::text(show(&configuration.servers, world.bold)),
+        Format::Pretty => Output::table(show(&configuration.servers, world.bold)),
         Format::Json => format::json(&configuration.servers),
     })
 }

@@ -218,7 +218,7 @@ fn authority(url: &Url) -> String {
 /// The name of a request in error messages, as in Go: `Get "http://…"`.
 pub(super) fn name(method: &str, url: &str) -> String {
     let (first, rest) = method.split_at_checked(1).unwrap_or((method, ""));
-    format!("{first}{} {url:?}", rest.to_ascii_lowercase())
+    format!("{first}{} {:?}", rest.to_ascii_lowercase(), crate::redact::url(url))
 }
 
 /// The check's own headers, with Consul's defaults. Connections are not reused.
