@@ -259,6 +259,41 @@ impl<'a> Object<'a> {
     }
 }
 
+/// Memory in bytes that the tree of any document may take, and the addition for each byte of the document.
+const TREE_BASE: usize = 16 << 20;
+const TREE_PER_BYTE: usize = 4;
+
+#[derive(Debug, thiserror::Error)]
+#[error("the document has too many values for its size; split it into several requests")]
+pub(crate) struct TooManyValues;
+
+/// Refuses a document whose first value would take too much memory as a [`Value`]. Syntax is left to the parser.
+pub(crate) fn check_size(document: &[u8]) -> Result<(), TooManyValues> {
+    let mut budget = TREE_BASE + TREE_PER_BYTE * document.len();
+    let (mut depth, mut quoted) = (0_usize, false);
+    let mut bytes = document.iter();
+    while let Some(byte) = bytes.next() {
+        let mut cost = 0;
+        match byte {
+            b'"' => quoted = !quoted,
+            b'\\' if quoted => _ = bytes.next(),
+            _ if quoted => {}
+            // The first allocation of a B-tree, and of a vector.
+            b'{' => (cost, depth) = (640, depth + 1),
+            b'[' => (cost, depth) = (128, depth + 1),
+            b',' | b':' => cost = 64,
+            b'}' | b']' if depth <= 1 => break,
+            b'}' | b']' => depth -= 1,
+            _ => {}
+        }
+        if cost > 0 {
+            // A response may repeat the value with indentation.
+            budget = budget.checked_sub(cost + 8 * depth).ok_or(TooManyValues)?;
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -285,6 +320,14 @@ mod tests {
             object.strings("Tags").expect_err("mixed").to_string(),
             "Tags: expected a list of strings, got a number"
         );
+    }
+
+    #[test]
+    fn only_structure_counts_against_the_budget() {
+        let dense = format!("[{}0]", r#"{"a":0},"#.repeat(100_000));
+        assert!(check_size(dense.as_bytes()).is_err());
+        assert!(check_size(json!([dense]).to_string().as_bytes()).is_ok());
+        assert!(check_size(format!(r#"["\\","]",{dense}]"#).as_bytes()).is_err());
     }
 
     #[test]

@@ -101,6 +101,12 @@ impl Call {
         }
     }
 
+    /// Estimated memory in bytes of the path, parameters and headers.
+    pub(crate) fn head_size(&self) -> usize {
+        let params = self.params.iter().map(|(name, value)| size_of::<(String, String)>() + name.len() + value.len());
+        self.path.len() + self.token.len() + self.accept.len() + self.cache_control.len() + params.sum::<usize>()
+    }
+
     /// The secret of the token that the client gave, or an empty text: `?token=` comes before the headers.
     #[must_use]
     pub fn secret(&self) -> &str {

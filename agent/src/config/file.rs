@@ -50,12 +50,22 @@ pub fn parse(
     format: Format,
     warnings: &mut Vec<String>,
 ) -> Result<Map<String, Value>, ConfigError> {
+    parse_bounded(name, text, format, warnings, usize::MAX)
+}
+
+/// As [`parse`], with a limit for [`hcl::parse`].
+fn parse_bounded(
+    name: &str,
+    text: &str,
+    format: Format,
+    warnings: &mut Vec<String>,
+    containers: usize,
+) -> Result<Map<String, Value>, ConfigError> {
     let fault = |line, column, message| ConfigError::Syntax { file: name.to_owned(), line, column, message };
     let mut repeated = Repeated::new();
     let map = match format {
-        Format::Hcl => {
-            hcl::parse(text, &mut repeated).map_err(|error| fault(error.line, error.column, error.message))?
-        }
+        Format::Hcl => hcl::parse(text, &mut repeated, containers)
+            .map_err(|error| fault(error.line, error.column, error.message))?,
         Format::Json if text.trim().is_empty() => Map::new(),
         Format::Json => match json(text, &mut repeated) {
             Ok(Value::Object(map)) => map,
@@ -74,9 +84,14 @@ pub fn parse(
 
 /// Parses a text in HCL, or in JSON if it begins with a brace, in which each key may be written once.
 pub(crate) fn parse_once(text: &str) -> Result<Map<String, Value>, String> {
+    /// Enough for 32,000 rules of a policy.
+    const CONTAINERS_MAX: usize = 1 << 16;
     let format = if text.trim_start().starts_with('{') { Format::Json } else { Format::Hcl };
     let mut warnings = Vec::new();
-    let map = parse("", text, format, &mut warnings).map_err(|error| match error {
+    if matches!(format, Format::Json) {
+        crate::json::check_size(text.as_bytes()).map_err(|error| error.to_string())?;
+    }
+    let map = parse_bounded("", text, format, &mut warnings, CONTAINERS_MAX).map_err(|error| match error {
         ConfigError::Syntax { line, column, message, .. } => format!("At {line}:{column}: {message}"),
         error => error.to_string(),
     })?;

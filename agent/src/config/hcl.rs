@@ -21,12 +21,12 @@ pub(crate) struct HclError {
     pub message: String,
 }
 
-/// Parses a whole file.
+/// Parses a whole file with at most this many blocks, labels and lists, which take far more memory than their text.
 ///
 /// # Errors
 /// [`HclError`] at the first syntax error.
-pub(crate) fn parse(text: &str, repeated: &mut Repeated) -> Result<Map<String, Value>, HclError> {
-    let mut reader = Reader { text, at: 0, repeated };
+pub(crate) fn parse(text: &str, repeated: &mut Repeated, containers: usize) -> Result<Map<String, Value>, HclError> {
+    let mut reader = Reader { text, at: 0, repeated, containers };
     reader.body(false, 0).map_err(|fault| reader.locate(fault))
 }
 
@@ -40,6 +40,8 @@ struct Reader<'a, 'b> {
     text: &'a str,
     at: usize,
     repeated: &'b mut Repeated,
+    /// Number of blocks, labels and lists that may still follow.
+    containers: usize,
 }
 
 impl<'a> Reader<'a, '_> {
@@ -55,6 +57,14 @@ impl<'a> Reader<'a, '_> {
 
     fn fault<T>(&self, message: impl Into<String>) -> Result<T, Fault> {
         Err(Fault { at: self.at, message: message.into() })
+    }
+
+    fn count(&mut self, containers: usize) -> Result<(), Fault> {
+        let Some(left) = self.containers.checked_sub(containers) else {
+            return self.fault("too many blocks and lists; split the text");
+        };
+        self.containers = left;
+        Ok(())
     }
 
     fn rest(&self) -> &'a str {
@@ -109,6 +119,7 @@ impl<'a> Reader<'a, '_> {
         if depth > DEPTH_MAX {
             return self.fault(format!("nested deeper than {DEPTH_MAX} levels"));
         }
+        self.count(1)?;
         let mut found = Map::new();
         loop {
             self.skip()?;
@@ -150,6 +161,7 @@ impl<'a> Reader<'a, '_> {
             }
         }
         self.at += 1;
+        self.count(labels.len())?;
         let inner = Value::Object(self.body(true, depth + 1)?);
         let wrap = |value, label| Value::Object(Map::from_iter([(label, value)]));
         Ok((key, labels.into_iter().rev().fold(inner, wrap)))
@@ -202,6 +214,7 @@ impl<'a> Reader<'a, '_> {
         if depth > DEPTH_MAX {
             return self.fault(format!("nested deeper than {DEPTH_MAX} levels"));
         }
+        self.count(1)?;
         let mut found = Vec::new();
         loop {
             self.skip()?;
@@ -352,7 +365,7 @@ mod tests {
     use serde_json::json;
 
     fn read(text: &str) -> Result<Map<String, Value>, HclError> {
-        parse(text, &mut Repeated::new())
+        parse(text, &mut Repeated::new(), usize::MAX)
     }
 
     #[track_caller]

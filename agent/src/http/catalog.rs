@@ -62,7 +62,9 @@ fn node_as(context: &Context<'_>, call: &Call, name: &str, form: Form) -> Result
 }
 
 pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let register = registration::register(context, call, &body::<b::Registration>(call)?)?;
+    let body = body::<b::Registration>(call)?;
+    super::expansion::registration(call, &body)?;
+    let register = registration::register(context, call, &body)?;
     Ok(Plan::Write(Command::Register(Box::new(register)), WriteAnswer::Boolean))
 }
 

@@ -70,6 +70,7 @@ pub(super) fn value<T: JsonSchema>(call: &Call, refuse: impl Fn(&dyn Display) ->
     if call.body.iter().all(u8::is_ascii_whitespace) {
         return Err(refuse(&"EOF"));
     }
+    crate::json::check_size(&call.body).map_err(|cause| refuse(&cause))?;
     let parsed = Value::deserialize(&mut serde_json::Deserializer::from_slice(&call.body));
     let parsed = parsed.map_err(|cause| refuse(&cause))?;
     super::openapi::fields::check::<T>(&parsed).map_err(|unknown| refuse(&unknown))?;

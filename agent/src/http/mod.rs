@@ -13,6 +13,7 @@ pub mod changes;
 pub mod connect;
 pub mod coordinate;
 pub mod event;
+mod expansion;
 mod handler;
 pub mod health;
 pub mod keyring;

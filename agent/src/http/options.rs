@@ -150,7 +150,7 @@ fn near(context: &Context<'_>, call: &Call) -> Option<String> {
 /// `?filter=`, compiled for rows with these fields.
 pub fn filter(call: &Call, fields: Fields) -> Result<Option<Filter>, Reply> {
     let source = call.params.get("filter").filter(|source| !source.is_empty());
-    let compiled = source.map(|source| Filter::compile(source, fields)).transpose();
+    let compiled = source.map(|source| Filter::cached(source, fields)).transpose();
     compiled.map_err(|bad| Reply::text(400, bad.to_string()))
 }
 

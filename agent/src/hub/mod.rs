@@ -168,7 +168,7 @@ pub enum Unheard {
 
 /// Too many reads are waiting already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{WAITERS_MAX} reads are waiting at this agent already; try again later or wait at another agent")]
+#[error("too many reads are waiting at this agent already; try again later or wait at another agent")]
 pub struct Full;
 
 type Key = (Subject, Encoding, May);

@@ -6,10 +6,13 @@ use crate::call::{Read, Subject};
 use crate::view::{LocalView, View};
 use lictor_catalog::{Index, Query};
 use std::collections::HashMap;
+use std::hash::{Hash as _, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Maximum total size of the cached answers in bytes.
 const BYTES_MAX: usize = 8 << 20;
+/// Maximum total size of their queries and filters in bytes.
+const KEY_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of cached answers: their queries take memory even when the answers are empty.
 const ANSWERS_MAX: usize = 4096;
 
@@ -24,6 +27,7 @@ pub(super) struct Cache {
     epoch: u64,
     found: HashMap<Key, Found>,
     bytes: usize,
+    key_bytes: usize,
 }
 
 impl Recent {
@@ -70,11 +74,32 @@ impl Cache {
     pub(super) fn put(&mut self, key: Key, found: &Found) {
         let bytes = self.bytes + found.encoded.body.len();
         let current = (self.applied, self.epoch) == (found.view.applied, found.view.epoch);
-        if current && bytes <= BYTES_MAX && self.found.len() < ANSWERS_MAX && !self.found.contains_key(&key) {
-            self.bytes = bytes;
+        let key_bytes = self.key_bytes + key_size(&key);
+        let fits = bytes <= BYTES_MAX && key_bytes <= KEY_BYTES_MAX && self.found.len() < ANSWERS_MAX;
+        if current && fits && !self.found.contains_key(&key) {
+            (self.bytes, self.key_bytes) = (bytes, key_bytes);
             self.found.insert(key, found.clone());
         }
     }
+}
+
+/// Estimated memory of a key in bytes. Hashing visits every field of every kind of query.
+fn key_size(key: &Key) -> usize {
+    struct Counter(usize);
+
+    impl Hasher for Counter {
+        fn write(&mut self, bytes: &[u8]) {
+            self.0 += size_of::<String>() + bytes.len();
+        }
+
+        fn finish(&self) -> u64 {
+            self.0 as u64
+        }
+    }
+
+    let mut counter = Counter(key.1.filter.as_ref().map_or(0, |filter| filter.size()));
+    key.hash(&mut counter);
+    counter.0
 }
 
 #[cfg(test)]
@@ -93,6 +118,17 @@ mod tests {
 
     fn view(applied: u64, epoch: u64) -> Arc<View> {
         Arc::new(View { applied: Index(applied), epoch, ..View::default() })
+    }
+
+    #[test]
+    fn large_queries_count_even_if_their_answers_are_empty() {
+        let (mut cache, view) = (Cache::default(), view(0, 0));
+        for number in 0..10 {
+            let query = Query::KvGet { key: number.to_string().repeat(KEY_BYTES_MAX / 4) };
+            let key = (Subject::Catalog(query), Encoding::default(), May::default());
+            cache.put(key.clone(), &answer(&view, &key));
+        }
+        assert_eq!(cache.found.len(), 3);
     }
 
     #[test]

@@ -28,6 +28,8 @@ const STREAMS_MAX: usize = 256;
 /// Maximum number of feeds that are kept for disconnected clients, and of their rows in total.
 const LEFT_MAX: usize = 64;
 const LEFT_ROWS_MAX: usize = 1 << 20;
+/// Maximum total size of their watches in bytes.
+const LEFT_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of queued answers for one stream.
 const ANSWERS_MAX: usize = 8;
 /// Time between two looks at a watch that cannot be waited for.
@@ -92,7 +94,10 @@ impl Streams {
         let mut inner = lock(&self.0);
         inner.open.retain(|(_, other)| !Arc::ptr_eq(other, slot));
         inner.left.extend(lock(slot).take());
-        while inner.left.len() > LEFT_MAX || inner.left.iter().map(Feed::len).sum::<usize>() > LEFT_ROWS_MAX {
+        while inner.left.len() > LEFT_MAX
+            || inner.left.iter().map(Feed::len).sum::<usize>() > LEFT_ROWS_MAX
+            || inner.left.iter().map(Feed::watches_size).sum::<usize>() > LEFT_BYTES_MAX
+        {
             inner.left.pop_front();
         }
     }

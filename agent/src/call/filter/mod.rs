@@ -4,6 +4,7 @@
 //! operator is refused before anything is read. It is evaluated on rows as they are sent, so selectors use their JSON
 //! names. Blocking and indexes ignore filters: they depend on the unfiltered rows.
 
+mod cache;
 mod parse;
 pub mod shape;
 
@@ -12,11 +13,16 @@ use regex_lite::Regex;
 use serde::Serialize;
 use serde_json::Value;
 use shape::{Fields, Shape};
+use std::sync::Arc;
 
 /// Maximum length of an expression in bytes.
 const LENGTH_MAX: usize = 16 << 10;
-/// Maximum size of a compiled pattern of `matches` in bytes.
-const PATTERN_MAX: usize = 1 << 20;
+/// Maximum memory in bytes for all patterns of an expression, compiled and while matching.
+const PATTERNS_MAX: usize = 1 << 20;
+/// The least that a compiled pattern or expression counts as, in bytes.
+const SIZE_MIN: usize = 512;
+/// Estimated size of the tree for each byte of an expression.
+const TREE_BYTES: usize = 16;
 
 /// Why an expression was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,14 +51,17 @@ enum Fault {
     Value { value: String, selector: String, shape: &'static str },
     #[error("{pattern:?} is not a regular expression: {cause}")]
     Pattern { pattern: String, cause: String },
+    #[error("its regular expressions need more than {PATTERNS_MAX} bytes; use fewer patterns, groups or repetitions")]
+    Budget,
 }
 
 /// A compiled expression. Two are equal if they have the same text and are for rows of the same shape.
 #[derive(Clone, Debug)]
 pub struct Filter {
-    source: String,
+    source: Arc<str>,
     fields: Fields,
-    root: Node,
+    root: Arc<Node>,
+    size: usize,
 }
 
 impl PartialEq for Filter {
@@ -116,8 +125,15 @@ impl Filter {
             return Err(BadFilter(Fault::TooLong(source.len())));
         }
         let parsed = parse::parse(source).map_err(|fault| BadFilter(fault.into()))?;
-        let root = node(parsed, fields).map_err(BadFilter)?;
-        Ok(Self { source: source.to_owned(), fields, root })
+        let mut budget = PATTERNS_MAX;
+        let root = Arc::new(node(parsed, fields, &mut budget).map_err(BadFilter)?);
+        let size = SIZE_MIN + TREE_BYTES * source.len() + (PATTERNS_MAX - budget);
+        Ok(Self { source: source.into(), fields, root, size })
+    }
+
+    /// Estimated memory in bytes.
+    pub(crate) const fn size(&self) -> usize {
+        self.size
     }
 
     /// Whether the filter keeps a row, given as it would be sent.
@@ -128,22 +144,29 @@ impl Filter {
     }
 }
 
-fn node(parsed: Parsed, fields: Fields) -> Result<Node, Fault> {
-    let each = |parts: Vec<Parsed>| parts.into_iter().map(|part| node(part, fields)).collect::<Result<Vec<_>, _>>();
+fn node(parsed: Parsed, fields: Fields, budget: &mut usize) -> Result<Node, Fault> {
+    let mut each =
+        |parts: Vec<Parsed>| parts.into_iter().map(|part| node(part, fields, budget)).collect::<Result<Vec<_>, _>>();
     Ok(match parsed {
         Parsed::All(parts) => Node::All(each(parts)?),
         Parsed::Any(parts) => Node::Any(each(parts)?),
-        Parsed::Not(inner) => Node::Not(Box::new(node(*inner, fields)?)),
+        Parsed::Not(inner) => Node::Not(Box::new(node(*inner, fields, budget)?)),
         Parsed::Match { path, operator, negated, value } => {
             let selector = path.join(".");
             let (path, shape) =
                 shape::find(fields, path).map_err(|cause| Fault::Selector { selector: selector.clone(), cause })?;
-            Node::Match(Match { path, negated, test: test(operator, value, shape, selector)? })
+            Node::Match(Match { path, negated, test: test(operator, value, shape, selector, budget)? })
         }
     })
 }
 
-fn test(operator: parse::Operator, value: String, shape: &'static Shape, selector: String) -> Result<Test, Fault> {
+fn test(
+    operator: parse::Operator,
+    value: String,
+    shape: &'static Shape,
+    selector: String,
+    budget: &mut usize,
+) -> Result<Test, Fault> {
     use parse::Operator as O;
     let misfit = |selector| Fault::Operator { operator: operator.as_str(), selector, shape: shape.as_str() };
     match (operator, shape) {
@@ -158,13 +181,29 @@ fn test(operator: parse::Operator, value: String, shape: &'static Shape, selecto
         },
         (O::Contains, Shape::Text | Shape::Texts | Shape::Map(_)) => Ok(Test::Contains(value)),
         (O::Empty, Shape::Text | Shape::Texts | Shape::Map(_) | Shape::Rows(_)) => Ok(Test::Empty),
-        (O::Matches, Shape::Text | Shape::Texts) => {
-            let built = regex_lite::RegexBuilder::new(&value).size_limit(PATTERN_MAX).build();
-            let regex = built.map_err(|cause| Fault::Pattern { pattern: value, cause: cause.to_string() })?;
-            Ok(Test::Matches(regex))
-        }
+        (O::Matches, Shape::Text | Shape::Texts) => pattern(value, budget).map(Test::Matches),
         _ => Err(misfit(selector)),
     }
+}
+
+/// Compiles a pattern, and takes its memory from the budget.
+fn pattern(pattern: String, budget: &mut usize) -> Result<Regex, Fault> {
+    let build = |pattern: &str, limit| regex_lite::RegexBuilder::new(pattern).size_limit(limit).build();
+    // The library reports neither the size of a pattern nor the kind of an error, so both are found by trial.
+    let too_large = build("a", 0).err();
+    let mut limit = SIZE_MIN;
+    while limit <= *budget {
+        match build(&pattern, limit) {
+            Ok(regex) => {
+                // Matching takes as much again for each group.
+                *budget = budget.checked_sub(limit.saturating_mul(1 + regex.captures_len())).ok_or(Fault::Budget)?;
+                return Ok(regex);
+            }
+            Err(cause) if Some(&cause) == too_large.as_ref() => limit *= 2,
+            Err(cause) => return Err(Fault::Pattern { pattern, cause: cause.to_string() }),
+        }
+    }
+    Err(Fault::Budget)
 }
 
 impl Node {

@@ -187,3 +187,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn patterns_share_one_budget() {
+    let compile = |pattern: &str, count| {
+        Filter::compile(&vec![format!("Service matches `{pattern}`"); count].join(" or "), SERVICE).map(drop)
+    };
+    assert_eq!(compile("^web-(a|b)-[0-9]+$", 100), Ok(()));
+    assert_eq!(compile("a{999}", 1), Ok(()));
+    for (pattern, count) in [("a{999}", 100), (&"(a)".repeat(1000), 1)] {
+        assert!(compile(pattern, count).unwrap_err().cause().contains("use fewer patterns"));
+    }
+}
+
+#[test]
+fn a_repeated_filter_is_compiled_once() {
+    let [first, second] = [SERVICE; 2].map(|fields| Filter::cached("Service matches `^once$`", fields).unwrap());
+    assert!(Arc::ptr_eq(&first.root, &second.root));
+}

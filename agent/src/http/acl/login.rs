@@ -87,7 +87,7 @@ fn add<T: PartialEq>(all: &mut Vec<T>, new: Option<T>) {
 
 /// Whether a rule is about this login.
 fn takes(rule: &BindingRule, claims: &Claims) -> bool {
-    rule.selector.is_empty() || Filter::compile(&rule.selector, LOGIN).is_ok_and(|selector| selector.keeps(claims))
+    rule.selector.is_empty() || Filter::cached(&rule.selector, LOGIN).is_ok_and(|selector| selector.keeps(claims))
 }
 
 /// Deletes the token that the client speaks with.

@@ -43,8 +43,9 @@ pub fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply>
 }
 
 pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let spec =
-        ServiceSpec::parse(&body::<ServiceDefinition>(call)?).map_err(|bad| Reply::text(400, bad.to_string()))?;
+    let body = body::<ServiceDefinition>(call)?;
+    crate::http::expansion::registration(call, &body)?;
+    let spec = ServiceSpec::parse(&body).map_err(|bad| Reply::text(400, bad.to_string()))?;
     let mut spec = spec.located(context.facts.config.locality.as_ref());
     // The token of the request counts for all of it, whatever the body says.
     call.secret().clone_into(&mut spec.token);

@@ -103,6 +103,11 @@ impl Feed {
         self.stream
     }
 
+    /// Estimated memory of the watches in bytes, without their rows.
+    pub(crate) fn watches_size(&self) -> usize {
+        self.watches.iter().map(|told| size_of::<Told>() + told.watch.read.head_size()).sum()
+    }
+
     /// Number of rows that are remembered.
     #[must_use]
     pub fn len(&self) -> usize {

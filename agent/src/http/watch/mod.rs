@@ -69,6 +69,9 @@ use std::collections::BTreeSet;
 /// Maximum number of watches in one stream.
 pub const WATCHES_MAX: usize = 2048;
 
+/// Maximum size in bytes of the options and headers of a stream, counted once for each watch.
+const OPTIONS_MAX: usize = 2 << 20;
+
 /// Maximum number of changes that a stream shows at once.
 const CHANGES_MAX: usize = 100;
 
@@ -121,13 +124,20 @@ pub fn stream(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
             format!("{} watches are too many for one stream: at most {WATCHES_MAX}", named.len()),
         ));
     }
+    let common = Call { method: Method::Get, params: options, body: bytes::Bytes::new(), gzip: false, ..call.clone() };
+    let fitting = OPTIONS_MAX / common.head_size().max(1);
+    if named.len() > fitting {
+        let text =
+            format!("With options this long a stream takes {fitting} watches: shorten them, or use more streams");
+        return Err(Reply::text(400, text));
+    }
     let mut seen = BTreeSet::new();
     let mut watches = Vec::with_capacity(named.len());
     for (kind, value) in named {
         if !seen.insert((kind, value)) {
             return Err(Reply::text(400, format!("{kind}={value} is named twice")));
         }
-        watches.push(watch(context, call, &options, kind, value)?);
+        watches.push(watch(context, &common, kind, value)?);
     }
     // The header comes last. It is newer than the parameter, which a browser repeats in the URL.
     let last = call.params.all("last-event-id").last().filter(|id| !id.is_empty()).map(Position::parse);
@@ -142,7 +152,7 @@ fn unknown(name: &str) -> String {
     )
 }
 
-fn watch(context: &Context<'_>, call: &Call, options: &Params, kind: &str, value: &str) -> Result<Watch, Reply> {
+fn watch(context: &Context<'_>, common: &Call, kind: &str, value: &str) -> Result<Watch, Reply> {
     let (endpoint, shape) = match kind {
         "service" => ("/v1/health/service/", Shape::Health),
         "kv" | "key" => ("/v1/kv/", Shape::Keys),
@@ -160,7 +170,7 @@ fn watch(context: &Context<'_>, call: &Call, options: &Params, kind: &str, value
         return Err(Reply::text(400, format!("{kind} takes no value; to watch one service, say service={value}")));
     }
     let name = if listed { kind.to_owned() } else { format!("{kind}={value}") };
-    let mut params = options.clone();
+    let mut params = common.params.clone();
     match kind {
         "kv" => params.push("recurse", ""),
         "instances" => {
@@ -170,14 +180,8 @@ fn watch(context: &Context<'_>, call: &Call, options: &Params, kind: &str, value
         "changes" => params.push("limit", CHANGES_MAX.to_string()),
         _ => {}
     }
-    let read = Call {
-        method: Method::Get,
-        path: format!("{endpoint}{}", utf8_percent_encode(value, NON_ALPHANUMERIC)),
-        params,
-        body: bytes::Bytes::new(),
-        gzip: false,
-        ..call.clone()
-    };
+    let path = format!("{endpoint}{}", utf8_percent_encode(value, NON_ALPHANUMERIC));
+    let read = Call { path, params, ..common.clone() };
     match plan(context, &read) {
         Plan::Read(_) => Ok(Watch { name, shape, read }),
         // What does not block is looked at again and again.
