@@ -1,6 +1,7 @@
-//! Which web pages may send writes from a browser. A browser sends whatever a page requests, and names the page's site
+//! Which web pages may send requests from a browser. A browser sends whatever a page requests, and names the page's site
 //! in `Origin`; other clients send no such header.
 
+use http::{HeaderMap, header};
 use std::net::IpAddr;
 
 /// The host names of this agent's own page, and other sites that may write.
@@ -20,14 +21,28 @@ impl Origins {
     #[must_use]
     pub fn refuse(&self, origin: &str, host: &str) -> Option<String> {
         let own = || is_same(origin, host) && self.is_own(name(host));
-        let allowed = || self.allowed.as_deref().is_some_and(|allowed| allowed == "*" || allowed == origin);
-        if origin.is_empty() || own() || allowed() {
+        if origin.is_empty() || own() || self.allows(origin) {
             return None;
         }
         Some(format!(
             "a page of {origin:?} may not write at {host:?}: open this agent's own page by its address, or add the name to \
              ui_config.hosts or the origin to http_config.response_headers as Access-Control-Allow-Origin"
         ))
+    }
+
+    /// The reason to refuse any request of a browser: another site may have pointed this host name at the agent (DNS
+    /// rebinding), and its page could then read the response.
+    pub(crate) fn refuse_host(&self, origin: &str, host: &str) -> Option<String> {
+        let trusted = self.is_own(name(host)) || (!origin.is_empty() && self.allows(origin));
+        (!trusted).then(|| {
+            format!(
+                "browsers may not reach this agent as {host:?}: use its address, or add the name to ui_config.hosts"
+            )
+        })
+    }
+
+    fn allows(&self, origin: &str) -> bool {
+        self.allowed.as_deref().is_some_and(|allowed| allowed == "*" || allowed == origin)
     }
 
     fn is_own(&self, name: &str) -> bool {
@@ -41,6 +56,17 @@ impl Origins {
             || self.hosts.iter().any(|own| is(own))
             || self.domains.iter().any(|domain| !domain.is_empty() && below(domain))
     }
+}
+
+/// Whether a browser sent a request. A page can suppress `Referer`, and in some browsers replace `User-Agent`, so any
+/// one sign is enough.
+pub(crate) fn is_browser(headers: &HeaderMap) -> bool {
+    let has = |name: &str| headers.contains_key(name);
+    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+    // Node's `fetch` names a language too, but with a lone `Sec-Fetch-Mode`, which no page can send.
+    let language = has("accept-language") && !has("sec-fetch-mode");
+    let mozilla = agent.starts_with("Mozilla/") && !agent.contains("PowerShell/");
+    mozilla || language || ["origin", "referer", "sec-fetch-site"].into_iter().any(has)
 }
 
 /// Whether a page of this origin came from this host. Default ports may be left out.

@@ -3,6 +3,7 @@
 use super::raw::{Raw, opened};
 use super::resolved::Resolved;
 use super::tls::TlsFace;
+use crate::redact;
 use crate::time::{format_duration, parse_duration};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
@@ -45,7 +46,7 @@ pub(crate) fn render(resolved: &Resolved, raw: &Raw, [services, checks]: [Defini
         }
     }
     for (name, path) in AS_WRITTEN {
-        let value = match raw.value(path) {
+        let value = match redacted(path, raw.value(path)) {
             Value::String(text) => parse_duration(&text).map_or(text, span).into(),
             value => value,
         };
@@ -60,12 +61,39 @@ pub(crate) fn render(resolved: &Resolved, raw: &Raw, [services, checks]: [Defini
             _ => 0.into(),
         },
     );
+    let verify = raw.get("http_config.verify_browser_host").and_then(|leaf| leaf.value.as_bool());
+    insert(&mut all, "HTTPVerifyBrowserHost", verify.unwrap_or(resolved.dev).into());
     let segment = raw.value("raft_logstore.wal.segment_size_mb").as_u64().unwrap_or_default();
     insert(&mut all, "RaftLogStoreConfig.WAL.SegmentSize", segment.saturating_mul(1 << 20).into());
     let retention =
         raw.get("telemetry.prometheus_retention_time").and_then(|leaf| parse_duration(leaf.value.as_str()?).ok());
     insert(&mut all, "Telemetry.PrometheusOpts.Expiration", span(retention.unwrap_or_default()).into());
     serde_json::to_string(&Debug { all, services, checks }).expect("values with text for keys, in memory")
+}
+
+impl Resolved {
+    /// `http_config.verify_browser_host`. It is parsed from `debug`, since the public structs cannot gain fields.
+    pub(crate) fn verify_browser_host(&self) -> bool {
+        #[derive(serde::Deserialize)]
+        struct Setting {
+            #[serde(rename = "HTTPVerifyBrowserHost")]
+            on: bool,
+        }
+        serde_json::from_str(&self.debug).map_or(self.dev, |Setting { on }| on)
+    }
+}
+
+/// The value of a setting, without the credentials in its URLs and join entries.
+pub(super) fn redacted(path: &str, value: Value) -> Value {
+    match value {
+        Value::String(text) if path.contains("_join") || path.ends_with("server_addresses") => {
+            redact::join_entry(&text).into()
+        }
+        Value::String(text) => redact::urls(&text).into(),
+        Value::Array(list) => list.into_iter().map(|value| redacted(path, value)).collect(),
+        Value::Object(map) => map.into_iter().map(|(key, value)| (key, redacted(path, value))).collect(),
+        other => other,
+    }
 }
 
 /// Inserts a value; dots in its name lead into nested objects.
@@ -225,13 +253,14 @@ fn behaviour(r: &Resolved) -> Value {
         let listed = r.telemetry.filters.iter().filter(move |(_, on)| *on == shown);
         listed.map(|(prefix, _)| prefix.clone()).collect::<Vec<_>>()
     };
+    let entries = |entries: &[String]| entries.iter().map(|entry| redact::join_entry(entry)).collect::<Vec<_>>();
     let calls = format!("{}.rpc.server.call", r.telemetry.prefix);
     let mut blocked = prefixes(false);
     if r.telemetry.filters.iter().all(|(prefix, _)| *prefix != calls) {
         blocked.push(calls);
     }
     json!({
-        "RetryJoinLAN": r.join.retry_join, "StartJoinAddrsLAN": r.join.start_join,
+        "RetryJoinLAN": entries(&r.join.retry_join), "StartJoinAddrsLAN": entries(&r.join.start_join),
         "RetryJoinIntervalLAN": span(r.join.retry_interval), "RetryJoinMaxAttemptsLAN": r.join.retry_max,
         "RejoinAfterLeave": r.leave.rejoin_after_leave.unwrap_or_default(), "LeaveOnTerm": r.leave.leave_on_terminate,
         "SkipLeaveOnInt": r.leave.skip_leave_on_interrupt, "LeaveDrainTime": span(r.leave.leave_drain_time),
@@ -297,12 +326,15 @@ fn tls(r: &Resolved) -> Value {
 /// Hides every value whose name contains token, key, secret or password, and every header, which may hold one.
 fn hide(value: &mut Value) {
     match value {
+        Value::String(text) => *text = redact::urls(text),
         Value::Array(list) => list.iter_mut().for_each(hide),
         Value::Object(map) => {
             for (key, value) in map {
                 let key = key.to_lowercase();
                 if ["token", "key", "secret", "password", "header"].iter().any(|word| key.contains(word)) {
                     *value = HIDDEN.into();
+                } else if let ("http", Some(url)) = (key.as_str(), value.as_str()) {
+                    *value = redact::url(url).into();
                 } else {
                     hide(value);
                 }

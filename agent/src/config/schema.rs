@@ -275,6 +275,7 @@ const TABLE: &[Row] = rows! {
     "http_config.max_header_bytes" Number Unused("0") "Size of a request's headers.";
     "http_config.response_headers" TextMap Works("") "Headers for every answer.";
     "http_config.use_cache" Boolean Unused("true") "Lets clients ask for cached answers.";
+    "http_config.verify_browser_host" Boolean Works("false") "Refuses [browsers](security.md#browsers) that reach the agent by a foreign host name. On with `-dev`.";
     "key_file" Text Works("") "Old name of `tls.defaults.key_file`.";
     "leader_priority" Number Works("0") "With Paxos, elections [prefer](consensus.md#priorities) servers with a higher number.";
     "leave_on_terminate" Boolean Works("true") "Leaves the cluster on SIGTERM. Servers: `false`.";
@@ -459,7 +460,7 @@ const TABLE: &[Row] = rows! {
     "ui_config.dependencies" Boolean Works("true") "Notices [which services are asked for](web-page.md#who-asks-for-whom) from this node.";
     "ui_config.dir" Text Works("") "Directory with another web page.";
     "ui_config.enabled" Boolean Works("false") "Serves the [web page](web-page.md); `-dev` does so by itself.";
-    "ui_config.hosts" Texts Works("") "Names by which [browsers](security.md#browsers) may write to this agent.";
+    "ui_config.hosts" Texts Works("") "Names by which [browsers](security.md#browsers) may use this agent.";
     "ui_config.metrics_provider" Text Unused("") "Metrics on the web page.";
     "ui_config.metrics_provider_files" Texts Unused("") "Metrics on the web page.";
     "ui_config.metrics_provider_options_json" Text Unused("") "Metrics on the web page.";

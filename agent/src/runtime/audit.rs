@@ -1,11 +1,14 @@
 //! The audit log: a line of JSON for each request of a client, with who made it and how it ended. It holds no secret: tokens
 //! are named by their accessors, and parameters and bodies are left out.
 
-use super::clock;
 use super::log_file::LogFile;
+use super::throttle::throttled;
+use super::{clock, log};
 use crate::acl::{Speaker, Stranger, Who};
-use crate::call::{Call, Method};
+use crate::call::{Call, Method, Reply};
 use crate::config::AuditFile;
+use crate::escape;
+use crate::http::acl::MISSING_RULE;
 use crate::http::wire::rfc3339;
 use serde::Serialize;
 use std::net::IpAddr;
@@ -30,16 +33,29 @@ pub struct Line<'a> {
     /// `None` if the client has gone before.
     pub status: Option<u16>,
     allowed: Option<bool>,
+    /// The client is logging in, or its token is invalid or unread. Any failure is then a denial: Consul's status for
+    /// some of these is 500.
+    #[serde(skip)]
+    unauthenticated: bool,
+}
+
+impl Line<'_> {
+    /// Records the response that the client gets.
+    pub(super) fn finish(mut self, reply: &Reply) {
+        self.status = Some(reply.status);
+        self.allowed = reply.header(MISSING_RULE).map(|_| false);
+    }
 }
 
 impl Drop for Line<'_> {
     fn drop(&mut self) {
-        self.allowed = self.status.map(|status| status != 403);
-        let mut text = serde_json::to_vec(&*self).expect("a value with text for keys, in memory");
-        text.push(b'\n');
+        let denied = |status| matches!(status, 401 | 403) || (self.unauthenticated && status >= 400);
+        self.allowed = self.allowed.or_else(|| self.status.map(|status| !denied(status)));
+        let text = serde_json::to_string(&*self).expect("a value with text for keys, in memory");
+        let text = escape::line(&text) + "\n";
         for file in &self.audit.0 {
-            if let Err(error) = file.lock().unwrap_or_else(PoisonError::into_inner).append(&text) {
-                tracing::error!("a line of the audit log is lost: {error}");
+            if let Err(error) = file.lock().unwrap_or_else(PoisonError::into_inner).append(text.as_bytes()) {
+                throttled!(error, "a line of the audit log is lost: {error}");
             }
         }
     }
@@ -67,6 +83,7 @@ impl Audit {
 
     /// Begins the line of a request.
     pub fn line(&self, call: &Call, client: &Result<Arc<Speaker>, Stranger>) -> Line<'_> {
+        let unauthenticated = client.is_err() || call.path == "/v1/acl/login";
         let client = match client {
             Ok(speaker) => match &speaker.who {
                 Who::Anyone => "anyone".to_owned(),
@@ -76,11 +93,13 @@ impl Audit {
             },
             Err(_) => "unknown token".to_owned(),
         };
-        self.begin(client, call.method, &call.path, call.source)
+        let mut line = self.begin(client, call.method, &call.path, call.source);
+        line.unauthenticated = unauthenticated;
+        line
     }
 
     fn begin(&self, client: String, method: Method, path: &str, from: Option<IpAddr>) -> Line<'_> {
-        let (time, method, path) = (rfc3339(clock::unix_ms()), method.as_str(), path.to_owned());
-        Line { audit: self, time, client, method, path, from, status: None, allowed: None }
+        let (time, method, path) = (rfc3339(clock::unix_ms()), method.as_str(), log::truncated(path.to_owned()));
+        Line { audit: self, time, client, method, path, from, status: None, allowed: None, unauthenticated: true }
     }
 }

@@ -18,7 +18,7 @@ use crate::order::Reloaded;
 use crate::rng::Rng;
 use crate::rpc::views::IDENTIFY;
 use crate::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
-use crate::runtime::audit::Audit;
+use crate::runtime::audit::{Audit, Line};
 use crate::runtime::clock;
 use crate::runtime::connect::leaves::Leaves;
 use crate::runtime::datadir;
@@ -31,8 +31,10 @@ use crate::runtime::machine;
 use crate::runtime::mdns::Neighbours;
 use crate::runtime::meter::Event;
 use crate::runtime::monitor::Monitor;
+use crate::runtime::quota::{self, AnonymousQuota, Exhausted, Permit};
 use crate::runtime::rates::{Over, Rates};
 use crate::runtime::rpc::client::Client;
+use crate::runtime::throttle::throttled;
 use crate::runtime::tokens::Kept;
 use crate::runtime::watch::Streams;
 use crate::time::Instant;
@@ -65,6 +67,8 @@ pub struct Dispatcher {
     /// Where tokens go that are set over the API; `None` if they last only as long as the process.
     tokens: Option<Mutex<Kept>>,
     audit: Option<Audit>,
+    pub(super) quota: AnonymousQuota,
+    pub(super) verify_browser_host: bool,
     pub rng: Mutex<Rng>,
     /// Asks the process to read its configuration again.
     reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
@@ -100,6 +104,8 @@ impl Dispatcher {
             speakers.set_tokens(|tokens| kept.apply(tokens));
         }
         Self {
+            quota: AnonymousQuota::new(&facts.config.acl),
+            verify_browser_host: facts.config.verify_browser_host(),
             handle,
             hub,
             client,
@@ -130,14 +136,44 @@ impl Dispatcher {
 
     /// Answers a call of a client, and writes the audit log.
     pub async fn serve_client(&self, call: Call) -> Reply {
-        let Some(audit) = &self.audit else { return self.serve(call).await };
-        let secret = self.speakers.secret_for(call.secret());
-        // Before the call, which may end the token.
-        let client = forward::identify(self, &self.handle.view.load_full(), &secret).await;
-        let mut line = audit.line(&call, &client);
+        let line = self.audit_line(&call).await;
         let reply = self.serve(call).await;
-        line.status = Some(reply.status);
+        if let Some(line) = line {
+            line.finish(&reply);
+        }
         reply
+    }
+
+    /// Begins the audit record of a request. This precedes the request, which may delete its own token.
+    pub(super) async fn audit_line(&self, call: &Call) -> Option<Line<'_>> {
+        let audit = self.audit.as_ref()?;
+        let secret = self.speakers.secret_for(call.secret());
+        Some(audit.line(call, &forward::identify(self, &self.view(), &secret).await))
+    }
+
+    /// Charges a large or blocking request without a valid token to the quota, before its body is read.
+    pub(super) async fn reserve(&self, call: &Call, body: usize) -> Result<Permit, Exhausted> {
+        let large = body > quota::SMALL_BODY;
+        if !self.quota.limits_memory() || !(large || call.params.has("index") || call.params.has("hash")) {
+            return Ok(None);
+        }
+        let secret = self.speakers.secret_for(call.secret());
+        // A blocking query with an invalid token is refused before it waits.
+        if quota::is_anonymous(&secret) || (large && forward::identify(self, &self.view(), &secret).await.is_err()) {
+            return self.quota.request(call, body);
+        }
+        Ok(None)
+    }
+
+    /// Charges a read with the permissions of the anonymous token to the quota, whichever agent it came through.
+    fn reserve_waiter(&self, read: &Read) -> Result<Permit, Unheard> {
+        if !self.quota.limits_memory() || !matches!(read.subject, Subject::Catalog(_)) {
+            return Ok(None);
+        }
+        match self.speakers.identify(self.view().store.acl(), "", clock::unix_ms()) {
+            Ok(anonymous) if anonymous.may == read.may => self.quota.waiter(read).map_err(Unheard::Full),
+            _ => Ok(None),
+        }
     }
 
     /// Answers a request that does not become a call.
@@ -175,7 +211,11 @@ impl Dispatcher {
         if route.served_by == ServedBy::Agent && call.method != Method::Get {
             let (method, path, from) = (call.method.as_str(), call.path.as_str(), call.source);
             let from = from.map_or_else(|| "a unix socket".to_owned(), |from| from.to_string());
-            tracing::debug!(method, path, from, status = reply.status, latency = ?took, "request finished");
+            if reply.status < 400 {
+                tracing::debug!(method, path, from, status = reply.status, latency = ?took, "request finished");
+            } else {
+                throttled!(debug, method, path, from, status = reply.status, latency = ?took, "request finished");
+            }
         }
     }
 
@@ -309,7 +349,7 @@ impl Host for Dispatcher {
         let Over { limit, refusal } = self.rates.count(clock::now(), operation)?;
         self.handle.meter.count(Event::RateLimited, 1);
         if refusal.is_none() {
-            tracing::debug!("a call is over {limit}, which is not enforced");
+            throttled!(debug, "a call is over {limit}, which is not enforced");
         }
         refusal
     }
@@ -362,6 +402,7 @@ impl Host for Dispatcher {
         if !heartbeat {
             self.handle.meter.count(Event::RpcQuery, 1);
         }
+        let _permit = self.reserve_waiter(read)?;
         let _counted = (!follows).then(|| self.handle.meter.blocks());
         let found = self.hub.wait(read, until).await?;
         let seen = read.blocking.is_some_and(|blocking| found.index <= blocking.min_index);

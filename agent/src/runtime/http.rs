@@ -5,14 +5,17 @@ use crate::call::{Call, Method, Params, Reply, Source};
 use crate::facts::Facts;
 use crate::http::route::Body;
 use crate::http::{answer, routes, wire};
+use crate::origin;
 use crate::runtime::dispatch::Dispatcher;
 use crate::runtime::figures::Figures;
 use crate::runtime::guarded::Guarded;
 use crate::runtime::limits;
 use crate::runtime::linger::{self, DISCARD_MAX, DISCARD_TIME};
 use crate::runtime::page;
+use crate::runtime::quota::Permit;
 use crate::runtime::rpc::{BadBody, whole};
 use crate::runtime::silence::unless_silent;
+use crate::runtime::throttle::throttled;
 use crate::runtime::tls::{Stream, Tls, begins_tls};
 use crate::runtime::typed::AsTyped;
 use crate::runtime::watch;
@@ -114,7 +117,7 @@ pub async fn serve_tcp(
             continue;
         }
         let Some(seat) = connections.enter(peer.ip()) else {
-            tracing::debug!("closed a connection from {}: it has too many open already", peer.ip());
+            throttled!(debug, "closed a connection from {}: it has too many open already", peer.ip());
             continue;
         };
         let _ = stream.set_nodelay(true);
@@ -228,7 +231,7 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
         let (method, path) = (Method::parse(head.method.as_str()), head.uri.path());
         respond(dispatcher.refuse(method, path, source, reply), false)
     };
-    if let Some(refused) = foreign(&head, facts) {
+    if let Some(refused) = foreign(&head, dispatcher) {
         return refuse(refused);
     }
     if facts.config.ui.enabled && !head.uri.path().starts_with("/v1/") {
@@ -242,29 +245,57 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
     }
     let Some(mut call) = call(&head, source) else { return refuse(answer::bad_query()) };
     let gzip = call.gzip;
-    let kind = routes::body(call.method, &call.path);
-    let mut streamed = None;
-    if kind == Body::Streamed {
-        streamed = Some(body);
-    } else if !body.is_end_stream() {
-        match read(body, kind, facts).await {
-            Ok(bytes) => call.body = bytes,
-            Err(refused) => {
-                let mut response = refuse(refused);
-                // The connection ends with the unread rest of the body. The client must know, or it would send its next
-                // request on it.
-                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-                return response;
-            }
+    let (_permit, streamed) = match receive(&mut call, body, dispatcher).await {
+        Ok(received) => received,
+        Err(refused) => {
+            let mut response = refuse(refused);
+            // The connection ends with the unread rest of the body. The client must know, or it would send its next
+            // request on it.
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            return response;
+        }
+    };
+    let audit = dispatcher.audit_line(&call).await;
+    let mut reply = dispatcher.serve(call).await;
+    let mut stream = None;
+    if let Some(source) = reply.stream.take() {
+        match open(source, streamed, &mut reply, dispatcher).await {
+            Ok(body) => stream = Some(body),
+            Err(whole) => reply = answer::finish(whole, facts),
         }
     }
-    let mut reply = dispatcher.serve_client(call).await;
-    let Some(source) = reply.stream.take() else { return respond(reply, gzip) };
-    match open(source, streamed, &mut reply, dispatcher).await {
-        // No compression: it would hold lines back until more of them follow.
-        Ok(body) => respond(reply, false).map(|_empty| Either::Right(body)),
-        Err(reply) => respond(answer::finish(reply, facts), gzip),
+    if let Some(line) = audit {
+        line.finish(&reply);
     }
+    match stream {
+        // No compression: it would hold lines back until more of them follow.
+        Some(body) => respond(reply, false).map(|_empty| Either::Right(body)),
+        None => respond(reply, gzip),
+    }
+}
+
+/// Reads the body into the call, or returns it if its route streams it. The permit covers the request's memory.
+async fn receive(
+    call: &mut Call,
+    body: Incoming,
+    dispatcher: &Dispatcher,
+) -> Result<(Permit, Option<Incoming>), Reply> {
+    let (kind, facts) = (routes::body(call.method, &call.path), &dispatcher.handle.facts);
+    if kind == Body::Streamed {
+        return Ok((None, Some(body)));
+    }
+    let declared = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
+    let permit = match dispatcher.reserve(call, declared.unwrap_or(usize::MAX).min(kind.max(facts))).await {
+        Ok(permit) => permit,
+        Err(exhausted) => {
+            discard(body).await;
+            return Err(exhausted.into());
+        }
+    };
+    if !body.is_end_stream() {
+        call.body = read(body, kind, facts).await?;
+    }
+    Ok((permit, None))
 }
 
 /// Opens the streamed body of a source, or returns a whole reply. Large futures are boxed: otherwise each of thousands
@@ -275,7 +306,12 @@ async fn open(
     reply: &mut Reply,
     dispatcher: &Arc<Dispatcher>,
 ) -> Result<Endless, Reply> {
-    let boxed = |never: Infallible| match never {};
+    let permits = dispatcher.quota.stream(&source)?;
+    // The body owns this closure, and so holds the permits until the stream ends.
+    let boxed = move |never: Infallible| {
+        let _held = &permits;
+        match never {}
+    };
     match source {
         Source::Log { level, json, call } => {
             let lines = dispatcher.monitor.listen(level, json);
@@ -347,14 +383,19 @@ fn wants_gzip(accepted: &str) -> bool {
     })
 }
 
-/// Refuses a write that a page of another site makes through a browser.
-fn foreign(head: &Parts, facts: &Facts) -> Option<Reply> {
-    let text = |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    let origin = text(header::ORIGIN)?;
-    let host = head.uri.authority().map(|authority| authority.as_str().into()).or_else(|| text(header::HOST));
+/// Refuses a request that a page of another site makes through a browser.
+fn foreign(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
+    let verifies = dispatcher.verify_browser_host && origin::is_browser(&head.headers);
+    if !verifies && !head.headers.contains_key(header::ORIGIN) {
+        return None;
+    }
+    let text = |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes())).unwrap_or_default();
+    let origin = text(header::ORIGIN);
+    let host = head.uri.authority().map_or_else(|| text(header::HOST), |authority| authority.as_str().into());
+    let origins = &dispatcher.handle.facts.config.http_config.origins;
     let writes = !matches!(Method::parse(head.method.as_str()), Method::Get | Method::Head | Method::Options);
-    let refused = writes.then(|| facts.config.http_config.origins.refuse(&origin, &host.unwrap_or_default())).flatten();
-    refused.map(|why| Reply::text(403, why))
+    let refused = writes.then(|| origins.refuse(&origin, &host)).flatten();
+    refused.or_else(|| verifies.then(|| origins.refuse_host(&origin, &host)).flatten()).map(|why| Reply::text(403, why))
 }
 
 /// Everything but the body; `None` when the query string cannot be parsed.

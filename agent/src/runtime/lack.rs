@@ -1,13 +1,10 @@
 //! What the system denies the agent: open files, processes, threads, memory.
 
 use super::clock;
+use super::throttle::Throttle;
 use nix::errno::Errno;
 use std::error::Error;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
-
-/// Minimum time between two log lines about the same lack, in nanoseconds.
-const TOLD_AGAIN: u64 = 60_000_000_000;
 
 /// The resource that the agent lacks according to an error, and the remedy. `None` when the error is of another kind.
 #[must_use]
@@ -26,18 +23,16 @@ pub fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
 
 /// Lets one log line per minute through, for events that may happen thousands of times.
 #[derive(Debug, Default)]
-pub struct Seldom(AtomicU64);
+pub struct Seldom(Throttle<1>);
 
 impl Seldom {
     #[must_use]
     pub const fn new() -> Self {
-        Self(AtomicU64::new(0))
+        Self(Throttle::new())
     }
 
     pub fn lets(&self) -> bool {
-        let (now, until) = (clock::now().0, self.0.load(Ordering::Relaxed));
-        let next = now + TOLD_AGAIN;
-        now >= until && self.0.compare_exchange(until, next, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+        self.0.admit(clock::now()).is_some()
     }
 }
 

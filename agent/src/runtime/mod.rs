@@ -39,6 +39,7 @@ pub mod monitor;
 pub mod page;
 pub mod pieces;
 pub mod probe;
+mod quota;
 pub mod rates;
 mod recorder;
 pub mod records;
@@ -49,6 +50,7 @@ pub mod sockets;
 pub mod statsd;
 mod storage;
 pub mod syslog;
+mod throttle;
 pub mod tls;
 pub mod tokens;
 pub mod typed;
@@ -139,7 +141,7 @@ fn give_up(why: &str) -> ExitCode {
 
 #[expect(clippy::print_stderr, reason = "the terminal must show why there is no agent, and metrics on a signal")]
 fn write_error(text: &str) {
-    eprintln!("{text}");
+    eprintln!("{}", crate::escape::lines(text));
 }
 
 /// The file that `pid_file` names. It holds the process ID while the agent runs.
