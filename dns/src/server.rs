@@ -8,6 +8,8 @@ mod recent;
 mod resolver;
 mod streams;
 
+#[cfg(feature = "malformed")]
+pub use resolver::exchange::relayed;
 #[cfg(test)]
 pub(crate) use streams::TCP_MAX;
 pub use streams::{Admit, Stream};

@@ -153,3 +153,11 @@ impl Source for Whole {
         1000
     }
 }
+
+/// A recursor's response to the query with id 7 for the address of `a.`.
+pub(super) fn recursor(bytes: &[u8]) -> Verdict {
+    let request = Message::from_vec(b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x01\0\x01").expect("a query");
+    let relayed = lictor_dns::server::relayed(bytes, &request).ok_or("no response to the query")?;
+    assert!(bytes.starts_with(&[0, 7]) && relayed.starts_with(&[0, 7]), "the id of the query");
+    Ok(())
+}

@@ -10,14 +10,18 @@
 //!
 //! This module is not part of the program. It opens no sockets or files, and reads no clock.
 
+mod access;
+mod cache;
 pub(crate) mod catalog;
 mod dns;
 pub(crate) mod property;
 mod rpc;
+mod text;
 
 pub use property::{Seeds, Verdict};
 
 use crate::consensus::{self, paxos};
+use crate::runtime::probe;
 use crate::{cli, config, gossip, http, local, time};
 
 /// A decoder with its property.
@@ -58,6 +62,10 @@ const fn by_hand() -> Seeds {
 
 /// Every decoder.
 pub static DECODERS: &[Decoder] = &[
+    decoder("acl_auth_method", access::auth_method, by_hand, 64, 512),
+    decoder("acl_jwt", access::jwt, by_hand, 64, 512),
+    decoder("acl_rules", access::rules, by_hand, 64, 1024),
+    decoder("acl_selector", access::selector, by_hand, 16384, 4096),
     decoder(
         "bootstrap_message",
         consensus::malformed::bootstrap_message,
@@ -68,25 +76,32 @@ pub static DECODERS: &[Decoder] = &[
     decoder("bootstrap_promise", consensus::malformed::promise, consensus::malformed::promises, 64, 64),
     decoder("catalog_entry", catalog::entry, catalog::entries, 256, 256),
     decoder("catalog_snapshot", catalog::snapshot, catalog::snapshots, 1024, 256),
+    decoder("certificate", access::certificate, by_hand, 64, 256),
     decoder("cli_answer", cli::malformed::answer, by_hand, 11264, 512),
     decoder("cli_arguments", cli::malformed::arguments, by_hand, 4096, 256),
+    decoder("client_cache", cache::file, cache::files, 1024, 1024),
     decoder("config_file", config::malformed::file, by_hand, 8192, 1024),
     decoder("config_hcl", config::malformed::hcl, by_hand, 64, 512),
     decoder("config_json", config::malformed::json, by_hand, 64, 1024),
     decoder("dns_catalog", dns::catalog, by_hand, 4096, 1024),
     decoder("dns_message", dns::message, dns::messages, 256, 256),
+    decoder("dns_recursor", dns::recursor, by_hand, 256, 1024),
+    decoder("docker_output", probe::malformed::docker_output, by_hand, 64, 64),
     decoder("duration", time::malformed::duration, by_hand, 16, 64),
     decoder("gossip_answer", gossip::malformed::answer, gossip::malformed::answers, 512, 256),
     decoder("gossip_envelope", gossip::malformed::envelope, gossip::malformed::envelopes, 64, 64),
     decoder("gossip_packet", gossip::malformed::packet, gossip::malformed::packets, 512, 256),
     decoder("gossip_request", gossip::malformed::request, gossip::malformed::requests, 512, 256),
+    decoder("grpc_health", probe::malformed::grpc_health, by_hand, 16, 1),
     decoder("http_call", http::malformed::call, by_hand, 512, 512),
     decoder("http_json", http::malformed::json, by_hand, 64, 1024),
+    decoder("http_request_line", text::request_line, by_hand, 16, 64),
     decoder("http_transaction", http::malformed::transaction, by_hand, 1024, 1024),
     decoder("kv_import", cli::malformed::import, by_hand, 64, 256),
     decoder("local_record", local::malformed::record, local::malformed::records, 128, 256),
     decoder("lock_sequencer", catalog::sequencer, by_hand, 16, 64),
     decoder("log_row", consensus::malformed::log_row, consensus::malformed::log_rows, 4096, 64),
+    decoder("log_text", text::logged, by_hand, 16, 256),
     decoder("paxos_envelope", paxos::malformed::envelope, paxos::malformed::envelopes, 1024, 512),
     decoder("paxos_record", paxos::malformed::record, paxos::malformed::records, 512, 512),
     decoder("query_template", catalog::template, by_hand, 4096, 4096),

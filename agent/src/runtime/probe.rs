@@ -7,6 +7,8 @@ mod certificates;
 mod docker;
 mod http;
 mod http2;
+#[cfg(feature = "malformed")]
+pub(crate) mod malformed;
 mod proxy;
 mod script;
 mod stream;

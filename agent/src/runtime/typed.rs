@@ -37,7 +37,7 @@ impl<S> AsTyped<S> {
 }
 
 /// The same bytes with their first line escaped; `None` when there is nothing to escape.
-fn escaped(bytes: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn escaped(bytes: &[u8]) -> Option<Vec<u8>> {
     let end = bytes.iter().position(|&byte| byte == b'\n')?;
     let (line, rest) = bytes.split_at(end);
     let foreign = |byte: &u8| matches!(byte, b'"' | b'<' | b'>');

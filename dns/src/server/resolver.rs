@@ -1,6 +1,6 @@
 //! Asks recursors, and keeps what they say for its time, and longer while none of them answers (RFC 8767).
 
-mod exchange;
+pub(super) mod exchange;
 
 use super::rng;
 use crate::message::Transport;

@@ -4,7 +4,7 @@ use super::failed;
 use crate::checks::{Captured, Outcome, Tail};
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::{Bytes, Incoming};
+use hyper::body::{Body, Bytes, Incoming};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use std::error::Error;
@@ -76,7 +76,10 @@ async fn answer(response: Response<Incoming>) -> Result<Value, Failed> {
 }
 
 /// The end of an output, without the headers of its parts.
-async fn read(mut body: Incoming, output_max: usize) -> Result<Captured, Failed> {
+pub(super) async fn read(
+    mut body: impl Body<Data = Bytes, Error = hyper::Error> + Unpin,
+    output_max: usize,
+) -> Result<Captured, Failed> {
     let (mut output, mut header, mut left) = (Tail::new(output_max), Vec::with_capacity(HEADER), 0);
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };

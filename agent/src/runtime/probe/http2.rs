@@ -133,7 +133,7 @@ async fn read(mut body: RecvStream) -> Result<(Vec<u8>, HeaderMap), h2::Error> {
 }
 
 /// What a reply says: its status is in the trailers, or, without a message, in the headers.
-fn judged(headers: &HeaderMap, message: &[u8], trailers: &HeaderMap) -> Outcome {
+pub(super) fn judged(headers: &HeaderMap, message: &[u8], trailers: &HeaderMap) -> Outcome {
     let text = |name: &str| {
         let value = trailers.get(name).or_else(|| headers.get(name))?;
         Some(String::from_utf8_lossy(value.as_bytes()).into_owned())

@@ -54,6 +54,11 @@ async fn tcp(server: SocketAddr, request: &Message, limit: Duration) -> Option<M
 
 /// Decodes the response to this request.
 fn decode(bytes: &mut [u8], request: &Message) -> Option<Message> {
+    // hickory reserves memory by the four counts in the header. No entry is shorter than five bytes.
+    let counts = bytes.get(4..12)?.chunks_exact(2).map(|count| usize::from(u16::from_be_bytes([count[0], count[1]])));
+    if counts.sum::<usize>() * 5 > bytes.len() {
+        return None;
+    }
     // A record may have no data (RFC 3597), but hickory accepts that only in an UPDATE, which has the same layout.
     let flags = bytes.get_mut(2).filter(|flags| **flags & OPCODE_MASK == 0)?;
     *flags |= u8::from(OpCode::Update) << OPCODE_MASK.trailing_zeros();
@@ -63,6 +68,15 @@ fn decode(bytes: &mut [u8], request: &Message) -> Option<Message> {
         && response.metadata.id == request.metadata.id
         && response.queries.iter().all(|query| request.queries.contains(query));
     matches.then_some(response)
+}
+
+/// A recursor's response, decoded and encoded again for a client.
+#[cfg(feature = "malformed")]
+#[must_use]
+pub fn relayed(response: &[u8], request: &Message) -> Option<Vec<u8>> {
+    let mut encoded = Vec::new();
+    crate::wire::write(&decode(&mut response.to_vec(), request)?, true, &mut encoded);
+    Some(encoded)
 }
 
 #[cfg(test)]

@@ -1,0 +1,57 @@
+//! Decoders of credentials, rules and selectors.
+
+use super::Verdict;
+use crate::acl::jwt::{Signer, Trust};
+use crate::acl::rules;
+use crate::ca::{agents, authority};
+use crate::call::filter::{Filter, shape};
+use serde_json::{Value, json};
+use std::sync::LazyLock;
+
+const NOW: u64 = 1_800_000_000;
+
+static ISSUER: LazyLock<(Signer, Trust)> = LazyLock::new(|| {
+    let signer = Signer::new().expect("randomness");
+    let config = json!({"JWTValidationPubKeys": [signer.public_pem()], "ClaimMappings": {"/a/0": "a"},
+        "ListClaimMappings": {"groups": "groups"}});
+    (signer, Trust::read(&config).expect("a valid key"))
+});
+
+/// The rules of a policy.
+pub(super) fn rules(bytes: &[u8]) -> Verdict {
+    let rules = rules::parse(&String::from_utf8_lossy(bytes)).map_err(|error| error.to_string())?;
+    assert!(rules.iter().all(|rule| rule.resource.has_names() || (rule.name.is_empty() && !rule.prefix)));
+    Ok(())
+}
+
+/// A token, which must be refused; then the same bytes as the claims of a token with a valid signature.
+pub(super) fn jwt(bytes: &[u8]) -> Verdict {
+    let (signer, trust) = &*ISSUER;
+    assert!(trust.claims(&String::from_utf8_lossy(bytes), NOW).is_err(), "a forged token");
+    let claims: Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+    trust.claims(&signer.sign(&claims).expect("randomness"), NOW).map_err(|error| error.to_string())?;
+    assert!(["iat", "nbf", "exp"].iter().filter_map(|name| claims.get(name)).all(Value::is_number));
+    Ok(())
+}
+
+/// The configuration of an auth method, with its public keys.
+pub(super) fn auth_method(bytes: &[u8]) -> Verdict {
+    let config: Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+    let trust = Trust::read(&config).map_err(|error| error.to_string())?;
+    let token = ISSUER.0.sign(&json!({"iat": NOW})).expect("randomness");
+    assert!(trust.claims(&token, NOW).is_err(), "a token of another issuer");
+    Ok(())
+}
+
+/// The selector of a binding rule, in the language of filters.
+pub(super) fn selector(bytes: &[u8]) -> Verdict {
+    let filter = Filter::compile(&String::from_utf8_lossy(bytes), shape::LOGIN).map_err(|error| error.to_string())?;
+    let _ = filter.keeps(&json!({"value": {"a": "web"}, "list": {"groups": ["dev"]}}));
+    Ok(())
+}
+
+/// A peer's certificate in DER.
+pub(super) fn certificate(bytes: &[u8]) -> Verdict {
+    let _ = authority::holder(bytes);
+    agents::validity(bytes).map(drop).ok_or_else(|| "no certificate".to_owned())
+}

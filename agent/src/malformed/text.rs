@@ -1,0 +1,22 @@
+//! Untrusted text that is rewritten on its way.
+
+use super::Verdict;
+use crate::runtime::typed;
+use crate::{escape, redact};
+
+/// Text for a log or terminal. It counts as accepted if it needs no change.
+pub(super) fn logged(bytes: &[u8]) -> Verdict {
+    let text = String::from_utf8_lossy(bytes);
+    let lines = [redact::url, redact::urls, redact::join_entry].map(|redact| escape::line(&redact(&text)));
+    assert!(lines.iter().flat_map(|line| line.chars()).all(|c| c == '\t' || !c.is_control()));
+    if lines.iter().all(|line| *line == text) { Ok(()) } else { Err("rewritten".to_owned()) }
+}
+
+/// The first bytes of an HTTP connection. Only the request line may change.
+pub(super) fn request_line(bytes: &[u8]) -> Verdict {
+    let escaped = typed::escaped(bytes).ok_or("nothing to escape")?;
+    let rest = |bytes: &[u8]| bytes.splitn(2, |byte| *byte == b'\n').nth(1).map(<[u8]>::to_vec);
+    assert_eq!(rest(&escaped), rest(bytes));
+    assert_eq!(typed::escaped(&escaped), None);
+    Ok(())
+}

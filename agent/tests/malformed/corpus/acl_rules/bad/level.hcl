@@ -1,0 +1,1 @@
+node "a" { policy = "list" }

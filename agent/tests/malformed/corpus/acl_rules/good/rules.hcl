@@ -1,0 +1,2 @@
+service_prefix "a" { policy = "read" intentions = "write" }
+operator = "read"
