@@ -1,6 +1,7 @@
 //! The audit log.
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Cluster, ask, until};
+use serde_json::json;
 
 #[tokio::test]
 async fn each_request_is_a_line_without_secrets() {
@@ -20,10 +21,26 @@ async fn each_request_is_a_line_without_secrets() {
     };
     until("the token", async || (put("mine", SECRET).await == 200).then_some(())).await;
     assert_eq!((put("theirs", "").await, put("theirs", "unknown").await), (403, 403));
+    let key = lictor_agent::acl::jwt::Signer::new().unwrap().public_pem();
+    let method = json!({"Name": "ci", "Type": "jwt", "Config": {"JWTValidationPubKeys": [key]}});
+    let cases = [
+        (SECRET, "PUT", "/v1/acl/auth-method", method, 200, true),
+        ("", "POST", "/v1/acl/login", json!({"AuthMethod": "ci", "BearerToken": "a.b.c"}), 500, false),
+        ("", "PUT", "/v1/txn", json!([{"KV": {"Verb": "delete", "Key": "a"}}]), 409, false),
+        ("unknown", "PUT", "/v1/event/fire/a", json!(1), 500, false),
+        (SECRET, "PUT", "/v1/snapshot", json!("no archive"), 500, true),
+    ];
+    for (token, method, path, body, status, _) in &cases {
+        assert_eq!(ask(&cluster, &agent, token, method, path, body).await.0, *status, "{path}");
+    }
     let files = std::fs::read_dir(&cluster.dir).expect("the test's folder").flatten().map(|entry| entry.path());
     let file = files.into_iter().find(|path| path.display().to_string().contains("audit-")).expect("an audit log");
     let text = std::fs::read_to_string(file).expect("a text");
     let lines: Vec<serde_json::Value> = text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    for (_, _, path, _, status, allowed) in cases {
+        let line = lines.iter().find(|line| line["path"] == path).expect("a line");
+        assert!(line["status"] == status && line["allowed"] == allowed, "{line}");
+    }
     let of = |path: &str, allowed: bool| {
         let fits = |line: &&serde_json::Value| line["path"] == path && line["allowed"] == allowed;
         lines.iter().filter(fits).map(|line| line["client"].as_str().expect("a client").to_owned()).collect::<Vec<_>>()

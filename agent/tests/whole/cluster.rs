@@ -218,6 +218,13 @@ impl Agent {
         kill(Pid::from_raw(i32::try_from(pid).unwrap()), signal).expect("a child of ours");
     }
 
+    /// From now on, an allocation beyond this many bytes aborts the agent.
+    #[cfg(target_os = "linux")]
+    pub fn limit_memory(&self, bytes: u64) {
+        let pid = i32::try_from(self.child.as_ref().expect("it runs").id()).unwrap();
+        rlimit::prlimit(pid, rlimit::Resource::DATA, Some((bytes, bytes)), None).expect("a child of ours");
+    }
+
     /// Waits until the agent stops by itself.
     pub async fn ended(&mut self) -> ExitStatus {
         let child = self.child.as_mut().expect("it runs");

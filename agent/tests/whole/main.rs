@@ -15,6 +15,8 @@ mod cluster;
 mod connect;
 mod consensus;
 mod coordinates;
+#[cfg(target_os = "linux")]
+mod cost;
 mod dashboard;
 mod debug;
 mod dev;
@@ -23,6 +25,7 @@ mod discovery;
 mod endpoint;
 mod enrolment;
 mod events;
+mod exposure;
 mod faces;
 mod faults;
 mod host;
