@@ -21,6 +21,7 @@ pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries
     loop {
         let problem = match host.act(Act::JoinConfigured(names.to_vec()), host.now() + ATTEMPT_TIMEOUT).await {
             Answer::Joined(Ok(count)) => {
+                let names: Vec<String> = names.iter().map(|name| crate::redact::join_entry(name)).collect();
                 tracing::info!("joined the cluster through {count} of {names:?}");
                 return Ok(());
             }

@@ -116,6 +116,7 @@ fn invalid(cause: impl std::fmt::Display) -> Reply {
 
 /// Reads and validates a definition without its id. The store checks whether it fits the rest of the catalog.
 fn definition(object: &Object<'_>) -> Result<PreparedQuery, Reply> {
+    super::expansion::template(object)?;
     let read = || Ok::<_, BadField>((object.string("Name")?, object.string("Session")?, object.string("Token")?));
     let (name, session, token) = read().map_err(undecodable)?;
     let (kind, template) = template(object).map_err(undecodable)?;

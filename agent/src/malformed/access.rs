@@ -52,6 +52,6 @@ pub(super) fn selector(bytes: &[u8]) -> Verdict {
 
 /// A peer's certificate in DER.
 pub(super) fn certificate(bytes: &[u8]) -> Verdict {
-    let _ = authority::holder(bytes);
+    let _ = (authority::holder(bytes), crate::ca::identity::expiry(bytes));
     agents::validity(bytes).map(drop).ok_or_else(|| "no certificate".to_owned())
 }

@@ -28,11 +28,16 @@ where
     B: Body<Data = Bytes>,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    match http_body_util::Limited::new(body, max).collect().await {
-        Ok(collected) => Ok(collected.to_bytes()),
-        Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(BadBody::TooLong),
-        Err(_) => Err(BadBody::Broken),
+    // Copied as it arrives: a list of tiny frames would take many times their size.
+    let (mut body, mut bytes) = (std::pin::pin!(body), Vec::new());
+    while let Some(frame) = body.frame().await {
+        let Ok(data) = frame.or(Err(BadBody::Broken))?.into_data() else { continue };
+        if data.len() > max - bytes.len() {
+            return Err(BadBody::TooLong);
+        }
+        bytes.extend_from_slice(&data);
     }
+    Ok(bytes.into_boxed_slice().into())
 }
 
 /// Reads length-prefixed frames from a body that arrives in pieces.

@@ -12,6 +12,7 @@ use crate::runtime::limits;
 use crate::runtime::mailbox::Lane;
 use crate::runtime::meter::Event as Figure;
 use crate::runtime::pieces::Pieces;
+use crate::runtime::throttle::throttled;
 use crate::runtime::tls::Tls;
 use crate::runtime::tls::session::CHECK_INTERVAL;
 use crate::unserved::Unserved;
@@ -189,7 +190,7 @@ async fn answer(request: Request<Incoming>, connection: &Connection) -> Result<A
         }
         Endpoint::Hello => {
             let greeted = caller.greet(&dispatcher.client.hello(), connection.message(body, MESSAGE_MAX).await?);
-            greeted.inspect_err(|refusal| tracing::warn!("refused an RPC connection: {refusal}"))?;
+            greeted.inspect_err(|refusal| throttled!(warn, "refused an RPC connection: {refusal}"))?;
             reply(StatusCode::OK, Paths::of_this_release())
         }
         Endpoint::Unary(request) => reply(StatusCode::OK, connection.unary(request, body).await?),
@@ -284,7 +285,7 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Resu
     let mut restore = Restore::new();
     while let Some(chunk) = frames.rest().await? {
         if let Err(damaged) = restore.feed(&chunk) {
-            tracing::warn!("a state sent by a peer is damaged: {damaged}");
+            throttled!(warn, "a state sent by a peer is damaged: {damaged}");
             return Err(BadBody::Broken);
         }
     }

@@ -13,6 +13,7 @@ pub use files::TlsError;
 use super::{clock, linger};
 use crate::config::TlsConfig;
 use crate::forward::port::Peer;
+use crate::runtime::throttle::throttled;
 use arc_swap::ArcSwap;
 use faces::{Faces, Parts, ToServers};
 use files::Own;
@@ -146,7 +147,7 @@ impl Tls {
     ) -> Option<(TlsStream<TcpStream>, Session)> {
         let (faces, peer) = (self.faces.load_full(), stream.peer_addr().ok()?);
         let begun = begin(faces.https.as_ref()?, stream, within).await;
-        let stream = begun.inspect_err(|error| tracing::debug!("no TLS with {peer}: {error}")).ok()?;
+        let stream = begun.inspect_err(|error| throttled!(debug, "no TLS with {peer}: {error}")).ok()?;
         let session = Session::new(Port::Https, faces, Some(stream.get_ref().1));
         (!session.remaining().is_zero()).then_some((stream, session))
     }
@@ -187,11 +188,11 @@ impl Tls {
         }
         let peer = stream.peer_addr().ok()?;
         let Some(acceptor) = faces.rpc.clone() else {
-            tracing::warn!("{peer} speaks TLS, and this server has no certificate: set tls.internal_rpc.cert_file");
+            throttled!(warn, "{peer} speaks TLS, and this server has no certificate: set tls.internal_rpc.cert_file");
             return None;
         };
         let begun = begin(&acceptor, stream, within).await;
-        let stream = begun.inspect_err(|error| tracing::warn!("no TLS with the agent at {peer}: {error}")).ok()?;
+        let stream = begun.inspect_err(|error| throttled!(warn, "no TLS with the agent at {peer}: {error}")).ok()?;
         let session = Session::new(Port::Rpc, faces, Some(stream.get_ref().1));
         // A resumed handshake does not verify the certificate again.
         (!session.remaining().is_zero()).then_some((Box::new(stream), session))
