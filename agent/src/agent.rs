@@ -16,6 +16,7 @@ use crate::metrics::Counts;
 use crate::order::CannotRecover;
 use crate::server::role::Role;
 use crate::server::tags::{Own, OwnServer};
+use crate::server::trust::GossipTrust;
 use crate::time::Instant;
 use crate::unserved::Unserved;
 use crate::view::LocalView;
@@ -23,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// Maximum time between two turns of the agent, even when it has no deadline.
 pub(crate) const TURN_INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -61,6 +63,8 @@ pub struct Agent {
     /// Sent after the view they refer to is published.
     answers: Vec<Effect>,
     counts: Counts,
+    /// The last member that was logged for using this server's node ID.
+    duplicate: Option<SocketAddr>,
     ending: Option<Ending>,
 }
 
@@ -83,7 +87,10 @@ pub struct Parts {
 impl Agent {
     #[must_use]
     pub fn new(parts: Parts) -> Self {
-        let Parts { facts, gossip, role, owned } = parts;
+        let Parts { facts, gossip, mut role, owned } = parts;
+        if let Some(role) = &mut role {
+            role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
+        }
         let tagged = role.as_ref().map(Role::tags);
         let members = gossip.members().into();
         Self {
@@ -103,6 +110,7 @@ impl Agent {
             heard: Heard::default(),
             answers: Vec::new(),
             counts: Counts::default(),
+            duplicate: None,
             ending: None,
         }
     }
@@ -147,6 +155,17 @@ impl Agent {
             Event::Bootstrap { message } => {
                 if let Some(role) = &mut self.role {
                     role.bootstrap(message, now, effects);
+                }
+            }
+            Event::ServerConfirmed(claim) => {
+                if let Some(role) = &mut self.role {
+                    role.confirm(claim, &self.members, now);
+                }
+            }
+            Event::VerifyIncoming(verify) => {
+                if let Some(role) = &mut self.role {
+                    role.set_trust(GossipTrust::new(&self.facts.config, verify));
+                    role.members(&self.members, now);
                 }
             }
             Event::Stored { batch } => {
@@ -334,12 +353,7 @@ impl Agent {
                 Output::Conflict { name, first, second } => {
                     tracing::warn!("{name:?} is the name of two live members, at {first} and {second}: rename one");
                 }
-                Output::Clone { id, holder, joiner } => {
-                    self.ending = Some(Ending::Fatal(format!(
-                        "node id {id} is alive at {holder} and this agent has it too, at {joiner}: its data directory is a \
-                         copy of a living one; empty it, or stop the other agent"
-                    )));
-                }
+                Output::Clone { id, holder, joiner } => self.duplicate_id(id, holder, joiner),
                 Output::Keys { ticket, listed, told } => {
                     let answer =
                         Answer::Keys { listed, holders: told.into_iter().map(|one| self.holder(one)).collect() };
@@ -361,6 +375,20 @@ impl Agent {
                 self.owned.server_known(now);
             }
             self.servers = servers.into_iter().collect();
+        }
+    }
+
+    /// Another live member has this agent's ID. Anyone with the gossip key can say so, which must not stop a server that
+    /// verifies its peers: they send their messages to one confirmed address.
+    fn duplicate_id(&mut self, id: Uuid, holder: SocketAddr, joiner: SocketAddr) {
+        let problem = format!(
+            "node id {id} is alive at {holder} and this agent has it too, at {joiner}: its data directory is a \
+             copy of a living one; empty it, or stop the other agent"
+        );
+        if self.role.as_ref().is_none_or(Role::trusts_gossip) {
+            self.ending = Some(Ending::Fatal(problem));
+        } else if self.duplicate.replace(holder) != Some(holder) {
+            tracing::error!("{problem}; if you do not know that agent, replace the gossip key");
         }
     }
 
@@ -457,7 +485,11 @@ impl Agent {
 /// What an agent announces in its tags.
 #[must_use]
 pub fn own_tags(facts: &Facts, role: Option<&Role>) -> BTreeMap<String, String> {
-    Own { id: facts.node_id, datacenter: &facts.config.datacenter, server: role.map(Role::tags) }.tags()
+    let mut tags = Own { id: facts.node_id, datacenter: &facts.config.datacenter, server: role.map(Role::tags) }.tags();
+    if facts.config.acl.enabled {
+        tags.insert("acls".to_owned(), "1".to_owned());
+    }
+    tags
 }
 
 /// A word for the event, and its member.

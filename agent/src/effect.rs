@@ -44,6 +44,18 @@ impl Job {
     }
 }
 
+/// What a member's tags say about the server behind an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServerClaim {
+    pub node: Uuid,
+    pub address: SocketAddr,
+    pub engine: EngineId,
+    pub cluster: Option<Uuid>,
+    /// This server's own cluster, if `cluster` is a later generation of it.
+    pub supersedes: Option<Uuid>,
+}
+
 #[derive(Debug)]
 pub enum Effect {
     Packet {
@@ -71,6 +83,8 @@ pub enum Effect {
         address: SocketAddr,
         message: BootstrapMessage,
     },
+    /// Check the claim over the server port with verified TLS. If it holds, it returns as an event.
+    ConfirmServer(ServerClaim),
     /// This server belongs to that cluster from now on; its messages and greetings carry the id.
     Cluster(Uuid),
     Store(Job),

@@ -4,7 +4,7 @@ use crate::call::Act;
 use crate::checks::{Outcome, Run};
 use crate::consensus::bootstrap::Message as BootstrapMessage;
 use crate::consensus::{EngineId, Envelope, News};
-use crate::effect::{Pushed, Ticket};
+use crate::effect::{Pushed, ServerClaim, Ticket};
 use crate::gossip::DialError;
 use crate::local::{Fetched, SyncTicket, Ticket as PersistTicket};
 use crate::owned::Settings;
@@ -51,6 +51,10 @@ pub enum Event {
     Bootstrap {
         message: BootstrapMessage,
     },
+    /// The claim of an `Effect::ConfirmServer` holds.
+    ServerConfirmed(ServerClaim),
+    /// The server port's `verify_incoming` after a reload.
+    VerifyIncoming(bool),
     /// Everything up to this batch is on the disk.
     Stored {
         batch: u64,

@@ -19,6 +19,10 @@ pub struct Member {
 }
 
 impl Member {
+    pub(crate) const fn is_live(&self) -> bool {
+        matches!(self.status, MemberStatus::Alive | MemberStatus::Suspect)
+    }
+
     #[must_use]
     pub fn is_server(&self) -> bool {
         self.tags.get("role").is_some_and(|role| role == "consul")

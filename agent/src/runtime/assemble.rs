@@ -38,6 +38,7 @@ use crate::local::{LocalOptions, SyncOptions};
 use crate::order::Reloaded;
 use crate::owned::{Owned, Settings};
 use crate::rng::Rng;
+use crate::server::reconcile::VERSION_META;
 use crate::server::role::{Role, RoleConfig};
 use crate::tasks::registration;
 use crate::time::Instant;
@@ -330,7 +331,7 @@ fn own_node(config: &Resolved, id: Uuid) -> Node {
     tagged_addresses.extend(config.tagged_addresses.clone());
     let mut meta = config.node_meta.clone();
     meta.insert("consul-network-segment".to_owned(), String::new());
-    meta.insert("consul-version".to_owned(), CONSUL_LEVEL.to_owned());
+    meta.insert(VERSION_META.to_owned(), CONSUL_LEVEL.to_owned());
     Node {
         id: Some(id),
         name: NodeName::from(config.node_name.as_str()),

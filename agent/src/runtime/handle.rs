@@ -2,6 +2,7 @@
 //!
 //! Reading is wait-free. A request is an event with a ticket; its answer comes back through a one-shot channel.
 
+use super::tls::Tls;
 use crate::acl::ANYONE;
 use crate::call::Act;
 use crate::effect::{Answer, Ticket};
@@ -42,6 +43,8 @@ pub struct Handle {
     pub leadership: watch::Sender<u64>,
     /// The key that seals gossip.
     pub gossip_key: ArcSwapOption<Key>,
+    /// The TLS configuration with which members are confirmed as servers.
+    pub(super) probe_tls: ArcSwapOption<Tls>,
     /// Rises with every applied index, for reads that wait for their read index.
     pub applied: watch::Sender<u64>,
     tickets: AtomicU64,
@@ -60,6 +63,7 @@ impl Handle {
     pub fn new(facts: Arc<Facts>, local: Arc<LocalView>) -> Self {
         Self {
             telemetry: ArcSwap::from_pointee(facts.config.telemetry.clone()),
+            probe_tls: ArcSwapOption::empty(),
             gossip_key: ArcSwapOption::new(facts.config.encrypt.clone().map(Arc::new)),
             facts,
             mailbox: Mailbox::default(),

@@ -5,6 +5,7 @@ pub mod acl;
 pub mod assemble;
 pub mod audit;
 pub mod banner;
+mod claims;
 pub mod clients;
 pub mod clock;
 pub mod connect;

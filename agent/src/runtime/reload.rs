@@ -5,10 +5,12 @@ use super::dispatch::Dispatcher;
 use super::dns::{self, Staleness};
 use super::http::Connections;
 use super::log::SetLevel;
+use super::mailbox::Lane;
 use super::tls::Tls;
-use super::{assemble, manager};
+use super::{assemble, claims, manager};
 use crate::config::Resolved;
 use crate::effect::Answer;
+use crate::event::Event;
 use crate::metrics::Telemetry;
 use crate::order::Reloaded;
 use arc_swap::ArcSwap;
@@ -55,6 +57,7 @@ impl Live {
         log_level: SetLevel,
         tls: Arc<Tls>,
     ) -> Result<Self, String> {
+        claims::configure(&dispatcher.handle, &config.tls, &tls).map_err(|error| error.to_string())?;
         Ok(Self {
             dispatcher: Arc::clone(dispatcher),
             dns: Arc::new(ArcSwap::from_pointee(dns::settings(&config.dns_config, config)?)),
@@ -95,6 +98,9 @@ impl Live {
         let facts = &handle.facts;
         let owned = assemble::owned_settings(config, facts.node_id);
         self.tls.reload(&config.tls).map_err(|error| error.to_string())?;
+        claims::configure(handle, &config.tls, &self.tls).map_err(|error| error.to_string())?;
+        let sent = handle.mailbox.push(Lane::Consensus, Event::VerifyIncoming(config.tls.rpc.verify_incoming));
+        sent.map_err(|_full| "the agent is too busy to take the TLS settings: try again".to_owned())?;
         // The domains are part of every name in use; like the node's name they stay until the next start.
         let old = self.dns.load();
         let (domain, alt_domain, node) = (old.domain.clone(), old.alt_domain.clone(), old.node.clone());

@@ -1,6 +1,7 @@
 //! Carries out effects, in order. Nothing here decides anything, and nothing blocks but writing the keys of gossip. Its
 //! thread must be inside a tokio runtime, on which the tasks are spawned.
 
+use super::claims;
 use super::dispatch::Dispatcher;
 use super::files::Files;
 use super::gossip::{self, Answers};
@@ -13,7 +14,8 @@ use super::probe::Prober;
 use super::rpc::client::Client;
 use crate::checks::Probe;
 use crate::consensus::News;
-use crate::effect::{Effect, Ending, Job};
+use crate::consensus::bootstrap::Message as BootstrapMessage;
+use crate::effect::{Effect, Ending, Job, ServerClaim};
 use crate::event::Event;
 use crate::forward::{self, By};
 use crate::gossip::{Key, MemberStatus};
@@ -63,14 +65,8 @@ impl World {
                     None => client.envelope(&handle, to, address, envelope),
                 }
             }
-            Effect::Bootstrap { address, message } => {
-                let client = Arc::clone(&self.client);
-                tokio::spawn(async move {
-                    if let Err(failed) = client.bootstrap(address, &message).await {
-                        tracing::debug!("a bootstrap message to {address} was lost: {failed:?}");
-                    }
-                });
-            }
+            Effect::Bootstrap { address, message } => self.bootstrap(address, message),
+            Effect::ConfirmServer(claim) => self.confirm_server(claim),
             Effect::Cluster(cluster) => self.client.introduce(|hello| hello.cluster = Some(cluster)),
             Effect::Store(job) => {
                 if let Some(disk) = &self.disk {
@@ -113,6 +109,19 @@ impl World {
             Effect::Told { after } => self.handle.meter.took(Figure::ToCatalog, after),
             Effect::Exit(ending) => drop(self.endings.send(ending)),
         }
+    }
+
+    fn bootstrap(&self, address: SocketAddr, message: BootstrapMessage) {
+        let client = Arc::clone(&self.client);
+        tokio::spawn(async move {
+            if let Err(failed) = client.bootstrap(address, &message).await {
+                tracing::debug!("a bootstrap message to {address} was lost: {failed:?}");
+            }
+        });
+    }
+
+    fn confirm_server(&self, claim: ServerClaim) {
+        tokio::spawn(claims::confirm(claim, Arc::clone(&self.client), Arc::clone(&self.handle)));
     }
 
     /// The hub first: a client that has seen the new view must find the hub at least as new.

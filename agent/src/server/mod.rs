@@ -4,6 +4,7 @@
 //! [`reconcile`], [`reports`] and [`voters`] only compute what should be written, given the members and the store; [`role`]
 //! writes it.
 
+mod claims;
 mod disk;
 pub mod health;
 pub mod lineage;
@@ -14,6 +15,7 @@ pub mod replica;
 pub mod reports;
 pub mod role;
 pub mod tags;
+pub(crate) mod trust;
 pub mod voters;
 
 #[cfg(test)]

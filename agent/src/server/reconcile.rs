@@ -1,18 +1,23 @@
 //! Writes the members of gossip into the catalog, as Consul does: a living one has its node and a passing `serfHealth`,
-//! a failed one a critical `serfHealth`, one that left has no node. Nodes that were registered by hand (no
-//! `serfHealth`) are never touched.
+//! a failed one a critical `serfHealth`, one that left has no node.
+//!
+//! Without [`GossipTrust::Full`], a member speaks only for the agent's node that has its ID, name and address. Those
+//! change by the agent's own registration, which needs a certificate and a token. Nodes that were registered by hand are
+//! then never touched.
 //!
 //! Unlike Consul, a node that gossip does not know is not removed at once: after all servers were restarted together,
 //! gossip knows no members yet. The node turns critical after a grace period, and is removed when a failed member would
 //! be reaped.
 
 use super::tags::ServerTags;
+use super::trust::GossipTrust;
 use crate::gossip::{Member, MemberStatus};
 use crate::time::Instant;
 use lictor_catalog::model::{CheckId, NodeName, SERF_HEALTH, Weights, folded};
 use lictor_catalog::{Check, Command, Deregister, Node, Register, Service, Status, Store, Txn, TxnOp, TxnPut};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -22,10 +27,20 @@ const GONE: &str = "Agent not live or unreachable";
 const UNKNOWN_GRACE: Duration = Duration::from_secs(60);
 /// Maximum number of members in one slice; each needs one write at most.
 const SLICE: usize = 256;
+/// Maximum number of removed nodes whose addresses are remembered.
+const REMOVED_MAX: usize = 16_384;
+/// The key of node metadata that every agent registers.
+pub(crate) const VERSION_META: &str = "consul-version";
+const SERVERS_SERVICE: &str = "consul";
 
 /// What this leader has noticed, and since when. Not replicated: a new leader begins anew.
 #[derive(Debug, Default)]
 pub struct Reconciler {
+    pub(super) trust: GossipTrust,
+    /// The last pass found a live member that has yet to register its node.
+    pub(super) awaits_registration: bool,
+    /// Addresses of the nodes that gossip has removed, by folded name: gossip may not create them elsewhere.
+    removed: BTreeMap<Arc<str>, String>,
     unknown_since: BTreeMap<NodeName, Instant>,
     due: Option<Instant>,
     /// Position of the next member to look at.
@@ -45,17 +60,25 @@ impl Reconciler {
         me: Uuid,
         reap_after: Duration,
     ) -> Vec<Command> {
-        let gone = members.iter().filter(|member| !lives(member));
-        let mut commands: Vec<Command> = gone.filter_map(|member| gone_wish(member, store, me)).collect();
+        self.awaits_registration &= !self.is_finished();
+        let gone = members.iter().filter(|member| !member.is_live());
+        let mut commands: Vec<Command> = gone.filter_map(|member| self.gone_wish(member, store, me)).collect();
         let living = LazyCell::new(|| -> BTreeSet<Uuid> {
-            members.iter().filter(|member| lives(member)).map(|member| member.id).collect()
+            members.iter().filter(|member| member.is_live()).map(|member| member.id).collect()
         });
         let left = self.left.unwrap_or(usize::MAX).min(members.len());
         let from = if self.next < members.len() { self.next } else { 0 };
         let slice = members.get(from..).unwrap_or_default();
         let slice = slice.get(..SLICE.min(left)).unwrap_or(slice);
-        let alive = slice.iter().filter(|member| lives(member));
-        commands.extend(alive.filter_map(|member| alive_wish(member, store, |id| living.contains(&id))));
+        let alive = slice.iter().filter(|member| member.is_live());
+        let living = |id| living.contains(&id);
+        for member in alive {
+            commands.extend(if self.trust == GossipTrust::Full || member.id == me {
+                alive_wish(member, store, living)
+            } else {
+                self.untrusted_wish(member, store, living)
+            });
+        }
         self.next = from + slice.len();
         self.left = Some(left - slice.len()).filter(|left| *left > 0);
         if self.is_finished() {
@@ -63,6 +86,64 @@ impl Reconciler {
             self.look_for_strangers(now, members, store, reap_after, &mut commands);
         }
         commands
+    }
+
+    /// Begins a new term as the leader.
+    pub(super) fn restart(&mut self) {
+        *self = Self { trust: self.trust, removed: std::mem::take(&mut self.removed), ..Self::default() };
+    }
+
+    /// The write for a member that is dead or left. Its row is found by its id, since it may have been renamed after the
+    /// row was written.
+    fn gone_wish(&mut self, member: &Member, store: &Store, me: Uuid) -> Option<Command> {
+        let trusted = self.trust == GossipTrust::Full;
+        let node = store.node_by_id(member.id).filter(|node| trusted || is_agent(store, node))?;
+        match member.status {
+            MemberStatus::Left if member.id == me => None,
+            MemberStatus::Left if trusted || is_at(node, member) => Some(self.remove(node)),
+            _ => failure_write(store, &node.name),
+        }
+    }
+
+    /// The write for a live member that may have nothing but the gossip key.
+    fn untrusted_wish(&mut self, member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> Option<Command> {
+        let (by_name, by_id) = (store.node(&member.name), store.node_by_id(member.id));
+        let was_server = store.service(&member.name, SERVERS_SERVICE).is_some();
+        let is_renamed = by_id.is_some_and(|node| folded(&node.name) != folded(&member.name));
+        let is_registered = !is_renamed && by_id.is_some_and(|node| is_at(node, member) && is_agent(store, node));
+        if is_registered && was_server && !member.is_server() && !member.tags.is_empty() {
+            return Some(Command::Deregister(Deregister::Service(member.name.clone(), SERVERS_SERVICE.into())));
+        }
+        // Only confirmed servers have their tags here.
+        let is_new = by_name.is_none() && by_id.is_none() && (member.is_server() || self.may_create(member));
+        let replaces_server = self.trust == GossipTrust::NewNodes && member.is_server() && was_server && !is_renamed;
+        if is_registered || is_new || replaces_server {
+            return alive_wish(member, store, living);
+        }
+        self.awaits_registration = true;
+        let former = by_id.filter(|node| is_renamed && is_agent(store, node));
+        if let Some(node) = former.filter(|node| is_at(node, member)) {
+            // As if it had left: the agent's token may not cover its former name.
+            return Some(self.remove(node));
+        }
+        // The catalog refuses the agent's registration while a passing node has its name or ID.
+        let predecessor = by_name.filter(|node| is_agent(store, node) && node.id.is_some_and(|id| !living(id)));
+        former.into_iter().chain(predecessor).find_map(|node| failure_write(store, &node.name))
+    }
+
+    fn may_create(&self, member: &Member) -> bool {
+        let former = self.removed.get(&member.name.folded());
+        self.trust == GossipTrust::NewNodes && former.is_none_or(|address| address.parse() == Ok(member.address.ip()))
+    }
+
+    fn remove(&mut self, node: &Node) -> Command {
+        if self.trust == GossipTrust::NewNodes {
+            if self.removed.len() >= REMOVED_MAX {
+                self.removed.pop_first();
+            }
+            self.removed.insert(node.name.folded(), node.address.clone());
+        }
+        Command::Deregister(Deregister::Node(node.name.clone()))
     }
 
     /// To be called when the list of members has changed, or when not all writes were proposed: a pass that is under
@@ -86,10 +167,11 @@ impl Reconciler {
         reap_after: Duration,
         commands: &mut Vec<Command>,
     ) {
-        let ids: BTreeSet<Uuid> = members.iter().map(|member| member.id).collect();
+        let trusted = self.trust == GossipTrust::Full;
+        let ids: BTreeMap<Uuid, &Member> = members.iter().map(|member| (member.id, member)).collect();
         let names: BTreeSet<_> = members.iter().map(|member| folded(&member.name)).collect();
         let is_known = |node: &Node| match node.id {
-            Some(id) => ids.contains(&id),
+            Some(id) => ids.get(&id).is_some_and(|member| trusted || is_at(node, member)),
             None => names.contains(&folded(&node.name)),
         };
         let mut unknown_since = BTreeMap::new();
@@ -101,7 +183,7 @@ impl Reconciler {
             let next = if health == Status::Critical { reap_after } else { UNKNOWN_GRACE.min(reap_after) };
             self.due = self.due.into_iter().chain([since + next]).min();
             if now.since(since) >= reap_after {
-                commands.push(Command::Deregister(Deregister::Node(node.name.clone())));
+                commands.push(self.remove(node));
             } else if now.since(since) >= UNKNOWN_GRACE && health != Status::Critical {
                 commands.push(health_write(&node.name, Status::Critical));
             }
@@ -116,25 +198,22 @@ impl Reconciler {
     }
 }
 
-const fn lives(member: &Member) -> bool {
-    matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect)
+/// Whether an agent or the leader wrote this node, rather than a client of the catalog API.
+fn is_agent(store: &Store, node: &Node) -> bool {
+    node.meta.contains_key(VERSION_META) || serf_health(store, &node.name).is_some()
+}
+
+fn is_at(node: &Node, member: &Member) -> bool {
+    node.address.parse() == Ok(member.address.ip())
 }
 
 fn serf_health(store: &Store, node: &NodeName) -> Option<Status> {
     store.check(node, SERF_HEALTH).map(|check| check.status)
 }
 
-/// The write for a member that is dead or left. Its row is found by its id, since it may have been renamed after the
-/// row was written.
-fn gone_wish(member: &Member, store: &Store, me: Uuid) -> Option<Command> {
-    let name = &store.node_by_id(member.id)?.name;
-    match member.status {
-        MemberStatus::Dead if serf_health(store, name) != Some(Status::Critical) => {
-            Some(health_write(name, Status::Critical))
-        }
-        MemberStatus::Left if member.id != me => Some(Command::Deregister(Deregister::Node(name.clone()))),
-        _ => None,
-    }
+/// Turns an agent's node critical, unless it is already.
+fn failure_write(store: &Store, node: &NodeName) -> Option<Command> {
+    (serf_health(store, node) != Some(Status::Critical)).then(|| health_write(node, Status::Critical))
 }
 
 /// As a transaction, which does not bring back a node that was deregistered meanwhile.
@@ -219,8 +298,8 @@ fn consul_service(member: &Member) -> Option<Service> {
     ];
     Some(Service {
         node: member.name.clone(),
-        id: "consul".into(),
-        name: "consul".into(),
+        id: SERVERS_SERVICE.into(),
+        name: SERVERS_SERVICE.into(),
         port: tags.rpc.port(),
         weights: Weights::default(),
         meta: meta.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),

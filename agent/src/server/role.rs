@@ -3,11 +3,13 @@
 //!
 //! No socket, disk or clock: messages, membership changes and time come in, effects go out.
 
+mod membership;
 pub mod operate;
 pub mod recovery;
 mod sessions;
 mod strangers;
 
+use super::claims::Claims;
 use super::reconcile::Reconciler;
 use super::replica::{Diverging, Peer, Replica};
 use super::reports::Reports;
@@ -33,6 +35,8 @@ use uuid::Uuid;
 const FULL_PASS: Duration = Duration::from_secs(60);
 /// Interval between passes while work is pending, such as learners or a change of the configuration.
 const SHORT_PASS: Duration = Duration::from_secs(1);
+/// Delay of the pass that gives a newly registered agent its `serfHealth`.
+const REGISTRATION_PASS: Duration = Duration::from_millis(20);
 /// Pause between two slices of one pass.
 const SLICE_PAUSE: Duration = Duration::from_millis(1);
 /// How often to look for candidates while there is no cluster.
@@ -121,7 +125,12 @@ pub struct Role {
     reconciler: Reconciler,
     reports: Reports,
     electorate: Electorate,
+    /// The members of gossip, filtered by `claims`.
     members: Vec<Member>,
+    /// `None` while gossip is fully trusted.
+    claims: Option<Claims>,
+    /// The live servers that claim to have a cluster, confirmed or not.
+    established: Vec<Candidate>,
     next_pass: Instant,
     /// Index of the leader's own last write; the next pass waits until it is applied.
     under_way: Index,
@@ -174,6 +183,8 @@ impl Role {
             reports: Reports::default(),
             electorate,
             members: Vec::new(),
+            claims: None,
+            established: Vec::new(),
             next_pass: now,
             under_way: Index(0),
             expiring: Index(0),
@@ -219,16 +230,6 @@ impl Role {
             Some(replica) => replica.deadline(),
             None => self.next_poll,
         }
-    }
-
-    /// Takes the new list of members.
-    pub fn members(&mut self, members: &[Member], now: Instant) {
-        self.name_strangers(members);
-        self.members = members.to_vec();
-        self.reconciler.look_again();
-        self.next_pass = now;
-        self.next_poll = now;
-        self.tell_replica();
     }
 
     fn tell_replica(&mut self) {
@@ -412,6 +413,9 @@ impl Role {
     /// # Errors
     /// [`Diverging`]; the server must stop.
     pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+        if let Some(claims) = &mut self.claims {
+            claims.probe(now, effects);
+        }
         self.run_bootstrap(now, effects);
         let Some(replica) = &mut self.replica else { return Ok(()) };
         replica.timer(now);
@@ -427,11 +431,12 @@ impl Role {
         let settled = replica.settled();
         if replica.nodes_changed() {
             // A client may have overwritten what gossip knows better, such as a node that has just left.
-            self.next_pass = self.next_pass.min(now + SHORT_PASS);
+            let delay = if self.reconciler.awaits_registration { REGISTRATION_PASS } else { SHORT_PASS };
+            self.next_pass = self.next_pass.min(now + delay);
         }
         if settled && !self.was_settled {
             self.next_pass = now;
-            self.reconciler = Reconciler::default();
+            self.reconciler.restart();
             self.reports = Reports::default();
             self.electorate = Electorate::new(self.config.me, self.config.reap_after);
             self.under_way = Index(0);
@@ -508,7 +513,8 @@ impl Role {
         if self.recovering.is_some() {
             return;
         }
-        let candidates: Vec<Candidate> = self.members.iter().filter_map(|member| self.candidate(member)).collect();
+        let confirmed = self.members.iter().filter_map(|member| self.candidate(member));
+        let candidates: Vec<Candidate> = confirmed.chain(self.established.iter().copied()).collect();
         let outputs = self.bootstrap.poll(now, &candidates, &mut self.rng);
         self.carry_out(outputs, now, effects);
         let waiting = self.bootstrap.waiting();
@@ -554,7 +560,8 @@ impl Role {
             if store.feature_level() >= 2 { clock().into_iter().collect() } else { Vec::new() };
         commands.extend(self.reconciler.wish(now, &self.members, store, self.config.me, self.config.reap_after));
         if self.reconciler.is_finished() {
-            let level = level_wish(&self.members, store, &self.config.datacenter);
+            let level =
+                level_wish(&self.members, store, &self.config.datacenter).filter(|_| !self.has_unconfirmed_peer());
             commands.extend(level.map(Command::FeatureLevel));
             commands.extend(autopilot_wish(store, &self.config.autopilot));
             if level.is_some_and(|level| level >= 2) {

@@ -11,7 +11,7 @@ use super::world::{Happening, MS, SECOND, World, kind};
 use crate::consensus::bootstrap::Message as BootstrapMessage;
 use crate::consensus::store::WriteError;
 use crate::consensus::{EngineId, Envelope, News, Write};
-use crate::effect::{Effect, Ending, Job, Ticket};
+use crate::effect::{Effect, Ending, Job, ServerClaim, Ticket};
 use crate::event::Event;
 use crate::forward::{self, By, Host as _};
 use crate::gossip::{DialError, MemberStatus};
@@ -64,6 +64,7 @@ impl World {
             Effect::GossipAnswer { ticket, body } => self.gossip_answer(node, ticket, body),
             Effect::Envelope { to, address, envelope, state } => self.envelope(node, to, address, &envelope, state),
             Effect::Bootstrap { address, message } => self.bootstrap(node, address, &message),
+            Effect::ConfirmServer(claim) => self.confirm_server(node, claim),
             Effect::Cluster(cluster) => {
                 self.see(node, Sight::Cluster(cluster));
                 if let Some(process) = self.running(node) {
@@ -241,6 +242,22 @@ impl World {
         let way = self.net.way(&mut self.rng);
         let message = BootstrapMessage::decode(&message.encode()).expect("an agent's own message");
         self.at_any(self.now + way, target, Happening::Take(Lane::Consensus, Box::new(Event::Bootstrap { message })));
+    }
+
+    fn confirm_server(&mut self, node: usize, claim: ServerClaim) {
+        let Some(target) = self.owner(claim.address.ip()) else { return };
+        let holds = self.process(target).is_some_and(|server| {
+            server.engine == Some(claim.engine) && claim.cluster.is_none_or(|id| server.hello.cluster == Some(id))
+        });
+        let open = self.net.reaches(node, target) && self.net.reaches(target, node);
+        if holds && open && !self.net.lost(&mut self.rng) {
+            let round_trip = 2 * self.net.way(&mut self.rng);
+            self.at(
+                self.now + round_trip,
+                node,
+                Happening::Take(Lane::Consensus, Box::new(Event::ServerConfirmed(claim))),
+            );
+        }
     }
 
     fn store(&mut self, node: usize, job: Job) {

@@ -21,9 +21,10 @@ use crate::owned::{Owned, Settings};
 use crate::rng::Rng;
 use crate::rpc::{Hello, VERSION};
 use crate::runtime::mailbox::{LANES, Lane};
+use crate::server::reconcile::VERSION_META;
 use crate::server::role::{Role, RoleConfig};
 use crate::time::Instant;
-use crate::view::{LocalView, View};
+use crate::view::{CONSUL_LEVEL, LocalView, View};
 use lictor_catalog::store::Restore;
 use lictor_catalog::{Autopilot, Node as CatalogNode, Store};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -258,6 +259,7 @@ impl Node {
             id: Some(self.id),
             name: self.name.as_str().into(),
             tagged_addresses: BTreeMap::from([("lan".to_owned(), address.clone())]),
+            meta: BTreeMap::from([(VERSION_META.to_owned(), CONSUL_LEVEL.to_owned())]),
             address,
             ..CatalogNode::default()
         }

@@ -82,6 +82,7 @@ static CONFIG: LazyLock<Resolved> = LazyLock::new(|| {
 pub(super) fn config(node: usize, server: bool) -> Resolved {
     let mut config = CONFIG.clone();
     (config.tls.auto_encrypt.give, config.tls.auto_encrypt.take) = (server, !server);
+    config.tls.rpc.verify_incoming = server;
     config.acl.tokens.agent = Secret::from(if server { Token::Servers } else { Token::Agent(node) }.secret());
     if server {
         (config.acl.initial_management, config.acl.create_tokens) = (Secret::from(Token::Management.secret()), true);

@@ -563,5 +563,6 @@ pub(super) const fn kind(effect: &Effect) -> u64 {
         Effect::Retire(_) => 17,
         Effect::Told { .. } => 18,
         Effect::KeepKeys(_) => 19,
+        Effect::ConfirmServer(_) => 20,
     }
 }

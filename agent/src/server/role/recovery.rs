@@ -48,7 +48,9 @@ impl Role {
         }
         let later = self.members.iter().find(|member| {
             let theirs = ServerTags::of(member).and_then(|tags| tags.cluster);
-            member.status == MemberStatus::Alive && theirs.is_some_and(|theirs| lineage::supersedes(theirs, ours))
+            member.status == MemberStatus::Alive
+                && theirs.is_some_and(|theirs| lineage::supersedes(theirs, ours))
+                && self.claims.as_ref().is_none_or(|claims| claims.supersedes(member.id, ours))
         })?;
         Some(format!(
             "this server's cluster was recovered at {} ({}) without it, and what its log holds no longer counts: empty the \
