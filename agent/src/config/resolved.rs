@@ -9,7 +9,7 @@ use super::ui::UiConfig;
 use super::unix::UnixSockets;
 use crate::checks::CheckSpec;
 use crate::consensus::Algorithm;
-use crate::gossip::Key;
+use crate::gossip::{Key, Plaintext};
 use crate::local::ServiceSpec;
 use crate::metrics::Telemetry;
 use crate::origin::Origins;
@@ -105,6 +105,19 @@ impl Resolved {
     #[must_use]
     pub const fn bootstraps(&self) -> bool {
         self.bootstrap && !self.dev
+    }
+
+    /// What `encrypt_verify_incoming` and `encrypt_verify_outgoing` allow. They are read from [`Self::debug`], because
+    /// another field would break programs that build this struct.
+    pub(crate) fn gossip_plaintext(&self) -> Plaintext {
+        #[derive(Default, serde::Deserialize)]
+        struct DebugConfig {
+            #[serde(rename = "StaticRuntimeConfig")]
+            settings: Value,
+        }
+        let DebugConfig { settings } = serde_json::from_str(&self.debug).unwrap_or_default();
+        let is_off = |name: &str| settings[name].as_bool() == Some(false);
+        Plaintext { incoming: is_off("EncryptVerifyIncoming"), outgoing: is_off("EncryptVerifyOutgoing") }
     }
 
     /// As an agent keeps it that has read the definitions, which can take most of the memory.

@@ -217,7 +217,7 @@ const TABLE: &[Row] = rows! {
     "disable_coordinates" Boolean Works("false") "Switches network coordinates off.";
     "disable_host_node_id" Boolean Unused("true") "A new node gets a random id, never one made from the machine.";
     "disable_http_unprintable_char_filter" Boolean Works("false") "Allows unprintable characters in paths of HTTP requests.";
-    "disable_keyring_file" Boolean Works("false") "Keeps gossip keys out of the data directory, where [changed ones](security.md#encrypt-gossip) go otherwise.";
+    "disable_keyring_file" Boolean Works("false") "Keeps gossip keys out of the data directory, where they are [saved](security.md#encrypt-gossip) otherwise.";
     "disable_kv_key_validation" Boolean Moot("false") "Allows keys that are hard to type; lictor allows them always.";
     "disable_remote_exec" Boolean Unused("true") "Switches `consul exec` off.";
     "disable_update_check" Boolean Moot("false") "Switches the search for new releases off.";
@@ -255,8 +255,8 @@ const TABLE: &[Row] = rows! {
     "enable_script_checks" Boolean Works("false") "Allows [script checks](security.md#script-checks) from files and from the HTTP API.";
     "enable_syslog" Boolean Works("false") "Writes the log to the machine's syslog too.";
     "encrypt" Text Works("") "[Key for gossip](security.md#encrypt-gossip): 16, 24 or 32 bytes in base64.";
-    "encrypt_verify_incoming" Boolean Unused("true") "Refuses unencrypted gossip. With `encrypt` lictor always does.";
-    "encrypt_verify_outgoing" Boolean Unused("true") "Encrypts outgoing gossip. With `encrypt` lictor always does.";
+    "encrypt_verify_incoming" Boolean Works("true") "Refuses unencrypted gossip. Off while a cluster [moves to encryption](tls.md#encrypt-gossip-in-a-running-cluster).";
+    "encrypt_verify_outgoing" Boolean Works("true") "Encrypts outgoing gossip. Off in the first step of a move to encryption.";
     "experiments" Texts Moot("") "Experimental features.";
     "gossip_lan.gossip_interval" Duration Unused("200ms") "Pause between gossip messages.";
     "gossip_lan.gossip_nodes" Number Unused("3") "Members that get each gossip message.";

@@ -13,7 +13,7 @@ use super::output::{MemberEvent, Output, UnknownMember};
 use super::probing::Probing;
 use super::queue::{Key, Queue};
 use super::rekey::Rekeying;
-use super::seal::Seal;
+use super::seal::{Plaintext, Seal};
 use super::suspicion::Suspicion;
 use super::table::{Life, Table};
 use super::timers::{Task, Timers};
@@ -173,6 +173,10 @@ impl Gossip {
             gossip.timers.set(now + first, task);
         }
         Ok(gossip)
+    }
+
+    pub(crate) const fn allow_plaintext(&mut self, plaintext: Plaintext) {
+        self.seal.plaintext = plaintext;
     }
 
     /// The current identity of this agent; the counter rises when it was declared dead and came back.

@@ -59,8 +59,10 @@ impl Gossip {
         }
         self.numbered += 1;
         let (dial, number) = (self.numbered, self.rng.number());
+        // Keys never travel in plain text.
+        let close = if matches!(ask, Ask::Keys { .. }) { Seal::close_sealed } else { Seal::close };
         let payload = wire::write(&Numbered { number, content: ask });
-        let body = Bytes::from(self.seal.close(Kind::Request, &payload));
+        let body = Bytes::from(close(&mut self.seal, Kind::Request, &payload));
         self.dials.insert(dial, Dialing { errand, number });
         self.timers.set(now + self.config.dial_timeout, Task::Dial(dial));
         self.out.push(Output::Dial { to, dial, body });
@@ -136,8 +138,12 @@ impl Gossip {
         } else {
             self.seal.open(Kind::Request, body)
         };
+        let is_unauthenticated = self.seal.is_unauthenticated(Kind::Request, body);
         let (number, reply) = match opened {
             Ok(payload) => match wire::read::<Numbered<Ask>>(&payload) {
+                Some(Numbered { number, content: Ask::Keys { .. } }) if is_unauthenticated => {
+                    (number, Reply::Refused(JoinRefused::NeedsKey))
+                }
                 Some(Numbered { number, content }) => (number, self.answer(now, content)),
                 None => (0, Reply::Refused(JoinRefused::Unreadable)),
             },
@@ -157,7 +163,8 @@ impl Gossip {
             self.counts.requests_refused += 1;
         }
         self.flush(now);
-        Bytes::from(self.seal.close(Kind::Answer, &wire::write(&Numbered { number, content: reply })))
+        let close = if is_unauthenticated { Seal::close } else { Seal::close_sealed };
+        Bytes::from(close(&mut self.seal, Kind::Answer, &wire::write(&Numbered { number, content: reply })))
     }
 
     fn answer(&mut self, now: Instant, ask: Ask) -> Reply {

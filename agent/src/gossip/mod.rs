@@ -41,6 +41,7 @@ pub use keyring::{BadKey, Key, KeyOrder, KeyRefused};
 pub use member::{Member, MemberStatus};
 pub use output::{DialError, JoinError, MemberEvent, Output, UnknownMember};
 pub use rekey::{KeysTold, NoKeys};
+pub(crate) use seal::Plaintext;
 pub(crate) use user_event::filter as event_filter;
 pub use user_event::{Announcement, EVENT_MAX, NotFired, UserEvent, VERSION as EVENT_VERSION};
 pub use wire::JoinRefused;

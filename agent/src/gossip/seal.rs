@@ -33,7 +33,15 @@ pub(super) enum Unopened {
     Key,
 }
 
+/// Where an agent with keys still uses plain text, while its cluster moves to encrypted gossip.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Plaintext {
+    pub(crate) incoming: bool,
+    pub(crate) outgoing: bool,
+}
+
 pub(super) struct Seal {
+    pub(super) plaintext: Plaintext,
     keyring: Keyring,
     cluster: [u8; 4],
     seed: [u8; NONCE],
@@ -47,7 +55,13 @@ impl Seal {
         let mut text = datacenter.as_bytes().to_vec();
         text.push(0);
         text.extend_from_slice(label.as_bytes());
-        Ok(Self { keyring: Keyring::new(keys)?, cluster: crc32c::crc32c(&text).to_be_bytes(), seed, sealed: 0 })
+        Ok(Self {
+            plaintext: Plaintext::default(),
+            keyring: Keyring::new(keys)?,
+            cluster: crc32c::crc32c(&text).to_be_bytes(),
+            seed,
+            sealed: 0,
+        })
     }
 
     pub(super) const fn keyring(&mut self) -> &mut Keyring {
@@ -81,6 +95,11 @@ impl Seal {
     }
 
     pub(super) fn close(&mut self, kind: Kind, payload: &[u8]) -> Vec<u8> {
+        if self.plaintext.outgoing { self.close_plain(kind, payload) } else { self.close_sealed(kind, payload) }
+    }
+
+    /// Seals whenever there is a key.
+    pub(super) fn close_sealed(&mut self, kind: Kind, payload: &[u8]) -> Vec<u8> {
         let nonce = self.nonce();
         let header = self.header(kind, true);
         let sealed = self.keyring.seal(nonce, Payload { msg: payload, aad: &header });
@@ -109,12 +128,18 @@ impl Seal {
         match (self.keyring.is_empty(), header[1] & SEALED != 0) {
             (true, false) => Ok(rest.to_vec()),
             (true, true) => Err(Unopened::Sealed),
+            (false, false) if self.plaintext.incoming => Ok(rest.to_vec()),
             (false, false) => Err(Unopened::Plain),
             (false, true) => {
                 let (nonce, sealed) = rest.split_first_chunk::<NONCE>().ok_or(Unopened::Truncated)?;
                 self.keyring.open(*nonce, sealed, header).ok_or(Unopened::Key)
             }
         }
+    }
+
+    /// Whether this agent has keys, and the sender of this envelope has not used one.
+    pub(super) fn is_unauthenticated(&self, kind: Kind, bytes: &[u8]) -> bool {
+        !self.keyring.is_empty() && Self::open_plain(kind, bytes).is_some()
     }
 
     /// The payload of a plain envelope, even with a key: only for reading a refusal.

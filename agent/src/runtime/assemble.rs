@@ -138,7 +138,7 @@ fn identify(config: &Resolved) -> Result<Own, String> {
 pub async fn start(config: &Resolved, (monitor, log_level): (Arc<Monitor>, SetLevel)) -> Result<Running, String> {
     let programs = OpenFiles::raise();
     let Own { node_id, starts, mut rng, data_dir } = identify(config)?;
-    let keys = gossip_keys(config, data_dir.as_ref())?;
+    let keys = keyring::load(config)?;
     let facts = known(config, node_id, keys.first().cloned());
     let tokens = kept_tokens(config, data_dir.as_ref())?;
     let (tls, client) = trusted(config, &facts, tokens.as_ref()).await?;
@@ -239,24 +239,6 @@ async fn trusted(
 /// What all parts know of the agent.
 fn known(config: &Resolved, node_id: Uuid, encrypt: Option<Key>) -> Arc<Facts> {
     Arc::new(Facts::new(node_id, Resolved { encrypt, ..config.clone().without_definitions() }))
-}
-
-/// The keys of gossip: those that it had last, if they were changed while it ran.
-fn gossip_keys(config: &Resolved, data_dir: Option<&DataDir>) -> Result<Vec<Key>, String> {
-    let kept = match data_dir.filter(|_| !config.disable_keyring_file) {
-        Some(dir) => keyring::read(dir.path())?,
-        None => Vec::new(),
-    };
-    if kept.is_empty() {
-        return Ok(config.encrypt.iter().cloned().collect());
-    }
-    if config.encrypt.as_ref().is_some_and(|key| !kept.contains(key)) {
-        tracing::warn!(
-            "encrypt is passed over: the keys were changed with `lictor keyring`, and those in serf/local.keyring of the data \
-             directory count"
-        );
-    }
-    Ok(kept)
 }
 
 /// The agent's own tokens that were set over the API, if they outlive the process.
@@ -385,7 +367,10 @@ fn gossip_value(
     let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
     let me = Identity { id: facts.node_id, counter: starts, address };
     let name = facts.node_name.clone();
-    Gossip::new(gossip, me, name, agent::own_tags(facts, role), rng, now).map_err(|bad| format!("encrypt: {bad}"))
+    let gossip = Gossip::new(gossip, me, name, agent::own_tags(facts, role), rng, now);
+    let mut gossip = gossip.map_err(|bad| format!("encrypt: {bad}"))?;
+    gossip.allow_plaintext(config.gossip_plaintext());
+    Ok(gossip)
 }
 
 fn start_disk(

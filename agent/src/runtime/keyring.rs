@@ -1,8 +1,10 @@
-//! The keys of gossip in the data directory, once they were changed while the agent ran. They count more than `encrypt`.
+//! The gossip keys in the data directory. Keys that `lictor keyring` has changed take precedence over `encrypt`. That is
+//! saved too, so that gossip stays encrypted without it, but in a file of its own, so that a wrong key can be corrected.
 //!
-//! The file is Consul's: a JSON list of keys in base64, the one that seals first.
+//! The format is Consul's: a JSON list of keys in base64, the primary key first.
 
 use super::datadir::replace;
+use crate::config::Resolved;
 use crate::gossip::Key;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,14 +15,55 @@ fn file(data_dir: &Path) -> PathBuf {
     data_dir.join("serf/local.keyring")
 }
 
+/// The keys that an agent starts with.
+pub(super) fn load(config: &Resolved) -> Result<Vec<Key>, String> {
+    let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
+    let Some(dir) = &config.data_dir else { return Ok(configured) };
+    let copy = dir.join("serf/configured.keyring");
+    if config.disable_keyring_file {
+        for path in [file(dir), copy].iter().filter(|path| path.exists()) {
+            let effect = if configured.is_empty() { "gossip is not encrypted" } else { "only encrypt applies" };
+            tracing::warn!("the keys in {} are ignored because of disable_keyring_file: {effect}", path.display());
+        }
+        return Ok(configured);
+    }
+    let changed = read(dir)?;
+    if !changed.is_empty() {
+        if configured.iter().any(|key| !changed.contains(key)) {
+            tracing::warn!(
+                "encrypt is passed over: the keys were changed with `lictor keyring`, and those in serf/local.keyring of the data \
+                 directory count"
+            );
+        }
+        return Ok(changed);
+    }
+    let saved = read_file(&copy)?;
+    if configured.is_empty() && !saved.is_empty() {
+        tracing::info!("encrypt is not set: gossip stays encrypted with the key in {}", copy.display());
+        return Ok(saved);
+    }
+    if saved != configured {
+        if !saved.is_empty() {
+            tracing::warn!("encrypt has changed: it replaces the gossip key in {}", copy.display());
+        }
+        if let Err(error) = write_file(&copy, &configured) {
+            tracing::error!("cannot write {}: {error}; keep encrypt in the configuration", copy.display());
+        }
+    }
+    Ok(configured)
+}
+
 /// The kept keys; none if they were never changed.
 ///
 /// # Errors
 /// Which file cannot be used, and what to do.
 pub fn read(data_dir: &Path) -> Result<Vec<Key>, String> {
-    let path = file(data_dir);
+    read_file(&file(data_dir))
+}
+
+fn read_file(path: &Path) -> Result<Vec<Key>, String> {
     let unusable = |why: &str| format!("{}: {why}; mend it, or remove it so that `encrypt` counts", path.display());
-    let text = match std::fs::read(&path) {
+    let text = match std::fs::read(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(unusable(&error.to_string())),
@@ -37,8 +80,12 @@ pub fn read(data_dir: &Path) -> Result<Vec<Key>, String> {
 /// # Errors
 /// When the file cannot be written; the old one stays.
 pub fn write(data_dir: &Path, keys: &[Key]) -> io::Result<()> {
+    write_file(&file(data_dir), keys)
+}
+
+fn write_file(path: &Path, keys: &[Key]) -> io::Result<()> {
     let keys: Vec<String> = keys.iter().map(|key| STANDARD.encode(key.reveal())).collect();
-    replace(&file(data_dir), &serde_json::to_vec(&keys)?)
+    replace(path, &serde_json::to_vec(&keys)?)
 }
 
 #[cfg(test)]
