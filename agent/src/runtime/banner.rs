@@ -1,6 +1,6 @@
 //! What a starting agent says of itself in the terminal.
 
-use crate::config::{HttpAddr, Resolved};
+use crate::config::{AclConfig, HttpAddr, Resolved, TlsConfig};
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -20,6 +20,9 @@ pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
     line("Datacenter", &resolved.datacenter);
     line("Role", &role(resolved));
     line("HTTP", &list(&resolved.addresses.http));
+    if !resolved.addresses.https.is_empty() {
+        line("HTTPS", &list(&resolved.addresses.https));
+    }
     if let Some(HttpAddr::Tcp(address)) = resolved.addresses.http.first().filter(|_| resolved.ui.enabled) {
         line("Web page", &format!("http://{}{}", local(*address), resolved.ui.path));
     }
@@ -38,9 +41,43 @@ pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
         );
     }
     line("Log level", resolved.log.level.name());
-    line("Encryption", if resolved.encrypt.is_some() { "gossip" } else { "none" });
+    line("Encryption", encryption(resolved));
+    line("TLS", &tls(&resolved.tls));
+    line("ACLs", acls(&resolved.acl));
     out.push_str(&first_steps(resolved));
     out
+}
+
+fn encryption(resolved: &Resolved) -> &'static str {
+    match resolved.encrypt.as_ref().map(|_| resolved.gossip_plaintext()) {
+        None => "none",
+        Some(plaintext) if plaintext.outgoing => "gossip has a key, but is sent in plain text",
+        Some(plaintext) if plaintext.incoming => "gossip, but plain text is accepted",
+        Some(_) => "gossip",
+    }
+}
+
+/// TLS between agents.
+fn tls(tls: &TlsConfig) -> String {
+    let settings = [
+        (tls.rpc.verify_incoming, "verify_incoming"),
+        (tls.verify_outgoing, "verify_outgoing"),
+        (tls.server_name.is_some(), "verify_server_hostname"),
+        (tls.auto_encrypt.take, "certificate from the servers"),
+    ];
+    let enabled: Vec<&str> = settings.into_iter().filter_map(|(on, name)| on.then_some(name)).collect();
+    if enabled.is_empty() && (tls.rpc.own.is_some() || tls.rpc.has_authorities()) {
+        return "optional between agents, not verified".to_owned();
+    }
+    list(&enabled)
+}
+
+const fn acls(acl: &AclConfig) -> &'static str {
+    match (acl.enabled, acl.open) {
+        (false, _) => "off",
+        (true, true) => "enabled, default allow",
+        (true, false) => "enabled, default deny",
+    }
 }
 
 fn role(resolved: &Resolved) -> String {
@@ -132,6 +169,8 @@ mod tests {
              RPC: 127.0.0.1:8300
        Log level: DEBUG
       Encryption: none
+             TLS: off
+            ACLs: off
 ==> Try it:
     curl http://127.0.0.1:8500/v1/catalog/nodes
     dig @127.0.0.1 -p 8600 consul.service.consul
@@ -152,6 +191,8 @@ mod tests {
             Data: /d
        Log level: INFO
       Encryption: gossip
+             TLS: off
+            ACLs: off
 ==> Try it:
     curl --unix-socket /run/l.sock http://localhost/v1/catalog/nodes
     dig @127.0.0.1 consul.service.example

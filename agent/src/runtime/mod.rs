@@ -109,7 +109,7 @@ pub fn run(mut config: Resolved, mut sources: Box<dyn Configured>) -> ExitCode {
         }
         match assemble::start(&config, log).await {
             Ok(running) => {
-                print(&banner::banner(&config, Some(running.node_id)));
+                print(&banner::banner(&running.handle.facts.config, Some(running.node_id)));
                 // Tools that start an agent wait for this line.
                 tracing::info!(target: "lictor_agent", "Consul agent running!");
                 let pid_file = PidFile::write(config.pid_file.as_deref());
