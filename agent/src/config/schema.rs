@@ -167,7 +167,7 @@ const TABLE: &[Row] = rows! {
     "auto_encrypt.dns_san" Texts Works("") "DNS names for the agent's certificate.";
     "auto_encrypt.ip_san" Texts Works("") "IP addresses for the agent's certificate.";
     "auto_encrypt.tls" Boolean Works("false") "A client agent gets its certificate from servers.";
-    "auto_reload_config" Boolean Works("false") "Reloads changed configuration files.";
+    "auto_reload_config" Boolean Works("false") "Reloads when a configuration file or a TLS file changes.";
     "autopilot.cleanup_dead_servers" Boolean Works("true") "A new server replaces a failed one, and forgotten servers are removed.";
     "autopilot.disable_upgrade_migration" Boolean Moot("false") "Upgrade migration (Consul Enterprise). Shown only.";
     "autopilot.last_contact_threshold" Duration Works("200ms") "A server that the leader has not heard for this long is unhealthy.";

@@ -44,6 +44,7 @@ pub mod rates;
 mod recorder;
 pub mod records;
 pub mod reload;
+mod reloader;
 pub mod rpc;
 pub mod silence;
 pub mod sockets;
@@ -62,6 +63,7 @@ use crate::config::Resolved;
 use crate::effect::{Answer, Ending};
 use assemble::Running;
 use reload::Configured;
+use reloader::Reloader;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -107,13 +109,15 @@ pub fn run(mut config: Resolved, mut sources: Box<dyn Configured>) -> ExitCode {
                 Err(problem) => return refuse(&problem),
             };
         }
+        // Before the files are loaded, so that a change during the start is noticed.
+        let reloader = Reloader::new(&config, sources);
         match assemble::start(&config, log).await {
             Ok(running) => {
                 print(&banner::banner(&running.handle.facts.config, Some(running.node_id)));
                 // Tools that start an agent wait for this line.
                 tracing::info!(target: "lictor_agent", "Consul agent running!");
                 let pid_file = PidFile::write(config.pid_file.as_deref());
-                let code = until_the_end(config.without_definitions(), running, sources).await;
+                let code = until_the_end(config.without_definitions(), running, reloader).await;
                 drop(pid_file);
                 code
             }
@@ -192,19 +196,18 @@ impl Signals {
     }
 }
 
-async fn until_the_end(config: Resolved, mut running: Running, mut sources: Box<dyn Configured>) -> ExitCode {
+async fn until_the_end(config: Resolved, mut running: Running, mut reloader: Reloader) -> ExitCode {
     let mut signals = match Signals::new() {
         Ok(signals) => signals,
         Err(error) => return refuse(&format!("signals cannot be waited for: {error}")),
     };
-    let mut files = reload::fingerprint(&config.config_paths);
     let mut look = tokio::time::interval(reload::LOOK);
     loop {
         let leaves = tokio::select! {
             _ = signals.interrupt.recv() => !config.leave.skip_leave_on_interrupt,
             _ = signals.terminate.recv() => config.leave.leave_on_terminate,
             _ = signals.hangup.recv() => {
-                running.live.reload(&mut *sources).await;
+                reloader.reload(&running.live).await;
                 continue;
             }
             _ = signals.user.recv() => {
@@ -212,13 +215,12 @@ async fn until_the_end(config: Resolved, mut running: Running, mut sources: Box<
                 continue;
             }
             Some(client) = running.reloads.recv() => {
-                let _ = client.send(running.live.reload(&mut *sources).await);
+                let _ = client.send(reloader.reload(&running.live).await);
                 continue;
             }
             _ = look.tick(), if config.auto_reload_config => {
-                let now = reload::fingerprint(&config.config_paths);
-                if std::mem::replace(&mut files, now.clone()) != now {
-                    running.live.reload(&mut *sources).await;
+                if reloader.is_outdated() {
+                    reloader.reload(&running.live).await;
                 }
                 continue;
             }
