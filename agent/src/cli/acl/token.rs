@@ -6,6 +6,7 @@ use super::{delete as delete_row, grants, is_on, put, text, whole_id, word};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{Failure, Output, World};
 use crate::config::flags::switch;
+use crate::tasks::acl::ConfiguredToken;
 use clap::{Arg, ArgMatches, Command};
 
 const TOKEN: &str = "/v1/acl/token";
@@ -159,6 +160,11 @@ pub(crate) fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Fail
     let (start, note) = required(matches, "Must specify the -accessor-id parameter")?;
     let client = world.client(matches)?;
     let accessor = by_id(&client, &start)?;
-    let output = delete_row(&client, &format!("{TOKEN}/{accessor}"), "token", &accessor)?;
-    Ok(Output { stderr: note.to_owned(), ..output })
+    let path = format!("{TOKEN}/{accessor}");
+    // The servers' configuration is not visible from here, but the leader's descriptions are.
+    let description = client.get::<Token>(&path, &[]).unwrap_or_default().description;
+    let configured = ConfiguredToken::ALL.into_iter().find(|token| token.description == description);
+    let warning = configured.map(|token| format!("Warning: {}\n", token.deletion_warning())).unwrap_or_default();
+    let output = delete_row(&client, &path, "token", &accessor)?;
+    Ok(Output { stderr: format!("{note}{warning}"), ..output })
 }
