@@ -17,9 +17,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
+use x509_parser::extensions::GeneralName;
 
 /// One day in seconds.
 const DAY: u64 = 24 * 3600;
+/// Certificates are backdated by this many seconds, for machines whose clocks are behind the operator's.
+const SKEW: u64 = 3600;
 
 /// A certificate and its private key, in PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +53,28 @@ pub struct NewCertificate {
     pub for_agents: bool,
 }
 
+impl NewCertificate {
+    /// Adds the names and addresses of a certificate in PEM, if it can be read.
+    pub(crate) fn add_names_of(&mut self, certificate: &[u8]) {
+        let Ok(der) = CertificateDer::from_pem_slice(certificate) else { return };
+        let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&der) else { return };
+        let Ok(Some(names)) = parsed.subject_alternative_name() else { return };
+        for name in &names.value.general_names {
+            match *name {
+                GeneralName::DNSName(name) if self.names.iter().all(|known| known != name) => {
+                    self.names.push(name.to_owned())
+                }
+                GeneralName::IPAddress(bytes) => {
+                    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+                    let address = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+                    self.addresses.extend(address.ok().filter(|address| !self.addresses.contains(address)));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
 /// Why a certificate was not made.
 #[derive(Debug, thiserror::Error)]
 pub enum NotSigned {
@@ -76,7 +101,7 @@ fn serial() -> Result<[u8; 16], Error> {
 }
 
 fn valid_for(params: &mut CertificateParams, days: u32, unix_s: u64) {
-    (params.not_before, params.not_after) = (date(unix_s), date(unix_s + u64::from(days) * DAY));
+    (params.not_before, params.not_after) = (date(unix_s.saturating_sub(SKEW)), date(unix_s + u64::from(days) * DAY));
 }
 
 /// Makes an authority.
@@ -106,13 +131,18 @@ pub fn found(new: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
     Ok(Pair { certificate: pem::certificate(certificate.der()), key: pem::key(&private) })
 }
 
-/// Makes a certificate and signs it as `authority`.
+/// Makes a certificate and signs it as `authority`. Of several CA certificates, the one that belongs to the key is used.
 ///
 /// # Errors
 /// [`NotSigned`], also when the authority may not sign for these names.
 pub fn certify(new: &NewCertificate, authority: &Pair, unix_s: u64) -> Result<Pair, NotSigned> {
-    let root = CertificateDer::from_pem_slice(authority.certificate.as_bytes()).or(Err(NotSigned::Certificate))?;
-    let issuer = Issuer::from_ca_cert_der(&root, signing_key(&authority.key)?).or(Err(NotSigned::Certificate))?;
+    let roots = CertificateDer::pem_slice_iter(authority.certificate.as_bytes()).map_while(Result::ok);
+    let attempts = roots.map(|root| sign(new, root, &authority.key, unix_s));
+    attempts.min_by_key(Result::is_err).unwrap_or(Err(NotSigned::Certificate))
+}
+
+fn sign(new: &NewCertificate, root: CertificateDer<'_>, ca_key: &str, unix_s: u64) -> Result<Pair, NotSigned> {
+    let issuer = Issuer::from_ca_cert_der(&root, signing_key(ca_key)?).or(Err(NotSigned::Certificate))?;
     let mut params = CertificateParams::default();
     valid_for(&mut params, new.days, unix_s);
     params.serial_number = Some(SerialNumber::from_slice(&serial()?));
@@ -180,6 +210,13 @@ pub fn validity(certificate: &[u8]) -> Option<(u64, u64)> {
     Some((seconds(parsed.validity().not_before), seconds(parsed.validity().not_after)))
 }
 
+/// Whole days until the last of these certificates in PEM expires.
+pub(crate) fn days_left(certificates: &str, unix_s: u64) -> u64 {
+    let certificates = CertificateDer::pem_slice_iter(certificates.as_bytes()).map_while(Result::ok);
+    let expiry = certificates.filter_map(|certificate| Some(validity(&certificate)?.1)).max();
+    expiry.unwrap_or_default().saturating_sub(unix_s) / DAY
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -194,6 +231,24 @@ mod tests {
     fn server(names: &[&str]) -> NewCertificate {
         let names = names.iter().map(|name| (*name).to_owned()).collect();
         NewCertificate { names, addresses: vec![[127, 0, 0, 1].into()], days: 5, for_agents: true }
+    }
+
+    #[test]
+    fn a_clock_that_is_behind_accepts_a_new_certificate() {
+        let ca = authority(&[]);
+        let signed = certify(&server(&["a"]), &ca, NOW).expect("signed");
+        let der = |pair: &Pair| CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("PEM");
+        assert!(covered(der(&ca), &der(&signed), NOW - SKEW).is_ok());
+        assert!(covered(der(&ca), &der(&signed), NOW - SKEW - 1).is_err());
+    }
+
+    #[test]
+    fn a_renewal_keeps_names_and_addresses_once() {
+        let mut former = server(&["a", "b"]);
+        former.addresses.push("fd00::1".parse().expect("an address"));
+        let mut renewal = server(&["a"]);
+        renewal.add_names_of(certify(&former, &authority(&[]), NOW).expect("signed").certificate.as_bytes());
+        assert_eq!((renewal.names, renewal.addresses), (former.names, former.addresses));
     }
 
     #[test]

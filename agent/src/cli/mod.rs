@@ -201,9 +201,32 @@ const VERBS: &[Verb] = &[
         "secure",
         "Sets up a cluster in which only its own agents and clients take part",
         &[
-            Verb::Leaf("init", "Makes all files of a new cluster", secure::init_arguments, secure::init),
-            Verb::Leaf("join", "Makes the files of an agent that was invited", secure::join_arguments, secure::join),
-            Verb::Leaf("join-token", "Invites a new agent", secure::join_token_arguments, secure::join_token),
+            Verb::Leaf(
+                "add-server",
+                "Makes the files of another server",
+                secure::add_server::arguments,
+                secure::add_server::run,
+            ),
+            Verb::Leaf("init", "Makes all files of a new cluster", secure::init::arguments, secure::init::run),
+            Verb::Leaf(
+                "join",
+                "Makes the files of an agent that was invited",
+                secure::invitation::join_arguments,
+                secure::invitation::join,
+            ),
+            Verb::Leaf(
+                "join-token",
+                "Invites a new agent",
+                secure::invitation::join_token_arguments,
+                secure::invitation::join_token,
+            ),
+            Verb::Leaf("renew", "Renews the certificates of the servers", secure::renew::arguments, secure::renew::run),
+            Verb::Leaf(
+                "revoke",
+                "Withdraws the access of an invited agent",
+                secure::revoke::arguments,
+                secure::revoke::run,
+            ),
         ],
     ),
     Verb::Group(

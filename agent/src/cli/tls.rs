@@ -20,7 +20,7 @@ const SERVER_WARNING: &str = "==> WARNING: Servers Certificates grants authority
     that are not server nodes. Store them as securely as CA keys.
 ";
 
-fn days(default: &'static str) -> Arg {
+pub(super) fn days(default: &'static str) -> Arg {
     text("days", "NUMBER", "How many days it is valid").default_value(default).value_parser(clap::value_parser!(u32))
 }
 
@@ -132,7 +132,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     Ok(Output { stdout, ..saved })
 }
 
-fn valid_days(matches: &ArgMatches) -> Result<u32, Failure> {
+pub(super) fn valid_days(matches: &ArgMatches) -> Result<u32, Failure> {
     /// Maximum life of a certificate in days: a hundred years.
     const DAYS_MAX: u32 = 36_525;
     match matches.get_one::<u32>("days").copied().unwrap_or_default() {

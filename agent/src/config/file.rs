@@ -138,6 +138,8 @@ fn list(
     for file in files {
         match format(&file) {
             Some(format) => found.push((file, format)),
+            // Certificates beside the configuration are no mistake.
+            None if file.extension().is_some_and(|extension| extension == "pem") => {}
             None => warnings.push(format!(
                 "skipping file {}, extension must be .hcl or .json, or config format must be set",
                 file.display()

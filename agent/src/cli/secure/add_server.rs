@@ -1,0 +1,81 @@
+//! `secure add-server`: the files of one more server, modelled on those of an existing one.
+
+use super::files::{self, CONFIG, PRIVATE};
+use super::folder::{self, Folder, SERVER_DAYS};
+use super::init::machine_settings;
+use super::{addresses, server_steps};
+use crate::cli::args::{text, word};
+use crate::cli::verb::{Failure, Output, World};
+use clap::{ArgMatches, Command};
+use serde_json::{Map, Value};
+use std::path::{Path, PathBuf};
+
+/// Settings that belong to one machine, or to the first servers.
+const NOT_COPIED: [&str; 6] =
+    ["bootstrap", "bootstrap_expect", "node_name", "node_id", "advertise_addr", "advertise_addr_wan"];
+
+pub(crate) fn arguments(command: Command) -> Command {
+    command
+        .args([
+            text("server", "IP", "Address of the new server"),
+            folder::flag(),
+            text("installed", "PATH", "Where the server will have its files; by default as the other servers"),
+        ])
+        .after_help("Copies the gossip key, the agent's tokens and other settings from the first server's agent.json in the folder.")
+}
+
+pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+    let [address] = addresses(matches)?[..] else {
+        return Err(Failure::Usage("Give the address of the new server: -server=IP".to_owned()));
+    };
+    let mut folder = Folder::open(matches)?;
+    let servers = folder.servers();
+    if let Some((number, _)) = servers.iter().find(|(_, server)| **server == address) {
+        let dir = folder.server_dir(*number);
+        return Err(Failure::Refused(format!("{address} is a server already: use the files in {}", dir.display())));
+    }
+    let Some(model) = servers.keys().map(|number| folder.server_dir(*number)).find(|dir| dir.join(CONFIG).exists())
+    else {
+        let dir = folder.server_dir(1);
+        return Err(Failure::Refused(format!(
+            "no server's configuration is left: copy its {CONFIG} back into {}",
+            dir.display()
+        )));
+    };
+    let mut number = servers.keys().last().map_or(1, |last| last + 1);
+    while folder.server_dir(number).exists() {
+        number += 1;
+    }
+    let (dir, mut config) = (folder.server_dir(number), template(&model)?);
+    let installed = word(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
+    let installed = installed.unwrap_or_else(|| dir.clone());
+    folder.cluster.servers = servers.into_values().chain([address]).collect();
+    machine_settings(&mut config, &folder.cluster, address, &installed);
+
+    folder.certify(number, address, SERVER_DAYS)?;
+    files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
+    folder.save()?;
+    Ok(Output::text(format!(
+        "==> If the gossip key or the servers' tokens have changed since secure init, update them in {}\n{}",
+        dir.join(CONFIG).display(),
+        server_steps(address, &dir, &installed)
+    )))
+}
+
+/// The settings that the new server shares with the one in `model`.
+fn template(model: &Path) -> Result<Value, Failure> {
+    let mut config: Map<String, Value> = files::read_json(&model.join(CONFIG))?;
+    config.retain(|key, _| !NOT_COPIED.contains(&key.as_str()));
+    let mut config = Value::Object(config);
+    // The new server would bring back a management token that was replaced since.
+    if let Some(Value::Object(tokens)) = config.pointer_mut("/acl/tokens") {
+        tokens.remove("initial_management");
+    }
+    Ok(config)
+}
+
+/// The `-installed` of `secure init`, if it had one.
+fn install_dir(config: &Value, model: &Path) -> Option<PathBuf> {
+    let dir = Path::new(config["tls"]["defaults"]["cert_file"].as_str()?).parent()?;
+    (dir.file_name() != model.file_name()).then(|| dir.to_owned())
+}

@@ -1,0 +1,71 @@
+//! Reads and writes files, so that the agent's user can read them and no other user can read a secret.
+
+use crate::cause::cause;
+use crate::cli::tls::create;
+use crate::cli::verb::Failure;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fs::{self, DirBuilder, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+
+/// The files of an agent.
+pub(super) const CONFIG: &str = "agent.json";
+pub(super) const CA: &str = "authority.pem";
+pub(super) const CERTIFICATE: &str = "certificate.pem";
+pub(super) const KEY: &str = "key.pem";
+
+pub(super) const PUBLIC: u32 = 0o644;
+pub(super) const PRIVATE: u32 = 0o600;
+
+/// For `map_err`.
+pub(super) fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
+    move |error| Failure::Refused(format!("cannot {verb} {}: {}", path.display(), cause(&error)))
+}
+
+pub(super) fn absolute(path: &str) -> Result<PathBuf, Failure> {
+    std::path::absolute(path).map_err(cannot("find", Path::new(path)))
+}
+
+pub(super) fn read(path: &Path) -> Result<String, Failure> {
+    fs::read_to_string(path)
+        .map_err(|error| Failure::Refused(format!("{} cannot be read: {}", path.display(), cause(&error))))
+}
+
+pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
+    serde_json::from_str(&read(path)?).map_err(|_may_show_secrets| damaged(path))
+}
+
+pub(super) fn damaged(path: &Path) -> Failure {
+    Failure::Refused(format!("{} is damaged", path.display()))
+}
+
+pub(super) fn json<T: Serialize>(value: &T) -> String {
+    serde_json::to_string_pretty(value).expect("a value with text for keys, in memory") + "\n"
+}
+
+/// Creates a directory for its owner alone, unless it exists.
+pub(super) fn make_dir(dir: &Path) -> Result<(), Failure> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot("make", dir))
+}
+
+/// Creates or atomically replaces a file. An existing one keeps its owner and mode; a new one belongs to the owner and
+/// the group of its directory.
+pub(super) fn write(dir: &Path, name: &str, mode: u32, text: &str) -> Result<(), Failure> {
+    let (path, temporary) = (dir.join(name), dir.join(format!(".new.{name}")));
+    let model = fs::metadata(&path).or_else(|_| fs::metadata(dir)).map_err(cannot("write into", dir))?;
+    let _ = fs::remove_file(&temporary);
+    create(&temporary, PRIVATE, text)?;
+    // Only root can give a file away.
+    let is_owned = chown(&temporary, Some(model.uid()), Some(model.gid())).is_ok();
+    let mode = match model.mode() & 0o777 {
+        existing if is_owned && model.is_file() => existing,
+        // The package's directory is open to the agent's group alone.
+        0o750 if is_owned => mode | 0o040,
+        _ => mode,
+    };
+    fs::set_permissions(&temporary, Permissions::from_mode(mode))
+        .and_then(|()| fs::rename(&temporary, &path))
+        .map_err(cannot("write", &path))
+}

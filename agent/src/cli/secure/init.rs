@@ -1,0 +1,120 @@
+//! `secure init`: the files of a new cluster.
+
+use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
+use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, SERVER_DAYS};
+use super::{DATA_DIR, HTTPS_PORT, ISSUER, addresses, no_randomness, random, random_uuid, server_steps};
+use crate::acl::jwt;
+use crate::ca::agents::{self, NewAuthority};
+use crate::cli::args::{required, text, texts, word};
+use crate::cli::tls::{create, now, refused};
+use crate::cli::verb::{Failure, Output, World};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::{ArgMatches, Command};
+use serde_json::{Value, json};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+const CA_DAYS: u32 = 3650;
+
+pub(crate) fn arguments(command: Command) -> Command {
+    command
+        .args([
+            texts("server", "IP", "Address of a server; once for each"),
+            text("folder", "PATH", "Where the files go").default_value("secure"),
+            text("installed", "PATH", "Where each server will have its files (/etc/lictor.d with the package); by default they are used where they are made"),
+            text("datacenter", "NAME", "Datacenter").default_value("dc1"),
+            text("domain", "NAME", "Domain of the cluster").default_value("consul"),
+        ])
+        .after_help(
+            "Makes an authority, certificates, the key of gossip, tokens and the configuration of each server. Copy the folder of\n\
+             each server to it, and keep all of them. Replaces no file.",
+        )
+}
+
+pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+    let servers = addresses(matches)?;
+    if servers.is_empty() {
+        return Err(Failure::Usage("Give the address of each server: -server=IP".to_owned()));
+    }
+    let path = files::absolute(&required(matches, "folder")?)?;
+    let (datacenter, domain) = (required(matches, "datacenter")?, required(matches, "domain")?);
+    let installed = word(matches, "installed").map(PathBuf::from);
+    if path.exists() {
+        return Err(Failure::Refused(format!("{} already exists.", path.display())));
+    }
+
+    let new = NewAuthority { name: format!("{domain} agents"), days: CA_DAYS, ..NewAuthority::default() };
+    let ca = agents::found(&new, now()).map_err(refused)?;
+    let (signer, management) = (jwt::Signer::new().ok_or_else(no_randomness)?, random_uuid()?);
+    let folder = Folder { path, cluster: Cluster { datacenter, domain, servers, authority: ca.certificate } };
+    let mut config = cluster_settings(&folder.cluster, &management, &signer.public_pem())?;
+
+    let (operator, [certificate, key]) = (folder.operator(), folder.ca_files());
+    files::make_dir(&operator)?;
+    create(&certificate, PUBLIC, &folder.cluster.authority)?;
+    create(&key, PRIVATE, &ca.key)?;
+    create(&operator.join(INVITATION_KEY), PRIVATE, &signer.pem())?;
+    create(&operator.join(MANAGEMENT_TOKEN), PRIVATE, &format!("{management}\n"))?;
+    folder.save()?;
+    let mut report = String::new();
+    for (number, address) in folder.servers() {
+        let dir = folder.server_dir(number);
+        let installed = installed.as_ref().unwrap_or(&dir);
+        machine_settings(&mut config, &folder.cluster, address, installed);
+        folder.certify(number, address, SERVER_DAYS)?;
+        files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
+        report += &server_steps(address, &dir, installed);
+    }
+    report += &format!("==> Keep {}: it lets new agents in, and holds the management token\n", operator.display());
+    report +=
+        &format!("==> The servers' certificates expire in {SERVER_DAYS} days. Before that, run: lictor secure renew\n");
+    Ok(Output::text(report))
+}
+
+/// The settings that the first servers share, with new secrets.
+fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -> Result<Value, Failure> {
+    let mut config = json!({
+        "server": true, "datacenter": cluster.datacenter, "domain": cluster.domain,
+        "encrypt": STANDARD.encode(random::<32>()?),
+        // Without TLS only this machine is served.
+        "client_addr": "127.0.0.1", "ports": {"https": HTTPS_PORT},
+        "tls": {"internal_rpc": {"verify_incoming": true, "verify_server_hostname": true}},
+        "acl": {
+            "enabled": true, "default_policy": "deny", "create_tokens": true,
+            "tokens": {"initial_management": management, "agent": random_uuid()?, "dns": random_uuid()?},
+        },
+        "auto_config": {"authorization": {"enabled": true, "static": {
+            "jwt_validation_pub_keys": [invitation_key], "bound_issuer": ISSUER, "bound_audiences": [ISSUER],
+            "claim_mappings": {"sub": "node_name"}, "claim_assertions": ["value.node_name == \"${node}\""],
+        }}},
+    });
+    match cluster.servers.len() {
+        1 => config["bootstrap"] = true.into(),
+        count => config["bootstrap_expect"] = count.into(),
+    }
+    Ok(config)
+}
+
+/// Sets the addresses and paths of one server.
+pub(super) fn machine_settings(config: &mut Value, cluster: &Cluster, address: IpAddr, installed: &Path) {
+    let file = |name: &str| installed.join(name).display().to_string();
+    let others: Vec<&IpAddr> = cluster.servers.iter().filter(|server| **server != address).collect();
+    let settings = json!({
+        "data_dir": config["data_dir"].as_str().unwrap_or(DATA_DIR),
+        "bind_addr": address, "retry_join": others, "addresses": {"https": address},
+        "tls": {"defaults": {"ca_file": file(CA), "cert_file": file(CERTIFICATE), "key_file": file(KEY)}},
+    });
+    merge(config, settings);
+}
+
+fn merge(target: &mut Value, patch: Value) {
+    match (target, patch) {
+        (Value::Object(target), Value::Object(patch)) => {
+            for (key, value) in patch {
+                merge(target.entry(key).or_insert(Value::Null), value);
+            }
+        }
+        (target, patch) => *target = patch,
+    }
+}

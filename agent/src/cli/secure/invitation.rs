@@ -1,0 +1,88 @@
+//! `secure join-token` and `secure join`: an invitation, and the configuration that a client agent makes of it.
+
+use super::files::{self, CA, CONFIG, PRIVATE, PUBLIC};
+use super::folder::{self, Cluster, Folder, INVITATION_KEY};
+use super::{DATA_DIR, ISSUER, PACKAGE_CONFIG_DIR, no_randomness, random_uuid, start_command};
+use crate::acl::jwt;
+use crate::cli::args::{required, text, word};
+use crate::cli::tls::now;
+use crate::cli::verb::{Failure, Output, World};
+use crate::time::parse_duration;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use clap::{ArgMatches, Command};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::path::Path;
+
+/// What a new agent is given, in one word.
+#[derive(Debug, Serialize, Deserialize)]
+struct Invitation {
+    node: String,
+    token: String,
+    cluster: Cluster,
+}
+
+pub(crate) fn join_token_arguments(command: Command) -> Command {
+    command
+        .args([
+            text("node", "NAME", "Name of the new agent"),
+            text("valid", "DURATION", "How long it can be used").default_value("1h"),
+            folder::flag(),
+        ])
+        .after_help("Prints a command to run once on the new machine.")
+}
+
+pub(crate) fn join_token(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+    let (node, valid) = (required(matches, "node")?, required(matches, "valid")?);
+    let life = parse_duration(&valid).map_err(|bad| Failure::Usage(format!("-valid={valid}: {bad}")))?;
+    let folder = Folder::open(matches)?;
+    let key = folder.operator().join(INVITATION_KEY);
+    let signer = jwt::Signer::read(&files::read(&key)?).ok_or_else(|| files::damaged(&key))?;
+    let cluster = Cluster { servers: folder.servers().into_values().collect(), ..folder.cluster };
+    let issued = now();
+    let claims = json!({
+        "iss": ISSUER, "aud": ISSUER, "sub": node, "iat": issued, "exp": issued + life.as_secs(), "jti": random_uuid()?,
+    });
+    let token = signer.sign(&claims).ok_or_else(no_randomness)?;
+    let invitation = URL_SAFE_NO_PAD.encode(files::json(&Invitation { node, token, cluster }));
+    Ok(Output::line(format_args!("lictor secure join -invitation={invitation}")))
+}
+
+pub(crate) fn join_arguments(command: Command) -> Command {
+    command
+        .args([
+            text("invitation", "TEXT", "What secure join-token has printed"),
+            text(
+                "folder",
+                "PATH",
+                "Where the agent's files go [default: /etc/lictor.d if it exists, else /etc/lictor]",
+            ),
+        ])
+        .after_help(
+            "Writes the configuration of a client agent, which gets its certificate, key and token at its first start.",
+        )
+}
+
+pub(crate) fn join(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+    let text = required(matches, "invitation")?;
+    let read = URL_SAFE_NO_PAD.decode(&text).ok().and_then(|text| serde_json::from_slice::<Invitation>(&text).ok());
+    let unreadable =
+        || Failure::Usage("-invitation is incomplete: copy the whole line of secure join-token".to_owned());
+    let Invitation { node, token, cluster } = read.ok_or_else(unreadable)?;
+    let default = if Path::new(PACKAGE_CONFIG_DIR).is_dir() { PACKAGE_CONFIG_DIR } else { "/etc/lictor" };
+    let dir = files::absolute(word(matches, "folder").as_deref().unwrap_or(default))?;
+    if let Some(existing) = [CONFIG, CA].map(|name| dir.join(name)).iter().find(|path| path.exists()) {
+        return Err(Failure::Refused(format!("{} already exists.", existing.display())));
+    }
+    let authority = dir.join(CA).display().to_string();
+    let settings = json!({
+        "node_name": node, "datacenter": cluster.datacenter, "domain": cluster.domain, "data_dir": DATA_DIR,
+        "tls": {"defaults": {"ca_file": authority}, "internal_rpc": {"verify_server_hostname": true}},
+        "auto_config": {"enabled": true, "intro_token": token, "server_addresses": cluster.servers},
+    });
+    files::make_dir(&dir)?;
+    files::write(&dir, CA, PUBLIC, &cluster.authority)?;
+    files::write(&dir, CONFIG, PRIVATE, &files::json(&settings))?;
+    Ok(Output::line(format_args!("==> Start the agent: {}", start_command(&dir))))
+}

@@ -1,0 +1,38 @@
+//! `secure renew`: new certificates for the servers.
+
+use super::addresses;
+use super::folder::{self, Folder};
+use crate::ca::agents;
+use crate::cli::args::texts;
+use crate::cli::tls::{days, now, valid_days};
+use crate::cli::verb::{Failure, Output, World};
+use clap::{ArgMatches, Command};
+
+pub(crate) fn arguments(command: Command) -> Command {
+    command.args([texts("server", "IP", "Only this server; may be repeated"), days("730"), folder::flag()]).after_help(
+        "Replaces the certificate, its key and the CA in the folder of each server. Client agents renew their own.",
+    )
+}
+
+pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+    let (selected, days, folder) = (addresses(matches)?, valid_days(matches)?, Folder::open(matches)?);
+    let mut servers = folder.servers();
+    if let Some(unknown) = selected.iter().find(|address| !servers.values().any(|server| server == *address)) {
+        return Err(Failure::Refused(format!(
+            "{unknown} is not a server in {}: add it with lictor secure add-server",
+            folder.path.display()
+        )));
+    }
+    servers.retain(|_, address| selected.is_empty() || selected.contains(address));
+    let mut report = String::new();
+    for (number, address) in servers {
+        folder.certify(number, address, days)?;
+        report += &format!("==> Renewed {address} for {days} days: {}\n", folder.server_dir(number).display());
+    }
+    report += "==> Copy the three .pem files to each server, and run there: lictor reload\n";
+    let mut output = Output::text(report);
+    if agents::days_left(&folder.cluster.authority, now()) < u64::from(days) {
+        output.stderr += "Warning: the CA expires before these certificates: see \"Replace the CA\" in the manual\n";
+    }
+    Ok(output)
+}

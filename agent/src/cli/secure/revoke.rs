@@ -1,0 +1,137 @@
+//! `secure revoke`: withdraws the access of an invited machine. Its certificate is bound to its agent token.
+
+use super::HTTPS_PORT;
+use super::files;
+use super::folder::{self, Folder, MANAGEMENT_TOKEN};
+use crate::cli::args::word;
+use crate::cli::client::{self, Client, Options};
+use crate::cli::verb::{Failure, Output, World};
+use crate::gossip::MemberStatus;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command};
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+
+const REMAINING: &str = "\
+==> The machine still knows the gossip key: cut it off the network, then replace the key with lictor keyring
+==> It still knows the tokens of its services: replace them, and remove them with lictor acl token delete
+";
+const SHARED_DNS_TOKEN: &str = "\
+==> It had no DNS token of its own, so it may know the servers': replace acl.tokens.dns. If an earlier release issued its
+    certificate, that is accepted until it expires
+";
+
+pub(crate) fn arguments(command: Command) -> Command {
+    let node = Arg::new("node").value_name("NODE").help("Name of the client agent");
+    client::options(command.args([node, folder::flag()])).after_help(
+        "Deletes the node's tokens, which invalidates its certificate, and removes it from the cluster. If the folder exists,\n\
+         its servers, CA and management token are the defaults of the HTTP API options.",
+    )
+}
+
+pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let node =
+        word(matches, "node").ok_or_else(|| Failure::Usage("Name the node: lictor secure revoke NODE".to_owned()))?;
+    let client = connect(matches, world)?;
+    let tokens: Vec<Value> = client.get("/v1/acl/tokens", &[]).map_err(Failure::doing("Error listing tokens"))?;
+    let described = |kind: &str| -> Vec<&Value> {
+        let description = format!("Auto Config {kind} for Node {node:?}");
+        tokens.iter().filter(|token| is(&token["Description"], &description)).collect()
+    };
+    let (agent_tokens, dns_tokens) = (described("Token"), described("DNS Token"));
+    let registration: Value = client.get(&format!("/v1/catalog/node/{}", client::escape(&node)), &[])?;
+    let members: Vec<Value> = client.get("/v1/agent/members", &[])?;
+    let member = members.iter().find(|member| is(&member["Name"], &node));
+    if agent_tokens.is_empty() && dns_tokens.is_empty() {
+        if registration.is_null() && member.is_none() {
+            return Err(Failure::Refused(format!("no node, member or token is named {node:?}: see lictor members")));
+        }
+        if !registration["Services"]["consul"].is_null() {
+            return Err(Failure::Refused(format!(
+                "{node:?} is a server, whose certificate is valid until the CA is replaced: see \"A lost machine\" in the manual"
+            )));
+        }
+    }
+
+    // Tokens first, so that the agent cannot register again.
+    let mut report = String::new();
+    for token in agent_tokens.iter().chain(&dns_tokens) {
+        let path = format!("/v1/acl/token/{}", accessor(token));
+        client.expect(Method::DELETE, &path, &[], Vec::new()).map_err(Failure::doing("Error deleting a token"))?;
+        report += &format!("==> Deleted token {}\n", accessor(token));
+    }
+    if agent_tokens.is_empty() {
+        report += "==> It has no token from an invitation: if you gave it one by hand, delete that\n";
+    }
+    report += &remove(&client, &node, member)?;
+    for token in tokens.iter().filter(|token| !agent_tokens.contains(token)) {
+        if token["NodeIdentities"].as_array().into_iter().flatten().any(|identity| is(&identity["NodeName"], &node)) {
+            report += &format!("==> Token {} also has its node identity, and was not deleted\n", accessor(token));
+        }
+    }
+    report += REMAINING;
+    if dns_tokens.len() < agent_tokens.len() {
+        report += SHARED_DNS_TOKEN;
+    }
+    Ok(Output::text(report))
+}
+
+/// Removes the node from the members and the catalog, and reports the result.
+fn remove(client: &Client, node: &str, member: Option<&Value>) -> Result<String, Failure> {
+    if member.is_some() {
+        let path = format!("/v1/agent/force-leave/{}", client::escape(node));
+        let response = client.expect(Method::PUT, &path, &[("prune", String::new())], Vec::new());
+        response.map_err(Failure::doing("Error removing the member, after its tokens were deleted"))?;
+    }
+    let response =
+        client.expect(Method::PUT, "/v1/catalog/deregister", &[], json!({"Node": node}).to_string().into_bytes());
+    response.map_err(Failure::doing("Error deregistering the node, after its tokens were deleted"))?;
+    Ok(if member.is_some_and(|member| member["Status"] == MemberStatus::Alive.code()) {
+        format!(
+            "==> Removed {node} from the catalog. It is a member while it gossips: run this again once it has failed\n"
+        )
+    } else {
+        format!("==> Removed {node} from the catalog and the members\n")
+    })
+}
+
+/// Node names are not case-sensitive.
+fn is(value: &Value, text: &str) -> bool {
+    value.as_str().is_some_and(|value| value.to_lowercase() == text.to_lowercase())
+}
+
+fn accessor(token: &Value) -> &str {
+    token["AccessorID"].as_str().unwrap_or_default()
+}
+
+/// A client of the first server in the folder that responds, unless flags or the environment name an agent.
+fn connect(matches: &ArgMatches, world: &World) -> Result<Client, Failure> {
+    let exists = word(matches, "folder").is_some_and(|path| Path::new(&path).exists());
+    if !exists && matches.value_source("folder") == Some(ValueSource::DefaultValue) {
+        return world.client(matches);
+    }
+    let folder = Folder::open(matches)?;
+    let mut failure = None;
+    for server in folder.servers().into_values() {
+        let env =
+            |name: &str| (world.env)(name).filter(|value| !value.is_empty()).or_else(|| default(&folder, server, name));
+        let client = Client::new(Options::read(matches, &env)?)?;
+        match client.get::<String>("/v1/status/leader", &[]) {
+            Ok(_) => return Ok(client),
+            Err(error) => failure = Some(error),
+        }
+    }
+    failure.map_or_else(|| world.client(matches), |error| Err(error.into()))
+}
+
+/// The folder's value for a variable of the environment.
+fn default(folder: &Folder, server: IpAddr, variable: &str) -> Option<String> {
+    match variable {
+        "CONSUL_HTTP_ADDR" => Some(format!("https://{}", SocketAddr::new(server, HTTPS_PORT))),
+        "CONSUL_HTTP_TOKEN" => Some(files::read(&folder.operator().join(MANAGEMENT_TOKEN)).ok()?.trim().to_owned()),
+        "CONSUL_CACERT" => folder.ca_files().first().filter(|ca| ca.exists()).map(|ca| ca.display().to_string()),
+        _ => None,
+    }
+}
