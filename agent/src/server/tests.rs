@@ -1,8 +1,12 @@
 //! The leader's wishes against small stores and lists of members.
 
+use super::claims::Claims;
+use super::lineage;
 use super::reconcile::Reconciler;
+use super::trust::GossipTrust;
 use super::voters::{Electorate, Progress};
 use crate::consensus::{EngineId, Member as Voter, Members};
+use crate::effect::{Effect, ServerClaim};
 use crate::gossip::{Member, MemberStatus};
 use crate::time::Instant;
 use lictor_catalog::model::CheckId;
@@ -430,4 +434,72 @@ fn rules_are_kept() {
     tag(&mut leaving[2]).clear();
     let mut polls = with(Autopilot { min_quorum: 3, cleanup_dead_servers: false, ..Autopilot::default() });
     assert_eq!(polls.wish(0, &three, &leaving), Some(servers(&[(1, 11), (2, 12)], &[])), "a leaving server is removed");
+}
+
+fn elsewhere(member: Member) -> Member {
+    Member { address: "10.6.6.6:8301".parse().expect("an address"), ..member }
+}
+
+#[test]
+fn untrusted_gossip_does_not_recreate_a_removed_node_elsewhere() {
+    let mut desk = Desk::default();
+    desk.reconciler.trust = GossipTrust::NewNodes;
+    assert_eq!(desk.settle(0, &[member("web", 2, MemberStatus::Alive)]), 1);
+    assert_eq!(desk.settle(1, &[member("web", 2, MemberStatus::Left)]), 1);
+    assert_eq!(desk.settle(2, &[elsewhere(member("WEB", 2, MemberStatus::Alive))]), 0);
+    assert_eq!(desk.settle(3, &[member("web", 2, MemberStatus::Alive)]), 1);
+
+    // Nor does a copy of its ID keep it passing.
+    let copy = [elsewhere(member("web", 2, MemberStatus::Alive))];
+    assert_eq!((desk.settle(4, &copy), desk.settle(64, &copy)), (0, 1));
+    assert_eq!(desk.health("web"), Some(Status::Critical));
+}
+
+#[test]
+fn untrusted_gossip_ignores_an_exact_copy_of_an_external_node() {
+    let mut desk = Desk::default();
+    desk.reconciler.trust = GossipTrust::NewNodes;
+    let node = Node { id: Some(Uuid::from_u128(2)), name: "db".into(), address: "10.0.0.1".into(), ..Node::default() };
+    desk.apply(Command::Register(Box::new(Register { node, skip_node_update: false, service: None, checks: vec![] })));
+    for status in [MemberStatus::Alive, MemberStatus::Dead, MemberStatus::Left] {
+        assert_eq!(desk.wish(0, &[member("db", 2, status)]), []);
+        assert_eq!(desk.wish(0, &[member("other", 2, status)]), []);
+    }
+}
+
+/// The members that are believed, and the claims that are probed.
+fn screen(claims: &mut Claims, members: &[Member]) -> (Vec<Member>, Vec<ServerClaim>) {
+    let (members, mut effects) = (claims.filter(members, Uuid::from_u128(1), Some(CLUSTER), Instant(0)), Vec::new());
+    claims.probe(Instant(0), &mut effects);
+    let claim = |effect| if let Effect::ConfirmServer(claim) = effect { Some(claim) } else { None };
+    (members, effects.into_iter().filter_map(claim).collect())
+}
+
+#[test]
+fn a_copy_neither_moves_revives_removes_nor_doubles_a_server() {
+    let failed = [server(2, 2, MemberStatus::Dead)];
+    let mut claims = Claims::trusting(&failed, Some(CLUSTER));
+    for status in [MemberStatus::Alive, MemberStatus::Left] {
+        assert_eq!(screen(&mut claims, &[elsewhere(server(2, 2, status))]).0, failed);
+        assert_eq!(screen(&mut claims, &[elsewhere(member("s2", 2, status))]).0, failed);
+    }
+    let (members, probes) = screen(&mut claims, &[failed[0].clone(), server(3, 2, MemberStatus::Alive)]);
+    assert!(!members[1].is_server() && !claims.confirm(probes[0]));
+}
+
+#[test]
+fn a_recovery_is_believed_once_it_is_confirmed() {
+    let before = [server(2, 2, MemberStatus::Alive)];
+    let (mut claims, mut after) = (Claims::trusting(&before, Some(CLUSTER)), before.clone());
+    tag(&mut after[0]).insert("cluster".to_owned(), lineage::next(CLUSTER, Uuid::nil()).to_string());
+    let (members, probes) = screen(&mut claims, &after);
+    assert!(members == before && !claims.supersedes(after[0].id, CLUSTER));
+    assert!(claims.confirm(probes[0]) && claims.supersedes(after[0].id, CLUSTER));
+    assert_eq!(screen(&mut claims, &after), (after.to_vec(), Vec::new()));
+}
+
+#[test]
+fn many_claims_start_few_probes() {
+    let members: Vec<Member> = (2..1000).map(|id| server(id, id, MemberStatus::Alive)).collect();
+    assert_eq!(screen(&mut Claims::default(), &members).1.len(), 8);
 }

@@ -1,7 +1,9 @@
 //! Changes of the keys of a whole cluster.
 
 use super::world::{World, address};
-use crate::gossip::{Key, KeyOrder, Output};
+use crate::gossip::seal::{Kind, Seal};
+use crate::gossip::wire::{self, Ask, Numbered};
+use crate::gossip::{Key, KeyOrder, Output, Plaintext};
 use std::collections::BTreeSet;
 
 fn key(byte: u8) -> Key {
@@ -36,4 +38,27 @@ fn two_changes_at_the_same_time_leave_all_members_with_one_key() {
         let failed = |n: u16| told(n, 90).expect("an answer").iter().any(|one| one.keys.is_err());
         assert!(failed(1) || failed(4), "seed {seed}: both changes were carried out");
     }
+}
+
+#[test]
+fn keys_never_travel_in_plain_text() {
+    let mut world = World::new(0);
+    world.setup = |config| config.keys = vec![key(7)];
+    world.start(1);
+    let now = world.now;
+    let has_key = |bytes: &[u8]| bytes.windows(16).any(|part| part == key(7).reveal());
+    world.with(address(1), |gossip| {
+        gossip.allow_plaintext(Plaintext { incoming: true, outgoing: true });
+        let id = gossip.me().id;
+        let request = wire::write(&Numbered {
+            number: 1,
+            content: Ask::Keys { target: id, by: id, order: KeyOrder::List, trial: false },
+        });
+        for keys in [vec![], vec![key(7)]] {
+            let mut peer = Seal::new(&keys, "dc1", "", [1; 12]).expect("valid keys");
+            let response = gossip.request(now, &peer.close(Kind::Request, &request));
+            assert!(!has_key(&response));
+            assert_eq!(has_key(&peer.open(Kind::Answer, &response).expect("readable")), !keys.is_empty());
+        }
+    });
 }

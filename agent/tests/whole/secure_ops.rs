@@ -1,0 +1,152 @@
+//! A secure cluster after its first day: more servers, new certificates, a new CA, lost machines and tokens.
+
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
+use crate::production::Secure;
+use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+/// The exit code and the whole output of `lictor secure` on this folder.
+fn run(folder: &Path, args: &[&str]) -> (i32, String) {
+    let (code, out, err) =
+        lictor(None, &[&["secure", args[0], "-folder", folder.to_str().unwrap()], &args[1..]].concat());
+    (code, out + &err)
+}
+
+#[track_caller]
+fn succeed(folder: &Path, args: &[&str]) -> String {
+    let (code, output) = run(folder, args);
+    assert_eq!(code, 0, "{output}");
+    output
+}
+
+#[track_caller]
+fn refuse(folder: &Path, args: &[&str], reason: &str) {
+    let (code, output) = run(folder, args);
+    assert!(code == 1 && output.contains(reason), "{output}");
+}
+
+/// The certificate of a server's HTTPS port, if the operator's CA verifies it for that address.
+async fn certificate(secure: &Secure, server: &Agent) -> Option<Vec<u8>> {
+    let client = secure.tls(None).tls_info(true).build().unwrap();
+    let response = client.get(format!("https://{}:8501/v1/status/leader", server.ip)).send().await.ok()?;
+    Some(response.extensions().get::<reqwest::tls::TlsInfo>()?.peer_certificate()?.to_vec())
+}
+
+#[test]
+fn the_files_are_valid_and_fit_the_package() {
+    let cluster = Cluster::new();
+    let (folder, client) = (cluster.dir.join("secure"), cluster.dir.join("lictor.d"));
+    let steps = succeed(&folder, &["init", "-server=127.0.0.1", "-installed=/etc/lictor.d"]);
+    assert!(steps.contains("systemctl enable") && steps.contains("730 days"), "{steps}");
+    assert!(succeed(&folder, &["add-server", "-server=127.0.0.2"]).contains("server2 to /etc/lictor.d"));
+    refuse(&folder, &["add-server", "-server=127.0.0.2"], "is a server already");
+    refuse(&folder, &["renew", "-server=127.0.0.3"], "is not a server");
+    assert!(succeed(&folder, &["renew", "-days=4000"]).contains("the CA expires before"));
+
+    fs::create_dir(&client).unwrap();
+    fs::set_permissions(&client, fs::Permissions::from_mode(0o750)).unwrap();
+    write(&client.join("bind.hcl"), "bind_addr = \"127.0.0.3\"");
+    let invitation = succeed(&folder, &["join-token", "-node=web1"]);
+    succeed(&client, &invitation.split_whitespace().skip(2).collect::<Vec<_>>());
+    assert!(fs::read_to_string(client.join("agent.json")).unwrap().contains("127.0.0.2"));
+    for (dir, mode) in [(folder.join("server1"), 0o600), (folder.join("server2"), 0o600), (client, 0o640)] {
+        assert_eq!(fs::metadata(dir.join("agent.json")).unwrap().permissions().mode() & 0o777, mode);
+        // The name of this machine may deserve a warning.
+        write(&dir.join("name.hcl"), "node_name = \"web1\"");
+        let (code, _, warnings) = lictor(None, &["validate", dir.to_str().unwrap()]);
+        assert_eq!((code, warnings.as_str()), (0, ""));
+    }
+}
+
+#[tokio::test]
+async fn an_added_server_votes_and_reloads_a_renewed_certificate() {
+    let mut secure = Secure::new(1).await;
+    succeed(&secure.folder, &["add-server", &format!("-server={}", secure.cluster.ip(2))]);
+    let server = secure.agent(2, "server2", &secure.folder.join("server2"), &[]);
+    secure.servers.push(server);
+    secure.healthy().await;
+    for log in secure.servers.iter().map(Agent::log) {
+        let banner = ["HTTPS: 127.", "TLS: verify_incoming", "ACLs: enabled, default deny"];
+        assert!(banner.iter().all(|line| log.contains(line)) && !log.contains("WARN"), "{log}");
+    }
+    assert_eq!(secure.order("GET", "/v1/agent/members", Value::Null).await.matches(r#""acls":"1""#).count(), 2);
+
+    // The certificate is not among the configuration's paths.
+    secure.servers[1].kill();
+    let file = format!("-config-file={}", secure.folder.join("server2/agent.json").display());
+    let server = secure.cluster.agent(2, "server2", &[&file, "-auto-reload-config"]);
+    let first = until("HTTPS", async || certificate(&secure, &server).await).await;
+    succeed(&secure.folder, &["renew"]);
+    until("the new certificate", async || certificate(&secure, &server).await.filter(|new| *new != first)).await;
+    for changed in [true, false] {
+        let report = secure.order("PUT", "/v1/agent/reload?report", Value::Null).await;
+        assert_eq!(report.contains("tls.internal_rpc.cert_file"), changed, "{report}");
+    }
+}
+
+#[tokio::test]
+async fn the_ca_is_replaced_in_three_steps() {
+    let secure = Secure::new(1).await;
+    let (new, operator) = (&secure.cluster.dir, secure.folder.join("operator"));
+    assert!(Command::new(LICTOR).args(["tls", "ca", "create"]).current_dir(new).output().unwrap().status.success());
+    let read = |dir: &Path, name: &str| fs::read_to_string(dir.join(name)).unwrap();
+    let (ca, key) = ("consul-agent-ca.pem", "consul-agent-ca-key.pem");
+    let steps = [(ca, read(&operator, ca) + &read(new, ca)), (key, read(new, key)), (ca, read(new, ca))];
+    for (host, (file, content)) in (4..).zip(steps) {
+        write(&operator.join(file), &content);
+        succeed(&secure.folder, &["renew"]);
+        secure.order("PUT", "/v1/agent/reload", Value::Null).await;
+        let agent = secure.client(host, &format!("web{host}")).await;
+        assert_eq!(read(&secure.config_dir(&agent.name), "authority.pem"), read(&operator, ca));
+    }
+    assert!(certificate(&secure, &secure.servers[0]).await.is_some());
+}
+
+#[tokio::test]
+async fn a_revoked_node_loses_its_tokens_and_stays_out_of_the_catalog() {
+    let secure = Secure::new(1).await;
+    let mut lost = secure.client(4, "web1").await;
+    for description in ["Auto Config DNS Token for Node \"web1\"", "Auto Config Token for Node \"web10\""] {
+        secure.order("PUT", "/v1/acl/token", json!({"Description": description})).await;
+    }
+    refuse(&secure.folder, &["revoke", "server1"], "is a server");
+    refuse(&secure.folder, &["revoke", "web2"], "no node, member or token");
+    refuse(&secure.folder, &["revoke", "-token=anonymous", "web1"], "403");
+    assert!(succeed(&secure.folder, &["revoke", "WEB1"]).contains("gossip key"));
+    let get = async |path: &str| secure.order("GET", path, Value::Null).await;
+    let tokens = get("/v1/acl/tokens").await;
+    assert!(!tokens.contains(r#"for Node \"web1\""#) && tokens.contains("web10"), "{tokens}");
+
+    let _later = secure.client(5, "db1").await;
+    until("a pass of the leader", async || get("/v1/health/node/db1").await.contains("passing").then_some(())).await;
+    assert!(!get("/v1/catalog/nodes").await.contains("web1"));
+    lost.kill();
+    until("its failure", async || get("/v1/agent/members").await.contains(r#""Status":4"#).then_some(())).await;
+    succeed(&secure.folder, &["revoke", "web1"]);
+    until("its removal", async || (!get("/v1/agent/members").await.contains("web1")).then_some(())).await;
+}
+
+#[tokio::test]
+async fn deleting_a_configured_token_warns_that_it_returns() {
+    let secure = Secure::new(1).await;
+    let (server, admin) = (&secure.servers[0], secure.token("admin", "acl = \"write\"").await);
+    let tokens: Vec<Value> = until("the configured tokens", async || {
+        let tokens = secure.order("GET", "/v1/acl/tokens", Value::Null).await;
+        tokens.contains("\"DNS\"").then(|| serde_json::from_str(&tokens).unwrap())
+    })
+    .await;
+    for (description, setting) in
+        [("Initial Management Token", "initial_management"), ("Nodes of the servers", "agent"), ("DNS", "dns")]
+    {
+        let token = tokens.iter().find(|token| token["Description"] == description).unwrap();
+        let accessor = token["AccessorID"].as_str().unwrap();
+        let (code, _, stderr) =
+            lictor(Some(server), &["acl", "token", "delete", "-token", &admin, "-accessor-id", accessor]);
+        let warning = format!("has its secret in acl.tokens.{setting}");
+        assert!(code == 0 && stderr.contains(&warning), "{stderr}");
+        until("the server's warning", async || server.log().contains(&warning).then_some(())).await;
+    }
+}
