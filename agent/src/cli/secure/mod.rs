@@ -1,0 +1,60 @@
+//! `secure`: creates and maintains a cluster with TLS, encrypted gossip and default deny.
+
+pub(super) mod add_server;
+mod files;
+mod folder;
+pub(super) mod init;
+pub(super) mod invitation;
+pub(super) mod renew;
+pub(super) mod revoke;
+
+use super::args::words;
+use super::verb::Failure;
+use clap::ArgMatches;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use std::net::IpAddr;
+use std::path::Path;
+
+/// Issuer and audience of invitations.
+const ISSUER: &str = "lictor";
+const HTTPS_PORT: u16 = 8501;
+/// The directories of the packaged systemd unit.
+const PACKAGE_CONFIG_DIR: &str = "/etc/lictor.d";
+const DATA_DIR: &str = "/var/lib/lictor";
+
+/// The values of `-server`.
+fn addresses(matches: &ArgMatches) -> Result<Vec<IpAddr>, Failure> {
+    let addresses: Result<_, _> = words(matches, "server").iter().map(|server| server.parse()).collect();
+    addresses.map_err(|_bad| Failure::Usage("-server must be an IP address".to_owned()))
+}
+
+/// The command that starts an agent with this configuration.
+fn start_command(config_dir: &Path) -> String {
+    if config_dir == Path::new(PACKAGE_CONFIG_DIR) {
+        return "systemctl enable --now --no-block lictor".to_owned();
+    }
+    format!("lictor agent -config-dir={} -data-dir=PATH", config_dir.display())
+}
+
+/// How to install and start the server whose files are in `dir`.
+fn server_steps(address: IpAddr, dir: &Path, installed: &Path) -> String {
+    let start = format!("==> Start on {address}: {}\n", start_command(installed));
+    if dir == installed {
+        return start;
+    }
+    format!("==> Copy {} to {} on {address}, readable by the agent's user\n{start}", dir.display(), installed.display())
+}
+
+fn random<const N: usize>() -> Result<[u8; N], Failure> {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).map_err(|_unspecified| no_randomness())?;
+    Ok(bytes)
+}
+
+fn random_uuid() -> Result<String, Failure> {
+    Ok(uuid::Builder::from_random_bytes(random()?).into_uuid().to_string())
+}
+
+fn no_randomness() -> Failure {
+    Failure::Refused("the system gives no randomness".to_owned())
+}
