@@ -71,18 +71,6 @@ pub(crate) fn render(resolved: &Resolved, raw: &Raw, [services, checks]: [Defini
     serde_json::to_string(&Debug { all, services, checks }).expect("values with text for keys, in memory")
 }
 
-impl Resolved {
-    /// `http_config.verify_browser_host`. It is parsed from `debug`, since the public structs cannot gain fields.
-    pub(crate) fn verify_browser_host(&self) -> bool {
-        #[derive(serde::Deserialize)]
-        struct Setting {
-            #[serde(rename = "HTTPVerifyBrowserHost")]
-            on: bool,
-        }
-        serde_json::from_str(&self.debug).map_or(self.dev, |Setting { on }| on)
-    }
-}
-
 /// The value of a setting, without the credentials in its URLs and join entries.
 pub(super) fn redacted(path: &str, value: Value) -> Value {
     match value {

@@ -12,6 +12,7 @@ mod definition;
 mod dns;
 pub(crate) mod encoding;
 mod error;
+mod extra;
 pub mod file;
 pub mod flags;
 mod hcl;

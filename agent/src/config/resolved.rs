@@ -9,7 +9,7 @@ use super::ui::UiConfig;
 use super::unix::UnixSockets;
 use crate::checks::CheckSpec;
 use crate::consensus::Algorithm;
-use crate::gossip::{Key, Plaintext};
+use crate::gossip::Key;
 use crate::local::ServiceSpec;
 use crate::metrics::Telemetry;
 use crate::origin::Origins;
@@ -107,17 +107,9 @@ impl Resolved {
         self.bootstrap && !self.dev
     }
 
-    /// What `encrypt_verify_incoming` and `encrypt_verify_outgoing` allow. They are read from [`Self::debug`], because
-    /// another field would break programs that build this struct.
-    pub(crate) fn gossip_plaintext(&self) -> Plaintext {
-        #[derive(Default, serde::Deserialize)]
-        struct DebugConfig {
-            #[serde(rename = "StaticRuntimeConfig")]
-            settings: Value,
-        }
-        let DebugConfig { settings } = serde_json::from_str(&self.debug).unwrap_or_default();
-        let is_off = |name: &str| settings[name].as_bool() == Some(false);
-        Plaintext { incoming: is_off("EncryptVerifyIncoming"), outgoing: is_off("EncryptVerifyOutgoing") }
+    /// Whether this server issues certificates to client agents, by `auto_encrypt` or `auto_config`.
+    pub(crate) const fn certifies_agents(&self) -> bool {
+        self.tls.auto_encrypt.give || self.auto_config.authorization.is_some()
     }
 
     /// As an agent keeps it that has read the definitions, which can take most of the memory.

@@ -73,7 +73,7 @@ pub(crate) fn issuer<H: Host>(
     asked: &AskedCertificate,
 ) -> Result<(Arc<Authority>, AgentIdentity), NotEnrolled> {
     let (config, view) = (&host.facts().config, host.view());
-    if !config.tls.auto_encrypt.give && config.auto_config.authorization.is_none() {
+    if !config.certifies_agents() {
         return Err(NotEnrolled::NoCertificates);
     }
     if asked.datacenter != config.datacenter {

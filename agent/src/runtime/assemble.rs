@@ -392,7 +392,7 @@ fn start_tasks(tasks: &mut JoinSet<()>, config: &Resolved, dispatcher: &Arc<Disp
         follow::restore(dispatcher);
         tasks.spawn(follow::run(Arc::clone(dispatcher)));
     }
-    if config.tls.auto_encrypt.give || config.auto_config.authorization.is_some() {
+    if config.certifies_agents() {
         tasks.spawn(enrol::trust(Arc::clone(dispatcher), Arc::clone(tls)));
     }
     if config.tls.auto_encrypt.take {

@@ -18,7 +18,7 @@ impl GossipTrust {
     /// `verify_incoming` is passed separately because a reload changes it.
     pub(crate) const fn new(config: &Resolved, verify_incoming: bool) -> Self {
         // An agent that gets its certificate from the servers has a token for its node.
-        let may_lack_tokens = config.acl.enabled && !config.acl.open && !config.tls.auto_encrypt.give;
+        let may_lack_tokens = config.acl.enabled && !config.acl.open && !config.certifies_agents();
         match (verify_incoming, may_lack_tokens) {
             (false, _) => Self::Full,
             (true, true) => Self::NewNodes,

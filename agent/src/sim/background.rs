@@ -31,7 +31,7 @@ impl World {
                 join(subscription::run(&*desk, &desk.cache), persist).await;
             });
         }
-        if config.tls.auto_encrypt.give {
+        if config.certifies_agents() {
             self.spawn_own(node, async |desk| {
                 let trust = |root: &Authority| {
                     lock(&desk.tls).trusted = root.id.clone();

@@ -6,7 +6,6 @@ use crate::call::Act;
 use crate::facts::Facts;
 use crate::forward::timing::{sleep, unless};
 use crate::forward::{self, Host};
-use crate::gossip::MemberStatus;
 use crate::rng::Rng;
 use crate::rpc::{AskedCertificate, Failed};
 use lictor_catalog::model::Secret;
@@ -117,8 +116,7 @@ pub(crate) async fn follow_servers<H: Host>(host: &H, save: impl Fn(&[SocketAddr
     loop {
         host.pause(FOLLOW_INTERVAL, host.leadership()).await;
         let members = Arc::clone(&host.local().members);
-        let lives = |status| matches!(status, MemberStatus::Alive | MemberStatus::Suspect);
-        let servers = members.iter().filter(|member| lives(member.status) && member.is_server());
+        let servers = members.iter().filter(|member| member.is_live() && member.is_server());
         let servers: Vec<_> = servers.map(|member| member.address).take(SERVERS_MAX).collect();
         if servers.is_empty() && !saved.is_empty() {
             let names = host.facts().config.join.retry_join.clone();
