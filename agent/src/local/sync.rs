@@ -215,6 +215,7 @@ impl Sync {
     pub fn resync(&mut self, now: Instant) {
         self.known = None;
         self.fetch = None;
+        self.denied.remove(&Unit::Node);
         self.retries = Retries::default();
         self.pushes.values_mut().for_each(|push| push.outdated = true);
         self.schedule_full(now);
@@ -315,7 +316,11 @@ impl Sync {
         let overlapping = std::mem::take(&mut self.overlapping);
         match result {
             Ok(fetched) => {
+                let was_blind = self.remote.as_ref().is_some_and(|remote| self.is_blind(remote));
                 let remote = match fetched {
+                    Fetched::Rows(store) if was_blind && store.node(&local.node().name).is_none() => {
+                        self.remote.take().unwrap_or_default()
+                    }
                     Fetched::Rows(store) => {
                         self.known = store.fingerprint().filter(|_| overlapping.is_empty());
                         let mut remote = Remote::read(&store, &local.node().name);
@@ -397,6 +402,12 @@ impl Sync {
     pub fn owes(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
         self.dirty.contains(&unit) || self.pushes.values().any(|push| push.unit == unit)
+    }
+
+    /// Whether the agent can neither write nor see its node, which may exist all the same. It then writes its services with
+    /// their own tokens, and trusts those writes instead of its empty reads.
+    fn is_blind(&self, remote: &Remote) -> bool {
+        remote.node.is_none() && self.denied.contains_key(&Unit::Node)
     }
 
     fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
@@ -506,7 +517,8 @@ impl Sync {
                     checks: Vec::new(),
                 }))
             }
-            _ if !remote.has_node(node) => return None,
+            Unit::Place if !remote.has_node(node) => return None,
+            Unit::Service(_) if !remote.has_node(node) && !self.is_blind(remote) => return None,
             Unit::Place => {
                 let coordinate = self.place.filter(|place| is_misplaced(place, remote.place.as_ref()))?;
                 Command::Coordinate(NodeCoordinate { node: node.name.clone(), coordinate })

@@ -30,6 +30,8 @@ struct Bench {
     tokens: Option<acl::Tokens>,
     warnings: Vec<String>,
     down: bool,
+    /// The agent may not read its node.
+    blind: bool,
 }
 
 impl Bench {
@@ -49,6 +51,7 @@ impl Bench {
             tokens: None,
             warnings: Vec::new(),
             down: false,
+            blind: false,
         }
     }
 
@@ -64,6 +67,7 @@ impl Bench {
                     SyncEffect::Fetch { ticket, known } => {
                         self.fetches += 1;
                         let part = self.store.part(&Scope::Node(self.local.node().name.to_string()));
+                        let part = if self.blind { Store::default() } else { part };
                         let rows = if self.down {
                             Err(SyncError::Failed("no leader".into()))
                         } else if known.is_some() && part.fingerprint() == known {

@@ -68,7 +68,11 @@ fn services_wait_for_the_node() {
     bench.register(&service("web", "web"));
     bench.leader();
     bench.after(SECOND * 60);
-    assert!(matches!(&bench.warnings[..], [only] if only.contains("acl.tokens.agent")), "{:?}", bench.warnings);
+    assert!(
+        matches!(&bench.warnings[..], [node, _service] if node.contains("acl.tokens.agent")),
+        "{:?}",
+        bench.warnings
+    );
     // The servers create it.
     let node = Node { name: "n1".into(), ..Node::default() };
     bench.write(Command::Register(Box::new(Register { node, skip_node_update: false, service: None, checks: vec![] })));
@@ -156,4 +160,19 @@ fn ids_pass_between_services_with_different_tokens() {
         bench.after(SECOND);
         assert_eq!(&*bench.store.check("n1", "x").unwrap().service_name, name);
     }
+}
+
+#[test]
+fn an_agent_that_cannot_read_its_node_writes_each_service_once() {
+    let mut bench = Bench { blind: true, ..Bench::with_tokens(&["web"]) };
+    let node = Node { name: "n1".into(), ..Node::default() };
+    bench.write(Command::Register(Box::new(Register { node, ..Register::default() })));
+    bench.register(&service("web", "web"));
+    bench.leader();
+    bench.after(SECOND * 200);
+    assert_eq!((bench.of_catalog().0, bench.index), (vec!["web".to_owned()], 2));
+    bench.write(Command::Deregister(Deregister::Service("n1".into(), "web".into())));
+    bench.sync.resync(bench.now);
+    bench.after(SECOND);
+    assert_eq!(bench.of_catalog().0, ["web"]);
 }
