@@ -6,7 +6,7 @@
 //! It opens no socket or file, starts no thread, reads no clock and uses only seeded random numbers, so that the
 //! runtime and the simulator drive it alike.
 
-use crate::call::Act;
+use crate::act::Act;
 use crate::effect::{Answer, Effect, Ending, Holder, Ticket};
 use crate::event::Event;
 use crate::facts::Facts;

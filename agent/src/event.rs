@@ -1,6 +1,6 @@
 //! Everything the agent reacts to: one closed enum.
 
-use crate::call::Act;
+use crate::act::Act;
 use crate::checks::{Outcome, Run};
 use crate::consensus::bootstrap::Message as BootstrapMessage;
 use crate::consensus::{EngineId, Envelope, News};
@@ -110,3 +110,17 @@ pub enum Event {
     /// Anti-entropy could not reach any server; it keeps trying.
     Held,
 }
+
+/// The queues in which events wait, the most urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lane {
+    /// Raft and bootstrap messages between servers.
+    Consensus = 0,
+    Gossip = 1,
+    Disk = 2,
+    Probes = 3,
+    Calls = 4,
+}
+
+/// Number of lanes.
+pub const LANES: usize = 5;

@@ -1,6 +1,7 @@
 //! The lictor agent: gossip, checks, local state, consensus, and the interfaces around them. See `ARCHITECTURE.md`.
 
 pub mod acl;
+mod act;
 pub mod agent;
 pub mod archive;
 mod backoff;
@@ -40,4 +41,5 @@ pub mod sim;
 mod tasks;
 pub mod time;
 pub mod unserved;
+mod version;
 pub mod view;

@@ -4,6 +4,8 @@
 //! A view is published once per committed batch, before the batch's requests are answered, and never changes
 //! afterwards.
 
+pub use crate::version::{CONSUL_LEVEL, VERSION};
+
 use crate::consensus::Algorithm;
 use crate::gossip::{Member, UserEvent};
 use crate::time::Instant;
@@ -138,8 +140,3 @@ pub struct LocalView {
     /// Rises with each view that is published.
     pub version: u64,
 }
-
-/// The release of Consul that clients test for.
-pub const CONSUL_LEVEL: &str = "1.22.0";
-/// This release of lictor.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");

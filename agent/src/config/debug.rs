@@ -199,7 +199,7 @@ fn identity(r: &Resolved) -> Value {
         "Logging": {"LogLevel": r.log.level.name().to_lowercase(), "LogJSON": r.log.json},
         "LogFile": r.log.file.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
         "PidFile": r.pid_file.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
-        "Version": crate::view::CONSUL_LEVEL, "RaftProtocol": 3,
+        "Version": crate::version::CONSUL_LEVEL, "RaftProtocol": 3,
         "UIConfig": {
             "Enabled": r.ui.enabled, "Dir": r.ui.dir.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
         },

@@ -104,7 +104,6 @@ fn resolved(args: &AgentArgs, merged: &Raw, host: &Host, warnings: Vec<String>) 
 ///
 /// # Panics
 /// If the text is refused.
-#[cfg(any(test, feature = "sim", feature = "malformed"))]
 #[must_use]
 pub fn of(text: &str) -> Resolved {
     let args = AgentArgs { fragments: vec![text.to_owned()], ..AgentArgs::default() };

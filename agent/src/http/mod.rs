@@ -19,8 +19,6 @@ pub mod health;
 pub mod keyring;
 pub mod kv;
 pub mod lock;
-#[cfg(feature = "malformed")]
-pub(crate) mod malformed;
 pub mod mesh;
 pub mod openapi;
 pub mod operator;
@@ -37,8 +35,6 @@ pub mod snapshot;
 pub mod status;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-pub(crate) use tests::facts as test_facts;
 pub mod txn;
 pub mod ui;
 pub mod usage;

@@ -15,6 +15,7 @@ mod cache;
 pub(crate) mod catalog;
 mod dns;
 pub(crate) mod property;
+mod request;
 mod rpc;
 mod text;
 
@@ -22,7 +23,7 @@ pub use property::{Seeds, Verdict};
 
 use crate::consensus::{self, paxos};
 use crate::runtime::probe;
-use crate::{cli, config, gossip, http, local, time};
+use crate::{cli, config, gossip, local, time};
 
 /// A decoder with its property.
 #[derive(Clone, Copy, Debug)]
@@ -93,10 +94,10 @@ pub static DECODERS: &[Decoder] = &[
     decoder("gossip_packet", gossip::malformed::packet, gossip::malformed::packets, 512, 256),
     decoder("gossip_request", gossip::malformed::request, gossip::malformed::requests, 512, 256),
     decoder("grpc_health", probe::malformed::grpc_health, by_hand, 16, 1),
-    decoder("http_call", http::malformed::call, by_hand, 512, 512),
-    decoder("http_json", http::malformed::json, by_hand, 64, 1024),
+    decoder("http_call", request::call, by_hand, 512, 512),
+    decoder("http_json", request::json, by_hand, 64, 1024),
     decoder("http_request_line", text::request_line, by_hand, 16, 64),
-    decoder("http_transaction", http::malformed::transaction, by_hand, 1024, 1024),
+    decoder("http_transaction", request::transaction, by_hand, 1024, 1024),
     decoder("kv_import", cli::malformed::import, by_hand, 64, 256),
     decoder("local_record", local::malformed::record, local::malformed::records, 128, 256),
     decoder("lock_sequencer", catalog::sequencer, by_hand, 16, 64),

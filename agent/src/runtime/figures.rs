@@ -69,8 +69,8 @@ impl Body for Figures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::test_facts;
     use crate::runtime::meter::Event;
+    use crate::runtime::test_facts;
     use crate::view::LocalView;
     use http_body_util::BodyExt as _;
     use serde_json::Value;

@@ -9,18 +9,8 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lane {
-    /// Raft and bootstrap messages between servers.
-    Consensus = 0,
-    Gossip = 1,
-    Disk = 2,
-    Probes = 3,
-    Calls = 4,
-}
+pub use crate::event::{LANES, Lane};
 
-/// Number of lanes.
-pub const LANES: usize = 5;
 /// Maximum number of queued events of each lane. When full, the lanes of messages and gossip drop events, as a network
 /// would; the lane of calls refuses them.
 const LANE_MAX: [usize; LANES] = [16_384, 16_384, 65_536, 16_384, 16_384];

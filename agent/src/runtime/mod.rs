@@ -298,3 +298,9 @@ fn ended(ending: Option<Ending>) -> ExitCode {
         }
     }
 }
+
+#[cfg(test)]
+fn test_facts() -> crate::facts::Facts {
+    let config = crate::config::of(r#"node_name = "n1" server = true data_dir = "/" bind_addr = "127.0.0.1""#);
+    crate::facts::Facts::new(uuid::Uuid::from_u128(1), config)
+}

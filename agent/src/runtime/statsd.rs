@@ -160,8 +160,8 @@ fn packets(lines: &[String]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::test_facts;
     use crate::runtime::meter::Event;
+    use crate::runtime::test_facts;
     use crate::view::LocalView;
 
     #[test]

@@ -13,6 +13,7 @@ use crate::consensus::store::{Identity as StoreIdentity, LogStore, Recovered, St
 use crate::consensus::{self, Algorithm, EngineId};
 use crate::effect::{Job, Ticket};
 use crate::event::Event;
+use crate::event::{LANES, Lane};
 use crate::facts::Facts;
 use crate::gossip::{Gossip, GossipConfig, Identity};
 use crate::hub::Hub;
@@ -20,7 +21,6 @@ use crate::local::{LocalOptions, SyncOptions};
 use crate::owned::{Owned, Settings};
 use crate::rng::Rng;
 use crate::rpc::{Hello, VERSION};
-use crate::runtime::mailbox::{LANES, Lane};
 use crate::server::reconcile::VERSION_META;
 use crate::server::role::{Role, RoleConfig};
 use crate::time::Instant;

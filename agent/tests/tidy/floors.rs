@@ -12,14 +12,14 @@ const FLOORS: &[&[&str]] = &[
     &["event", "hub", "rpc"],
     &["http"],
     &["call"],
-    &["acl", "facts", "owned", "server"],
+    &["acl", "act", "facts", "owned", "server"],
     &["config", "effect"],
     &["archive", "local"],
     &["ca", "checks", "view"],
     &["extension"],
     &["consensus", "gossip", "json"],
     &["backoff", "time"],
-    &["cause", "escape", "redact", "rng", "meta", "metrics", "nearest", "order", "origin", "unserved"],
+    &["cause", "escape", "redact", "rng", "meta", "metrics", "nearest", "order", "origin", "unserved", "version"],
 ];
 
 /// Rooms that write log lines. A line names its room as its module, by which people filter: lines that move to another

@@ -1,12 +1,12 @@
 //! Fuzzes requests, as hyper passes them on: see [`crate::malformed`].
 
-use super::routes::plan;
-use super::{Context, answer, wire};
 use crate::acl::ANYONE;
 use crate::call::{Act, Call, Params, Plan, Reply};
 use crate::config;
 use crate::facts::Facts;
 use crate::gossip::{Member, MemberStatus};
+use crate::http::routes::plan;
+use crate::http::{Context, answer, wire};
 use crate::hub;
 use crate::malformed::property::{Verdict, survives};
 use crate::rpc;
