@@ -1,45 +1,16 @@
-//! The lictor agent: gossip, checks, local state, consensus, and the interfaces around them. See `ARCHITECTURE.md`.
+//! The `lictor` program, and its stable Rust API.
+//!
+//! [`cli::main`] parses the command line. `lictor agent` goes on to [`runtime::run`]; most other commands are clients of
+//! the HTTP API. All other modules here are re-exported from the crates under `agent/`, whose own paths may change with
+//! any release. `ARCHITECTURE.md` has the map.
 
-pub mod acl;
-mod act;
-pub mod agent;
-pub mod archive;
-mod backoff;
-pub mod ca;
-pub mod call;
-pub mod cause;
-pub mod checks;
 pub mod cli;
-pub mod config;
-pub mod consensus;
-pub mod effect;
-mod escape;
-pub mod event;
-pub mod extension;
-pub mod facts;
-pub mod forward;
-pub mod gossip;
-pub mod http;
-pub mod hub;
-pub mod json;
-pub mod local;
 #[cfg(feature = "malformed")]
 pub mod malformed;
-pub mod meta;
-pub mod metrics;
-pub mod nearest;
-pub mod order;
-pub mod origin;
-pub mod owned;
-mod redact;
-pub mod rng;
-pub mod rpc;
-pub mod runtime;
-pub mod server;
+mod public;
+
+pub use public::api::*;
+pub use public::runtime::*;
 #[cfg(feature = "sim")]
-pub mod sim;
-mod tasks;
-pub mod time;
-pub mod unserved;
-mod version;
-pub mod view;
+pub use public::sim::*;
+pub use public::state::*;

@@ -3,10 +3,10 @@
 use super::host;
 use super::verb::Output;
 use super::watches::Watches;
-use crate::config::{ConfigError, Resolved, Sources, flags};
-use crate::order::Reloaded;
-use crate::runtime::reload::Configured;
 use clap::ArgMatches;
+use lictor_config::{ConfigError, Resolved, Sources, flags};
+use lictor_core::order::Reloaded;
+use lictor_runtime::reload::Configured;
 use std::process::ExitCode;
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
@@ -24,7 +24,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     if let Err(failure) = watches.follow(&resolved) {
         return refuse(&failure);
     }
-    crate::runtime::run(resolved, Box::new(Followed { sources, watches }))
+    lictor_runtime::run(resolved, Box::new(Followed { sources, watches }))
 }
 
 /// The configuration, and the watches that it asks for.

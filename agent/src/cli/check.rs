@@ -3,9 +3,9 @@
 use super::format::{self, Format};
 use super::verb::{Failure, Output, World};
 use super::{client, table};
-use crate::nearest::nearest;
 use clap::{Arg, ArgMatches, Command};
 use client::Client;
+use lictor_base::nearest::nearest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Runs a program named on the command line, with this process's terminal and signals.
 
-use crate::cause::cause;
+use lictor_base::cause::cause;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use std::io;

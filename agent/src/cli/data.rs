@@ -1,7 +1,7 @@
 //! Data that an argument gives: the word itself, a file's content (`@file`), or standard input (`-`).
 
-use crate::cause::cause;
-use crate::config::encoding::{NotText, decode};
+use lictor_base::cause::cause;
+use lictor_config::encoding::{NotText, decode};
 use std::io::{self, Read as _};
 use std::path::Path;
 

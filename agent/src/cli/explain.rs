@@ -2,9 +2,9 @@
 
 use super::absent;
 use super::verb::Output;
-use crate::nearest::nearest;
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use lictor_base::nearest::nearest;
 
 /// The help, or what is wrong with the command line. Without a known command: the list of commands, and exit code 127.
 pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> Output {

@@ -2,10 +2,10 @@
 
 use super::client;
 use super::verb::{Failure, Output, World};
-use crate::config::flags::switch;
-use crate::nearest::nearest;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use client::{Client, ClientError};
+use lictor_base::nearest::nearest;
+use lictor_config::flags::switch;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(command.args([

@@ -1,7 +1,7 @@
 //! Facts about this machine that the configuration needs.
 
-use crate::config::{Flag, Host, Interface};
 use ipnet::IpNet;
+use lictor_config::{Flag, Host, Interface};
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;

@@ -2,8 +2,8 @@
 
 use super::client;
 use super::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use lictor_config::flags::switch;
 use std::fmt::Write;
 
 pub(crate) fn arguments(command: Command) -> Command {

@@ -3,8 +3,8 @@
 use super::args::{is_on, text, word};
 use super::client;
 use super::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{ArgMatches, Command};
+use lictor_config::flags::switch;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;

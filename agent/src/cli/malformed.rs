@@ -3,8 +3,8 @@
 pub(crate) use super::kv::import::data as import;
 use super::verb::{Output, World};
 use super::{VERBS, argv, dispatch, explain, parse, root, spelled_out};
-use crate::config::flags;
-use crate::malformed::property::Verdict;
+use lictor_base::malformed::Verdict;
+use lictor_config::flags;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Mutex, OnceLock, PoisonError};

@@ -4,8 +4,8 @@ use super::client;
 use super::format::{self, Format};
 use super::table::{self, Tone};
 use super::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{Arg, ArgMatches, Command};
+use lictor_config::flags::switch;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -333,7 +333,7 @@ pub(crate) fn root(named: impl Fn(&str) -> bool) -> Command {
         .subcommand_required(true)
         .disable_help_subcommand(true)
         .disable_version_flag(true)
-        .subcommand(leaf("agent", "Runs the agent", crate::config::flags::arguments, &named))
+        .subcommand(leaf("agent", "Runs the agent", lictor_config::flags::arguments, &named))
         .subcommands(VERBS.iter().map(|verb| verb.command(&named)))
 }
 

@@ -3,9 +3,9 @@
 use super::client;
 use super::terminal;
 use super::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{Arg, ArgMatches, Command};
 use client::End;
+use lictor_config::flags::switch;
 use std::io::Write;
 
 pub(crate) fn arguments(command: Command) -> Command {

@@ -2,11 +2,11 @@
 
 use super::client;
 use super::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use client::Client;
 use lictor_catalog::Coordinate;
 use lictor_catalog::model::DIMENSIONS;
+use lictor_config::flags::switch;
 use serde::Deserialize;
 
 pub(crate) fn arguments(command: Command) -> Command {

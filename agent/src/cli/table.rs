@@ -27,7 +27,7 @@ impl Tone {
 
 /// Makes a name printable: a line break would break the table, and other control characters could control the terminal.
 pub(crate) fn printable(name: &str) -> String {
-    name.replace(crate::escape::is_control, " ")
+    name.replace(lictor_base::escape::is_control, " ")
 }
 
 /// A table with one header line, which is bold if `bold` is set.

@@ -1,6 +1,6 @@
 //! The standard streams of all commands. A terminal gets control characters escaped; a pipe or file gets the exact bytes.
 
-use crate::escape;
+use lictor_base::escape;
 use std::io::{self, IsTerminal, Write};
 
 pub(super) fn stdout() -> impl Write {

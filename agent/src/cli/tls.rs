@@ -2,11 +2,11 @@
 
 use super::args::{is_on, text, texts, word, words};
 use super::verb::{Failure, Output, World};
-use crate::ca::agents::{self, NewAuthority, NewCertificate, NotSigned, Pair};
-use crate::cause::cause;
-use crate::config::flags::switch;
-use crate::runtime::clock;
 use clap::{Arg, ArgMatches, Command};
+use lictor_api::ca::agents::{self, NewAuthority, NewCertificate, NotSigned, Pair};
+use lictor_base::cause::cause;
+use lictor_config::flags::switch;
+use lictor_runtime::os::clock;
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::net::IpAddr;

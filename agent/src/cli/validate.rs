@@ -2,9 +2,9 @@
 
 use super::verb::{Failure, Output, World};
 use super::{host, watches};
-use crate::config::flags::switch;
-use crate::config::{self, AgentArgs, Format, Host};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use lictor_config::flags::switch;
+use lictor_config::{self as config, AgentArgs, Format, Host};
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {

@@ -2,8 +2,8 @@
 
 use super::client::{Client, ClientError, Options};
 use super::terminal;
-use crate::cause::cause;
 use clap::ArgMatches;
+use lictor_base::cause::cause;
 use std::io::Write;
 use std::process::ExitCode;
 
@@ -42,7 +42,7 @@ impl Output {
         let stdout: &mut dyn Write = if self.styled { &mut std::io::stdout() } else { &mut terminal::stdout() };
         let printed = stdout.write_all(&self.stdout).and_then(|()| stdout.flush());
         let mut stderr = terminal::stderr();
-        let _ = stderr.write_all(crate::redact::urls(&self.stderr).as_bytes());
+        let _ = stderr.write_all(lictor_base::redact::urls(&self.stderr).as_bytes());
         match printed {
             Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
                 let _ = writeln!(stderr, "Error writing to standard output: {}", cause(&error));
@@ -68,7 +68,7 @@ pub(crate) enum Failure {
     #[error("{0}; did you mean {1:?}?")]
     Meant(Box<Self>, String),
     #[error(transparent)]
-    Config(#[from] crate::config::ConfigError),
+    Config(#[from] lictor_config::ConfigError),
     /// The operation was refused, in Consul's words.
     #[error("{0}")]
     Refused(String),

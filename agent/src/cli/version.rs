@@ -2,8 +2,8 @@
 
 use super::format::{self, Format};
 use super::verb::{Failure, Output, World};
-use crate::view::{CONSUL_LEVEL, VERSION};
 use clap::{ArgMatches, Command};
+use lictor_core::view::{CONSUL_LEVEL, VERSION};
 use serde_json::json;
 
 /// The commit that the program was built from; empty if it was built outside a repository. See `build.rs`.

@@ -1,10 +1,10 @@
 //! Decoders of credentials, rules and selectors.
 
 use super::Verdict;
-use crate::acl::jwt::{Signer, Trust};
-use crate::acl::rules;
-use crate::ca::{agents, authority};
-use crate::call::filter::{Filter, shape};
+use lictor_api::acl::jwt::{Signer, Trust};
+use lictor_api::acl::rules;
+use lictor_api::ca::{agents, authority};
+use lictor_api::call::filter::{Filter, shape};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
@@ -52,6 +52,6 @@ pub(super) fn selector(bytes: &[u8]) -> Verdict {
 
 /// A peer's certificate in DER.
 pub(super) fn certificate(bytes: &[u8]) -> Verdict {
-    let _ = (authority::holder(bytes), crate::ca::identity::expiry(bytes));
+    let _ = (authority::holder(bytes), lictor_api::ca::identity::expiry(bytes));
     agents::validity(bytes).map(drop).ok_or_else(|| "no certificate".to_owned())
 }

@@ -1,9 +1,9 @@
 //! The file of the client cache.
 
 use super::{Seeds, Verdict, catalog};
-use crate::forward::{Parts, ToSave};
-use crate::time::Instant;
-use crate::{acl, rpc};
+use lictor_api::forward::{Parts, ToSave};
+use lictor_api::{acl, rpc};
+use lictor_base::time::Instant;
 use lictor_catalog::Scope;
 
 const UNIX_MS: u64 = 1_800_000_000_000;

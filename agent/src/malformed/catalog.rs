@@ -1,7 +1,7 @@
 //! Malformed log entries and snapshots: bytes that could make servers diverge, or stop all of them at once.
 
-use super::property::{Seeds, Verdict, survives};
 use bytes::Bytes;
+use lictor_base::malformed::{Seeds, Verdict, survives};
 use lictor_catalog::model::{DIMENSIONS, ServiceQuery, Template, Ttl, Weights};
 use lictor_catalog::query::execute;
 use lictor_catalog::{

@@ -1,8 +1,8 @@
 //! Malformed DNS queries, and answers with arbitrary registered names and addresses.
 
-use super::property::{Seeds, Verdict};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
+use lictor_base::malformed::{Seeds, Verdict};
 use lictor_catalog::model::ServiceAddress;
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Command, Entry, Index, Node, Register, Service, Store};

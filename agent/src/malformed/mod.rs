@@ -14,16 +14,19 @@ mod access;
 mod cache;
 pub(crate) mod catalog;
 mod dns;
-pub(crate) mod property;
 mod request;
 mod rpc;
 mod text;
 
-pub use property::{Seeds, Verdict};
+pub use lictor_base::malformed::{Seeds, Verdict};
 
-use crate::consensus::{self, paxos};
-use crate::runtime::probe;
-use crate::{cli, config, gossip, local, time};
+use crate::cli;
+use lictor_base::time;
+use lictor_config as config;
+use lictor_consensus::{self as consensus, paxos};
+use lictor_gossip as gossip;
+use lictor_local as local;
+use lictor_runtime::probe;
 
 /// A decoder with its property.
 #[derive(Clone, Copy, Debug)]

@@ -1,19 +1,19 @@
 //! Fuzzes requests, as hyper passes them on: see [`crate::malformed`].
 
-use crate::acl::ANYONE;
-use crate::call::{Act, Call, Params, Plan, Reply};
-use crate::config;
-use crate::facts::Facts;
-use crate::gossip::{Member, MemberStatus};
-use crate::http::routes::plan;
-use crate::http::{Context, answer, wire};
-use crate::hub;
-use crate::malformed::property::{Verdict, survives};
-use crate::rpc;
-use crate::time::Instant;
-use crate::view::{Leader, LocalView, View};
 use bytes::Bytes;
+use lictor_api::acl::ANYONE;
+use lictor_api::call::{Act, Call, Params, Plan, Reply};
+use lictor_api::http::routes::plan;
+use lictor_api::http::{Context, answer, wire};
+use lictor_api::hub;
+use lictor_api::rpc;
+use lictor_base::malformed::{Verdict, survives};
+use lictor_base::time::Instant;
 use lictor_catalog::{Check, Command, Entry, Index, Node, Outcome, Service, Store};
+use lictor_config as config;
+use lictor_config::facts::Facts;
+use lictor_core::view::{Leader, LocalView, View};
+use lictor_gossip::{Member, MemberStatus};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};
@@ -37,9 +37,9 @@ pub(crate) fn call(bytes: &[u8]) -> Verdict {
             is_sound(&answer::read_reply(&read, found.index, &found.encoded, answer::Freshness::default(), false))
         }
         Plan::Write(command, how) => written(&world.view.store, command, how),
-        Plan::Act(Act::Local(change)) => crate::local::malformed::change(*change),
+        Plan::Act(Act::Local(change)) => lictor_local::malformed::change(*change),
         Plan::Act(Act::Fire(announcement)) => {
-            is_sound(&answer::fired(crate::gossip::malformed::fire(*announcement), false))
+            is_sound(&answer::fired(lictor_gossip::malformed::fire(*announcement), false))
         }
         // The other plans only contain text that is no longer than the request.
         _ => Ok(()),
@@ -74,7 +74,7 @@ fn read(bytes: &[u8]) -> Result<Call, String> {
         request = request.header(name, value);
     }
     let (head, ()) = request.body(()).map_err(|error| error.to_string())?.into_parts();
-    let call = crate::runtime::http::call(&head, None).ok_or("the query string does not parse")?;
+    let call = lictor_runtime::http::server::call(&head, None).ok_or("the query string does not parse")?;
     assert_eq!(Params::parse_strict(&call.params.encode()).map(|again| again.encode()), Some(call.params.encode()));
     Ok(Call { body: Bytes::copy_from_slice(body), ..call })
 }
@@ -94,7 +94,7 @@ fn is_sound(reply: &Reply) -> Verdict {
 }
 
 /// A command that a handler made: every server must be able to apply it.
-fn written(store: &Store, command: Command, how: crate::call::WriteAnswer) -> Verdict {
+fn written(store: &Store, command: Command, how: lictor_api::call::WriteAnswer) -> Verdict {
     let entry = Entry { time_ms: 1, id: 1, command };
     survives(&entry, Entry::encode, Entry::decode);
     let mut store = store.clone();

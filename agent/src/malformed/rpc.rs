@@ -1,18 +1,18 @@
 //! Malformed input on the server port, above HTTP/2: bodies, and streams of frames.
 
-use super::property::{Seeds, Verdict, survives};
-use crate::call::{Call, Method, Params, Reply};
-use crate::rpc::views::{Content, History, Registration, Request, Stamp, Update, ViewRequest};
-use crate::rpc::{
+use bytes::Bytes;
+use hyper::body::{Body, Frame};
+use lictor_api::call::{Call, Method, Params, Reply};
+use lictor_api::rpc::views::{Content, History, Registration, Request, Stamp, Update, ViewRequest};
+use lictor_api::rpc::{
     Answered, AskedCertificate, AskedPart, AskedSettings, AskedToFollow, ENVELOPE_MAX, Forwarded, Hello, Malformed,
     News, Signature, Submission, Submitted, Told, VERSION, decode, decode_request, encode,
 };
-use crate::runtime::rpc::{Frames, frame};
-use crate::unserved::Unserved;
-use bytes::Bytes;
-use hyper::body::{Body, Frame};
+use lictor_base::malformed::{Seeds, Verdict, survives};
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Command, Index, KvCommand, Outcome};
+use lictor_core::unserved::Unserved;
+use lictor_runtime::rpc::{Frames, frame};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
@@ -125,7 +125,7 @@ pub(super) fn frames(bytes: &[u8]) -> Verdict {
 }
 
 pub(super) fn framed() -> Seeds {
-    let signature = Signature { from: crate::consensus::EngineId(1), to: crate::consensus::EngineId(2) };
+    let signature = Signature { from: lictor_consensus::EngineId(1), to: lictor_consensus::EngineId(2) };
     let envelopes = [frame(&encode(&signature)), frame(b""), frame(&[7; 300])].concat();
     vec![("envelopes", envelopes), ("nothing", Vec::new())]
 }

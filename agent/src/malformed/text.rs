@@ -1,8 +1,8 @@
 //! Untrusted text that is rewritten on its way.
 
 use super::Verdict;
-use crate::runtime::typed;
-use crate::{escape, redact};
+use lictor_base::{escape, redact};
+use lictor_runtime::http::typed;
 
 /// Text for a log or terminal. It counts as accepted if it needs no change.
 pub(super) fn logged(bytes: &[u8]) -> Verdict {

@@ -1,33 +1,28 @@
-//! Which room of the agent may know which: only those on lower floors, so that none can be changed by what stands on it.
+//! The layers inside a crate, and the crates that do no I/O. Cargo enforces the layers between crates.
 
-use crate::{check, sources};
+use crate::{check, root, sources};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The modules of `agent/src`, from the top floor down. A room may name those below its floor, and none beside it.
-const FLOORS: &[&[&str]] = &[
-    &["cli"],
-    &["runtime"],
-    &["tasks"],
-    &["agent", "forward"],
-    &["event", "hub", "rpc"],
-    &["http"],
-    &["call"],
-    &["acl", "act", "facts", "owned", "server"],
-    &["config", "effect"],
-    &["archive", "local"],
-    &["ca", "checks", "view"],
-    &["extension"],
-    &["consensus", "gossip", "json"],
-    &["backoff", "time"],
-    &["cause", "escape", "redact", "rng", "meta", "metrics", "nearest", "order", "origin", "unserved", "version"],
+/// The modules of a crate, from the top layer down. A module may use those below its layer, and none beside it.
+const LAYERS: [(&str, &[&[&str]]); 2] = [
+    ("agent/api/src/", &[&["lib"], &["tasks"], &["forward"], &["hub", "rpc"], &["http"], &["call"], &["acl"], &["ca"]]),
+    (
+        "agent/core/src/",
+        &[
+            &["lib"],
+            &["agent"],
+            &["event"],
+            &["act", "owned", "server"],
+            &["effect"],
+            &["archive"],
+            &["view"],
+            &["order", "unserved"],
+        ],
+    ),
 ];
 
-/// Rooms that write log lines. A line names its room as its module, by which people filter: lines that move to another
-/// room keep theirs by naming a `target`.
-const LOGGING: &[&str] = &["agent", "cli", "forward", "local", "owned", "runtime", "server", "tasks"];
-
-/// Parts for tests alone, which may know every room.
-const OUTSIDE: &[&str] = &["lib", "main", "malformed", "sim"];
+/// The modules of those crates that log. Scripts filter by a line's module, so a line that moves names a `target`.
+const LOGGING: &[&str] = &["agent", "forward", "owned", "server", "tasks"];
 
 /// The modules of its own crate that a file names, its tests not counted.
 fn named(text: &str) -> BTreeSet<&str> {
@@ -42,37 +37,43 @@ fn named(text: &str) -> BTreeSet<&str> {
         .collect()
 }
 
-#[test]
-fn rooms_know_only_rooms_below_them() {
-    let floor_of: BTreeMap<&str, usize> =
-        FLOORS.iter().enumerate().flat_map(|(floor, rooms)| rooms.iter().map(move |room| (*room, floor))).collect();
-    let mut complaints = Vec::new();
-    for (path, text) in sources() {
-        let Some(inside) = path.strip_prefix("agent/src/") else { continue };
-        let room = inside.split(['/', '.']).next().unwrap_or_default();
-        let file = inside.rsplit('/').next().unwrap_or_default();
-        let tests = inside.contains("/tests/") || file.ends_with("tests.rs") || file == "malformed.rs";
-        if tests || OUTSIDE.contains(&room) {
-            continue;
-        }
-        let Some(floor) = floor_of.get(room) else {
-            complaints.push(format!("{path}: {room} has no floor yet"));
-            continue;
-        };
-        let above = named(&text)
-            .into_iter()
-            .filter(|other| *other != room && floor_of.get(other).is_some_and(|theirs| theirs <= floor));
-        complaints.extend(above.map(|other| format!("{path} knows {other}")));
-    }
-    check("a room may know only rooms on lower floors (agent/tests/tidy/floors.rs):", &complaints);
+/// The top-level module of a file, and the layers of its crate.
+fn module_of(path: &str) -> Option<(&str, &'static [&'static [&'static str]])> {
+    LAYERS.iter().find_map(|(dir, layers)| Some((path.strip_prefix(dir)?.split(['/', '.']).next()?, *layers)))
 }
 
 #[test]
-fn log_lines_come_from_known_rooms() {
-    let logging = sources().into_iter().filter(|(_, text)| text.contains("tracing::"));
-    let rooms: BTreeSet<String> = logging
-        .filter_map(|(path, _)| Some(path.strip_prefix("agent/src/")?.split(['/', '.']).next()?.to_owned()))
-        .filter(|room| !OUTSIDE.contains(&room.as_str()))
-        .collect();
-    assert_eq!(rooms.iter().map(String::as_str).collect::<Vec<_>>(), LOGGING, "scripts filter by the module of a line");
+fn modules_use_only_lower_layers() {
+    let mut complaints = Vec::new();
+    for (path, text) in sources().iter().filter(|(path, _)| !path.contains("/tests/") && !path.ends_with("tests.rs")) {
+        let Some((module, layers)) = module_of(path) else { continue };
+        let layer_of: BTreeMap<&str, usize> =
+            layers.iter().enumerate().flat_map(|(layer, names)| names.iter().map(move |name| (*name, layer))).collect();
+        let Some(layer) = layer_of.get(module) else {
+            complaints.push(format!("{path}: {module} has no layer yet"));
+            continue;
+        };
+        let is_above = |other: &&str| *other != module && layer_of.get(other).is_some_and(|theirs| theirs <= layer);
+        complaints.extend(named(text).into_iter().filter(is_above).map(|other| format!("{path} uses {other}")));
+    }
+    check("a module may use only lower layers (agent/tests/tidy/floors.rs):", &complaints);
+}
+
+#[test]
+fn crates_below_the_runtime_have_no_async_io() {
+    let mut complaints = Vec::new();
+    for name in ["base", "gossip", "consensus", "local", "config", "core", "api", "sim"] {
+        let manifest = std::fs::read_to_string(root().join(format!("agent/{name}/Cargo.toml"))).unwrap();
+        let is_io = |line: &&str| ["tokio", "hyper", "reqwest", "lictor-runtime"].iter().any(|io| line.starts_with(io));
+        complaints.extend(manifest.lines().filter(is_io).map(|line| format!("{name}: {line}")));
+    }
+    check("the simulator must be able to drive these crates:", &complaints);
+}
+
+#[test]
+fn log_lines_come_from_known_modules() {
+    let sources = sources();
+    let logging = sources.iter().filter(|(_, text)| text.contains("tracing::"));
+    let modules: BTreeSet<&str> = logging.filter_map(|(path, _)| Some(module_of(path)?.0)).collect();
+    assert_eq!(Vec::from_iter(modules), LOGGING, "scripts filter by the module of a line");
 }

@@ -6,8 +6,8 @@ use super::{delete as delete_row, find, is_on, put, required, text, word};
 use crate::cli::client::{self, escape};
 use crate::cli::data;
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{Arg, ArgMatches, Command};
+use lictor_config::flags::switch;
 use serde_json::Value;
 
 const METHOD: &str = "/v1/acl/auth-method";

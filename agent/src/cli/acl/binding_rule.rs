@@ -5,8 +5,8 @@ use super::show::{self, Show};
 use super::{delete as delete_row, is_on, put, required, text, whole_id, word};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{Arg, ArgMatches, Command};
+use lictor_config::flags::switch;
 
 const RULE: &str = "/v1/acl/binding-rule";
 

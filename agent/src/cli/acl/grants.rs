@@ -4,8 +4,8 @@ use super::objects::{Grants, Link, NodeIdentity, Role, ServiceIdentity, Template
 use super::{is_on, templates, texts, whole_id, words};
 use crate::cli::client::Client;
 use crate::cli::verb::Failure;
-use crate::config::flags::switch;
 use clap::{Arg, ArgMatches};
+use lictor_config::flags::switch;
 
 pub(super) fn flags() -> [Arg; 5] {
     [

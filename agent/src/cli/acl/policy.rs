@@ -6,8 +6,8 @@ use super::{by_flags, delete as delete_row, find, is_on, put, required, text, te
 use crate::cli::client::{self, Client, escape};
 use crate::cli::data;
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{Arg, ArgMatches, Command};
+use lictor_config::flags::switch;
 
 const POLICY: &str = "/v1/acl/policy";
 

@@ -5,8 +5,8 @@ use super::show::{self, Show};
 use super::{by_flags, delete as delete_row, find, grants, is_on, put, required, text, whole_id, word};
 use crate::cli::client::{self, Client, escape};
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{ArgMatches, Command};
+use lictor_config::flags::switch;
 
 const ROLE: &str = "/v1/acl/role";
 

@@ -3,10 +3,10 @@
 use crate::cli::client;
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgMatches, Command};
+use lictor_config::flags::switch;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::ser::{PrettyFormatter, Serializer};

@@ -3,7 +3,7 @@
 use super::objects::{TemplatedPolicy, Variables};
 use crate::cli::data;
 use crate::cli::verb::Failure;
-use crate::config::file::{labelled, parse_once};
+use lictor_config::file::{labelled, parse_once};
 use serde_json::{Map, Value};
 
 const SHAPE: &str = "a template is written TemplatedPolicy \"builtin/service\" { Name = \"web\" }";

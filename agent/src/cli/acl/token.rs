@@ -5,9 +5,9 @@ use super::show::{self, Show};
 use super::{delete as delete_row, grants, is_on, put, text, whole_id, word};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::flags::switch;
-use crate::tasks::acl::ConfiguredToken;
 use clap::{Arg, ArgMatches, Command};
+use lictor_api::tasks::acl::ConfiguredToken;
+use lictor_config::flags::switch;
 
 const TOKEN: &str = "/v1/acl/token";
 const OLD_FLAG: &str = "Use the -accessor-id parameter to specify token by Accessor ID\n";

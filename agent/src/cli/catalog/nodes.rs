@@ -3,8 +3,8 @@
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{Failure, Output, World};
 use crate::cli::{client, table};
-use crate::config::flags::switch;
 use clap::{Arg, ArgMatches, Command};
+use lictor_config::flags::switch;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -60,7 +60,7 @@ pub(crate) fn causes(error: &reqwest::Error) -> String {
     while let Some(inner) = cause.source() {
         cause = inner;
     }
-    cause.downcast_ref::<std::io::Error>().map_or_else(|| cause.to_string(), crate::cause::cause)
+    cause.downcast_ref::<std::io::Error>().map_or_else(|| cause.to_string(), lictor_base::cause::cause)
 }
 
 /// The error of TLS, if that was the cause.

@@ -8,9 +8,9 @@ pub(crate) use error::{ClientError, causes};
 pub(crate) use options::{Options, leader_options, options, server_options};
 
 use super::progress::Progress;
-use crate::cause::cause;
 use contents::Contents;
 use error::failure;
+use lictor_base::cause::cause;
 use options::{read_file, renamed};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;

@@ -1,9 +1,9 @@
 //! How to reach the agent: the flags and environment variables of all client commands.
 
 use super::error::ClientError;
-use crate::cause::cause;
-use crate::config::flags::switch;
 use clap::{Arg, ArgMatches, Command};
+use lictor_base::cause::cause;
+use lictor_config::flags::switch;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
@@ -131,7 +131,7 @@ impl Options {
             None => format!("{}://{address}", if tls { "https" } else { "http" }),
         };
         if let Err(error) = reqwest::Url::parse(&base) {
-            let address = crate::redact::url(address);
+            let address = lictor_base::redact::url(address);
             let problem = format!("{address:?}: {error}; use host:port, http://, https:// or unix:///path");
             return Err(ClientError::Option { option: "-http-addr", problem });
         }
@@ -143,7 +143,7 @@ impl Options {
     pub(super) fn address(&self) -> String {
         match &self.unix {
             Some(path) => format!("unix://{}", path.display()),
-            None => crate::redact::url(&self.base),
+            None => lictor_base::redact::url(&self.base),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The directory of a recording, and the archive made from it. Only their owner can read them.
 
-use crate::cause::cause;
 use crate::cli::verb::Failure;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use lictor_base::cause::cause;
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;

@@ -4,9 +4,9 @@
 use super::bundle::Bundle;
 use super::{Wanted, complain, say};
 use crate::cli::client::{Client, ClientError};
-use crate::http::wire::rfc3339;
-use crate::runtime::clock;
-use crate::time::format_duration;
+use lictor_api::http::wire::rfc3339;
+use lictor_base::time::format_duration;
+use lictor_runtime::os::clock;
 use std::io::{self, Write as _};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};

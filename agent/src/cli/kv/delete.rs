@@ -2,8 +2,8 @@
 
 use crate::cli::client;
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use lictor_config::flags::switch;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(

@@ -7,12 +7,12 @@ use super::Entry;
 use crate::cli::client;
 use crate::cli::progress::Progress;
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::encoding::decode;
-use crate::json::{Object, same};
-use crate::nearest::nearest;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgMatches, Command};
+use lictor_base::json::{Object, same};
+use lictor_base::nearest::nearest;
+use lictor_config::encoding::decode;
 use serde_json::{Value, json};
 
 /// Maximum number of keys in one batch: the limit of a transaction on any agent.
@@ -90,7 +90,7 @@ fn entry(row: &Value) -> Result<Entry, String> {
         }
     }
     let read = || {
-        Ok::<_, crate::json::BadField>(Entry {
+        Ok::<_, lictor_base::json::BadField>(Entry {
             key: fields.string("key")?,
             flags: fields.number("flags", u64::MAX)?.unwrap_or_default(),
             value: fields.string("value")?,
@@ -137,8 +137,8 @@ fn write(client: &client::Client, batch: &[Entry]) -> Result<(), Failure> {
 
 /// Data from files and pipes: see [`crate::malformed`].
 #[cfg(feature = "malformed")]
-pub(crate) fn data(bytes: &[u8]) -> crate::malformed::property::Verdict {
-    use crate::malformed::property::survives;
+pub(crate) fn data(bytes: &[u8]) -> lictor_base::malformed::Verdict {
+    use lictor_base::malformed::survives;
     let accepted = entries(bytes, "").map_err(|failure| failure.to_string())?;
     let mut left = &accepted[..];
     for batch in batches(&accepted) {

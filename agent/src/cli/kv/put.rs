@@ -2,10 +2,10 @@
 
 use crate::cli::client;
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use lictor_config::flags::switch;
 
 pub(crate) fn arguments(command: Command) -> Command {
     let number = |name: &'static str, help: &'static str| {

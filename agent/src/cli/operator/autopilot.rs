@@ -3,9 +3,9 @@
 use crate::cli::client;
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::flags::switch;
-use crate::time::parse_duration;
 use clap::{Arg, ArgMatches, Command};
+use lictor_base::time::parse_duration;
+use lictor_config::flags::switch;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 use crate::cli::client;
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{Failure, Output, World};
-use crate::config::flags::switch;
 use clap::{ArgMatches, Command};
+use lictor_config::flags::switch;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! Reads and writes files, so that the agent's user can read them and no other user can read a secret.
 
-use crate::cause::cause;
 use crate::cli::tls::create;
 use crate::cli::verb::Failure;
+use lictor_base::cause::cause;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs::{self, DirBuilder, Permissions};

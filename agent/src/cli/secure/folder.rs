@@ -1,11 +1,11 @@
 //! The folder of `secure init`: `operator` with the cluster's keys, and `server1`, `server2`, … with each server's files.
 
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
-use crate::ca::agents::{self, NewCertificate, Pair};
 use crate::cli::args::{required, text};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::Failure;
 use clap::{Arg, ArgMatches};
+use lictor_api::ca::agents::{self, NewCertificate, Pair};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;

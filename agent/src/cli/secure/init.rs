@@ -3,14 +3,14 @@
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, SERVER_DAYS};
 use super::{DATA_DIR, HTTPS_PORT, ISSUER, addresses, no_randomness, random, random_uuid, server_steps};
-use crate::acl::jwt;
-use crate::ca::agents::{self, NewAuthority};
 use crate::cli::args::{required, text, texts, word};
 use crate::cli::tls::{create, now, refused};
 use crate::cli::verb::{Failure, Output, World};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgMatches, Command};
+use lictor_api::acl::jwt;
+use lictor_api::ca::agents::{self, NewAuthority};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};

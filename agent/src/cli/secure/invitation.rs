@@ -3,14 +3,14 @@
 use super::files::{self, CA, CONFIG, PRIVATE, PUBLIC};
 use super::folder::{self, Cluster, Folder, INVITATION_KEY};
 use super::{DATA_DIR, ISSUER, PACKAGE_CONFIG_DIR, no_randomness, random_uuid, start_command};
-use crate::acl::jwt;
 use crate::cli::args::{required, text, word};
 use crate::cli::tls::now;
 use crate::cli::verb::{Failure, Output, World};
-use crate::time::parse_duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::{ArgMatches, Command};
+use lictor_api::acl::jwt;
+use lictor_base::time::parse_duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::path::Path;

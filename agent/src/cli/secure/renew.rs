@@ -2,11 +2,11 @@
 
 use super::addresses;
 use super::folder::{self, Folder};
-use crate::ca::agents;
 use crate::cli::args::texts;
 use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
+use lictor_api::ca::agents;
 
 pub(crate) fn arguments(command: Command) -> Command {
     command.args([texts("server", "IP", "Only this server; may be repeated"), days("730"), folder::flag()]).after_help(

@@ -4,7 +4,7 @@ pub(crate) mod deregister;
 pub(crate) mod register;
 
 use super::verb::Failure;
-use crate::config;
+use lictor_config as config;
 use serde_json::Value;
 use std::path::PathBuf;
 

@@ -1,0 +1,84 @@
+//! What a change of the agent's own services and checks needs. What is not there needs nothing: the answer says so.
+
+use lictor_catalog::Authorizer;
+use lictor_catalog::acl::{Access, Resource, Right};
+use lictor_catalog::model::{CheckId, ServiceId, folded};
+use lictor_core::view::LocalView;
+use lictor_local::Change;
+use serde_json::Value;
+
+type Asked = Result<(), Right>;
+
+struct Needs<'a> {
+    local: &'a LocalView,
+    may: &'a dyn Authorizer,
+}
+
+/// Whether a client may change this.
+///
+/// # Errors
+/// The first right that is missing.
+pub fn permit_change(change: &Change, local: &LocalView, may: &dyn Authorizer) -> Asked {
+    let needs = Needs { local, may };
+    match change {
+        Change::RegisterService { spec, .. } => {
+            needs.service(&spec.service.name)?;
+            needs.of_service(&spec.service.id)?;
+            // A proxy speaks for the service behind it.
+            let proxy: Value = serde_json::from_str(&spec.service.proxy).unwrap_or_default();
+            let behind = ["DestinationServiceName", "destination_service_name"].iter().find_map(|name| proxy.get(name));
+            behind.and_then(Value::as_str).map_or(Ok(()), |name| needs.service(name))?;
+            spec.checks.iter().try_for_each(|check| needs.of_check(&check.id))
+        }
+        Change::DeregisterService(id) | Change::ServiceMaintenance(id, _) => needs.of_service(id),
+        Change::RegisterCheck(spec) => {
+            if spec.service_id.is_empty() {
+                needs.node()?;
+            }
+            needs.of_service(&spec.service_id)?;
+            needs.of_check(&spec.id)
+        }
+        Change::DeregisterCheck(id) | Change::UpdateCheck { id, .. } => needs.of_check(id),
+        Change::NodeMaintenance(_) => needs.node(),
+    }
+}
+
+/// Whether a client may have a check run.
+///
+/// # Errors
+/// The right that is missing.
+pub fn permit_run(check: &CheckId, local: &LocalView, may: &dyn Authorizer) -> Asked {
+    Needs { local, may }.of_check(check)
+}
+
+impl Needs<'_> {
+    fn write(&self, resource: Resource, name: &str) -> Asked {
+        self.may.ask(Access::Write, resource, name)
+    }
+
+    fn node(&self) -> Asked {
+        self.write(Resource::Node, &self.local.node.name)
+    }
+
+    fn service(&self, name: &str) -> Asked {
+        self.write(Resource::Service, name)
+    }
+
+    /// The service that has this id now.
+    fn of_service(&self, id: &ServiceId) -> Asked {
+        let services = &self.local.services;
+        // Ids are compared regardless of case, but nearly always given as they are.
+        let held = services.get(id).or_else(|| services.values().find(|service| folded(&service.id) == folded(id)));
+        held.map_or(Ok(()), |service| self.service(&service.name))
+    }
+
+    /// The service, or else the node, of the check that has this id now.
+    fn of_check(&self, id: &CheckId) -> Asked {
+        let checks = &self.local.checks;
+        match checks.get(id).or_else(|| checks.values().find(|check| folded(&check.id) == folded(id))) {
+            Some(check) if check.service_id.is_empty() => self.node(),
+            Some(check) => self.service(&check.service_name),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,384 @@
+//! Finds out who speaks: by the tokens in the catalog, by what a server told, or by the agent's own recovery token.
+
+use super::speaker::{ANYONE, May, Speaker, Stranger, Who};
+use lictor_base::time::Instant;
+use lictor_catalog::Index;
+use lictor_catalog::acl::{Level, Resource, Rights, Rule};
+use lictor_catalog::model::{Grants, NodeName, Secret, Token};
+use lictor_catalog::store::Acl;
+use lictor_config::{AclConfig, AgentToken, AgentTokens, DownPolicy};
+use lictor_local::Credential;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Maximum number of tokens whose rights are remembered. When there are more, all are forgotten.
+const KNOWN_MAX: usize = 16_384;
+/// Maximum length of a secret in bytes. A longer one is unknown, without asking anyone.
+const SECRET_MAX: usize = 1024;
+
+/// SHA-256 of a secret, by which its token is found.
+#[must_use]
+pub fn digest(secret: &str) -> [u8; 32] {
+    let digest = ring::digest::digest(&ring::digest::SHA256, secret.as_bytes());
+    digest.as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+/// What a server tells of a token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Identified {
+    /// `None` for the token of clients without one.
+    pub accessor: Option<Uuid>,
+    pub rights: Rights,
+    pub expires_ms: Option<u64>,
+    pub by_roles: bool,
+}
+
+/// The tokens whose rights are known.
+#[derive(Debug, Default)]
+struct Known {
+    /// On a server: the tables that they were made from.
+    tables: Acl,
+    /// On a client agent: when tokens were last known to be gone, by digest. An older state may still have them.
+    gone: HashMap<[u8; 32], Instant>,
+    /// The same for any token: the time of a restore, or of the entries that `gone` had no room for.
+    revoked: Instant,
+    /// By secret; on a client agent with the time at which a leader last confirmed each.
+    speakers: HashMap<String, (Arc<Speaker>, Instant)>,
+}
+
+impl Known {
+    fn insert(
+        &mut self,
+        secret: &str,
+        response: Result<Identified, Stranger>,
+        confirmed: Instant,
+    ) -> Result<Arc<Speaker>, Stranger> {
+        match response {
+            Ok(identified) => {
+                if self.speakers.len() >= KNOWN_MAX {
+                    self.speakers.clear();
+                }
+                let speaker = Arc::new(Speaker::from(identified));
+                self.speakers.insert(secret.to_owned(), (Arc::clone(&speaker), confirmed));
+                Ok(speaker)
+            }
+            Err(stranger) => {
+                if self.gone.len() >= KNOWN_MAX {
+                    self.revoked = self.gone.drain().map(|(_, at)| at).fold(self.revoked, Instant::max);
+                }
+                self.gone.insert(digest(secret), confirmed);
+                self.speakers.remove(secret);
+                Err(stranger)
+            }
+        }
+    }
+}
+
+/// See the module documentation.
+#[derive(Debug)]
+pub struct Speakers {
+    config: AclConfig,
+    datacenter: String,
+    node: NodeName,
+    anyone: Arc<Speaker>,
+    tokens: RwLock<AgentTokens>,
+    /// As the configuration has them.
+    configured: RwLock<AgentTokens>,
+    known: RwLock<Known>,
+}
+
+fn read<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
+    lock.read().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
+    lock.write().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Speakers {
+    #[must_use]
+    pub fn new(config: &AclConfig, datacenter: &str, node: &NodeName) -> Self {
+        Self {
+            tokens: RwLock::new(config.tokens.clone()),
+            configured: RwLock::new(config.tokens.clone()),
+            config: config.clone(),
+            datacenter: datacenter.to_owned(),
+            node: node.clone(),
+            anyone: Arc::new(ANYONE.clone()),
+            known: RwLock::default(),
+        }
+    }
+
+    /// Whether there is access control.
+    #[must_use]
+    pub const fn enabled(&self) -> bool {
+        self.config.enabled
+    }
+
+    #[must_use]
+    pub const fn config(&self) -> &AclConfig {
+        &self.config
+    }
+
+    /// The agent's own tokens.
+    #[must_use]
+    pub fn tokens(&self) -> AgentTokens {
+        read(&self.tokens).clone()
+    }
+
+    /// Changes the agent's own tokens.
+    pub fn set_tokens(&self, change: impl FnOnce(&mut AgentTokens)) {
+        change(&mut write(&self.tokens));
+    }
+
+    /// Takes the tokens of a configuration that was read again. Where it says the same as before, what was set since stays.
+    pub fn configure(&self, mut new: AgentTokens) {
+        let (mut tokens, mut old) = (write(&self.tokens), write(&self.configured));
+        for (which, _) in AgentToken::ALL {
+            if which.of(&mut new) != which.of(&mut old) {
+                which.of(&mut tokens).clone_from(which.of(&mut new));
+            }
+        }
+        *old = new;
+    }
+
+    /// The secret with which the agent writes to the catalog.
+    #[must_use]
+    pub fn credential(&self, credential: &Credential) -> String {
+        let tokens = read(&self.tokens);
+        let first = |secrets: &[&Secret]| {
+            let mut given = secrets.iter().map(|secret| secret.reveal()).filter(|secret| !secret.is_empty());
+            given.next().unwrap_or_default().to_owned()
+        };
+        match credential {
+            Credential::Agent => tokens.for_agent().reveal().to_owned(),
+            Credential::Given(secret) => first(&[secret, &tokens.default]),
+            Credential::Files => first(&[&tokens.files, &tokens.default]),
+        }
+    }
+
+    /// The secret that counts for a request with this one: that of the agent if it has none.
+    #[must_use]
+    pub fn secret_for(&self, given: &str) -> String {
+        if given.is_empty() { read(&self.tokens).default.reveal().to_owned() } else { given.to_owned() }
+    }
+
+    /// The secret that counts for DNS.
+    #[must_use]
+    pub fn secret_for_dns(&self) -> String {
+        let tokens = read(&self.tokens);
+        let own = if tokens.dns.reveal().is_empty() { &tokens.default } else { &tokens.dns };
+        own.reveal().to_owned()
+    }
+
+    /// Any client, where there is no access control or none is needed.
+    #[must_use]
+    pub fn anyone(&self) -> Arc<Speaker> {
+        Arc::clone(&self.anyone)
+    }
+
+    /// Who this is, if that can be said without the catalog.
+    ///
+    /// # Errors
+    /// [`Stranger`].
+    pub fn without_catalog(&self, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
+        if !self.config.enabled {
+            return Ok(Some(self.anyone()));
+        }
+        if matches!(secret, "allow" | "deny" | "manage") {
+            return Err(Stranger::Reserved);
+        }
+        if secret.len() > SECRET_MAX {
+            return Err(Stranger::Unknown);
+        }
+        let recovery = read(&self.tokens).recovery.clone();
+        if recovery.reveal().is_empty() || digest(recovery.reveal()) != digest(secret) {
+            return Ok(None);
+        }
+        let rules = [Rule::exact(Resource::Agent, &self.node, Level::Write), Rule::every(Resource::Node, Level::Read)];
+        let who = Who::Recovery(self.node.clone());
+        let may = May::from(Rights::new(false, &rules));
+        Ok(Some(Arc::new(Speaker { who, may, expires_ms: None, by_roles: false })))
+    }
+
+    /// Who this is by the tables of a server.
+    ///
+    /// # Errors
+    /// [`Stranger`].
+    pub fn identify(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Arc<Speaker>, Stranger> {
+        let lives = |speaker: &Speaker| speaker.expires_ms.is_none_or(|end| now_ms < end);
+        {
+            let known = read(&self.known);
+            if known.tables.shares_grants_with(acl)
+                && let Some((speaker, _)) = known.speakers.get(secret)
+            {
+                return if lives(speaker) { Ok(Arc::clone(speaker)) } else { Err(Stranger::Unknown) };
+            }
+        }
+        let speaker = Arc::new(Speaker::from(self.look_up(acl, secret, now_ms)?));
+        let mut known = write(&self.known);
+        if !known.tables.shares_grants_with(acl) || known.speakers.len() >= KNOWN_MAX {
+            *known = Known { tables: acl.clone(), ..Known::default() };
+        }
+        known.speakers.insert(secret.to_owned(), (Arc::clone(&speaker), Instant(0)));
+        Ok(speaker)
+    }
+
+    /// Who this is, for an agent that asks.
+    ///
+    /// # Errors
+    /// [`Stranger`].
+    pub fn look_up(&self, acl: &Acl, secret: &str, now_ms: u64) -> Result<Identified, Stranger> {
+        let (anonymous, none) = (secret.is_empty(), Grants::default());
+        let token = if anonymous { acl.token(Token::ANONYMOUS) } else { acl.token_by(&digest(secret)) };
+        let token = token.filter(|token| !token.has_expired(now_ms));
+        let grants = match token {
+            Some(token) => &token.grants,
+            // Before the first leader has made it, it gives nothing.
+            None if anonymous => &none,
+            None if acl.bootstrapped() == Index(0) => return Err(Stranger::Unfounded),
+            None => return Err(Stranger::Unknown),
+        };
+        Ok(Identified {
+            accessor: token.map(|token| token.accessor).filter(|accessor| *accessor != Token::ANONYMOUS),
+            rights: acl.rights(grants, &self.datacenter, self.config.open),
+            expires_ms: token.and_then(|token| token.expires_ms),
+            by_roles: !grants.roles.is_empty(),
+        })
+    }
+
+    /// What a server told of a token, and whether that still counts without asking again.
+    #[must_use]
+    pub fn told(&self, secret: &str, now: Instant, now_ms: u64) -> Option<(Arc<Speaker>, bool)> {
+        let (speaker, at) = read(&self.known).speakers.get(secret).cloned()?;
+        let AclConfig { ttl, role_ttl, .. } = self.config;
+        let counts = if speaker.by_roles { ttl.min(role_ttl) } else { ttl };
+        let fresh = now.since(at) < counts && speaker.expires_ms.is_none_or(|end| now_ms < end);
+        Some((speaker, fresh))
+    }
+
+    /// Remembers what a server told of a token. One that is unknown is asked for again each time.
+    ///
+    /// # Errors
+    /// [`Stranger`], as told.
+    pub fn learn(
+        &self,
+        secret: &str,
+        told: Result<Identified, Stranger>,
+        now: Instant,
+    ) -> Result<Arc<Speaker>, Stranger> {
+        write(&self.known).insert(secret, told, now)
+    }
+
+    /// Caches a server's response to a request sent at `requested`, from a state of this age, unless the cache has a
+    /// newer one. `None`: the response is too old to use, and `down_policy` decides.
+    pub(crate) fn admit(
+        &self,
+        secret: &str,
+        response: Result<Identified, Stranger>,
+        requested: Instant,
+        age: Duration,
+        now_ms: u64,
+    ) -> Option<Result<Arc<Speaker>, Stranger>> {
+        let (mut known, confirmed) = (write(&self.known), requested - age);
+        let cached = known.speakers.get(secret).cloned();
+        let gone = known.gone.get(&digest(secret)).map_or(known.revoked, |at| known.revoked.max(*at));
+        let speaker = match cached {
+            _ if confirmed >= cached.as_ref().map_or(gone, |(_, at)| *at) => known.insert(secret, response, confirmed),
+            // A later request has overtaken this one.
+            _ if age.is_zero() => response.map(|identified| Arc::new(identified.into())),
+            Some((speaker, _)) if speaker.expires_ms.is_none_or(|end| now_ms < end) => Ok(speaker),
+            // It may be a token that is known to be gone.
+            _ => Err(Stranger::Unknown),
+        };
+        (speaker.is_err() || age <= self.config.ttl || self.config.down != DownPolicy::Deny).then_some(speaker)
+    }
+
+    /// Drops all cached tokens, because a state that was confirmed at this time has replaced the catalog.
+    pub(crate) fn invalidate(&self, confirmed: Instant) {
+        *write(&self.known) = Known { revoked: confirmed, ..Known::default() };
+    }
+
+    /// Whether rows that were shown to this token may be shown again while no server can be asked.
+    #[must_use]
+    pub fn still_shows(&self, secret: &str, now_ms: u64) -> bool {
+        let ends = read(&self.known).speakers.get(secret).and_then(|(speaker, _)| speaker.expires_ms);
+        !self.config.enabled || self.config.down != DownPolicy::Deny && ends.is_none_or(|end| now_ms < end)
+    }
+
+    /// Who this counts as while no server can be asked. `last`: what was told of the token before. One that has ended gives
+    /// nothing.
+    #[must_use]
+    pub fn without_servers(&self, secret: &str, last: Option<Arc<Speaker>>, now_ms: u64) -> Arc<Speaker> {
+        let by_default = |open| {
+            let who = if secret.is_empty() { Who::Anonymous } else { Who::Token(Uuid::nil()) };
+            let may = May::from(Rights::new(open, &[]));
+            Arc::new(Speaker { who, may, expires_ms: None, by_roles: false })
+        };
+        let ended = last.as_ref().is_some_and(|last| last.expires_ms.is_some_and(|end| end <= now_ms));
+        match self.config.down {
+            _ if ended => by_default(false),
+            DownPolicy::Allow => self.anyone(),
+            DownPolicy::Deny => by_default(false),
+            DownPolicy::ExtendCache => last.unwrap_or_else(|| by_default(self.config.open)),
+        }
+    }
+}
+
+impl From<Identified> for Speaker {
+    fn from(identified: Identified) -> Self {
+        let Identified { accessor, rights, expires_ms, by_roles } = identified;
+        Self { who: accessor.map_or(Who::Anonymous, Who::Token), may: rights.into(), expires_ms, by_roles }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether the token is accepted after a response at `second`; `None` if `down_policy` decides.
+    fn admit(cache: &Speakers, exists: bool, second: u64, age: u64) -> Option<bool> {
+        let token = Identified { accessor: None, rights: Rights::new(false, &[]), expires_ms: None, by_roles: false };
+        let response = exists.then_some(token).ok_or(Stranger::Unknown);
+        cache.admit("secret", response, at(second), Duration::from_secs(age), 0).map(|caller| caller.is_ok())
+    }
+
+    fn at(second: u64) -> Instant {
+        Instant(0) + Duration::from_secs(second)
+    }
+
+    fn cache(down: DownPolicy) -> Speakers {
+        let config = AclConfig { enabled: true, down, ttl: Duration::from_secs(30), ..AclConfig::default() };
+        Speakers::new(&config, "dc1", &"node".into())
+    }
+
+    #[test]
+    fn an_outdated_server_neither_revokes_nor_revives_a_token() {
+        for down in [DownPolicy::ExtendCache, DownPolicy::Allow] {
+            let cache = cache(down);
+            assert_eq!(admit(&cache, true, 100, 0), Some(true));
+            assert_eq!(admit(&cache, false, 140, 90), Some(true));
+            assert_eq!(admit(&cache, false, 150, 0), Some(false));
+            assert_eq!(admit(&cache, true, 160, 40), Some(false));
+        }
+    }
+
+    #[test]
+    fn a_token_that_was_only_ever_refused_stays_refused_until_it_is_created() {
+        let cache = cache(DownPolicy::ExtendCache);
+        assert_eq!(admit(&cache, false, 100, 0), Some(false));
+        assert_eq!(admit(&cache, true, 110, 40), Some(false));
+        assert_eq!(admit(&cache, true, 120, 0), Some(true));
+    }
+
+    #[test]
+    fn the_ttl_counts_from_the_last_confirmation_by_a_leader() {
+        let cache = cache(DownPolicy::Deny);
+        assert_eq!(admit(&cache, true, 100, 20), Some(true));
+        assert_eq!([109, 110].map(|second| cache.told("secret", at(second), 0).unwrap().1), [true, false]);
+        assert_eq!(admit(&cache, true, 111, 31), None);
+    }
+}

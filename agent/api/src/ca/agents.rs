@@ -1,0 +1,279 @@
+//! Certificates by which agents know each other: an authority that the operator keeps, and what it signs. The cluster's own
+//! authority, which signs for services and for client agents, is another one (`authority.rs`).
+
+use super::authority::{PublicKey, date, generate, named, sec1, trust_domain};
+use super::pem;
+use rcgen::string::Ia5String;
+use rcgen::{
+    BasicConstraints, CertificateParams, Error, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, NameConstraints, PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
+};
+use ring::rand::{SecureRandom as _, SystemRandom};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, crypto};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+use x509_parser::extensions::GeneralName;
+
+/// One day in seconds.
+const DAY: u64 = 24 * 3600;
+/// Certificates are backdated by this many seconds, for machines whose clocks are behind the operator's.
+const SKEW: u64 = 3600;
+
+/// A certificate and its private key, in PEM.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pair {
+    pub certificate: String,
+    pub key: String,
+}
+
+/// What an authority is to be like.
+#[derive(Clone, Debug, Default)]
+pub struct NewAuthority {
+    /// Empty for a name with the serial number.
+    pub name: String,
+    pub days: u32,
+    /// The only domains that it may sign for; any if empty.
+    pub domains: Vec<String>,
+    pub trust_domain: Option<Uuid>,
+}
+
+/// What a certificate is to be like.
+#[derive(Clone, Debug, Default)]
+pub struct NewCertificate {
+    /// The first one is also its common name.
+    pub names: Vec<String>,
+    pub addresses: Vec<IpAddr>,
+    pub days: u32,
+    /// Whether it is for agents, which are servers to some and clients to others.
+    pub for_agents: bool,
+}
+
+impl NewCertificate {
+    /// Adds the names and addresses of a certificate in PEM, if it can be read.
+    pub fn add_names_of(&mut self, certificate: &[u8]) {
+        let Ok(der) = CertificateDer::from_pem_slice(certificate) else { return };
+        let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&der) else { return };
+        let Ok(Some(names)) = parsed.subject_alternative_name() else { return };
+        for name in &names.value.general_names {
+            match *name {
+                GeneralName::DNSName(name) if self.names.iter().all(|known| known != name) => {
+                    self.names.push(name.to_owned())
+                }
+                GeneralName::IPAddress(bytes) => {
+                    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+                    let address = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+                    self.addresses.extend(address.ok().filter(|address| !self.addresses.contains(address)));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Why a certificate was not made.
+#[derive(Debug, thiserror::Error)]
+pub enum NotSigned {
+    #[error("the authority's certificate cannot be read: it must be in PEM form")]
+    Certificate,
+    #[error("the authority's key cannot be read: it must be an ECDSA, Ed25519 or RSA key in PEM form")]
+    Key,
+    #[error(
+        "the authority's own certificate does not cover it ({0}): does the key belong to it, and are these names allowed?"
+    )]
+    NotCovered(rustls::Error),
+    #[error("{0:?} cannot stand in a certificate")]
+    Name(String),
+    #[error(transparent)]
+    Making(#[from] Error),
+}
+
+/// A random serial number of 16 bytes, which DER keeps positive.
+fn serial() -> Result<[u8; 16], Error> {
+    let mut serial = [0; 16];
+    SystemRandom::new().fill(&mut serial).map_err(|_unspecified| Error::RingUnspecified)?;
+    serial[0] = serial[0] & 0x7f | 0x40;
+    Ok(serial)
+}
+
+fn valid_for(params: &mut CertificateParams, days: u32, unix_s: u64) {
+    (params.not_before, params.not_after) = (date(unix_s.saturating_sub(SKEW)), date(unix_s + u64::from(days) * DAY));
+}
+
+/// Makes an authority.
+///
+/// # Errors
+/// [`NotSigned`].
+pub fn found(new: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
+    let (key, serial) = (KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?, serial()?);
+    let mut params = CertificateParams::default();
+    valid_for(&mut params, new.days, unix_s);
+    params.serial_number = Some(SerialNumber::from_slice(&serial));
+    params.distinguished_name = match new.name.as_str() {
+        "" => named(&format!("Consul Agent CA {}", u128::from_be_bytes(serial))),
+        name => named(name),
+    };
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+    if let Some(id) = new.trust_domain {
+        params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(format!("spiffe://{}", trust_domain(id)))?)];
+    }
+    if !new.domains.is_empty() {
+        let permitted_subtrees = new.domains.iter().cloned().map(GeneralSubtree::DnsName).collect();
+        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+    }
+    let certificate = params.self_signed(&key)?;
+    let private = sec1(key.serialized_der(), key.public_key_raw()).ok_or(Error::CouldNotParseKeyPair)?;
+    Ok(Pair { certificate: pem::certificate(certificate.der()), key: pem::key(&private) })
+}
+
+/// Makes a certificate and signs it as `authority`. Of several CA certificates, the one that belongs to the key is used.
+///
+/// # Errors
+/// [`NotSigned`], also when the authority may not sign for these names.
+pub fn certify(new: &NewCertificate, authority: &Pair, unix_s: u64) -> Result<Pair, NotSigned> {
+    let roots = CertificateDer::pem_slice_iter(authority.certificate.as_bytes()).map_while(Result::ok);
+    let attempts = roots.map(|root| sign(new, root, &authority.key, unix_s));
+    attempts.min_by_key(Result::is_err).unwrap_or(Err(NotSigned::Certificate))
+}
+
+fn sign(new: &NewCertificate, root: CertificateDer<'_>, ca_key: &str, unix_s: u64) -> Result<Pair, NotSigned> {
+    let issuer = Issuer::from_ca_cert_der(&root, signing_key(ca_key)?).or(Err(NotSigned::Certificate))?;
+    let mut params = CertificateParams::default();
+    valid_for(&mut params, new.days, unix_s);
+    params.serial_number = Some(SerialNumber::from_slice(&serial()?));
+    params.distinguished_name = named(new.names.first().map_or("", String::as_str));
+    for name in &new.names {
+        let written = Ia5String::try_from(name.as_str()).map_err(|_bad| NotSigned::Name(name.clone()))?;
+        params.subject_alt_names.push(SanType::DnsName(written));
+    }
+    params.subject_alt_names.extend(new.addresses.iter().copied().map(SanType::IpAddress));
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
+    if new.for_agents {
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    }
+    params.use_authority_key_identifier_extension = true;
+    let key = generate()?;
+    let certificate = params.signed_by(&PublicKey(&key.public), &issuer)?;
+    covered(root, certificate.der(), unix_s)?;
+    Ok(Pair { certificate: pem::certificate(certificate.der()), key: pem::key(&key.private) })
+}
+
+/// Whether those who trust the root accept the certificate.
+fn covered(root: CertificateDer<'_>, signed: &CertificateDer<'_>, unix_s: u64) -> Result<(), NotSigned> {
+    let mut roots = RootCertStore::empty();
+    roots.add(root).map_err(NotSigned::NotCovered)?;
+    let provider = Arc::new(crypto::ring::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
+    let verifier = verifier.or(Err(NotSigned::Certificate))?;
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
+    verifier.verify_client_cert(signed, &[], now).map(drop).map_err(NotSigned::NotCovered)
+}
+
+/// Reads a private key in PKCS #8 or SEC 1 form.
+fn signing_key(text: &str) -> Result<KeyPair, NotSigned> {
+    let key = PrivateKeyDer::from_pem_slice(text.as_bytes()).or(Err(NotSigned::Key))?;
+    let envelope = match &key {
+        PrivateKeyDer::Sec1(key) => PrivatePkcs8KeyDer::from(enveloped(key.secret_sec1_der())),
+        PrivateKeyDer::Pkcs8(key) => key.clone_key(),
+        _ => return Err(NotSigned::Key),
+    };
+    KeyPair::try_from(&envelope).or(Err(NotSigned::Key))
+}
+
+/// A P-256 key in its PKCS #8 envelope, made of its SEC 1 form.
+fn enveloped(key: &[u8]) -> Vec<u8> {
+    /// Public keys on elliptic curves, and the curve.
+    const ALGORITHM: [&[u64]; 2] = [&[1, 2, 840, 10045, 2, 1], &[1, 2, 840, 10045, 3, 1, 7]];
+    yasna::construct_der(|writer| {
+        writer.write_sequence(|writer| {
+            writer.next().write_u8(0);
+            writer.next().write_sequence(|writer| {
+                for name in ALGORITHM {
+                    writer.next().write_oid(&yasna::models::ObjectIdentifier::from_slice(name));
+                }
+            });
+            writer.next().write_bytes(key);
+        });
+    })
+}
+
+/// From when to when a certificate in DER is valid, in seconds since 1970; `None` if it cannot be read.
+#[must_use]
+pub fn validity(certificate: &[u8]) -> Option<(u64, u64)> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let seconds = |time: x509_parser::time::ASN1Time| u64::try_from(time.timestamp()).unwrap_or_default();
+    Some((seconds(parsed.validity().not_before), seconds(parsed.validity().not_after)))
+}
+
+/// Whole days until the last of these certificates in PEM expires.
+pub fn days_left(certificates: &str, unix_s: u64) -> u64 {
+    let certificates = CertificateDer::pem_slice_iter(certificates.as_bytes()).map_while(Result::ok);
+    let expiry = certificates.filter_map(|certificate| Some(validity(&certificate)?.1)).max();
+    expiry.unwrap_or_default().saturating_sub(unix_s) / DAY
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: u64 = 1_800_000_000;
+
+    fn authority(domains: &[&str]) -> Pair {
+        let domains = domains.iter().map(|domain| (*domain).to_owned()).collect();
+        found(&NewAuthority { days: 10, domains, ..NewAuthority::default() }, NOW).expect("an authority")
+    }
+
+    fn server(names: &[&str]) -> NewCertificate {
+        let names = names.iter().map(|name| (*name).to_owned()).collect();
+        NewCertificate { names, addresses: vec![[127, 0, 0, 1].into()], days: 5, for_agents: true }
+    }
+
+    #[test]
+    fn a_clock_that_is_behind_accepts_a_new_certificate() {
+        let ca = authority(&[]);
+        let signed = certify(&server(&["a"]), &ca, NOW).expect("signed");
+        let der = |pair: &Pair| CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("PEM");
+        assert!(covered(der(&ca), &der(&signed), NOW - SKEW).is_ok());
+        assert!(covered(der(&ca), &der(&signed), NOW - SKEW - 1).is_err());
+    }
+
+    #[test]
+    fn a_renewal_keeps_names_and_addresses_once() {
+        let mut former = server(&["a", "b"]);
+        former.addresses.push("fd00::1".parse().expect("an address"));
+        let mut renewal = server(&["a"]);
+        renewal.add_names_of(certify(&former, &authority(&[]), NOW).expect("signed").certificate.as_bytes());
+        assert_eq!((renewal.names, renewal.addresses), (former.names, former.addresses));
+    }
+
+    #[test]
+    fn an_authority_signs_for_the_domains_it_is_for() {
+        let (any, limited) = (authority(&[]), authority(&["consul", "localhost"]));
+        for authority in [&any, &limited] {
+            let made = certify(&server(&["server.dc1.consul", "localhost"]), authority, NOW).expect("signed");
+            assert!(made.key.starts_with("-----BEGIN EC PRIVATE KEY-----\n"), "{}", made.key.len());
+        }
+        certify(&server(&["elsewhere.example"]), &any, NOW).expect("signed");
+        let refused = certify(&server(&["elsewhere.example"]), &limited, NOW).expect_err("another domain");
+        assert!(matches!(refused, NotSigned::NotCovered(_)), "{refused}");
+    }
+
+    #[test]
+    fn a_key_of_another_authority_and_rubbish_are_told_apart() {
+        let (ours, other) = (authority(&[]), authority(&[]));
+        let refused = |certificate: &str, key: &str| {
+            let pair = Pair { certificate: certificate.to_owned(), key: key.to_owned() };
+            certify(&server(&["a"]), &pair, NOW).expect_err("unusable")
+        };
+        assert!(matches!(refused(&ours.certificate, &other.key), NotSigned::NotCovered(_)));
+        assert!(matches!(refused("rubbish", &ours.key), NotSigned::Certificate));
+        assert!(matches!(refused(&ours.certificate, &ours.certificate), NotSigned::Key));
+        let refused = certify(&server(&["é"]), &ours, NOW).expect_err("no such names");
+        assert!(refused.to_string().contains("\"é\""), "{refused}");
+    }
+}

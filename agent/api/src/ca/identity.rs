@@ -1,0 +1,91 @@
+//! Whom a verified certificate identifies.
+
+use lictor_catalog::Store;
+use lictor_catalog::model::Token;
+use percent_encoding::percent_decode_str;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use uuid::Uuid;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
+
+/// The common name of a cluster's root, before its trust domain.
+pub(super) const ROOT_NAME: &str = "lictor ";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Identity {
+    Agent(AgentIdentity),
+    /// Any other certificate of a cluster's own CA, or an unreadable one.
+    Service,
+    /// Any other certificate of the operator's CA.
+    External,
+}
+
+/// A client agent with a certificate of the cluster's own CA.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentIdentity {
+    pub(crate) node: String,
+    pub(crate) token: Option<TokenBinding>,
+}
+
+/// The token whose deletion revokes a certificate. It is written as the subject's organizational unit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TokenBinding {
+    accessor: Uuid,
+    /// Unix time in ms, so that a server that lags does not take a new token for deleted.
+    created_ms: u64,
+}
+
+impl TokenBinding {
+    pub(crate) const fn new(token: &Token) -> Self {
+        Self { accessor: token.accessor, created_ms: token.created_ms }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (accessor, created_ms) = text.strip_prefix("token ")?.split_once(' ')?;
+        Some(Self { accessor: accessor.parse().ok()?, created_ms: created_ms.parse().ok()? })
+    }
+}
+
+impl fmt::Display for TokenBinding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "token {} {}", self.accessor, self.created_ms)
+    }
+}
+
+impl AgentIdentity {
+    /// `as_of_ms`: the Unix time at which a leader last confirmed `store`.
+    pub(crate) fn is_revoked(&self, store: &Store, as_of_ms: u64) -> bool {
+        self.token.is_some_and(|token| token.created_ms < as_of_ms && store.acl().token(token.accessor).is_none())
+    }
+
+    fn read(certificate: &X509Certificate<'_>) -> Option<Self> {
+        let names = &certificate.subject_alternative_name().ok()??.value.general_names;
+        let uri = names.iter().find_map(|name| if let GeneralName::URI(uri) = name { Some(uri) } else { None })?;
+        let (_, path) = uri.strip_prefix("spiffe://")?.split_once('/')?;
+        let (_, node) = path.strip_prefix("agent/client/")?.rsplit_once('/')?;
+        let mut units = certificate.subject().iter_organizational_unit();
+        let token = units.find_map(|unit| TokenBinding::parse(unit.as_str().ok()?));
+        Some(Self { node: percent_decode_str(node).decode_utf8().ok()?.into_owned(), token })
+    }
+}
+
+impl Identity {
+    /// Reads a certificate in DER.
+    pub fn of(certificate: &[u8]) -> Self {
+        let Ok((_, certificate)) = x509_parser::parse_x509_certificate(certificate) else { return Self::Service };
+        let issuer = certificate.issuer().iter_common_name().find_map(|name| name.as_str().ok());
+        let trust_domain = issuer.and_then(|issuer| issuer.strip_prefix(ROOT_NAME)?.parse::<Uuid>().ok());
+        match AgentIdentity::read(&certificate) {
+            Some(agent) => Self::Agent(agent),
+            None if trust_domain.is_some() => Self::Service,
+            None => Self::External,
+        }
+    }
+}
+
+/// When a certificate in DER expires, in seconds since 1970.
+pub fn expiry(certificate: &[u8]) -> u64 {
+    let parsed = x509_parser::parse_x509_certificate(certificate).ok();
+    parsed.and_then(|(_, parsed)| parsed.validity().not_after.timestamp().try_into().ok()).unwrap_or_default()
+}

@@ -1,0 +1,265 @@
+//! `?filter=`: boolean expressions over the rows of an answer (Consul's filter language, the grammar of go-bexpr).
+//!
+//! An expression is compiled for the [`Shape`] of an endpoint's rows, so that an unknown selector or an unsuitable
+//! operator is refused before anything is read. It is evaluated on rows as they are sent, so selectors use their JSON
+//! names. Blocking and indexes ignore filters: they depend on the unfiltered rows.
+
+mod cache;
+mod parse;
+pub mod shape;
+
+use parse::Parsed;
+use regex_lite::Regex;
+use serde::Serialize;
+use serde_json::Value;
+use shape::{Fields, Shape};
+use std::sync::Arc;
+
+/// Maximum length of an expression in bytes.
+const LENGTH_MAX: usize = 16 << 10;
+/// Maximum memory in bytes for all patterns of an expression, compiled and while matching.
+const PATTERNS_MAX: usize = 1 << 20;
+/// The least that a compiled pattern or expression counts as, in bytes.
+const SIZE_MIN: usize = 512;
+/// Estimated size of the tree for each byte of an expression.
+const TREE_BYTES: usize = 16;
+
+/// Why an expression was refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Failed to create boolean expression evaluator: {0}")]
+pub struct BadFilter(Fault);
+
+impl BadFilter {
+    /// What is wrong, by itself.
+    #[must_use]
+    pub fn cause(&self) -> String {
+        self.0.to_string()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum Fault {
+    #[error("the expression has {0} bytes, {LENGTH_MAX} are allowed")]
+    TooLong(usize),
+    #[error("{0}")]
+    Syntax(#[from] parse::Fault),
+    #[error("Selector \"{selector}\" is not valid: {cause}")]
+    Selector { selector: String, cause: shape::Unknown },
+    #[error("Invalid match operator \"{operator}\" for selector \"{selector}\", which is {shape}")]
+    Operator { operator: &'static str, selector: String, shape: &'static str },
+    #[error("{value:?} is not {shape}, which selector \"{selector}\" is compared as")]
+    Value { value: String, selector: String, shape: &'static str },
+    #[error("{pattern:?} is not a regular expression: {cause}")]
+    Pattern { pattern: String, cause: String },
+    #[error("its regular expressions need more than {PATTERNS_MAX} bytes; use fewer patterns, groups or repetitions")]
+    Budget,
+}
+
+/// A compiled expression. Two are equal if they have the same text and are for rows of the same shape.
+#[derive(Clone, Debug)]
+pub struct Filter {
+    source: Arc<str>,
+    fields: Fields,
+    root: Arc<Node>,
+    size: usize,
+}
+
+impl PartialEq for Filter {
+    fn eq(&self, other: &Self) -> bool {
+        self.source == other.source && std::ptr::eq(self.fields, other.fields)
+    }
+}
+
+impl Eq for Filter {}
+
+impl std::hash::Hash for Filter {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.source.hash(state);
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Node {
+    All(Vec<Self>),
+    Any(Vec<Self>),
+    Not(Box<Self>),
+    Match(Match),
+}
+
+/// One comparison.
+#[derive(Clone, Debug)]
+struct Match {
+    path: Vec<Step>,
+    /// `!=`, `not in`, `is not empty`, …
+    negated: bool,
+    test: Test,
+}
+
+/// One step of a selector into a row.
+#[derive(Clone, Debug)]
+struct Step {
+    name: String,
+    /// Whether this is a key of a map, which may be missing, rather than a field, which is omitted when empty.
+    key: bool,
+}
+
+/// The comparison with a selected value, parsed for its shape.
+#[derive(Clone, Debug)]
+enum Test {
+    Text(String),
+    Number(i64),
+    Bool(bool),
+    /// A substring, an element of a list, or a key of a map.
+    Contains(String),
+    Empty,
+    Matches(Regex),
+}
+
+impl Filter {
+    /// Compiles `source` for rows with these fields.
+    ///
+    /// # Errors
+    /// [`BadFilter`], with the place in the expression where there is one.
+    pub fn compile(source: &str, fields: Fields) -> Result<Self, BadFilter> {
+        if source.len() > LENGTH_MAX {
+            return Err(BadFilter(Fault::TooLong(source.len())));
+        }
+        let parsed = parse::parse(source).map_err(|fault| BadFilter(fault.into()))?;
+        let mut budget = PATTERNS_MAX;
+        let root = Arc::new(node(parsed, fields, &mut budget).map_err(BadFilter)?);
+        let size = SIZE_MIN + TREE_BYTES * source.len() + (PATTERNS_MAX - budget);
+        Ok(Self { source: source.into(), fields, root, size })
+    }
+
+    /// Estimated memory in bytes.
+    pub const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Whether the filter keeps a row, given as it would be sent.
+    #[must_use]
+    pub fn keeps<T: Serialize>(&self, row: &T) -> bool {
+        // Rows are our own types, whose keys are strings: they always serialise to JSON.
+        serde_json::to_value(row).is_ok_and(|row| self.root.holds(&row))
+    }
+}
+
+fn node(parsed: Parsed, fields: Fields, budget: &mut usize) -> Result<Node, Fault> {
+    let mut each =
+        |parts: Vec<Parsed>| parts.into_iter().map(|part| node(part, fields, budget)).collect::<Result<Vec<_>, _>>();
+    Ok(match parsed {
+        Parsed::All(parts) => Node::All(each(parts)?),
+        Parsed::Any(parts) => Node::Any(each(parts)?),
+        Parsed::Not(inner) => Node::Not(Box::new(node(*inner, fields, budget)?)),
+        Parsed::Match { path, operator, negated, value } => {
+            let selector = path.join(".");
+            let (path, shape) =
+                shape::find(fields, path).map_err(|cause| Fault::Selector { selector: selector.clone(), cause })?;
+            Node::Match(Match { path, negated, test: test(operator, value, shape, selector, budget)? })
+        }
+    })
+}
+
+fn test(
+    operator: parse::Operator,
+    value: String,
+    shape: &'static Shape,
+    selector: String,
+    budget: &mut usize,
+) -> Result<Test, Fault> {
+    use parse::Operator as O;
+    let misfit = |selector| Fault::Operator { operator: operator.as_str(), selector, shape: shape.as_str() };
+    match (operator, shape) {
+        (O::Equal, Shape::Text) => Ok(Test::Text(value)),
+        (O::Equal, Shape::Number) => match value.parse() {
+            Ok(number) => Ok(Test::Number(number)),
+            Err(_) => Err(Fault::Value { value, selector, shape: shape.as_str() }),
+        },
+        (O::Equal, Shape::Bool) => match value.parse() {
+            Ok(flag) => Ok(Test::Bool(flag)),
+            Err(_) => Err(Fault::Value { value, selector, shape: shape.as_str() }),
+        },
+        (O::Contains, Shape::Text | Shape::Texts | Shape::Map(_)) => Ok(Test::Contains(value)),
+        (O::Empty, Shape::Text | Shape::Texts | Shape::Map(_) | Shape::Rows(_)) => Ok(Test::Empty),
+        (O::Matches, Shape::Text | Shape::Texts) => pattern(value, budget).map(Test::Matches),
+        _ => Err(misfit(selector)),
+    }
+}
+
+/// Compiles a pattern, and takes its memory from the budget.
+fn pattern(pattern: String, budget: &mut usize) -> Result<Regex, Fault> {
+    let build = |pattern: &str, limit| regex_lite::RegexBuilder::new(pattern).size_limit(limit).build();
+    // The library reports neither the size of a pattern nor the kind of an error, so both are found by trial.
+    let too_large = build("a", 0).err();
+    let mut limit = SIZE_MIN;
+    while limit <= *budget {
+        match build(&pattern, limit) {
+            Ok(regex) => {
+                // Matching takes as much again for each group.
+                *budget = budget.checked_sub(limit.saturating_mul(1 + regex.captures_len())).ok_or(Fault::Budget)?;
+                return Ok(regex);
+            }
+            Err(cause) if Some(&cause) == too_large.as_ref() => limit *= 2,
+            Err(cause) => return Err(Fault::Pattern { pattern, cause: cause.to_string() }),
+        }
+    }
+    Err(Fault::Budget)
+}
+
+impl Node {
+    fn holds(&self, row: &Value) -> bool {
+        match self {
+            Self::All(parts) => parts.iter().all(|part| part.holds(row)),
+            Self::Any(parts) => parts.iter().any(|part| part.holds(row)),
+            Self::Not(inner) => !inner.holds(row),
+            Self::Match(one) => one.holds(row, &one.path),
+        }
+    }
+}
+
+impl Match {
+    /// In a list of objects, one matching element is enough.
+    fn holds(&self, value: &Value, path: &[Step]) -> bool {
+        match (value, path.split_first()) {
+            (Value::Array(elements), Some(_)) => elements.iter().any(|element| self.holds(element, path)),
+            (value, Some((step, rest))) => match value.get(&step.name) {
+                Some(inner) => self.holds(inner, rest),
+                // A missing key equals nothing, not even the empty string.
+                None if step.key => matches!(self.test, Test::Empty) != self.negated,
+                None => self.test.of(&Value::Null) != self.negated,
+            },
+            (leaf, None) => self.test.of(leaf) != self.negated,
+        }
+    }
+}
+
+impl Test {
+    /// A field that is absent or null has its empty value.
+    fn of(&self, value: &Value) -> bool {
+        match (self, value) {
+            (Self::Text(text), Value::String(found)) => text == found,
+            (Self::Text(text), Value::Null) => text.is_empty(),
+            (Self::Number(number), Value::Number(found)) => found.as_i64() == Some(*number),
+            (Self::Number(number), Value::Null) => *number == 0,
+            (Self::Bool(flag), Value::Bool(found)) => flag == found,
+            (Self::Bool(flag), Value::Null) => !flag,
+            (Self::Contains(part), Value::String(found)) => found.contains(part.as_str()),
+            (Self::Contains(part), Value::Array(found)) => found.iter().any(|one| one.as_str() == Some(part)),
+            (Self::Contains(part), Value::Object(found)) => found.contains_key(part),
+            (Self::Empty, Value::Null) => true,
+            (Self::Empty, Value::String(found)) => found.is_empty(),
+            (Self::Empty, Value::Array(found)) => found.is_empty(),
+            (Self::Empty, Value::Object(found)) => found.is_empty(),
+            (Self::Matches(regex), Value::String(found)) => regex.is_match(found),
+            (Self::Matches(regex), Value::Null) => regex.is_match(""),
+            (Self::Matches(regex), Value::Array(found)) => {
+                found.iter().filter_map(Value::as_str).any(|one| regex.is_match(one))
+            }
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "an unwrap that fails is a test that fails")]
+mod tests;

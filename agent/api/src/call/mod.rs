@@ -1,0 +1,413 @@
+//! A request and its answer as plain values, and what a handler may ask for. `runtime/src/http/server.rs` converts them from and
+//! to hyper, the internal RPC carries them as they are, and tests build them by hand.
+
+pub mod filter;
+mod params;
+pub mod subscription;
+
+pub use lictor_core::act::Act;
+pub use params::Params;
+
+use crate::acl::May;
+use bytes::Bytes;
+use filter::Filter;
+use lictor_catalog::model::{NodeName, Secret};
+use lictor_catalog::{Command, Index, Query, Scope};
+use lictor_config::LogLevel;
+use lictor_local::Change;
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use subscription::Subscription;
+use uuid::Uuid;
+
+/// The methods that any endpoint has, and one for all others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Method {
+    Get,
+    Put,
+    Post,
+    Delete,
+    Options,
+    Head,
+    Patch,
+    Other,
+}
+
+impl Method {
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Get => "GET",
+            Self::Put => "PUT",
+            Self::Post => "POST",
+            Self::Delete => "DELETE",
+            Self::Options => "OPTIONS",
+            Self::Head => "HEAD",
+            Self::Patch => "PATCH",
+            Self::Other => "OTHER",
+        }
+    }
+
+    /// The method that the request line names; methods are case-sensitive (RFC 9110 §9.1).
+    #[must_use]
+    pub fn parse(word: &str) -> Self {
+        [Self::Get, Self::Put, Self::Post, Self::Delete, Self::Options, Self::Head, Self::Patch]
+            .into_iter()
+            .find(|method| method.as_str() == word)
+            .unwrap_or(Self::Other)
+    }
+}
+
+/// A request of the HTTP API, from a client or another agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Call {
+    pub method: Method,
+    /// As sent: still percent-encoded, with the leading `/v1/`.
+    pub path: String,
+    pub params: Params,
+    /// From `X-Consul-Token` or `Authorization: Bearer`; `?token=` is in `params`.
+    pub token: String,
+    /// The `Accept` and `Cache-Control` headers, empty when absent.
+    pub accept: String,
+    pub cache_control: String,
+    /// The client accepts gzip.
+    pub gzip: bool,
+    pub body: Bytes,
+    /// The address of the client; absent on a unix socket.
+    pub source: Option<IpAddr>,
+    /// The agent that the client called, if it forwarded the call.
+    pub agent: Option<NodeName>,
+}
+
+impl Call {
+    /// A call without headers and body.
+    #[must_use]
+    pub fn new(method: Method, path: impl Into<String>, params: Params) -> Self {
+        Self {
+            method,
+            path: path.into(),
+            params,
+            token: String::new(),
+            accept: String::new(),
+            cache_control: String::new(),
+            gzip: false,
+            body: Bytes::new(),
+            source: None,
+            agent: None,
+        }
+    }
+
+    /// Estimated memory in bytes of the path, parameters and headers.
+    pub fn head_size(&self) -> usize {
+        let params = self.params.iter().map(|(name, value)| size_of::<(String, String)>() + name.len() + value.len());
+        self.path.len() + self.token.len() + self.accept.len() + self.cache_control.len() + params.sum::<usize>()
+    }
+
+    /// The secret of the token that the client gave, or an empty text: `?token=` comes before the headers.
+    #[must_use]
+    pub fn secret(&self) -> &str {
+        self.params.get("token").filter(|token| !token.is_empty()).unwrap_or(&self.token)
+    }
+}
+
+/// The answer to a [`Call`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reply {
+    pub status: u16,
+    /// Lower-case names.
+    pub headers: Vec<(Cow<'static, str>, Cow<'static, str>)>,
+    pub body: Bytes,
+    /// What follows the body for as long as the client reads. Only on the agent that the client called: streams are
+    /// never forwarded.
+    #[serde(skip)]
+    pub stream: Option<Source>,
+}
+
+impl Reply {
+    /// An empty body.
+    #[must_use]
+    pub const fn empty(status: u16) -> Self {
+        Self { status, headers: Vec::new(), body: Bytes::new(), stream: None }
+    }
+
+    /// An answer with encoded JSON.
+    #[must_use]
+    pub fn json(body: impl Into<Bytes>) -> Self {
+        Self::empty(200).with("content-type", "application/json").body(body)
+    }
+
+    /// An answer that continues for as long as the client reads.
+    #[must_use]
+    pub fn stream(source: Source) -> Self {
+        let reply = Self::empty(200);
+        let reply = match source {
+            // Several JSON objects in a row are not valid JSON.
+            Source::Log { .. } | Source::Figures(_) => reply.with("content-type", "text/plain; charset=utf-8"),
+            Source::Backup(..) => reply.with("content-type", "application/x-gzip"),
+            Source::Restore(_) => reply,
+            Source::Watch(_) => reply.with("content-type", "text/event-stream").with("cache-control", "no-cache"),
+        };
+        Self { stream: Some(source), ..reply }
+    }
+
+    /// Plain text, as all errors are: no newline at the end.
+    #[must_use]
+    pub fn text(status: u16, body: impl Into<String>) -> Self {
+        Self::empty(status).with("content-type", "text/plain; charset=utf-8").body(body.into())
+    }
+
+    #[must_use]
+    pub fn with(mut self, name: impl Into<Cow<'static, str>>, value: impl Into<Cow<'static, str>>) -> Self {
+        self.headers.push((name.into(), value.into()));
+        self
+    }
+
+    /// The value of a header, by its lower-case name.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| &**value)
+    }
+
+    /// The index of a read.
+    #[must_use]
+    pub fn index(&self) -> Option<u64> {
+        self.header("x-consul-index")?.parse().ok()
+    }
+
+    #[must_use]
+    pub fn body(mut self, body: impl Into<Bytes>) -> Self {
+        self.body = body.into();
+        self
+    }
+}
+
+/// How fresh an answer must be.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Consistency {
+    /// The leader under its lease.
+    #[default]
+    Default,
+    /// The leader after asking a quorum.
+    Consistent,
+    /// Any server that has caught up once.
+    Stale,
+}
+
+impl Consistency {
+    /// The word in `X-Consul-Effective-Consistency`.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Default => "leader",
+            Self::Consistent => "consistent",
+            Self::Stale => "stale",
+        }
+    }
+}
+
+/// Wait until the answer's index is above `min_index`, at most `wait` (already bounded, jitter not yet added).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Blocking {
+    pub min_index: Index,
+    pub wait: Duration,
+}
+
+/// How rows are shown, for endpoints with more than one form.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Form {
+    #[default]
+    Plain,
+    /// The bare value of a key (`?raw`).
+    Raw,
+    /// A node's services as a list instead of a map (`catalog/node-services`).
+    List,
+    /// The names and tags of instances, on nodes whose meta says this (`catalog/services` with a filter).
+    Names { meta: Vec<(String, String)> },
+    /// The holder of the lock on a key (`lock/sequencer`).
+    Sequencer,
+    /// A root as PEM (`?pem`).
+    Pem,
+    /// The settings of certificates (`connect/ca/configuration`).
+    Configuration,
+    /// A summary of the instances of each service (`internal/ui/services`).
+    Services,
+    /// The number of nodes, instances and checks in each state (`internal/ui/catalog-overview`).
+    Overview,
+    /// The clients of a service, and the services that it is a client of (`internal/ui/service-topology`).
+    Topology { service: String, gateway: bool },
+    /// With the last changes of status (`health/services`).
+    History,
+    /// The root, from an agent that has it cached (`agent/connect/ca/roots`).
+    Kept,
+    /// The way to a service through the mesh (`discovery-chain`).
+    Chain { service: String, datacenter: String },
+    /// An empty list, whatever the rows are.
+    Absent,
+}
+
+/// How rows are encoded. Equal queries with equal encodings have equal bytes at the same index.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Encoding {
+    pub pretty: bool,
+    pub form: Form,
+    /// The node whose neighbours come first (`?near=`).
+    pub near: Option<String>,
+    /// Compressed, once for all clients that accept gzip.
+    pub gzip: bool,
+    /// Which rows are left out (`?filter=`).
+    pub filter: Option<Arc<Filter>>,
+}
+
+/// The subject of a read.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Subject {
+    /// The replicated catalog.
+    Catalog(Query),
+    /// The user events that this agent has received, by name or, if that is empty, all. No server knows more of them,
+    /// so consistency has no meaning here. The index does not rise: it differs from the last one when there is
+    /// something new.
+    Events { name: String },
+    /// A service that this agent owns. No server is asked. The index is the content hash, or 0 if there is no such
+    /// service.
+    Service { id: String },
+    /// What has changed in a part of the catalog after this index. The index of the answer is the part's fingerprint.
+    Part { scope: Scope, since: Index },
+}
+
+impl Subject {
+    /// Whether a newer state has a higher index.
+    #[must_use]
+    pub const fn index_rises(&self) -> bool {
+        matches!(self, Self::Catalog(_))
+    }
+
+    /// Whether the index changes only together with the answer.
+    #[must_use]
+    pub fn shows_what_it_watches(&self) -> bool {
+        match self {
+            Self::Catalog(query) => query.shows_what_it_watches(),
+            Self::Events { .. } | Self::Service { .. } | Self::Part { .. } => true,
+        }
+    }
+}
+
+/// A read, which may block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Read {
+    pub subject: Subject,
+    pub encoding: Encoding,
+    pub consistency: Consistency,
+    pub blocking: Option<Blocking>,
+    /// What the client may see. Handlers leave it out; it is added before the read is carried out.
+    pub may: May,
+}
+
+/// How a write is answered once it is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteAnswer {
+    /// `true`, or `false` when a compare-and-set did not match.
+    Boolean,
+    /// The id of the new object.
+    Id,
+    /// The session that was renewed, as a list of one, or the error that there is none with this id.
+    Session(Uuid),
+    /// The sequential key that was created.
+    Key,
+    /// The results of a transaction, or 409 with its failures.
+    Results,
+    /// The row of access control that was written.
+    Acl(Shown),
+    /// 200 without a body.
+    Empty,
+}
+
+/// How a token is shown that was just made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shown {
+    Plain,
+    /// With its secret a second time, as `ID`.
+    WithId,
+}
+
+/// A stream that accompanies the call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// The agent's log from this level up, for as long as this call would be admitted.
+    Log { level: LogLevel, json: bool, call: Box<Call> },
+    /// The agent's metrics, one interval after the other, for as long as this call would be admitted.
+    Figures(Box<Call>),
+    /// Changes of the watched data, as server-sent events.
+    Watch(Box<Subscription>),
+    /// The catalog as an archive, for this token.
+    Backup(Consistency, Secret),
+    /// Restores the archive in the call's body, which is read as a stream, with this token. The reply follows when it is
+    /// done.
+    Restore(Secret),
+}
+
+/// The two reports on the servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Report {
+    /// A list; the status is 429 if a server is unhealthy.
+    Health,
+    /// Everything, by id.
+    State,
+}
+
+/// Data that only the process around the agent has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Survey {
+    /// The agent's metrics.
+    Metrics { prometheus: bool },
+    /// The machine.
+    Host,
+    /// The servers, as this leader sees them.
+    Servers(Report),
+}
+
+/// A read of a service's certificate, which the agent itself stores.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LeafRead {
+    pub service: String,
+    pub blocking: Option<Blocking>,
+    pub pretty: bool,
+    /// The secret with which it is asked for.
+    pub token: Secret,
+}
+
+/// A request to sign a certificate for a service with this key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Certify {
+    pub service: String,
+    /// A point on P-256, uncompressed.
+    pub key: Vec<u8>,
+}
+
+/// What a handler decides to do with a call.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Plan {
+    Answer(Reply),
+    Read(Read),
+    Write(Command, WriteAnswer),
+    /// A write that its handler has permitted: what a login gives, or the first token.
+    Granted(Command, WriteAnswer),
+    Act(Act),
+    Survey(Survey),
+    Stream(Source),
+    Leaf(LeafRead),
+    /// On the leader, which has the newest root.
+    Certify(Certify),
+    /// Forward the call to the leader, which alone can answer it.
+    Leader,
+}
+
+impl Plan {
+    /// A change of the agent's own services and checks.
+    #[must_use]
+    pub fn local(change: Change) -> Self {
+        Self::Act(Act::Local(Box::new(change)))
+    }
+}

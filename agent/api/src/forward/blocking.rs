@@ -1,0 +1,121 @@
+//! Keeps a blocking query at a server that receives changes.
+//!
+//! A query that needs the leader follows the leadership. A stale one leaves a server whose view is outdated: for the
+//! leader if that server knows one, else back to its sender. Wherever it goes, it waits for the rest of its time.
+
+use super::host::Host;
+use super::timing::unless;
+use super::walk::{CALL_TIMEOUT, Way, pass, trusted};
+use super::{Attempt, Where, place_write};
+use crate::call::{Blocking, Call, Consistency, Method, Read, Reply, Subject};
+use crate::http::options;
+use crate::hub::{Found, RELEASE_INTERVAL, Unheard};
+use lictor_base::time::Instant;
+use lictor_core::unserved::Unserved;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// An attempt that took this long has waited at a server, which does not count towards the hold time. Below the hub's
+/// interval, so that stale queries outlast any time without a leader.
+pub(super) const WAITED_MIN: Duration = RELEASE_INTERVAL.saturating_sub(Duration::from_secs(1));
+/// How long the first server holds a forwarded query that has waited, so that it outlasts an election. Client agents of
+/// earlier releases do not retry such a query.
+pub(super) const ELECTION_HOLD: Duration = Duration::from_millis(1500);
+/// Delay up to which a query is forwarded with its original `wait`.
+const DELAY_MAX: Duration = Duration::from_millis(100);
+
+/// What a blocking query waits for, at whichever server.
+#[derive(Clone, Copy)]
+pub(super) struct Wait {
+    index: u64,
+    begun: Instant,
+    pub(super) until: Instant,
+}
+
+impl Wait {
+    /// `None` unless the request is a blocking query.
+    pub(super) fn of<H: Host>(host: &H, way: &Way<'_>) -> Option<Self> {
+        let blocking = options::blocking(host.facts(), way.call).ok()?.filter(|_| way.call.method == Method::Get)?;
+        Some(Self { index: blocking.min_index.0, begun: way.begun, until: way.begun + blocking.wait })
+    }
+
+    /// Reduces the `wait` of a request to the time that is left.
+    pub(super) fn shorten(self, call: &mut Call, now: Instant) {
+        if now.since(self.begun) > DELAY_MAX {
+            call.params = call.params.without("wait");
+            // Rounded up: zero would mean the default.
+            call.params.push("wait", format!("{}ms", self.until.since(now).as_millis() + 1));
+        }
+    }
+
+    /// Whether a server has responded early only because it has no leader.
+    pub(super) fn is_cut_short(self, reply: &Reply, now: Instant) -> bool {
+        // A refusal reports no leader either, as in Consul.
+        now < self.until
+            && reply.status != 403
+            && reply.header("x-consul-knownleader") == Some("false")
+            && reply.index().is_some_and(|index| index <= self.index)
+    }
+}
+
+/// Waits at this server. `Err` is the result of a query that was refused, or has moved.
+pub(super) async fn wait<H: Host>(
+    host: &H,
+    way: &Way<'_>,
+    read: &Read,
+    blocking: Blocking,
+) -> Result<Found, Attempt<Reply>> {
+    let until = way.begun + blocking.wait + host.rng().span(blocking.wait / 16);
+    let replicated = matches!(read.subject, Subject::Catalog(_));
+    // This server's own client is told once that the leader is lost. If it repeats the query, it wants to wait here.
+    let stays = way.hops == 0 && host.view().is_outdated(host.now());
+    loop {
+        let ahead = host.view().leader_ahead(host.now()).filter(|_| replicated);
+        if let Some(leader) = ahead
+            && let done @ Attempt::Done(_) = pass_to_leader(host, way, leader).await
+        {
+            return Err(done);
+        }
+        let found = host.wait(read, until).await.map_err(|unheard| match unheard {
+            Unheard::Full(full) => Attempt::Done(Reply::text(429, full.to_string())),
+            Unheard::Stopped => Attempt::Unserved(Unserved::Unreachable),
+        })?;
+        if !replicated {
+            return Ok(found);
+        }
+        let now = host.now();
+        let released = found.view.is_outdated(now) && found.index <= blocking.min_index && now < until;
+        if read.consistency == Consistency::Stale {
+            let only_the_hub_lags = !host.view().is_outdated(now);
+            if released && (stays || only_the_hub_lags || found.view.leader_ahead(now).is_some()) {
+                continue;
+            }
+            return Ok(found);
+        }
+        match place_write(&found.view) {
+            Where::Here if released => {
+                trusted(host, found.view, read.consistency, now + CALL_TIMEOUT).await.map_err(Attempt::Unserved)?;
+            }
+            Where::Here => return Ok(found),
+            Where::There(leader) => return Err(pass_to_leader(host, way, leader).await),
+            Where::Nowhere(why) => return Err(Attempt::Unserved(why)),
+        }
+    }
+}
+
+/// Forwards a request to the leader. A blocking query is withdrawn when that server no longer leads, since a leader
+/// that is cut off cannot return it.
+pub(super) async fn pass_to_leader<H: Host>(host: &H, way: &Way<'_>, leader: SocketAddr) -> Attempt<Reply> {
+    if Wait::of(host, way).is_none() {
+        return pass(host, way, vec![leader]).await;
+    }
+    let deposition = async {
+        let mut seen = host.leadership();
+        while place_write(&host.view()) == Where::There(leader) {
+            host.pause(CALL_TIMEOUT, seen).await;
+            seen = host.leadership();
+        }
+    };
+    // Boxed, so that queries that are not forwarded stay small.
+    Box::pin(unless(deposition, pass(host, way, vec![leader]))).await.unwrap_or(Attempt::Unserved(Unserved::NoLeader))
+}

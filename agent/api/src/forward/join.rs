@@ -1,0 +1,39 @@
+//! Joining a cluster through the addresses that an operator gave, until it works.
+
+use super::host::Host;
+use crate::call::Act;
+use lictor_core::effect::Answer;
+use std::time::Duration;
+
+/// First pause between attempts of `retry_join`; it doubles up to `retry_interval`.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// Maximum duration of one attempt. Gossip ends an attempt when no address answers. While a living member has this
+/// node's name, gossip keeps the attempt open and joins when that member is gone; another attempt would not help.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// Joins through `names` until it works once. Gives up after `tries` (0: never).
+///
+/// # Errors
+/// The error of the last attempt.
+pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries: u32) -> Result<(), String> {
+    let mut pause = FIRST_PAUSE.min(interval);
+    let mut tried = 0;
+    loop {
+        let problem = match host.act(Act::JoinConfigured(names.to_vec()), host.now() + ATTEMPT_TIMEOUT).await {
+            Answer::Joined(Ok(count)) => {
+                let names: Vec<String> = names.iter().map(|name| lictor_base::redact::join_entry(name)).collect();
+                tracing::info!("joined the cluster through {count} of {names:?}");
+                return Ok(());
+            }
+            Answer::Joined(Err(problem)) => problem,
+            _ => "the agent did not answer in time".to_owned(),
+        };
+        tried += 1;
+        if tries > 0 && tried >= tries {
+            return Err(format!("retry_join gave up after {tried} tries (retry_max): {problem}"));
+        }
+        tracing::warn!("join failed, trying again in {pause:?}: {problem}");
+        host.pause(pause, host.leadership()).await;
+        pause = (pause * 2).min(interval);
+    }
+}

@@ -1,0 +1,124 @@
+//! The file in which the client cache outlives the agent: magic, format number, CRC-32C of the rest, then the content.
+
+use super::history::{Confirmation, Position};
+use super::{CachedView, Parts};
+use crate::acl::digest;
+use crate::rpc::views::History;
+use crate::rpc::{self, Malformed};
+use lictor_base::time::Instant;
+use lictor_catalog::{Index, Restore, Scope, Store};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+
+const MAGIC: &[u8; 8] = b"lictorPT";
+const FORMAT: u32 = 2;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Header {
+    token_digest: [u8; 32],
+    token_expires_ms: Option<u64>,
+    history: Option<History>,
+    /// The highest index of a view that is not in the file.
+    floor: Index,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ViewHeader {
+    scope: Scope,
+    index: Index,
+    confirmed_unix_ms: u64,
+}
+
+/// Format 2, with the chunks of each view's store.
+type Content = (Header, Vec<(ViewHeader, Vec<u8>)>);
+/// Format 1: the token's digest, one time of confirmation for all views, and the views.
+type FirstContent = ([u8; 32], u64, Vec<(Scope, Vec<u8>)>);
+
+/// A snapshot of the cache, which can be encoded without holding its lock.
+pub struct ToSave {
+    header: Header,
+    views: Vec<(ViewHeader, Arc<Store>)>,
+}
+
+impl ToSave {
+    #[must_use]
+    pub fn encode(self) -> Vec<u8> {
+        let views = self.views.into_iter().map(|(view, store)| (view, store.chunks().flatten().collect()));
+        let content: Content = (self.header, views.collect());
+        let content = rpc::encode(&content);
+        [&MAGIC[..], &FORMAT.to_le_bytes(), &crc32c::crc32c(&content).to_le_bytes(), &content].concat()
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+        let (format, rest) = bytes.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).ok_or(Malformed)?;
+        let (checksum, content) = rest.split_first_chunk().ok_or(Malformed)?;
+        if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
+            return Err(Malformed);
+        }
+        let (header, views) = match u32::from_le_bytes(*format) {
+            1 => migrate(rpc::decode(content)?),
+            FORMAT => rpc::decode(content)?,
+            _ => return Err(Malformed),
+        };
+        let views =
+            views.into_iter().map(|(view, chunks)| Ok((view, Arc::new(Restore::whole(&chunks).or(Err(Malformed))?))));
+        Ok(Self { header, views: views.collect::<Result<_, _>>()? })
+    }
+}
+
+fn migrate((token_digest, confirmed_unix_ms, views): FirstContent) -> Content {
+    let view = |(scope, chunks)| (ViewHeader { scope, index: Index(0), confirmed_unix_ms }, chunks);
+    (Header { token_digest, ..Header::default() }, views.into_iter().map(view).collect())
+}
+
+impl Parts {
+    /// A snapshot, if any rows have changed since the last one.
+    pub fn to_save(&mut self, now: Instant, unix_ms: u64) -> Option<ToSave> {
+        if !std::mem::take(&mut self.changed) {
+            return None;
+        }
+        let (mut floor, mut views) = (self.floor, Vec::new());
+        for (scope, view) in &self.views {
+            let Some(held) = view.held(now).filter(|_| view.wanted) else {
+                floor = floor.max(view.index);
+                continue;
+            };
+            let confirmed_unix_ms = unix_ms.saturating_sub(u64::try_from(held.age.as_millis()).unwrap_or(u64::MAX));
+            views.push((ViewHeader { scope: scope.clone(), index: view.index, confirmed_unix_ms }, held.store));
+        }
+        let (token_digest, token_expires_ms) = (digest(&self.token), self.token_expires_ms);
+        Some(ToSave { header: Header { token_digest, token_expires_ms, history: self.position.history, floor }, views })
+    }
+
+    /// Makes [`Parts::to_save`] return a snapshot even if only the times of confirmation have changed.
+    pub const fn mark_unsaved(&mut self) {
+        self.changed |= !self.is_empty();
+    }
+
+    /// Replaces the views by those of a file, if it is for the same token.
+    ///
+    /// # Errors
+    /// [`Malformed`]: the cache is unchanged.
+    pub fn restore(&mut self, bytes: &[u8], now: Instant, unix_ms: u64) -> Result<(), Malformed> {
+        let ToSave { header, views } = ToSave::decode(bytes)?;
+        if header.token_digest != digest(&self.token) {
+            return Ok(());
+        }
+        self.position = Position { history: header.history, index: header.floor, ..Position::default() };
+        self.forget();
+        for (ViewHeader { scope, index, confirmed_unix_ms }, store) in views {
+            let confirmed = Confirmation::new(now, Duration::from_millis(unix_ms.saturating_sub(confirmed_unix_ms)));
+            let index = index.max(store.index());
+            self.position.index = self.position.index.max(index);
+            self.position.confirmed = self.position.confirmed.max(confirmed);
+            let rows = store.fingerprint().map(|fingerprint| (store, fingerprint));
+            let view = CachedView { rows, index, confirmed, wanted: true, ..self.detach(&scope, now) };
+            // Without a history, an equal fingerprint may be that of another cluster's rows.
+            self.attach(scope, CachedView { needs_whole: header.history.is_none(), ..view });
+        }
+        self.position.reached = self.position.confirmed;
+        (self.token_expires_ms, self.changed) = (header.token_expires_ms, false);
+        Ok(())
+    }
+}

@@ -1,0 +1,530 @@
+//! Handles a call: finds its route, carries out the plan here, or forwards it to where that can be done.
+
+use super::blocking::{self, ELECTION_HOLD, WAITED_MIN, Wait, pass_to_leader};
+use super::execute::{Grant, execute};
+use super::filtered::Filtered;
+use super::host::Host;
+use super::{
+    Attempt, Journey, Next, Operation, Where, acted, given_up, outcome_unknown, place, place_write, still_leads,
+};
+use super::{doors, follow};
+use crate::acl::{self, May, Speaker};
+use crate::call::{Call, Consistency, Method, Plan, Read, Reply, Subject, WriteAnswer};
+use crate::http::answer::{self, Freshness};
+use crate::http::route::{Body, Route, ServedBy};
+use crate::http::routes::{self, Found};
+use crate::http::{self, Context};
+use crate::rpc::{Answered, Failed, Forwarded, HOPS_MAX, Submission, Submitted};
+use lictor_base::time::Instant;
+use lictor_catalog::{Command, Outcome, Query};
+use lictor_core::effect::{Answer, Pushed};
+use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
+use std::borrow::Cow;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Maximum duration of a call that does not block.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum time budget that another agent may set for a call.
+const BUDGET_MAX: Duration = Duration::from_secs(24 * 60);
+/// How long a write is held at a leader whose disk has failed: enough for a handover, or for the disk's next retry.
+const DISK_HOLD: Duration = Duration::from_secs(3);
+/// Interval at which a read that waits for an index checks that this server still follows the log.
+const REACH_INTERVAL: Duration = Duration::from_secs(2);
+/// Size up to which a forwarded transaction is accepted, whatever this server's own limit is.
+const FORWARDED_TRANSACTION_MAX: usize = 16 << 20;
+const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint only on its own HTTP ports";
+
+/// A call, its route, and how far it has come.
+pub(super) struct Way<'a> {
+    pub(super) call: &'a Call,
+    pub(super) route: &'static Route,
+    pub(super) rest: Cow<'a, str>,
+    /// With which the client speaks, or the agent for it.
+    pub(super) secret: String,
+    pub(super) hops: u8,
+    /// When it arrived at this agent.
+    pub(super) begun: Instant,
+    pub(super) deadline: Instant,
+}
+
+/// Whose rights a command needs that no call asks for.
+#[derive(Clone, Copy, Debug)]
+pub enum By<'a> {
+    /// None: the leader itself wants it.
+    Leader,
+    /// Those of the token with this secret.
+    Token(&'a str),
+}
+
+impl Way<'_> {
+    /// Whether this call may be repeated if its answer is lost.
+    fn operation(&self) -> Operation {
+        if self.call.method == Method::Get { Operation::Read } else { Operation::Write }
+    }
+
+    /// The refusal of a call about the catalog, if there are too many.
+    fn over_rate<H: Host>(&self, host: &H) -> Option<Reply> {
+        (self.route.served_by == ServedBy::Catalog).then(|| host.over_rate(self.operation())).flatten()
+    }
+}
+
+/// Whether the client of a call may use its route now.
+pub async fn admits<H: Host>(host: &H, call: &Call) -> bool {
+    let Found::Route(route, rest) = routes::find(host.facts(), call) else { return false };
+    let secret = host.speakers().secret_for(call.secret());
+    let way = Way { call, route, rest, secret, hops: 0, begun: host.now(), deadline: host.now() + CALL_TIMEOUT };
+    doors::admitted(host, host.view(), &way).await.is_ok()
+}
+
+/// Answers a call from a client of this agent, and returns its route.
+pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
+    match routes::find(host.facts(), call) {
+        Found::Answer(reply) => (reply, None),
+        Found::Route(route, rest) => {
+            let secret = host.speakers().secret_for(call.secret());
+            let way =
+                Way { call, route, rest, secret, hops: 0, begun: host.now(), deadline: host.now() + CALL_TIMEOUT };
+            let reply = match way.over_rate(host) {
+                Some(refusal) => refusal,
+                None => walk(host, &way).await.unwrap_or_else(given_up),
+            };
+            (reply, Some(route))
+        }
+    }
+}
+
+/// Answers a call that another agent forwarded.
+pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answered {
+    let Forwarded { call, hops, budget_ms } = forwarded;
+    let way = match routes::find(host.facts(), &call) {
+        Found::Answer(reply) => return Answered::Reply(reply),
+        Found::Route(route, _) if route.served_by == ServedBy::Agent => {
+            return Answered::Reply(Reply::text(403, NOT_FORWARDED));
+        }
+        Found::Route(route, _) if call.body.len() > forwarded_body_max(host, route.body) => {
+            return Answered::Reply(answer::too_large(call.body.len(), route.body, host.facts()));
+        }
+        Found::Route(route, rest) => {
+            let secret = call.secret().to_owned();
+            Way { call: &call, route, rest, secret, hops, begun: host.now(), deadline: deadline(host, budget_ms) }
+        }
+    };
+    if let Some(refusal) = way.over_rate(host) {
+        return Answered::Reply(refusal);
+    }
+    match walk(host, &way).await {
+        Ok(reply) => Answered::Reply(reply),
+        Err(why) => Answered::Unserved(why),
+    }
+}
+
+/// The agent that the client called applies the configurable limits, and may have higher ones than this server.
+fn forwarded_body_max<H: Host>(host: &H, body: Body) -> usize {
+    match body {
+        Body::KvValue => usize::MAX,
+        Body::Transaction => body.max(host.facts()).max(FORWARDED_TRANSACTION_MAX),
+        _ => body.max(host.facts()),
+    }
+}
+
+/// Applies a command through the leader, wherever it is. It may be applied twice, which is safe for those of
+/// anti-entropy. `held` is called once if the first attempt fails.
+pub async fn submit<H: Host>(host: &H, command: Command, by: By<'_>, held: impl Fn() + Sync) -> Pushed {
+    let until = host.now() + CALL_TIMEOUT;
+    let told = AtomicBool::new(false);
+    let attempt = async || {
+        let attempt = propose(host, &command, by, 0, until).await;
+        if !matches!(attempt, Attempt::Done(_)) && !told.swap(true, Ordering::Relaxed) {
+            held();
+        }
+        attempt
+    };
+    match repeat(host, 0, Operation::Repeatable, attempt).await {
+        Ok(Some(outcome)) => Pushed::Applied(outcome.into_inner()),
+        Ok(None) | Err(_) => Pushed::Failed,
+    }
+}
+
+/// As [`submit`], for a command that a client waits for; `None` if it is unknown whether it was applied.
+pub(crate) async fn step<H: Host>(host: &H, command: &Command, by: By<'_>) -> Result<Option<Outcome>, Unserved> {
+    let until = host.now() + CALL_TIMEOUT;
+    Ok(repeat(host, 0, Operation::Repeatable, || propose(host, command, by, 0, until)).await?.map(Filtered::into_inner))
+}
+
+/// Applies a command that another agent forwarded. It is tried once: the origin repeats it.
+pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Submitted {
+    let Submission { command, hops, budget_ms, token } = submission;
+    match propose(host, &command, By::Token(&token), hops, deadline(host, budget_ms)).await {
+        Attempt::Done(outcome) => Submitted::Applied(outcome.into_inner()),
+        Attempt::Unserved(why) => Submitted::Unserved(why),
+        Attempt::Lost => Submitted::Unknown,
+    }
+}
+
+/// The deadline of a call with this time budget.
+pub fn deadline<H: Host>(host: &H, budget_ms: u64) -> Instant {
+    host.now() + Duration::from_millis(budget_ms).min(BUDGET_MAX)
+}
+
+/// The time left until a deadline, as a budget for another agent.
+pub fn budget_ms<H: Host>(host: &H, deadline: Instant) -> u64 {
+    u64::try_from(deadline.since(host.now()).as_millis()).unwrap_or(u64::MAX)
+}
+
+async fn walk<H: Host>(host: &H, way: &Way<'_>) -> Result<Reply, Unserved> {
+    let blocks_until = Wait::of(host, way).map(|wait| wait.until);
+    let ended = repeat_blocking(host, way.hops, way.operation(), blocks_until, || attempt(host, way)).await?;
+    Ok(ended.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, way.route, || host.view().applied)))
+}
+
+/// Repeats an attempt until it succeeds or is given up; `Ok(None)`: the outcome is unknown.
+pub async fn repeat<H: Host, T, F: Future<Output = Attempt<T>>>(
+    host: &H,
+    hops: u8,
+    operation: Operation,
+    attempt: impl Fn() -> F,
+) -> Result<Option<T>, Unserved> {
+    repeat_blocking(host, hops, operation, None, attempt).await
+}
+
+/// As [`repeat`]. Until `blocks_until`, the hold time starts again after each attempt that has waited at a server.
+async fn repeat_blocking<H: Host, T, F: Future<Output = Attempt<T>>>(
+    host: &H,
+    hops: u8,
+    operation: Operation,
+    blocks_until: Option<Instant>,
+    attempt: impl Fn() -> F,
+) -> Result<Option<T>, Unserved> {
+    let mut journey = Journey::new(hops, operation, host.now() + host.hold());
+    loop {
+        // A change of leadership during the attempt ends the pause after it.
+        let seen = host.leadership();
+        let begun = blocks_until.and_then(|until| Some(host.now()).filter(|now| *now < until));
+        let result = attempt().await;
+        let now = host.now();
+        if hops < HOPS_MAX && begun.is_some_and(|begun| now.since(begun) >= WAITED_MIN) {
+            journey = Journey::new(0, operation, now + if hops == 0 { host.hold() } else { ELECTION_HOLD });
+        }
+        match journey.after(result, now, &mut host.rng()) {
+            Next::Done(answer) => return Ok(Some(answer)),
+            Next::Unknown => return Ok(None),
+            Next::GiveUp(why) => return Err(why),
+            Next::Retry(pause) => host.pause(pause, seen).await,
+        }
+    }
+}
+
+/// Whether this agent's own state is kept current. A server with a full disk asks the others, as a client agent does.
+pub(crate) fn follows_log<H: Host>(host: &H) -> bool {
+    host.facts().config.server && host.view().leader_ahead(host.now()).is_none()
+}
+
+/// The living servers of this datacenter, in random order.
+pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
+    let mut servers = lictor_core::server::rpc_addresses(&host.local().members, &host.facts().config.datacenter);
+    host.rng().shuffle(&mut servers);
+    servers
+}
+
+/// The servers to ask for what can be served at this place; `None` if that is here. A client agent serves nothing, and
+/// asks any server.
+pub fn elsewhere<H: Host>(host: &H, place: Where, hops: u8) -> Result<Option<Vec<SocketAddr>>, Unserved> {
+    if !host.facts().config.server {
+        return Ok(Some(servers(host)));
+    }
+    match place {
+        Where::Here => Ok(None),
+        Where::There(leader) if hops < HOPS_MAX => Ok(Some(vec![leader])),
+        Where::There(_) => Err(Unserved::NoLeader),
+        Where::Nowhere(why) => Err(why),
+    }
+}
+
+/// Asks servers one after the other. What one did not serve, another may: it may have caught up, know the leader, or
+/// belong to this agent's cluster. `Err` is the reason of a server that refused this agent, if no other had an answer.
+pub async fn ask_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
+    servers: Vec<SocketAddr>,
+    operation: Operation,
+    ask: impl Fn(SocketAddr) -> F,
+) -> Result<Attempt<T>, String> {
+    let (mut refusal, mut unserved) = (None, None);
+    for server in servers {
+        match ask(server).await {
+            Ok(Attempt::Done(answer)) => return Ok(Attempt::Done(answer)),
+            Ok(Attempt::Lost) | Err(Failed::Lost) if operation != Operation::Read => return Ok(Attempt::Lost),
+            Ok(Attempt::Unserved(why)) => unserved = Some(why),
+            Err(Failed::Refused(reason)) => refusal = Some(reason),
+            Ok(Attempt::Lost) | Err(Failed::Lost | Failed::NotSent) => {}
+        }
+    }
+    match (unserved, refusal) {
+        (None, Some(reason)) => Err(reason),
+        (unserved, _) => Ok(Attempt::Unserved(unserved.unwrap_or(Unserved::Unreachable))),
+    }
+}
+
+/// One attempt at a command: here, if this server leads, else at the leader.
+async fn propose<H: Host>(
+    host: &H,
+    command: &Command,
+    by: By<'_>,
+    hops: u8,
+    deadline: Instant,
+) -> Attempt<Filtered<Outcome>> {
+    let servers = match elsewhere(host, place_write(&host.view()), hops) {
+        Ok(Some(servers)) => servers,
+        Ok(None) => return propose_here(host, command, by, deadline).await,
+        Err(why) => return Attempt::Unserved(why),
+    };
+    let token = match by {
+        By::Leader => String::new(),
+        By::Token(token) => token.to_owned(),
+    };
+    let budget_ms = budget_ms(host, deadline);
+    let submission = Submission { command: command.clone(), hops: hops + 1, budget_ms, token };
+    let asked = ask_each(servers, Operation::Repeatable, |server| propose_at(host, &submission, server));
+    asked.await.unwrap_or(Attempt::Unserved(Unserved::Unreachable))
+}
+
+async fn propose_here<H: Host>(
+    host: &H,
+    command: &Command,
+    by: By<'_>,
+    deadline: Instant,
+) -> Attempt<Filtered<Outcome>> {
+    let speaker = match by {
+        By::Leader => Ok(host.speakers().anyone()),
+        By::Token(secret) => doors::identify_here(host, &host.view(), secret),
+    };
+    match speaker {
+        Ok(speaker) => execute(host, command.clone(), &speaker, Grant::Token, deadline)
+            .await
+            .map_or_else(|answer| not_applied(&answer), Attempt::Done),
+        Err(stranger) => Attempt::Done(Filtered::outcome(acl::unknown(stranger), &May::nothing())),
+    }
+}
+
+const fn not_applied<T>(answer: &Answer) -> Attempt<T> {
+    match answer {
+        Answer::Unserved(why) => Attempt::Unserved(*why),
+        _ => Attempt::Lost,
+    }
+}
+
+async fn propose_at<H: Host>(
+    host: &H,
+    submission: &Submission,
+    server: SocketAddr,
+) -> Result<Attempt<Filtered<Outcome>>, Failed> {
+    host.forward_command(server, submission).await.map(|submitted| match submitted {
+        Submitted::Applied(outcome) => Attempt::Done(Filtered::relayed(outcome)),
+        Submitted::Unserved(why) => Attempt::Unserved(why),
+        Submitted::Unknown => Attempt::Lost,
+    })
+}
+
+async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
+    if way.route.served_by == ServedBy::Catalog && !host.facts().config.server {
+        if let Some(reply) = follow::answer(host, way, false) {
+            return Attempt::Done(reply);
+        }
+        return match pass(host, way, servers(host)).await {
+            Attempt::Done(reply) => Attempt::Done(follow::unless_outdated(host, way, reply).await),
+            unserved => follow::answer(host, way, true).map_or(unserved, Attempt::Done),
+        };
+    }
+    let (speaker, view) = match doors::admitted(host, host.view(), way).await {
+        Ok(admitted) => admitted,
+        Err(ended) => return ended,
+    };
+    let plan = {
+        let local = host.local();
+        let (facts, now, unix_ms) = (host.facts(), host.now(), host.unix_ms());
+        let context = Context { view: &view, local: &local, facts, now, unix_ms, speaker: &speaker };
+        (way.route.handler)(&context, way.call, &way.rest).unwrap_or_else(Plan::Answer)
+    };
+    match place(&plan, &view) {
+        Where::Here => {}
+        Where::There(leader) => return pass_to_leader(host, way, leader).await,
+        Where::Nowhere(why) => return Attempt::Unserved(why),
+    }
+    match plan {
+        Plan::Answer(reply) => Attempt::Done(reply),
+        Plan::Stream(source) => Attempt::Done(Reply::stream(source)),
+        Plan::Read(read) => self::read(host, view, read, (&speaker, way)).await,
+        Plan::Write(command, how) => write(host, command, Grant::Token, how, (&speaker, way)).await,
+        Plan::Granted(command, how) => write(host, command, Grant::Handler, how, (&speaker, way)).await,
+        // On the heap, so that this rare case does not make every waiting query larger.
+        Plan::Act(act) => match doors::admit_act(host, &act, &speaker, way.route.permission) {
+            Ok(()) => acted(Box::pin(host.act(act, host.now() + CALL_TIMEOUT)).await, host.facts(), way.call),
+            Err(refusal) => Attempt::Done(refusal),
+        },
+        Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, way.call, &view)).await),
+        Plan::Leaf(read) => Attempt::Done(host.leaf(&read).await),
+        Plan::Certify(request) => host.certify(&request, &view),
+        // By now this server leads, which the next attempt will see.
+        Plan::Leader => Attempt::Unserved(Unserved::NoLeader),
+    }
+}
+
+/// Executes the command of a request.
+async fn write<H: Host>(
+    host: &H,
+    mut command: Command,
+    grant: Grant,
+    how: WriteAnswer,
+    (speaker, way): (&Speaker, &Way<'_>),
+) -> Attempt<Reply> {
+    if let Command::Acl(command) = &mut command {
+        if let Err(refusal) = doors::reset(host, command) {
+            return Attempt::Done(refusal);
+        }
+        acl::draw(command, || host.secret());
+    }
+    let pretty = http::pretty(host.facts(), way.call);
+    let seen = host.leadership();
+    // Boxed, so that it does not make every waiting query larger.
+    let answer = match Box::pin(execute(host, command, speaker, grant, way.deadline)).await {
+        Ok(outcome) => return Attempt::Done(answered(host, &outcome, how, pretty)),
+        Err(answer) => answer,
+    };
+    match answer {
+        Answer::DiskFailed => {
+            let effect = "the write may or may not have happened, read it back before trying again";
+            return Attempt::Done(Reply::text(500, format!("outcome unknown: {}; {effect}", disk_failure(host))));
+        }
+        Answer::Unserved(Unserved::Busy) if host.view().leads_read_only() => {
+            host.pause(DISK_HOLD.min(host.hold()), seen).await;
+            if host.leadership() == seen && host.view().leads_read_only() {
+                let remedy = "no other server can take over; free some space or repair the disk";
+                return Attempt::Done(Reply::text(500, format!("{}, and {remedy}", disk_failure(host))));
+            }
+        }
+        _ => {}
+    }
+    not_applied(&answer)
+}
+
+fn disk_failure<H: Host>(host: &H) -> String {
+    format!("the disk of server {} is full or stalled", host.facts().node_name)
+}
+
+fn answered<H: Host>(host: &H, outcome: &Filtered<Outcome>, how: WriteAnswer, pretty: bool) -> Reply {
+    // This view has what was applied: the agent shows it before it answers.
+    let view = host.view();
+    answer::write_reply(outcome, how, pretty, (&host.facts().config.datacenter, view.store.acl()))
+}
+
+/// Forwards a call to these servers, one after the other.
+pub(super) async fn pass<H: Host>(host: &H, way: &Way<'_>, servers: Vec<SocketAddr>) -> Attempt<Reply> {
+    if way.hops >= HOPS_MAX {
+        return Attempt::Unserved(Unserved::NoLeader);
+    }
+    // On the heap, so that calls that are not forwarded, as most that wait at a server, do not reserve room for it.
+    let asked = Box::pin(ask_each(servers, way.operation(), |server| pass_to(host, way, server)));
+    asked.await.unwrap_or_else(|reason| Attempt::Done(Reply::text(500, reason)))
+}
+
+async fn pass_to<H: Host>(host: &H, way: &Way<'_>, server: SocketAddr) -> Result<Attempt<Reply>, Failed> {
+    let waiting = way.call.params.has("index");
+    let deadline = if waiting { host.now() + host.facts().config.http_config.max_query_time * 2 } else { way.deadline };
+    let mut forwarded = Forwarded::of(way.call, &host.facts().node_name, way.hops + 1, budget_ms(host, deadline));
+    forwarded.call.token.clone_from(&way.secret);
+    let wait = Wait::of(host, way);
+    if let Some(wait) = wait {
+        wait.shorten(&mut forwarded.call, host.now());
+    }
+    host.forward_call(server, &forwarded, waiting).await.map(|answered| match answered {
+        Answered::Reply(reply) if wait.is_some_and(|wait| wait.is_cut_short(&reply, host.now())) => {
+            Attempt::Unserved(Unserved::NoLeader)
+        }
+        Answered::Reply(reply) => Attempt::Done(reply),
+        Answered::Unserved(why) => Attempt::Unserved(why),
+    })
+}
+
+/// Answers a read here, once the view is fresh enough, waiting if the read blocks.
+async fn read<H: Host>(
+    host: &H,
+    view: Arc<View>,
+    mut read: Read,
+    (speaker, way): (&Speaker, &Way<'_>),
+) -> Attempt<Reply> {
+    // A blocking query may have used up its deadline at another server.
+    let deadline = if read.blocking.is_some() { host.now() + CALL_TIMEOUT } else { way.deadline };
+    let view = match trusted(host, view, read.consistency, deadline).await {
+        Ok(view) => view,
+        Err(why) => return Attempt::Unserved(why),
+    };
+    if let Err(refusal) = doors::admit_read(host, &view, &mut read, speaker, way.route.permission).await {
+        return Attempt::Done(refusal);
+    }
+    let (found, cached) = match read.blocking {
+        Some(blocking) => {
+            let found = match blocking::wait(host, way, &read, blocking).await {
+                Ok(found) => found,
+                Err(ended) => return ended,
+            };
+            // The hub gets a view before readers do: the client's next read must not show an older one.
+            host.reach(found.view.applied, host.now() + CALL_TIMEOUT).await;
+            match doors::still_admitted(host, &found.view, &mut read, way).await {
+                Ok(true) => (found, false),
+                Ok(false) => host.find(&found.view, &read),
+                Err(refusal) => return Attempt::Done(refusal),
+            }
+        }
+        None => {
+            if let Subject::Catalog(Query::Execute(execution)) = &mut read.subject {
+                // Shuffled anew for each request, to spread the clients over the instances.
+                execution.seed = host.rng().number();
+            }
+            host.find(&view, &read)
+        }
+    };
+    let mut freshness = Freshness::of(&found.view, host.now());
+    // A quorum has just confirmed the leader, even if that took longer than a lease lasts.
+    freshness.known_leader |= read.blocking.is_none() && read.consistency != Consistency::Stale;
+    let filtered = found.filtered && speaker.hears_of_filters();
+    let reply = answer::read_reply(&read, found.index, &found.encoded, freshness, filtered);
+    let asks = way.call.params.has("cached");
+    // What was cached is dropped when the state changes.
+    let age = cached.then_some(Duration::ZERO);
+    Attempt::Done(if asks { answer::cached(reply, &read.subject, age) } else { reply })
+}
+
+/// A view that is fresh enough: this one, or a newer one after asking a majority.
+pub async fn trusted<H: Host>(
+    host: &H,
+    view: Arc<View>,
+    consistency: Consistency,
+    deadline: Instant,
+) -> Result<Arc<View>, Unserved> {
+    let leased = view.lease_until.is_some_and(|until| host.now() < until);
+    if consistency == Consistency::Stale || (consistency == Consistency::Default && leased) {
+        return Ok(view);
+    }
+    let view = current(host, deadline).await?;
+    still_leads(&view).map(|()| view)
+}
+
+/// This server's view, once it holds all that was committed when it was asked for.
+///
+/// # Errors
+/// [`Unserved`] if no majority answers in time.
+pub async fn current<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, Unserved> {
+    let index = match host.read_index(deadline).await {
+        Answer::ReadAt(index) => index,
+        Answer::Unserved(why) => return Err(why),
+        _ => return Err(Unserved::NoLeader),
+    };
+    while !host.reach(index, deadline.min(host.now() + REACH_INTERVAL)).await {
+        if host.now() >= deadline || host.view().is_outdated(host.now()) {
+            return Err(Unserved::NoLeader);
+        }
+    }
+    Ok(host.view())
+}

@@ -1,0 +1,29 @@
+//! `/v1/agent/token/<name>`: gives the agent another token of its own.
+
+use super::enabled;
+use crate::call::{Act, Call, Plan, Reply};
+use crate::http::openapi::acl::AgentTokenGiven;
+use crate::http::{Context, body, undecodable};
+use lictor_base::json::Object;
+use lictor_catalog::model::Secret;
+use lictor_config::AgentToken;
+
+/// Older names that are still taken.
+const OLDER: [(&str, AgentToken); 5] = [
+    ("acl_agent_master_token", AgentToken::Recovery),
+    ("acl_agent_token", AgentToken::Agent),
+    ("acl_replication_token", AgentToken::Replication),
+    ("acl_token", AgentToken::Default),
+    ("agent_master", AgentToken::Recovery),
+];
+
+pub fn set(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let value = body::<AgentTokenGiven>(call)?;
+    let object = Object::of(&value).map_err(undecodable)?;
+    let secret = Secret::from(object.string("Token").map_err(undecodable)?);
+    let current = AgentToken::ALL.into_iter().map(|(which, name)| (name, which));
+    let found = current.chain(OLDER).find(|(known, _)| *known == name);
+    let (_, which) = found.ok_or_else(|| Reply::text(404, format!("Token {name:?} is unknown")))?;
+    Ok(Plan::Act(Act::SetToken { which, secret }))
+}

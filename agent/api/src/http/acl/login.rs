@@ -1,0 +1,106 @@
+//! `/v1/acl/login` and `/v1/acl/logout`: clients that are known elsewhere get a token, and give it back.
+
+use super::methods::{filled, trust};
+use super::{enabled, leads, templates, unread, wrong};
+use crate::acl::Who;
+use crate::acl::jwt::Claims;
+use crate::call::filter::Filter;
+use crate::call::filter::shape::LOGIN;
+use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
+use crate::http::openapi::acl::LoginRequest;
+use crate::http::{Context, value};
+use lictor_base::json::Object;
+use lictor_catalog::acl::{PolicyTemplate, is_identity_name};
+use lictor_catalog::model::{BindingRule, Grants, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token};
+use lictor_catalog::store::Acl;
+use lictor_catalog::{AclCommand, AclKey, AclRow, Command};
+use std::sync::Arc;
+
+pub fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    if !leads(context)? {
+        return Ok(Plan::Leader);
+    }
+    let value = value::<LoginRequest>(call, |cause| unread(cause))?;
+    let object = Object::of(&value).map_err(|bad| unread(&bad))?;
+    let string = |name| object.string(name).map_err(|bad| unread(&bad));
+    let (name, bearer) = (string("AuthMethod")?, string("BearerToken")?);
+    let meta = object.string_map("Meta").map_err(|bad| unread(&bad))?;
+    let acl = context.view.store.acl();
+    let missing = || Reply::text(403, format!("ACL not found: auth method {name:?} not found"));
+    let method = acl.method(&name).ok_or_else(missing)?;
+    let trust = trust(method).map_err(wrong)?;
+    let claims = trust.claims(&bearer, context.unix_ms / 1000).map_err(|bad| wrong(bad.to_string()))?;
+    let grants = bound(acl, &name, &claims, &context.facts.config.datacenter);
+    if grants == Grants::default() {
+        return Err(Reply::text(403, "Permission denied"));
+    }
+    let about = if meta.is_empty() { String::new() } else { format!(": {}", serde_json::json!(meta)) };
+    let ttl_ms = u64::try_from(method.max_token_ttl.as_millis()).unwrap_or(u64::MAX);
+    let token = Token {
+        description: format!("token created via login{about}"),
+        grants,
+        local: method.locality != "global",
+        method: name,
+        created_ms: context.unix_ms,
+        expires_ms: (ttl_ms > 0).then(|| context.unix_ms.saturating_add(ttl_ms)),
+        ..Token::default()
+    };
+    let command = AclCommand::Create(AclRow::Token(Arc::new(token)));
+    Ok(Plan::Granted(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+}
+
+/// What the binding rules of an auth method make of these claims, all of them together. Roles and policies that are not
+/// there give nothing, nor do names that no service or node can have.
+fn bound(acl: &Acl, method: &str, claims: &Claims, datacenter: &str) -> Grants {
+    let mut grants = Grants::default();
+    for rule in acl.bindings().filter(|rule| rule.method == method && takes(rule, claims)) {
+        let text = rule.variable.as_ref().filter(|_| rule.kind == "templated-policy").unwrap_or(&rule.name);
+        let Ok(name) = filled(text, claims, "") else { continue };
+        match rule.kind.as_str() {
+            "policy" => add(&mut grants.policies, acl.policy_named(&name).map(|policy| policy.id)),
+            "role" => add(&mut grants.roles, acl.role_named(&name).map(|role| role.id)),
+            "service" if is_identity_name(&name) => {
+                add(&mut grants.services, Some(ServiceIdentity { service: name, datacenters: Vec::new() }));
+            }
+            "node" if is_identity_name(&name) => {
+                add(&mut grants.nodes, Some(NodeIdentity { node: name, datacenter: datacenter.to_owned() }));
+            }
+            "templated-policy" => {
+                let template = templates::named(&rule.name);
+                let fits = template.filter(|template| templates::check(*template, &name).is_ok());
+                let name = if template.is_some_and(PolicyTemplate::takes_name) { name } else { String::new() };
+                let given = fits.map(|template| TemplatedPolicy { template, name, datacenters: Vec::new() });
+                add(&mut grants.templates, given);
+            }
+            _ => {}
+        }
+    }
+    grants
+}
+
+/// Adds what is not there yet.
+fn add<T: PartialEq>(all: &mut Vec<T>, new: Option<T>) {
+    if let Some(new) = new.filter(|new| !all.contains(new)) {
+        all.push(new);
+    }
+}
+
+/// Whether a rule is about this login.
+fn takes(rule: &BindingRule, claims: &Claims) -> bool {
+    rule.selector.is_empty() || Filter::cached(&rule.selector, LOGIN).is_ok_and(|selector| selector.keeps(claims))
+}
+
+/// Deletes the token that the client speaks with.
+pub fn logout(context: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let Who::Token(accessor) = context.speaker.who else {
+        return Err(Reply::text(401, "Supplied token does not exist"));
+    };
+    if !leads(context)? {
+        return Ok(Plan::Leader);
+    }
+    if context.view.store.acl().token(accessor).is_none_or(|token| token.method.is_empty()) {
+        return Err(Reply::text(403, "Permission denied: token wasn't created via login"));
+    }
+    Ok(Plan::Granted(Command::Acl(AclCommand::Delete(AclKey::Token(accessor))), WriteAnswer::Boolean))
+}

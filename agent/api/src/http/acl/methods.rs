@@ -1,0 +1,224 @@
+//! `/v1/acl/auth-method`, `/v1/acl/binding-rule` and their lists: who may log in, and what a login gives.
+
+use super::tokens::LIFE_MIN;
+use super::{body, enabled, field, id, is_plain, leads, present, templates, wrong};
+use crate::acl::jwt::{Claims, Trust};
+use crate::call::filter::Filter;
+use crate::call::filter::shape::LOGIN;
+use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
+use crate::http::openapi::acl::{AuthMethodDefinition, BindingRuleDefinition};
+use crate::http::{Context, options};
+use lictor_base::json::Object;
+use lictor_base::time::format_duration;
+use lictor_catalog::acl::is_identity_name;
+use lictor_catalog::model::{AuthMethod, BadText, BindingRule, interpolate};
+use lictor_catalog::query::AclQuery;
+use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
+use serde_json::Value;
+use std::sync::Arc;
+
+const METHOD: &str = "AuthMethod";
+const RULE: &str = "BindingRule";
+/// Maximum length of the name of an auth method in bytes.
+const NAME_MAX: usize = 128;
+/// The kinds of proof that Consul knows; here there is only `jwt`.
+const KINDS: [&str; 3] = ["aws-iam", "jwt", "kubernetes"];
+
+pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    options::read(context, call, Query::Acl(AclQuery::Methods))
+}
+
+pub fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    options::read(context, call, Query::Acl(AclQuery::Method(present(name, "auth method name")?.to_owned())))
+}
+
+/// Sets an auth method, whether there is one of this name or not.
+pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    if !leads(context)? {
+        return Ok(Plan::Leader);
+    }
+    let value = body::<AuthMethodDefinition>(call, METHOD)?;
+    let object = Object::of(&value).map_err(field(METHOD))?;
+    let string = |name| object.string(name).map_err(field(METHOD));
+    let given = string("Name")?;
+    if !name.is_empty() && !given.is_empty() && given != name {
+        return Err(Reply::text(400, "AuthMethod Name in URL and payload do not match"));
+    }
+    let name = if given.is_empty() { name.to_owned() } else { given };
+    let invalid = |why: String| wrong(format!("Invalid Auth Method: {why}"));
+    if name.is_empty() {
+        return Err(invalid("no Name is set".to_owned()));
+    }
+    if !is_plain(&name, NAME_MAX) {
+        return Err(invalid("invalid Name. Only alphanumeric characters, '-' and '_' are allowed".to_owned()));
+    }
+    let kind = string("Type")?;
+    if context.view.store.acl().method(&name).is_some_and(|old| old.kind != kind) {
+        return Err(wrong("the Type field of an Auth Method is immutable"));
+    }
+    if !KINDS.contains(&kind.as_str()) {
+        return Err(invalid(format!("Type should be one of: [{}]", KINDS.join(" "))));
+    }
+    if kind != "jwt" {
+        return Err(invalid(format!("this release of lictor takes no proofs of the type {kind:?} yet, only of jwt")));
+    }
+    let locality = string("TokenLocality")?;
+    if !matches!(locality.as_str(), "" | "local" | "global") {
+        return Err(invalid("TokenLocality should be one of 'local' or 'global'".to_owned()));
+    }
+    let max_token_ttl = object.duration("MaxTokenTTL").map_err(field(METHOD))?.unwrap_or_default();
+    if !max_token_ttl.is_zero() && max_token_ttl < LIFE_MIN {
+        let (ttl, min) = (format_duration(max_token_ttl), format_duration(LIFE_MIN));
+        return Err(wrong(format!("MaxTokenTTL {ttl} cannot be less than {min}")));
+    }
+    let none = Value::Null;
+    let config = object.get("Config").unwrap_or(&none);
+    Trust::read(config).map_err(|bad| invalid(bad.to_string()))?;
+    let (display_name, description, config) = (string("DisplayName")?, string("Description")?, config.to_string());
+    let method =
+        AuthMethod { name, kind, display_name, description, max_token_ttl, locality, config, ..AuthMethod::default() };
+    let command = AclCommand::Create(AclRow::Method(Arc::new(method)));
+    Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+}
+
+/// The tokens of its logins and its binding rules go with it.
+pub fn delete(context: &Context<'_>, _: &Call, name: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let key = AclKey::Method(present(name, "auth method name")?.to_owned());
+    Ok(Plan::Write(Command::Acl(AclCommand::Delete(key)), WriteAnswer::Boolean))
+}
+
+pub fn list_rules(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let method = call.params.get("authmethod").filter(|name| !name.is_empty()).map(str::to_owned);
+    options::read(context, call, Query::Acl(AclQuery::Bindings { method }))
+}
+
+pub fn get_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    options::read(
+        context,
+        call,
+        Query::Acl(AclQuery::Binding(id(present(text, "binding rule ID")?).unwrap_or_default())),
+    )
+}
+
+/// Creates a binding rule, or replaces the one in the path.
+pub fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    if !leads(context)? {
+        return Ok(Plan::Leader);
+    }
+    let value = body::<BindingRuleDefinition>(call, RULE)?;
+    let object = Object::of(&value).map_err(field(RULE))?;
+    let string = |name| object.string(name).map_err(field(RULE));
+    let given = string("ID")?;
+    if !given.is_empty() && given != text {
+        return Err(Reply::text(400, "BindingRule ID in URL and payload do not match"));
+    }
+    let acl = context.view.store.acl();
+    let old = if text.is_empty() {
+        None
+    } else {
+        let id = id(text).ok_or_else(|| wrong("Binding Rule ID invalid UUID"))?;
+        Some(acl.binding(id).ok_or_else(|| wrong(format!("cannot find binding rule {text}")))?)
+    };
+    let named = string("AuthMethod")?;
+    let method = match old {
+        Some(old) if named.is_empty() => old.method.clone(),
+        Some(old) if named != old.method => {
+            return Err(wrong("the AuthMethod field of an Binding Rule is immutable"));
+        }
+        _ => named,
+    };
+    let vars = object.object("BindVars").map_err(field(RULE))?;
+    let rule = BindingRule {
+        id: old.map(|old| old.id).unwrap_or_default(),
+        description: string("Description")?,
+        method,
+        selector: string("Selector")?,
+        kind: string("BindType")?,
+        name: string("BindName")?,
+        variable: vars.map(|vars| vars.string("Name")).transpose().map_err(field(RULE))?,
+        ..BindingRule::default()
+    };
+    check(context, &rule)?;
+    let row = AclRow::Binding(Arc::new(rule));
+    let command = if old.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
+    Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+}
+
+pub fn delete_rule(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let key = AclKey::Binding(id(present(text, "binding rule ID")?).unwrap_or_default());
+    Ok(Plan::Write(Command::Acl(AclCommand::Delete(key)), WriteAnswer::Boolean))
+}
+
+/// Whether a rule can be followed for any login.
+fn check(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply> {
+    let invalid = |why: &str| wrong(format!("Invalid Binding Rule: {why}"));
+    if rule.method.is_empty() {
+        return Err(invalid("no AuthMethod is set"));
+    }
+    let method = context.view.store.acl().method(&rule.method);
+    let method = method.ok_or_else(|| wrong(format!("cannot find auth method with name {:?}", rule.method)))?;
+    let blank = trust(method).map(|trust| trust.blank()).map_err(|bad| invalid(&bad))?;
+    if !rule.selector.is_empty() {
+        Filter::compile(&rule.selector, LOGIN)
+            .map_err(|bad| wrong(format!("invalid Binding Rule: Selector is invalid: {}", bad.cause())))?;
+    }
+    if rule.kind.is_empty() {
+        return Err(invalid("no BindType is set"));
+    }
+    if rule.name.is_empty() {
+        return Err(invalid("no BindName is set"));
+    }
+    if rule.variable.is_some() && rule.kind != "templated-policy" {
+        return Err(wrong("invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy."));
+    }
+    let unfit = |why: String| invalid(&format!("invalid BindName or BindVars: {why}"));
+    let failed = |why: String| unfit(format!("failed to validate bindType {:?}: {why}", rule.kind));
+    match rule.kind.as_str() {
+        "service" | "node" | "role" | "policy" => {
+            let name = filled(&rule.name, &blank, "x").map_err(|bad| failed(uninterpreted(&bad)))?;
+            let plain = matches!(rule.kind.as_str(), "role" | "policy") || is_identity_name(&name);
+            if plain { Ok(()) } else { Err(failed(format!("invalid bind name: {:?}", rule.name))) }
+        }
+        "templated-policy" => {
+            let Some(template) = templates::named(&rule.name) else {
+                let why = "Bind name for templated-policy bind type does not match existing template name";
+                return Err(failed(format!("{why}: {}", rule.name)));
+            };
+            let variable = match &rule.variable {
+                None if template.takes_name() => {
+                    let why = "1 error occurred:\n\t* it needs a name in BindVars\n\n";
+                    return Err(failed(format!("templated policy failed validation: {why}")));
+                }
+                variable => variable.as_deref().unwrap_or_default(),
+            };
+            let name = filled(variable, &blank, "x").map_err(|bad| failed(uninterpreted(&bad)))?;
+            templates::check(template, &name).map_err(failed)
+        }
+        kind => Err(unfit(format!("invalid Binding Rule: unknown BindType {kind:?}"))),
+    }
+}
+
+fn uninterpreted(bad: &BadText) -> String {
+    format!("error interpreting template: {bad}")
+}
+
+/// A name with the claims of a login in it; `blank` stands for those that are empty.
+pub(super) fn filled(text: &str, claims: &Claims, blank: &str) -> Result<String, BadText> {
+    interpolate(text, |expression| {
+        let value = expression.strip_prefix("value.").and_then(|name| claims.values.get(name));
+        let known = value.ok_or_else(|| BadText::Evaluation(format!("unknown variable accessed: {expression}")))?;
+        Ok(if known.is_empty() { blank } else { known.as_str() })
+    })
+}
+
+/// Whom an auth method trusts.
+pub(super) fn trust(method: &AuthMethod) -> Result<Trust, String> {
+    let config = serde_json::from_str(&method.config).map_err(|error| error.to_string())?;
+    Trust::read(&config).map_err(|bad| bad.to_string())
+}

@@ -1,0 +1,113 @@
+//! `/v1/acl/policy` and `/v1/acl/policies`: rules under a name.
+
+use super::{body, enabled, field, id, leads, present, wrong};
+use crate::acl::rules;
+use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
+use crate::http::openapi::acl::PolicyDefinition;
+use crate::http::{Context, options};
+use lictor_base::json::Object;
+use lictor_catalog::model::AclPolicy;
+use lictor_catalog::query::{AclBy, AclQuery};
+use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
+use std::sync::Arc;
+
+const KIND: &str = "Policy";
+/// Maximum length of a name in bytes.
+const NAME_MAX: usize = 128;
+
+pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    options::read(context, call, Query::Acl(AclQuery::Policies))
+}
+
+pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    // No policy has the nil id, so text that is not an id finds none.
+    let by = AclBy::Id(id(present(text, "policy ID")?).unwrap_or_default());
+    options::read(context, call, Query::Acl(AclQuery::Policy(by)))
+}
+
+pub fn get_named(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let by = AclBy::Name(present(name, "policy Name")?.to_owned());
+    options::read(context, call, Query::Acl(AclQuery::Policy(by)))
+}
+
+/// Creates a policy, or replaces the one in the path.
+pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    if !leads(context)? {
+        return Ok(Plan::Leader);
+    }
+    let value = body::<PolicyDefinition>(call, KIND)?;
+    let object = Object::of(&value).map_err(field(KIND))?;
+    let string = |name| object.string(name).map_err(field(KIND));
+    let given = string("ID")?;
+    if text.is_empty() && !given.is_empty() {
+        return Err(Reply::text(400, "Cannot specify the ID when creating a new policy"));
+    }
+    if !given.is_empty() && given != text {
+        return Err(Reply::text(400, "Policy ID in URL and payload do not match"));
+    }
+    let (name, rules_text) = (string("Name")?, string("Rules")?);
+    let mut policy = AclPolicy {
+        name,
+        description: string("Description")?,
+        rules: Vec::new(),
+        text: rules_text,
+        datacenters: object.strings("Datacenters").map_err(field(KIND))?,
+        ..AclPolicy::default()
+    };
+    let acl = context.view.store.acl();
+    let old = if text.is_empty() {
+        None
+    } else {
+        policy.id = id(text).ok_or_else(|| wrong("Policy ID invalid UUID"))?;
+        Some(acl.policy(policy.id).ok_or_else(|| wrong(format!("cannot find policy {text}")))?)
+    };
+    check_name(&policy.name, old)?;
+    if let Some(old) = old.filter(|old| matches!(old.id, AclPolicy::MANAGEMENT | AclPolicy::READ_ONLY))
+        && (old.text != policy.text || old.datacenters != policy.datacenters)
+    {
+        let what = if old.text == policy.text { "Datacenters" } else { "Rules" };
+        let name = &old.name;
+        return Err(wrong(format!("Changing the {what} for the builtin {name} policy is not permitted")));
+    }
+    policy.rules = rules::parse(&policy.text).map_err(|bad| wrong(bad.to_string()))?;
+    let row = AclRow::Policy(Arc::new(policy));
+    let command = if old.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
+    Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+}
+
+fn check_name(name: &str, old: Option<&Arc<AclPolicy>>) -> Result<(), Reply> {
+    let invalid = |why: &str| Err(wrong(format!("Invalid Policy: {why}")));
+    // The name of what is built in is its own.
+    if old.is_some_and(|old| old.name == name && old.id == AclPolicy::MANAGEMENT) {
+        return Ok(());
+    }
+    if name.is_empty() {
+        return invalid("no Name is set");
+    }
+    if name.starts_with('/') || name.starts_with("builtin/") {
+        return invalid("invalid Name. Names cannot be prefixed with '/' or 'builtin/'");
+    }
+    if name.len() > NAME_MAX {
+        return invalid("invalid Name. Length must be greater than 0 and less than 128");
+    }
+    let plain = name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'_' | b'/'));
+    if !plain || name.matches('/').count() > 1 || name.ends_with('/') {
+        return invalid("invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed");
+    }
+    Ok(())
+}
+
+pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
+    if !leads(context)? {
+        return Ok(Plan::Leader);
+    }
+    let id = id(present(text, "policy ID")?).unwrap_or_default();
+    if matches!(id, AclPolicy::MANAGEMENT | AclPolicy::READ_ONLY) {
+        let name = context.view.store.acl().policy(id).map_or("", |policy| &policy.name);
+        return Err(wrong(format!("Delete operation not permitted on the builtin {name} policy")));
+    }
+    Ok(Plan::Write(Command::Acl(AclCommand::Delete(AclKey::Policy(id))), WriteAnswer::Boolean))
+}

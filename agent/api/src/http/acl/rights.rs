@@ -1,0 +1,112 @@
+//! `/v1/internal/acl/authorize` and `/v1/acl/why`: what a token allows and why, without doing it.
+
+use super::{enabled, id};
+use crate::acl::Who;
+use crate::call::{Call, Plan, Reply};
+use crate::http::openapi::acl::Wish;
+use crate::http::wire::UNKNOWN_TOKEN;
+use crate::http::{Context, value, wire};
+use lictor_base::json::Object;
+use lictor_catalog::Authorizer as _;
+use lictor_catalog::acl::{Access, Resource, Right};
+use lictor_catalog::model::{AclPolicy, Token};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// Maximum number of questions in one request.
+const WISHES_MAX: usize = 64;
+
+/// A question with its answer.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "AclDecision")]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::http) struct Decision {
+    resource: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    segment: String,
+    access: String,
+    allow: bool,
+}
+
+pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let undecoded = |cause: &dyn std::fmt::Display| super::unread(cause);
+    let body = value::<Wish>(call, undecoded)?;
+    let wishes = body.as_array().map(Vec::as_slice).unwrap_or_default();
+    if wishes.len() > WISHES_MAX {
+        return Err(Reply::text(400, format!("Refusing to process more than {WISHES_MAX} authorizations at once")));
+    }
+    let decided = wishes.iter().map(|wish| {
+        let object = Object::of(wish).map_err(|bad| undecoded(&bad))?;
+        let text = |name| object.string(name).map_err(|bad| undecoded(&bad));
+        decide(context, text("Resource")?, text("Segment")?, text("Access")?)
+    });
+    let decided = decided.collect::<Result<Vec<_>, Reply>>()?;
+    Ok(Plan::Answer(wire::reply(context, call, &decided)))
+}
+
+/// What decides whether a token allows something.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "AclReason")]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::http) struct Reason {
+    allow: bool,
+    /// The rule that decides; without one it is the default policy.
+    rule: Option<String>,
+    /// The names of the policies that have this rule.
+    policies: Vec<String>,
+    /// A rule that would allow it.
+    missing: Option<String>,
+}
+
+/// Why the client's token, or another one, allows something or does not.
+pub fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let text = |name| call.params.get(name).unwrap_or_default();
+    let (of, wanted) = asked(text("resource"), text("access"))?;
+    let name = if of.has_names() { text("segment") } else { "" };
+    let listed = wanted != Access::List || context.facts.config.acl.list_keys;
+    let wanted = if listed { wanted } else { Access::Read };
+    let accessor = match (text("accessor"), &context.speaker.who) {
+        ("", Who::Token(own)) => *own,
+        ("", _) => Token::ANONYMOUS,
+        (other, _) => {
+            context.require(Access::Read, Resource::Acl, "")?;
+            id(other).ok_or_else(|| super::no_index("token"))?
+        }
+    };
+    let (acl, config) = (context.view.store.acl(), &context.facts.config);
+    let token = acl.token(accessor).filter(|token| !token.has_expired(context.unix_ms));
+    let token = token.ok_or_else(|| Reply::text(403, UNKNOWN_TOKEN))?;
+    let rights = acl.rights(&token.grants, &config.datacenter, config.acl.open);
+    let rule = rights.decisive(of, name);
+    let has = |policy: &AclPolicy| rule.as_ref().is_some_and(|rule| policy.rules.contains(rule));
+    let policies = acl.expanded(&token.grants, &config.datacenter);
+    let allow = rights.allows(wanted, of, name);
+    let reason = Reason {
+        allow,
+        policies: policies.iter().filter(|policy| has(policy)).map(|policy| policy.name.clone()).collect(),
+        rule: rule.map(|rule| rule.to_string()),
+        missing: (!allow).then(|| Right::new(wanted, of, name).rule().to_string()),
+    };
+    Ok(Plan::Answer(wire::reply(context, call, &reason)))
+}
+
+/// The resource and the access that these words mean.
+fn asked(resource: &str, access: &str) -> Result<(Resource, Access), Reply> {
+    let unknown = || Reply::text(400, format!("Invalid ACL resource requested: {resource:?}"));
+    let of = Resource::named(resource).ok_or_else(unknown)?;
+    let wanted = match access.to_ascii_lowercase().as_str() {
+        "read" => Access::Read,
+        "write" => Access::Write,
+        "list" if of == Resource::Key => Access::List,
+        _ => return Err(Reply::text(400, format!("Invalid access level for {resource} resource: {access}"))),
+    };
+    Ok((of, wanted))
+}
+
+fn decide(context: &Context<'_>, resource: String, segment: String, access: String) -> Result<Decision, Reply> {
+    let (of, wanted) = asked(&resource, &access)?;
+    let allow = context.speaker.may.allows(wanted, of, if of.has_names() { &segment } else { "" });
+    Ok(Decision { resource, segment, access, allow })
+}

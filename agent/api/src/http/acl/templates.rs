@@ -1,0 +1,56 @@
+//! `/v1/acl/templated-policies` and those below it: rules that need not be written.
+
+use super::{enabled, present, unread};
+use crate::call::{Call, Plan, Reply};
+use crate::http::openapi::acl::Variables;
+use crate::http::wire::{self, WirePolicy, WireTemplate};
+use crate::http::{Context, value};
+use lictor_base::json::Object;
+use lictor_catalog::acl::PolicyTemplate;
+use lictor_catalog::model::{Grants, TemplatedPolicy};
+use std::collections::BTreeMap;
+
+/// The template with this name.
+pub(super) fn named(name: &str) -> Option<PolicyTemplate> {
+    PolicyTemplate::ALL.into_iter().find(|template| template.name() == name)
+}
+
+pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let all: BTreeMap<&str, WireTemplate> =
+        PolicyTemplate::ALL.into_iter().map(|template| (template.name(), template.into())).collect();
+    Ok(Plan::Answer(wire::reply(context, call, &all)))
+}
+
+pub fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let unknown = || Reply::text(400, format!("Invalid templated policy Name: {name}"));
+    let template = named(present(name, "templated policy Name")?).ok_or_else(unknown)?;
+    Ok(Plan::Answer(wire::reply(context, call, &WireTemplate::from(template))))
+}
+
+/// The policy that a template comes to.
+pub fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let unknown = || Reply::text(400, format!("templated policy {name:?} does not exist"));
+    let template = named(present(name, "templated policy Name")?).ok_or_else(unknown)?;
+    let body = value::<Variables>(call, |cause| unread(cause))?;
+    let given = Object::of(&body).and_then(|object| object.string("Name")).map_err(|bad| unread(&bad))?;
+    check(template, &given).map_err(|why| {
+        Reply::text(400, format!("validation error for templated policy: {:?}: {why}", template.name()))
+    })?;
+    let of = TemplatedPolicy { template, name: given, datacenters: Vec::new() };
+    let grants = Grants { templates: vec![of], ..Grants::default() };
+    let policies = context.view.store.acl().expanded(&grants, &context.facts.config.datacenter);
+    let policy = policies.first().ok_or_else(unknown)?;
+    Ok(Plan::Answer(wire::reply(context, call, &WirePolicy::from(&**policy))))
+}
+
+/// Whether a template can be filled in with this name.
+pub(super) fn check(template: PolicyTemplate, name: &str) -> Result<(), String> {
+    if !template.takes_name() || lictor_catalog::acl::is_identity_name(name) {
+        return Ok(());
+    }
+    let what = if template == PolicyTemplate::Node { "node" } else { "service" };
+    Err(format!("{what} identity {name:?} has an invalid name. {}", super::grants::LETTERS))
+}

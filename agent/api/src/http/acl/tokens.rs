@@ -1,0 +1,269 @@
+//! `/v1/acl/token`, `/v1/acl/tokens` and `/v1/acl/bootstrap`: what clients prove by their secrets that they may do.
+
+use super::grants::{self, Of};
+use super::{NEVER, RESERVED, body, enabled, field, id, leads, present, wanted, wrong};
+use crate::acl::{Who, digest};
+use crate::call::{Call, Consistency, Plan, Reply, Shown, WriteAnswer};
+use crate::http::openapi::acl::{BootstrapRequest, TokenDefinition};
+use crate::http::wire::{self, UNKNOWN_TOKEN, WireExpanded};
+use crate::http::{Context, answer, options, value};
+use lictor_base::json::Object;
+use lictor_base::time::{format_duration, parse_duration};
+use lictor_catalog::model::{AclPolicy, Grants, Secret, Token};
+use lictor_catalog::query::{AclQuery, Linked, WantedTokens};
+use lictor_catalog::store::Acl;
+use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
+use lictor_config::DownPolicy;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+pub(super) const KIND: &str = "Token";
+/// Minimum lifetime of a token that ends.
+pub(super) const LIFE_MIN: Duration = Duration::from_secs(60);
+
+pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let text = |name| call.params.get(name).filter(|text| !text.is_empty()).map(str::to_owned);
+    let wanted = WantedTokens {
+        policy: wanted(call, "policy", "token")?,
+        role: wanted(call, "role", "token")?,
+        method: text("authmethod"),
+        service: text("servicename"),
+        now_ms: context.unix_ms,
+    };
+    let by = [wanted.policy.is_some(), wanted.role.is_some(), wanted.method.is_some(), wanted.service.is_some()];
+    if by.into_iter().filter(|by| *by).count() > 1 {
+        let text = "can only filter by one of policy, role, serviceName, or methodName at a time";
+        return Err(Reply::text(500, text));
+    }
+    options::read(context, call, Query::Acl(AclQuery::Tokens(wanted)))
+}
+
+pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let accessor = id(present(text, "token AccessorID")?).ok_or_else(|| super::no_index("token"))?;
+    if call.params.has("expanded") {
+        return expanded(context, call, accessor);
+    }
+    options::read(context, call, Query::Acl(AclQuery::Token { accessor, now_ms: context.unix_ms }))
+}
+
+/// A token with the policies and roles that it comes to.
+fn expanded(context: &Context<'_>, call: &Call, accessor: Uuid) -> Result<Plan, Reply> {
+    if !leads(context)? {
+        return Ok(Plan::Leader);
+    }
+    let found = Query::Acl(AclQuery::Token { accessor, now_ms: context.unix_ms });
+    let (_, found) = found.run(&context.view.store, &context.speaker.may);
+    let lictor_catalog::Rows::Acl(found) = found else { return Err(unknown()) };
+    let token = found.first().ok_or_else(unknown)?;
+    let AclRow::Token(row) = &token.row else { return Err(unknown()) };
+    let (acl, config) = (context.view.store.acl(), &context.facts.config.acl);
+    let roles = row.grants.roles.iter().filter_map(|id| acl.role(*id));
+    let roles: Vec<Linked> = roles.map(|role| Linked::of(acl, AclRow::Role(Arc::clone(role)))).collect();
+    let policies = acl.expanded(&row.grants, &context.facts.config.datacenter);
+    let down = match config.down {
+        DownPolicy::ExtendCache => "extend-cache",
+        DownPolicy::Deny => "deny",
+        DownPolicy::Allow => "allow",
+    };
+    let agent = (if config.open { "allow" } else { "deny" }, down, &**context.asked(call));
+    let shown = WireExpanded::of(token, &roles, &policies, agent).ok_or_else(unknown)?;
+    Ok(Plan::Answer(answer::dated(context, Consistency::Default, wire::reply(context, call, &shown))))
+}
+
+fn unknown() -> Reply {
+    Reply::text(403, UNKNOWN_TOKEN)
+}
+
+/// The token that the client speaks with, with its secret.
+pub fn own(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let Who::Token(accessor) = context.speaker.who else { return Err(unknown()) };
+    let acl = context.view.store.acl();
+    let token = acl.token(accessor).ok_or_else(unknown)?;
+    let linked = Linked::of(acl, AclRow::Token(Arc::clone(token)));
+    let pretty = crate::http::pretty(context.facts, call);
+    let reply = Reply::json(wire::acl_row(&linked, Shown::Plain, pretty));
+    Ok(Plan::Answer(answer::dated(context, Consistency::Default, reply)))
+}
+
+/// Creates a token, or replaces what the one in the path gives.
+pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    if !leads(context)? {
+        return Ok(Plan::Leader);
+    }
+    let value = body::<TokenDefinition>(call, KIND)?;
+    let object = Object::of(&value).map_err(field(KIND))?;
+    let acl = context.view.store.acl();
+    let command = if text.is_empty() {
+        AclCommand::Create(AclRow::Token(Arc::new(created(context, acl, &object)?)))
+    } else {
+        AclCommand::Update(AclRow::Token(Arc::new(changed(context, acl, &object, text)?)))
+    };
+    Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+}
+
+fn created(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<Token, Reply> {
+    let string = |name| object.string(name).map_err(field(KIND));
+    let accessor = given_id(acl, &string("AccessorID")?, "AccessorID")?;
+    let secret = given_id(acl, &string("SecretID")?, "SecretID")?;
+    if !string("AuthMethod")?.is_empty() {
+        return Err(wrong("AuthMethod field is disallowed outside of login"));
+    }
+    let local = object.boolean("Local").map_err(field(KIND))?;
+    Ok(Token {
+        accessor: accessor.unwrap_or_default(),
+        secret: Secret::from(secret.map(|secret| secret.to_string()).unwrap_or_default()),
+        description: string("Description")?,
+        grants: grants::read(acl, object, Of::Token { local })?,
+        local,
+        created_ms: context.unix_ms,
+        expires_ms: expiry(object, context.unix_ms)?,
+        ..Token::default()
+    })
+}
+
+/// An accessor or a secret that the client chose. None may serve as the other, even of another token.
+fn given_id(acl: &Acl, text: &str, name: &str) -> Result<Option<Uuid>, Reply> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let given = id(text).ok_or_else(|| wrong(format!("Invalid Token: {name} - not a valid UUID")))?;
+    if given.to_string().starts_with(RESERVED) {
+        let why = format!("UUIDs with the prefix {RESERVED:?} are reserved");
+        return Err(wrong(format!("Invalid Token: {name} - {why}")));
+    }
+    if acl.token(given).is_some() || acl.token_by(&digest(&given.to_string())).is_some() {
+        return Err(wrong(format!("Invalid Token: {name} is already in use")));
+    }
+    Ok(Some(given))
+}
+
+/// When a token ends, as Unix time in ms.
+fn expiry(object: &Object<'_>, now_ms: u64) -> Result<Option<u64>, Reply> {
+    let time = end(object)?;
+    if let Some(back) = object.get("ExpirationTTL").and_then(Value::as_str).and_then(|text| text.strip_prefix('-'))
+        && let Ok(span) = parse_duration(back)
+    {
+        return Err(wrong(format!("Token Expiration TTL '-{}' should be > 0", format_duration(span))));
+    }
+    let ttl = object.duration("ExpirationTTL").map_err(field(KIND))?.filter(|ttl| !ttl.is_zero());
+    let ends_ms = match (ttl, time.as_str()) {
+        (None, "") => return Ok(None),
+        (Some(ttl), "") => now_ms.saturating_add(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
+        (Some(_), _) => return Err(wrong("Token Expiration TTL and Expiration Time cannot both be set")),
+        (None, time) => given_time(time)?,
+    };
+    if ends_ms < now_ms {
+        return Err(wrong("ExpirationTime cannot be before CreateTime"));
+    }
+    let life = Duration::from_millis(ends_ms - now_ms);
+    if life < LIFE_MIN {
+        let (min, was) = (format_duration(LIFE_MIN), format_duration(life));
+        return Err(wrong(format!("ExpirationTime cannot be less than {min} in the future (was {was})")));
+    }
+    Ok(Some(ends_ms))
+}
+
+/// `ExpirationTime`; empty if there is none.
+fn end(object: &Object<'_>) -> Result<String, Reply> {
+    let text = object.string("ExpirationTime").map_err(field(KIND))?;
+    Ok(if text == NEVER { String::new() } else { text })
+}
+
+fn given_time(text: &str) -> Result<u64, Reply> {
+    let bad = || super::undecoded(KIND, format!("ExpirationTime: {text:?} is no time, as 2030-01-31T12:00:00Z is"));
+    wire::read_rfc3339(text).ok_or_else(bad)
+}
+
+/// A token that is there, with what this definition gives. Its secret, its end and where it counts stay.
+fn changed(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &str) -> Result<Token, Reply> {
+    let accessor = id(text).ok_or_else(|| wrong("AccessorID is not a valid UUID"))?;
+    let string = |name| object.string(name).map_err(field(KIND));
+    let given = string("AccessorID")?;
+    if !given.is_empty() && given != text {
+        return Err(Reply::text(400, "Token Accessor ID in URL and payload do not match"));
+    }
+    let old = acl.token(accessor).filter(|token| !token.has_expired(context.unix_ms));
+    let old = old.ok_or_else(|| wrong(format!("Cannot find token {text:?}")))?;
+    let secret = string("SecretID")?;
+    if !secret.is_empty() && digest(&secret) != old.digest {
+        return Err(wrong("Changing a token's SecretID is not permitted"));
+    }
+    if object.boolean("Local").map_err(field(KIND))? != old.local {
+        return Err(wrong(format!("Cannot toggle local mode of {text}")));
+    }
+    let time = end(object)?;
+    let given_ms = if time.is_empty() { old.expires_ms } else { Some(given_time(&time)?) };
+    let ttl = object.duration("ExpirationTTL").map_err(field(KIND))?.filter(|ttl| !ttl.is_zero());
+    // Times are shown in whole seconds.
+    if ttl.is_some() || given_ms.map(|ms| ms / 1000) != old.expires_ms.map(|ms| ms / 1000) {
+        return Err(wrong(format!("Cannot change expiration time of {text}")));
+    }
+    let grants = grants::read(acl, object, Of::Token { local: old.local })?;
+    Ok(Token { description: string("Description")?, grants, ..(**old).clone() })
+}
+
+/// Creates a token that gives what another one gives.
+pub fn clone(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    if !leads(context)? {
+        return Ok(Plan::Leader);
+    }
+    let value = body::<TokenDefinition>(call, KIND)?;
+    let object = Object::of(&value).map_err(field(KIND))?;
+    let description = object.string("Description").map_err(field(KIND))?;
+    let found = id(text).and_then(|accessor| context.view.store.acl().token(accessor));
+    let old = found.filter(|token| !token.has_expired(context.unix_ms)).ok_or_else(unknown)?;
+    if !old.method.is_empty() {
+        return Err(wrong("Cannot clone a token created from an auth method"));
+    }
+    let token = Token {
+        accessor: Uuid::nil(),
+        secret: Secret::default(),
+        description: if description.is_empty() { old.description.clone() } else { description },
+        created_ms: context.unix_ms,
+        ..(**old).clone()
+    };
+    let command = AclCommand::Create(AclRow::Token(Arc::new(token)));
+    Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+}
+
+pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let accessor =
+        id(present(text, "token AccessorID")?).ok_or_else(|| wrong("Accessor ID is missing or an invalid UUID"))?;
+    if accessor == Token::ANONYMOUS {
+        return Err(wrong("Delete operation not permitted on the anonymous token"));
+    }
+    if context.speaker.who == Who::Token(accessor) {
+        return Err(wrong("Deletion of the request's authorization token is not permitted"));
+    }
+    Ok(Plan::Write(Command::Acl(AclCommand::Delete(AclKey::Token(accessor))), WriteAnswer::Boolean))
+}
+
+/// The first token, which may do everything.
+pub fn bootstrap(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    if !leads(context)? {
+        return Ok(Plan::Leader);
+    }
+    let unread =
+        |cause: &dyn std::fmt::Display| Reply::text(400, format!("Request decoding failed: {}", super::as_go(cause)));
+    let value = if call.body.is_empty() { Value::Null } else { value::<BootstrapRequest>(call, unread)? };
+    let secret = Object::of(&value).and_then(|object| object.string("BootstrapSecret")).map_err(|bad| unread(&bad))?;
+    if !secret.is_empty() && id(&secret).is_none() {
+        let whole = secret.len() == uuid::fmt::Hyphenated::LENGTH;
+        return Err(wrong(if whole { "uuid is improperly formatted" } else { "uuid string is wrong length" }));
+    }
+    let token = Token {
+        secret: Secret::from(secret),
+        description: "Bootstrap Token (Global Management)".to_owned(),
+        grants: Grants { policies: vec![AclPolicy::MANAGEMENT], ..Grants::default() },
+        created_ms: context.unix_ms,
+        ..Token::default()
+    };
+    let command = AclCommand::Bootstrap { token: Arc::new(token), reset: None };
+    Ok(Plan::Granted(Command::Acl(command), WriteAnswer::Acl(Shown::WithId)))
+}

@@ -1,0 +1,78 @@
+//! The checks of this agent, and reports of TTL checks.
+
+use crate::call::filter::shape;
+use crate::call::{Act, Call, Plan, Reply};
+use crate::http::openapi::body::{CheckDefinition, CheckUpdate};
+use crate::http::wire::{self, WireCheck};
+use crate::http::{Context, body, options, undecodable};
+use lictor_base::json::Object;
+use lictor_catalog::acl::Noting;
+use lictor_catalog::{Authorizer as _, Check, Query, Status};
+use lictor_local::Change;
+use lictor_local::checks::CheckSpec;
+use std::collections::BTreeMap;
+
+/// All checks, by id.
+pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let filter = options::filter(call, shape::CHECK)?;
+    let seen = Noting::new(&context.speaker.may);
+    let is_seen = |check: &Check| match check.service_id.is_empty() {
+        true => seen.node_read(&context.local.node.name),
+        false => seen.service_read(&check.service_name),
+    };
+    let checks = context.local.checks.iter().filter(|(_, check)| is_seen(check));
+    let shown: BTreeMap<&str, _> = checks
+        .map(|(id, check)| (id.as_str(), WireCheck::from(&**check)))
+        .filter(|(_, check)| filter.as_ref().is_none_or(|filter| filter.keeps(check)))
+        .collect();
+    Ok(Plan::Answer(context.filtered(wire::reply(context, call, &shown), &seen)))
+}
+
+pub fn register(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let spec = CheckSpec::parse(&body::<CheckDefinition>(call)?).map_err(|bad| Reply::text(400, bad.to_string()))?;
+    // Its token is that of the request, whatever the body says.
+    Ok(Plan::local(Change::RegisterCheck(CheckSpec { token: call.secret().to_owned(), ..spec })))
+}
+
+pub fn deregister(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
+    Ok(Plan::local(Change::DeregisterCheck(id.into())))
+}
+
+/// Runs a check now.
+pub fn run(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
+    Ok(Plan::Act(Act::RunCheck(id.into())))
+}
+
+/// The last changes of a check's status.
+pub fn history(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    let node = call.params.get("node").filter(|node| !node.is_empty()).unwrap_or(context.asked(call));
+    options::read(context, call, Query::History { node: node.to_owned(), check: id.to_owned() })
+}
+
+pub fn pass(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    Ok(noted(call, id, Status::Passing))
+}
+
+pub fn warn(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    Ok(noted(call, id, Status::Warning))
+}
+
+pub fn fail(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    Ok(noted(call, id, Status::Critical))
+}
+
+/// A report with the status in the path; `?note=` becomes the output.
+fn noted(call: &Call, id: &str, status: Status) -> Plan {
+    let output = call.params.get("note").unwrap_or_default().to_owned();
+    Plan::local(Change::UpdateCheck { id: id.into(), status, output })
+}
+
+/// A report with the status in the body.
+pub fn update(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    let body = body::<CheckUpdate>(call)?;
+    let object = Object::of(&body).map_err(undecodable)?;
+    let word = object.string("Status").map_err(undecodable)?;
+    let output = object.string("Output").map_err(undecodable)?;
+    let status = Status::parse(&word).ok_or_else(|| Reply::text(400, format!("Invalid check status: '{word}'")))?;
+    Ok(Plan::local(Change::UpdateCheck { id: id.into(), status, output }))
+}

@@ -1,0 +1,98 @@
+//! `agent/self` and `agent/version`: the identity and configuration of this agent.
+
+use super::stats::{Stats, stats};
+use crate::call::{Call, Plan, Reply};
+use crate::http::Context;
+use crate::http::wire::{self, WireCoordinate, WireMember};
+use lictor_core::view::{CONSUL_LEVEL, VERSION};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use uuid::Uuid;
+
+/// Builds are reproducible and carry no date; Consul's own undated builds show this one.
+const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
+
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "Agent")]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::http) struct Identity<'a> {
+    config: Config<'a>,
+    #[schemars(with = "Value")]
+    debug_config: DebugConfig<'a>,
+    /// `null` when coordinates are off.
+    coord: Option<WireCoordinate<'a>>,
+    member: Option<WireMember<'a>>,
+    stats: Stats,
+    meta: &'a BTreeMap<String, String>,
+}
+
+/// The resolved configuration, and the addresses that follow from it.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct DebugConfig<'a> {
+    #[serde(flatten)]
+    resolved: Value,
+    tagged_addresses: &'a BTreeMap<String, String>,
+}
+
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "AgentConfig")]
+#[serde(rename_all = "PascalCase")]
+struct Config<'a> {
+    datacenter: &'a str,
+    primary_datacenter: &'a str,
+    node_name: &'a str,
+    #[serde(rename = "NodeID")]
+    node_id: Uuid,
+    /// The revision of Consul's source: none.
+    revision: &'static str,
+    server: bool,
+    version: &'static str,
+    build_date: &'static str,
+}
+
+#[derive(JsonSchema, Serialize)]
+pub(in crate::http) struct Version {
+    #[serde(rename = "SHA")]
+    sha: String,
+    #[serde(rename = "BuildDate")]
+    build_date: &'static str,
+    #[serde(rename = "HumanVersion")]
+    human_version: &'static str,
+    #[serde(rename = "FIPS")]
+    fips: &'static str,
+}
+
+pub fn show(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let facts = context.facts;
+    let identity = Identity {
+        config: Config {
+            datacenter: &facts.config.datacenter,
+            primary_datacenter: &facts.config.primary_datacenter,
+            node_name: &facts.node_name,
+            node_id: facts.node_id,
+            revision: "",
+            server: facts.config.server,
+            version: CONSUL_LEVEL,
+            build_date: BUILD_DATE,
+        },
+        debug_config: DebugConfig {
+            resolved: serde_json::from_str(&context.local.config).unwrap_or_default(),
+            tagged_addresses: &context.local.node.tagged_addresses,
+        },
+        coord: context.local.coordinate.as_ref().map(WireCoordinate::from),
+        member: context.local.members.iter().find(|member| member.id == facts.node_id).map(WireMember::from),
+        stats: stats(context),
+        meta: &context.local.node.meta,
+    };
+    Ok(Plan::Answer(wire::reply(context, call, &identity)))
+}
+
+pub fn version(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    // The version is the level of Consul that clients test for; lictor's own is in the field for the source revision.
+    let version =
+        Version { sha: format!("lictor-{VERSION}"), build_date: BUILD_DATE, human_version: CONSUL_LEVEL, fips: "" };
+    Ok(Plan::Answer(wire::reply(context, call, &version)))
+}

@@ -1,0 +1,61 @@
+//! The services of this agent.
+
+use crate::acl::May;
+use crate::call::filter::shape;
+use crate::call::{Blocking, Call, Consistency, Encoding, Plan, Read, Reply, Subject};
+use crate::http::openapi::body::ServiceDefinition;
+use crate::http::wire::{self, AgentService};
+use crate::http::{Context, body, options};
+use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::{Authorizer as _, Index};
+use lictor_local::{Change, ServiceSpec};
+use std::collections::BTreeMap;
+
+/// All services, by id.
+pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let filter = options::filter(call, shape::SERVICE)?;
+    let datacenter = &context.facts.config.datacenter;
+    let seen = Noting::new(&context.speaker.may);
+    let services = context.local.services.iter().filter(|(_, service)| seen.service_read(&service.name));
+    let shown: BTreeMap<&str, _> = services
+        .map(|(id, service)| (id.as_str(), AgentService::of(service, datacenter, "")))
+        .filter(|(_, service)| filter.as_ref().is_none_or(|filter| filter.keeps(service)))
+        .collect();
+    Ok(Plan::Answer(context.filtered(wire::reply(context, call, &shown), &seen)))
+}
+
+/// One service with its content hash. With `?hash=`, the answer waits until the hash differs from that one, the service
+/// is removed, or the time is over. A service that does not exist is answered at once.
+pub fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    if let Some(service) = context.local.services.get(id) {
+        context.require(Access::Read, Resource::Service, &service.name)?;
+    }
+    let wait = options::wait(context.facts, call)?;
+    let seen = call.params.get("hash").and_then(|text| u64::from_str_radix(text, 16).ok());
+    let blocking = seen.map(|hash| Blocking { min_index: Index(hash), wait });
+    Ok(Plan::Read(Read {
+        blocking: blocking.filter(|_| context.local.services.contains_key(id)),
+        subject: Subject::Service { id: id.to_owned() },
+        encoding: Encoding { pretty: crate::http::pretty(context.facts, call), ..Encoding::default() },
+        consistency: Consistency::Stale,
+        may: May::default(),
+    }))
+}
+
+pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let body = body::<ServiceDefinition>(call)?;
+    crate::http::expansion::registration(call, &body)?;
+    let spec = ServiceSpec::parse(&body).map_err(|bad| Reply::text(400, bad.to_string()))?;
+    let mut spec = spec.located(context.facts.config.locality.as_ref());
+    // The token of the request counts for all of it, whatever the body says.
+    call.secret().clone_into(&mut spec.token);
+    for check in &mut spec.checks {
+        call.secret().clone_into(&mut check.token);
+    }
+    let replace_checks = matches!(call.params.get("replace-existing-checks"), Some("" | "true"));
+    Ok(Plan::local(Change::RegisterService { spec, replace_checks }))
+}
+
+pub fn deregister(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
+    Ok(Plan::local(Change::DeregisterService(id.into())))
+}

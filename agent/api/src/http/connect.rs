@@ -1,0 +1,231 @@
+//! `/v1/connect/...` and `/v1/agent/connect/...`: the root certificate, certificates of services, and which services
+//! may connect to each other.
+//!
+//! A server with `connect.enabled = false` answers as Consul does. Client agents need no setting: they get the server's
+//! answer.
+
+use super::openapi::body as b;
+use super::{Context, body, options, undecodable, wire};
+use crate::ca::authority::Certificate;
+use crate::call::{Call, Certify, Encoding, Form, LeafRead, Method, Params, Plan, Reply, WriteAnswer};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use lictor_base::json::Object;
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::{Command, Index, Query};
+use lictor_config::signing::{self as settings, BadSigning};
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::time::Duration;
+
+/// Maximum length of a service's name in a certificate, in bytes; the URI with it has at most 2048 (SPIFFE ID, §2.3).
+const NAME_MAX: usize = 255;
+/// Length of an uncompressed point on P-256 in bytes.
+const POINT: usize = 65;
+
+fn enabled(context: &Context<'_>) -> Result<(), Reply> {
+    let off = || Reply::text(500, "Connect must be enabled in order to use this endpoint");
+    context.facts.config.connect.then_some(()).ok_or_else(off)
+}
+
+pub fn roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    roots_as(context, call, Form::Plain)
+}
+
+/// As [`roots`], for agents, which have them cached.
+pub fn kept_roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    roots_as(context, call, Form::Kept)
+}
+
+fn roots_as(context: &Context<'_>, call: &Call, plain: Form) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let form = match call.params.get("pem") {
+        None => plain,
+        Some("") => Form::Pem,
+        Some(text) if options::go_bool(text) == Some(true) => Form::Pem,
+        Some(text) if options::go_bool(text) == Some(false) => plain,
+        Some(_) => return Err(Reply::text(400, "The 'pem' query parameter must be a boolean value")),
+    };
+    options::read_as(context, call, Query::Authority, Encoding { form, ..Encoding::default() })
+}
+
+pub fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let encoding = Encoding { form: Form::Configuration, ..Encoding::default() };
+    options::read_as(context, call, Query::Authority, encoding)
+}
+
+/// Sets the settings of certificates; absent ones get their defaults. The root is the one that the cluster has made:
+/// settings that would replace it are refused.
+pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    options::here(context, call)?;
+    let value = body::<b::CertificateSettings>(call)?;
+    let object = Object::of(&value).map_err(undecodable)?;
+    let provider = object.string("Provider").map_err(undecodable)?;
+    object.returned().map_err(undecodable)?;
+    object.boolean("ForceWithoutCrossSigning").map_err(undecodable)?;
+    object.string_map("State").map_err(undecodable)?;
+    settings::provided_by(&provider).map_err(refused)?;
+    let none = serde_json::Map::new().into();
+    let config = Object::of(object.get("Config").unwrap_or(&none)).map_err(undecodable)?;
+    let signing = settings::read(&config).map_err(refused)?;
+    Ok(Plan::Write(Command::Signing(Box::new(signing)), WriteAnswer::Empty))
+}
+
+fn refused(problem: BadSigning) -> Reply {
+    match problem {
+        BadSigning::Field(field) => undecodable(field),
+        problem => Reply::text(500, problem.to_string()),
+    }
+}
+
+pub fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    let service = signable(service)?.to_owned();
+    let blocking = options::blocking(context.facts, call)?;
+    let (pretty, token) = (super::pretty(context.facts, call), call.secret().to_owned().into());
+    Ok(Plan::Leaf(LeafRead { service, blocking, pretty, token }))
+}
+
+/// An agent has generated a key for a service, and asks the leader to sign a certificate for it.
+pub fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let value = body::<b::SigningRequest>(call)?;
+    let object = Object::of(&value).map_err(undecodable)?;
+    let service = object.string("Service").map_err(undecodable)?;
+    let key = STANDARD.decode(object.string("PublicKey").map_err(undecodable)?);
+    let key = key.ok().filter(|key| key.len() == POINT && key[0] == 4);
+    let key = key.ok_or_else(|| Reply::text(400, "PublicKey must be an uncompressed point on P-256 in base64"))?;
+    signable(&service)?;
+    context.require(Access::Write, Resource::Service, &service)?;
+    Ok(Plan::Certify(Certify { service, key }))
+}
+
+/// The call that [`sign`] answers.
+#[must_use]
+pub fn signing_call(service: &str, public_key: &[u8], token: &str) -> Call {
+    let body = serde_json::json!({"Service": service, "PublicKey": STANDARD.encode(public_key)});
+    let call = Call::new(Method::Put, "/v1/internal/connect/sign", Params::default());
+    Call { body: body.to_string().into(), token: token.to_owned(), ..call }
+}
+
+/// The leader's answer to it: a certificate, and how long it is valid.
+#[must_use]
+pub fn signed(certificate: &Certificate, index: Index, life: Duration) -> Reply {
+    let leaf = wire::Leaf::of(certificate, index.0);
+    Reply::json(wire::shown(&leaf, false)).with("cache-control", format!("max-age={}", life.as_secs()))
+}
+
+/// Reads the leader's answer.
+///
+/// # Errors
+/// The answer itself if the leader did not sign, or what is wrong with it.
+pub fn read_signed(reply: Reply) -> Result<(wire::Leaf, Duration), Reply> {
+    if reply.status != 200 {
+        return Err(reply);
+    }
+    let leaf = serde_json::from_slice(&reply.body)
+        .map_err(|error| Reply::text(500, format!("the leader's answer is no certificate: {error}")))?;
+    let life = reply.header("cache-control").and_then(|value| value.strip_prefix("max-age=")?.parse().ok());
+    let life = life.ok_or_else(|| Reply::text(500, "the leader does not say how long the certificate is valid"))?;
+    Ok((leaf, Duration::from_secs(life)))
+}
+
+fn signable(service: &str) -> Result<&str, Reply> {
+    match service.len() {
+        0 => Err(Reply::text(400, "Missing service name")),
+        1..=NAME_MAX => Ok(service),
+        _ => Err(Reply::text(400, format!("A service whose name is longer than {NAME_MAX} bytes has no certificate"))),
+    }
+}
+
+/// Whether a client may connect to a service: there are no intentions, so that the default of access control decides.
+pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let value = body::<b::Connection>(call)?;
+    let object = Object::of(&value).map_err(undecodable)?;
+    let (target, uri) = (object.string("Target"), object.string("ClientCertURI"));
+    let (target, uri) = (target.map_err(undecodable)?, uri.map_err(undecodable)?);
+    if target.is_empty() {
+        return Err(Reply::text(400, "Target service must be specified"));
+    }
+    context.require(Access::Write, Resource::Service, &target)?;
+    let acl = &context.facts.config.acl;
+    match Identity::of(&uri) {
+        None => Err(Reply::text(400, "ClientCertURI not a valid Connect identifier")),
+        Some(Identity::Other) => Err(Reply::text(400, "ClientCertURI not a valid Service identifier")),
+        Some(Identity::Service) => {
+            let authorized = !acl.enabled || acl.open;
+            let verdict = Verdict { authorized, reason: "Default behavior configured by ACLs" };
+            Ok(Plan::Answer(wire::reply(context, call, &verdict)))
+        }
+    }
+}
+
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "Authorization")]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Verdict {
+    authorized: bool,
+    reason: &'static str,
+}
+
+/// The kind of identity in a certificate's URI.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Identity {
+    Service,
+    /// An agent, a server, a gateway or a root.
+    Other,
+}
+
+impl Identity {
+    /// `None`: the URI is not valid.
+    fn of(uri: &str) -> Option<Self> {
+        let rest = uri.strip_prefix("spiffe://")?;
+        let (domain, path) = rest.split_once('/').unwrap_or((rest, ""));
+        if domain.is_empty() {
+            return None;
+        }
+        let parts: Vec<&str> = path.split('/').collect();
+        let parts = match &parts[..] {
+            ["ap", partition, rest @ ..] if !partition.is_empty() => rest,
+            parts => parts,
+        };
+        if parts[1.min(parts.len())..].iter().any(|part| part.is_empty()) {
+            return None;
+        }
+        match parts {
+            ["ns", _, "dc", _, "svc", _] => Some(Self::Service),
+            ["agent", "client", "dc", _, "id", _]
+            | ["agent", "server", "dc", _]
+            | ["gateway", "mesh", "dc", _]
+            | [""] => Some(Self::Other),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uris_name_services_and_others() {
+        for (uri, expected) in [
+            ("spiffe://x.consul/ns/default/dc/dc1/svc/web", Some(Identity::Service)),
+            ("spiffe://x.consul/ap/p/ns/default/dc/dc1/svc/web", Some(Identity::Service)),
+            ("spiffe://x.consul/agent/client/dc/dc1/id/n1", Some(Identity::Other)),
+            ("spiffe://x.consul/agent/server/dc/dc1", Some(Identity::Other)),
+            ("spiffe://x.consul/gateway/mesh/dc/dc1", Some(Identity::Other)),
+            ("spiffe://x.consul", Some(Identity::Other)),
+            ("spiffe:///ns/default/dc/dc1/svc/web", None),
+            ("spiffe://x.consul/ns/default/dc/dc1/svc/", None),
+            ("spiffe://x.consul/ns//dc/dc1/svc/web", None),
+            ("spiffe://x.consul/ns/default/dc/dc1/svc/web/more", None),
+            ("https://x.consul/ns/default/dc/dc1/svc/web", None),
+            ("", None),
+        ] {
+            assert_eq!(Identity::of(uri), expected, "{uri}");
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! `/v1/event/...`: fires user events, and lists or waits for those that this agent has received.
+
+use super::{Context, named, options};
+use crate::acl::May;
+use crate::call::{Act, Call, Consistency, Encoding, Plan, Read, Reply, Subject};
+use lictor_gossip::Announcement;
+
+/// The body is the raw payload.
+pub fn fire(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    let name = named(name, "Missing name")?;
+    options::here(context, call)?;
+    let filter = |name| call.params.get(name).unwrap_or_default().to_owned();
+    let announcement = Announcement {
+        name,
+        payload: call.body.to_vec(),
+        node_filter: filter("node"),
+        service_filter: filter("service"),
+        tag_filter: filter("tag"),
+    };
+    Ok(Plan::Act(Act::Fire(Box::new(announcement))))
+}
+
+/// The latest events, all or those with a name, oldest first. The index is derived from the id of the last one and does
+/// not rise: a blocking read is answered as soon as it differs.
+pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let name = call.params.get("name").unwrap_or_default().to_owned();
+    let blocking = options::blocking(context.facts, call)?;
+    let encoding = Encoding { pretty: super::pretty(context.facts, call), ..Encoding::default() };
+    let (subject, consistency) = (Subject::Events { name }, Consistency::Stale);
+    Ok(Plan::Read(Read { subject, encoding, consistency, blocking, may: May::default() }))
+}

@@ -1,0 +1,60 @@
+//! Limits on definitions that grow when they are read. They apply before the caller's permissions are known.
+
+use crate::call::{Call, Reply};
+use lictor_base::json::Object;
+use serde_json::Value;
+
+/// Maximum bytes that all checks of one registration inherit from their node and service.
+const INHERITED_MAX: usize = 4 << 20;
+const REGEXP_MAX: usize = 4 << 10;
+const INTERPOLATIONS_MAX: usize = 256;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TooLarge {
+    #[error("the checks repeat more than {INHERITED_MAX} bytes of names, tags and tokens; register fewer checks")]
+    Checks,
+    #[error("Template.Regexp is longer than {REGEXP_MAX} bytes; shorten it")]
+    Regexp,
+    #[error("the template has more than {INTERPOLATIONS_MAX} interpolations; use fewer")]
+    Interpolations,
+}
+
+impl From<TooLarge> for Reply {
+    fn from(error: TooLarge) -> Self {
+        Self::text(400, error.to_string())
+    }
+}
+
+/// Checks a registration with the agent or the catalog. Wrong types are left to its decoder.
+pub(super) fn registration(call: &Call, body: &Value) -> Result<(), TooLarge> {
+    let Ok(object) = Object::of(body) else { return Ok(()) };
+    let parents = [Some(object), object.object("Service").ok().flatten()].into_iter().flatten();
+    let fields =
+        parents.flat_map(|parent| ["ID", "Name", "Node", "Service", "Tags", "Token"].map(|name| parent.get(name)));
+    let sizes = fields
+        .flatten()
+        .filter(|value| !value.is_object())
+        .map(|value| sum(value, |text| size_of::<String>() + text.len()));
+    let inherited = call.secret().len() + sizes.sum::<usize>();
+    let checks = object.list("Checks").map_or(0, <[Value]>::len);
+    if checks.saturating_mul(inherited) > INHERITED_MAX { Err(TooLarge::Checks) } else { Ok(()) }
+}
+
+/// Checks the template of a prepared query.
+pub(super) fn template(query: &Object<'_>) -> Result<(), TooLarge> {
+    let Ok(Some(template)) = query.object("Template") else { return Ok(()) };
+    if template.get("Regexp").and_then(Value::as_str).is_some_and(|regexp| regexp.len() > REGEXP_MAX) {
+        return Err(TooLarge::Regexp);
+    }
+    let interpolations = query.get("Service").map_or(0, |service| sum(service, |text| text.matches("${").count()));
+    if interpolations > INTERPOLATIONS_MAX { Err(TooLarge::Interpolations) } else { Ok(()) }
+}
+
+/// Adds up a measure of all strings in a value. `null` is read as an empty string.
+fn sum(value: &Value, measure: fn(&str) -> usize) -> usize {
+    match value {
+        Value::Array(list) => list.iter().map(|value| sum(value, measure)).sum(),
+        Value::Object(map) => map.values().map(|value| sum(value, measure)).sum(),
+        other => measure(other.as_str().unwrap_or_default()),
+    }
+}

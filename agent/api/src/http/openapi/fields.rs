@@ -1,0 +1,134 @@
+//! Checks the fields of requests against the schemas in `/v1/openapi.json`. A misspelt field is refused by name instead
+//! of being ignored.
+
+use super::generator;
+use lictor_base::json::same;
+use schemars::JsonSchema;
+use schemars::generate::Contract;
+use serde_json::{Map, Value};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The schema of a body, with the schemas that it refers to by name.
+struct Known {
+    root: Value,
+    named: Map<String, Value>,
+}
+
+/// The bodies that were read so far, by the names of their types: an agent reads few of them, and a schema is large.
+static KNOWN: Mutex<BTreeMap<Cow<'static, str>, Arc<Known>>> = Mutex::new(BTreeMap::new());
+
+impl Known {
+    fn of<T: JsonSchema>() -> Arc<Self> {
+        let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(known.entry(T::schema_name()).or_insert_with(|| {
+            let mut schemas = generator(Contract::Deserialize);
+            let root = schemas.subschema_for::<T>().into();
+            Arc::new(Self { root, named: schemas.take_definitions(true) })
+        }))
+    }
+
+    fn within(&self, schema: &Value, value: &Value) -> Result<(), Unknown> {
+        let schema = self.resolved(schema);
+        match value {
+            Value::Array(items) => items.iter().try_for_each(|item| self.within(&schema["items"], item)),
+            Value::Object(fields) => fields.iter().try_for_each(|(name, value)| self.field(schema, name, value)),
+            _ => Ok(()),
+        }
+    }
+
+    fn field(&self, schema: &Value, name: &str, value: &Value) -> Result<(), Unknown> {
+        // A map may have any keys.
+        let Some(known) = schema["properties"].as_object() else {
+            return self.within(&schema["additionalProperties"], value);
+        };
+        if let Some((_, scopes)) = SCOPES.iter().find(|(scope, _)| same(scope, name)) {
+            let refused = || Err(Unknown::Scope { field: name.to_owned(), scopes });
+            return if is_default(value) { Ok(()) } else { refused() };
+        }
+        match known.iter().find(|(known, _)| same(known, name)) {
+            Some((_, schema)) => self.within(schema, value),
+            None if schema["additionalProperties"] == Value::Bool(false) => Err(Unknown::Field(name.to_owned())),
+            None => Ok(()),
+        }
+    }
+
+    /// Resolves a reference to its schema; also if `null` is an alternative.
+    fn resolved<'s>(&'s self, schema: &'s Value) -> &'s Value {
+        let branches = schema["anyOf"].as_array().into_iter().flatten();
+        let reference = branches.chain([schema]).find_map(|branch| branch["$ref"].as_str());
+        reference.and_then(|path| self.named.get(path.rsplit('/').next()?)).unwrap_or(schema)
+    }
+}
+
+/// Fields that every object may have, but only with the default value.
+const SCOPES: [(&str, &str); 2] = [("Namespace", "Namespaces"), ("Partition", "Partitions")];
+
+/// An unknown field, reported in the words of Go's decoder.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unknown {
+    #[error("json: unknown field {0:?}")]
+    Field(String),
+    #[error("json: unknown field {field:?} - {scopes} are a Consul Enterprise feature")]
+    Scope { field: String, scopes: &'static str },
+}
+
+/// Refuses a body with fields that `T` does not have. In a list, every item is checked.
+///
+/// # Errors
+/// [`Unknown`], with the field as it was written.
+pub fn check<T: JsonSchema>(body: &Value) -> Result<(), Unknown> {
+    let known = Known::of::<T>();
+    match body {
+        Value::Array(items) => items.iter().try_for_each(|item| known.within(&known.root, item)),
+        one => known.within(&known.root, one),
+    }
+}
+
+fn is_default(scope: &Value) -> bool {
+    scope.is_null() || scope.as_str().is_some_and(|name| name.is_empty() || name.eq_ignore_ascii_case("default"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Content, body as b};
+    use super::*;
+    use crate::http::routes::ROUTES;
+    use serde_json::json;
+
+    #[test]
+    fn what_nobody_reads_is_refused_by_name_where_consul_refuses_it() {
+        let service = |body: Value| check::<b::ServiceDefinition>(&body).map_err(|unknown| unknown.to_string());
+        let unknown = |name: &str| Err(format!("json: unknown field {name:?}"));
+        assert_eq!(service(json!({"Name": "web", "Prot": 80})), unknown("Prot"));
+        assert_eq!(service(json!({"Name": "web", "Check": {"TTL": "1s", "Script": "x"}})), unknown("Script"));
+        assert_eq!(service(json!({"Name": "web", "Checks": [{"ttl": "1s"}, {"Colour": 1}]})), unknown("Colour"));
+        assert_eq!(service(json!({"TaggedAddresses": {"any": {"Adress": "x"}}})), unknown("Adress"));
+        for taken in [
+            json!({"name": "web", "tagged_addresses": {"any": {"address": "x"}}, "enable_tag_override": true}),
+            json!({"Meta": {"Anything": "x", "Namespace": "team"}, "Proxy": {"Config": {"any": {"thing": 1}}}}),
+            json!({"Connect": {"Other": 1}, "Namespace": "", "partition": "Default", "Check": null}),
+        ] {
+            assert_eq!(service(taken.clone()), Ok(()), "{taken}");
+        }
+        let scope = "json: unknown field \"Namespace\" - Namespaces are a Consul Enterprise feature";
+        assert_eq!(service(json!({"Namespace": "team"})), Err(scope.to_owned()));
+        let session = |body: Value| check::<b::SessionRequest>(&body).is_ok();
+        assert!(session(json!({"Colour": "red"})) && !session(json!({"ServiceChecks": [{"Namespace": "team"}]})));
+        let operations = json!([{"KV": {"Verb": "set", "Key": "a", "Valeu": "eA=="}}]);
+        assert_eq!(check::<b::Operation>(&operations), Err(Unknown::Field("Valeu".to_owned())));
+    }
+
+    #[test]
+    fn every_body_has_its_schema() {
+        for route in ROUTES {
+            let Some(Content::Json(make)) = route.doc.body else { continue };
+            let mut schemas = generator(Contract::Deserialize);
+            let root = make(&mut schemas).into();
+            let known = Known { root, named: schemas.take_definitions(true) };
+            let schema = if known.root["items"].is_null() { &known.root } else { &known.root["items"] };
+            assert!(known.resolved(schema)["properties"].is_object(), "{}", route.pattern.template());
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! The bodies of `catalog/register` and `catalog/deregister`: parsed leniently, completed with defaults, and validated
+//! with Consul's error texts. A body that does not decode is answered with 400, one that is invalid with 500.
+
+use super::{Context, options, undecodable};
+use crate::call::{Call, Reply};
+use lictor_base::json::{BadField, Object};
+use lictor_catalog::model::{
+    Check, CheckDefinition, CheckId, Connect, Node, NodeName, Service, ServiceId, ServiceKind, ServiceName, Status,
+    Weights, folded,
+};
+use lictor_catalog::{Command, Deregister, Register, Store};
+use lictor_local::extension::{self, InvalidPorts};
+use lictor_local::tagged_addresses;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use uuid::Uuid;
+
+/// Why a body was refused.
+#[derive(Debug, thiserror::Error)]
+pub enum Bad {
+    #[error("Request decode failed: {0}")]
+    Field(#[from] BadField),
+    #[error("Request decode failed: Service.Kind: unknown kind {0:?}")]
+    Kind(String),
+    #[error("Status for checks must 'passing', 'warning', 'critical'")]
+    Status,
+    #[error("Must provide node")]
+    NoNode,
+    #[error("Must provide address if SkipNodeUpdate is not set")]
+    NoAddress,
+    #[error("Bad node ID: {0}")]
+    NodeId(&'static str),
+    #[error("Must provide service name (Service.Service) when service ID is provided")]
+    NoServiceName,
+    #[error("Invalid service address")]
+    ServiceAddress,
+    #[error("Invalid Ports: {0}")]
+    Ports(#[from] InvalidPorts),
+    #[error("Node '{of}' for check '{check}' doesn't match register request node '{node}'")]
+    CheckNode { check: String, of: String, node: String },
+    #[error("Unknown service ID '{service}' for check ID '{check}'")]
+    UnknownService { service: String, check: String },
+    #[error("Must provide a name or CheckID for each check")]
+    NoCheckName,
+}
+
+impl From<Bad> for Reply {
+    fn from(bad: Bad) -> Self {
+        let status = match &bad {
+            Bad::Field(_) | Bad::Kind(_) | Bad::Status => 400,
+            Bad::NoNode
+            | Bad::NoAddress
+            | Bad::NodeId(_)
+            | Bad::NoServiceName
+            | Bad::ServiceAddress
+            | Bad::Ports(_)
+            | Bad::CheckNode { .. }
+            | Bad::UnknownService { .. }
+            | Bad::NoCheckName => 500,
+        };
+        Self::text(status, bad.to_string())
+    }
+}
+
+/// The command that a registration's body asks for.
+pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Result<Register, Reply> {
+    let object = Object::of(body).map_err(undecodable)?;
+    options::here_by(context, call, &object)?;
+    let register = read_register(&object)?;
+    // The store refuses this too, but without naming the check. Only the leader knows for sure what is registered.
+    let store = &context.view.store;
+    if context.view.leading
+        && let Err(unknown) = known_services(store, &register)
+        && Command::Register(Box::new(register.clone())).permit(store, &context.speaker.may).is_ok()
+    {
+        return Err(unknown.into());
+    }
+    Ok(register)
+}
+
+/// Validates a registration and fills in its defaults, whichever port it came by.
+pub(crate) fn complete(register: Register) -> Result<Register, Bad> {
+    let Register { node, skip_node_update, service, checks } = register;
+    if node.name.is_empty() {
+        return Err(Bad::NoNode);
+    }
+    if node.address.is_empty() && !skip_node_update {
+        return Err(Bad::NoAddress);
+    }
+    let service = service.map(|service| complete_service(service, &node.name)).transpose()?;
+    let checks = checks.into_iter().map(|check| complete_check(check, &node.name)).collect::<Result<_, _>>()?;
+    Ok(Register { node, skip_node_update, service, checks })
+}
+
+/// Checks that the service of each check is registered, or part of the registration.
+fn known_services(store: &Store, register: &Register) -> Result<(), Bad> {
+    for check in register.checks.iter().filter(|check| !check.service_id.is_empty()) {
+        let along = register.service.as_ref().is_some_and(|service| folded(&service.id) == folded(&check.service_id));
+        if !along && store.service(&register.node.name, &check.service_id).is_none() {
+            let (service, check) = (check.service_id.to_string(), check.id.to_string());
+            return Err(Bad::UnknownService { service, check });
+        }
+    }
+    Ok(())
+}
+
+/// The command that a deregistration's body asks for: the service, else the check, else the node.
+pub(super) fn deregister(context: &Context<'_>, call: &Call, body: &Value) -> Result<Deregister, Reply> {
+    let object = Object::of(body).map_err(undecodable)?;
+    object.unread(&["Token", "PeerName", "Address"]).map_err(undecodable)?;
+    options::here_by(context, call, &object)?;
+    Ok(read_deregister(&object)?)
+}
+
+fn read_deregister(object: &Object<'_>) -> Result<Deregister, Bad> {
+    let (node, service, check) = (object.string("Node")?, object.string("ServiceID")?, object.string("CheckID")?);
+    if node.is_empty() {
+        return Err(Bad::NoNode);
+    }
+    let node = NodeName::from(node);
+    Ok(if !service.is_empty() {
+        Deregister::Service(node, service.into())
+    } else if !check.is_empty() {
+        Deregister::Check(node, check.into())
+    } else {
+        Deregister::Node(node)
+    })
+}
+
+fn read_register(object: &Object<'_>) -> Result<Register, Bad> {
+    let skip_node_update = object.boolean("SkipNodeUpdate")?;
+    let service = object.object("Service")?;
+    let mut checks: Vec<Object<'_>> = object.object("Check")?.into_iter().collect();
+    checks.extend(object.objects("Checks")?);
+    // Decode everything before validating anything, so that a body of the wrong shape is always answered with 400.
+    let node = read_node(object, "NodeMeta")?;
+    let service = service.map(|service| read_service(&service)).transpose()?;
+    let checks = checks.iter().map(read_check).collect::<Result<Vec<_>, _>>()?;
+    // A missing name is reported before a bad id, as in Consul.
+    let id = if node.name.is_empty() { None } else { node_id(object)? };
+    complete(Register { node: Node { id, ..node }, skip_node_update, service, checks })
+}
+
+/// A node inside a transaction, where its fields have other names.
+pub(super) fn node(object: &Object<'_>) -> Result<Node, Bad> {
+    Ok(Node { id: node_id(object)?, ..read_node(object, "Meta")? })
+}
+
+/// The id of a node, if it has one.
+pub(super) fn node_id(object: &Object<'_>) -> Result<Option<Uuid>, Bad> {
+    let id = object.string("ID")?;
+    if id.is_empty() {
+        return Ok(None);
+    }
+    let whole = id.len() == uuid::fmt::Hyphenated::LENGTH;
+    let cause = if whole { "uuid is improperly formatted" } else { "uuid string is wrong length" };
+    Uuid::try_parse(&id).ok().map(Some).ok_or(Bad::NodeId(cause))
+}
+
+/// A node without its id, which is validated later.
+fn read_node(object: &Object<'_>, meta: &str) -> Result<Node, Bad> {
+    Ok(Node {
+        name: object.string("Node")?.into(),
+        address: object.string("Address")?,
+        tagged_addresses: object.string_map("TaggedAddresses")?,
+        meta: object.string_map(meta)?,
+        ..Node::default()
+    })
+}
+
+/// Decodes a service, without validating it.
+pub(super) fn read_service(object: &Object<'_>) -> Result<Service, Bad> {
+    // Only transactions use it, but it must be a number everywhere.
+    object.number("ModifyIndex", u64::MAX)?;
+    let word = object.string("Kind")?;
+    let kind = ServiceKind::parse(&word).ok_or(Bad::Kind(word))?;
+    // Go's client always sends weights, which are zero if not set. As in Consul, a weight that would give an instance
+    // no load is ignored.
+    let weights = object.object("Weights")?.map(|weights| read_weights(&weights)).transpose()?;
+    let weights = weights.filter(|weights| weights.passing > 0).unwrap_or_default();
+    // A typical service has no proxy: clients send back the empty object that answers show.
+    let proxy = match object.object("Proxy")?.and_then(|_| object.get("Proxy")) {
+        Some(proxy) if kind != ServiceKind::Typical => proxy.to_string(),
+        _ => String::new(),
+    };
+    let native = object.object("Connect")?.map(|connect| connect.boolean("Native")).transpose()?.unwrap_or_default();
+    Ok(Service {
+        id: object.string("ID")?.into(),
+        name: object.string("Service")?.into(),
+        kind,
+        tags: object.strings("Tags")?,
+        address: object.string("Address")?,
+        port: object.port("Port")?,
+        socket_path: object.string("SocketPath")?,
+        tagged_addresses: tagged_addresses(object)?,
+        meta: object.string_map("Meta")?,
+        weights,
+        enable_tag_override: object.boolean("EnableTagOverride")?,
+        proxy,
+        connect: Connect { native },
+        extension: extension::read(object)?,
+        ..Service::default()
+    })
+}
+
+fn read_weights(object: &Object<'_>) -> Result<Weights, BadField> {
+    Ok(Weights { passing: object.port("Passing")?, warning: object.port("Warning")? })
+}
+
+/// Validates and completes a service on this node.
+pub(super) fn complete_service(service: Service, node: &NodeName) -> Result<Service, Bad> {
+    if service.name.is_empty() {
+        return Err(Bad::NoServiceName);
+    }
+    if service.address.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified()) {
+        return Err(Bad::ServiceAddress);
+    }
+    let port = extension::port(service.port, &service.extension.ports)?;
+    let id = if service.id.is_empty() { ServiceId::from(&*service.name) } else { service.id };
+    Ok(Service { id, port, node: node.clone(), ..service })
+}
+
+/// Decodes a check, without validating it.
+pub(super) fn read_check(object: &Object<'_>) -> Result<Check, Bad> {
+    // Only transactions use it, but it must be a number everywhere.
+    object.number("ModifyIndex", u64::MAX)?;
+    let status = match object.string("Status")?.as_str() {
+        "" => Status::Critical,
+        word => Status::parse(word).ok_or(Bad::Status)?,
+    };
+    let definition = object.object("Definition")?.map(|definition| read_definition(&definition)).transpose()?;
+    let derived = definition.as_ref().map_or("", kind_of);
+    Ok(Check {
+        node: object.string("Node")?.into(),
+        id: object.string("CheckID")?.into(),
+        name: object.string("Name")?,
+        status,
+        notes: object.string("Notes")?,
+        output: object.string("Output")?,
+        service_id: object.string("ServiceID")?.into(),
+        service_name: ServiceName::from(object.string("ServiceName")?),
+        service_tags: object.strings("ServiceTags")?,
+        kind: if derived.is_empty() { object.string("Type")? } else { derived.to_owned() },
+        interval: object.duration("Interval")?.unwrap_or_default(),
+        timeout: object.duration("Timeout")?.unwrap_or_default(),
+        exposed_port: object.port("ExposedPort")?,
+        definition: definition.filter(|definition| *definition != CheckDefinition::default()).map(Box::new),
+        ..Check::default()
+    })
+}
+
+fn read_definition(object: &Object<'_>) -> Result<CheckDefinition, Bad> {
+    let mut header = BTreeMap::new();
+    if let Some(headers) = object.object("Header")? {
+        for (name, _) in headers.iter() {
+            header.insert(name.to_owned(), headers.strings(name)?);
+        }
+    }
+    Ok(CheckDefinition {
+        http: object.string("HTTP")?,
+        header,
+        method: object.string("Method")?,
+        body: object.string("Body")?,
+        tls_server_name: object.string("TLSServerName")?,
+        tls_skip_verify: object.boolean("TLSSkipVerify")?,
+        tcp: object.string("TCP")?,
+        tcp_use_tls: object.boolean("TCPUseTLS")?,
+        udp: object.string("UDP")?,
+        grpc: object.string("GRPC")?,
+        grpc_use_tls: object.boolean("GRPCUseTLS")?,
+        os_service: object.string("OSService")?,
+        interval: object.duration("Interval")?.unwrap_or_default(),
+        timeout: object.duration("Timeout")?.unwrap_or_default(),
+        deregister_after: object.duration("DeregisterCriticalServiceAfter")?.unwrap_or_default(),
+    })
+}
+
+/// The type of check that a definition describes; empty if it describes none.
+fn kind_of(definition: &CheckDefinition) -> &'static str {
+    [
+        (&definition.http, "http"),
+        (&definition.tcp, "tcp"),
+        (&definition.udp, "udp"),
+        (&definition.grpc, "grpc"),
+        (&definition.os_service, "os_service"),
+    ]
+    .into_iter()
+    .find(|(target, _)| !target.is_empty())
+    .map_or("", |(_, kind)| kind)
+}
+
+/// Validates and completes a check of this node, or of a service on it.
+pub(super) fn complete_check(check: Check, node: &NodeName) -> Result<Check, Bad> {
+    if check.node.is_empty() || check.node.eq_ignore_ascii_case(node) {
+        let id = if check.id.is_empty() { CheckId::from(check.name.as_str()) } else { check.id };
+        if id.is_empty() {
+            return Err(Bad::NoCheckName);
+        }
+        return Ok(Check { id, node: node.clone(), ..check });
+    }
+    let named = if check.id.is_empty() { check.name } else { check.id.to_string() };
+    Err(Bad::CheckNode { check: named, of: check.node.to_string(), node: node.to_string() })
+}

@@ -1,0 +1,164 @@
+//! What a route is: an endpoint with its method, who may use it, how large a body may be, where a call is answered, and
+//! its documentation.
+
+use super::Handler;
+use super::openapi::param::Param;
+use super::openapi::{Content, Doc, Other};
+use super::pattern::Pattern;
+use crate::call::Method;
+use lictor_catalog::Authorizer;
+use lictor_catalog::acl::{Access, Resource, Right};
+use lictor_config::facts::Facts;
+use lictor_gossip::EVENT_MAX;
+
+/// One method of one endpoint.
+#[derive(Clone, Copy, Debug)]
+pub struct Route {
+    pub method: Method,
+    pub pattern: Pattern,
+    pub permission: Permission,
+    pub body: Body,
+    pub served_by: ServedBy,
+    pub handler: Handler,
+    pub doc: Doc,
+}
+
+/// Where a call is answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServedBy {
+    /// By the agent that the client called; never forwarded.
+    Agent,
+    /// By a server; forwarded to one if necessary.
+    Catalog,
+}
+
+/// What a client must be allowed before a handler is asked. What a plan reads or changes needs rights of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permission {
+    /// Nothing, and a token that is unknown does no harm.
+    Open,
+    /// The client must have a valid token or none, and sees what it may.
+    Filtered,
+    /// The client must have a valid token; without one it hears that there is no such token.
+    Own,
+    /// To read this: the agent's own node, or else what the path names.
+    Read(Resource),
+    /// As `Read`, and refused without a reason, as in Consul.
+    ReadTersely(Resource),
+    Write(Resource),
+}
+
+impl Permission {
+    /// # Errors
+    /// The right that is missing.
+    pub(crate) fn permit(self, may: &dyn Authorizer, node: &str, rest: &str) -> Result<(), Right> {
+        let (access, resource) = match self {
+            Self::Open | Self::Filtered | Self::Own => return Ok(()),
+            Self::Read(resource) | Self::ReadTersely(resource) => (Access::Read, resource),
+            Self::Write(resource) => (Access::Write, resource),
+        };
+        let name = match resource {
+            Resource::Agent | Resource::Node => node,
+            resource if resource.has_names() => rest,
+            _ => "",
+        };
+        may.ask(access, resource, name)
+    }
+}
+
+/// The kind of body that a call may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Body {
+    /// Ignored, but not refused: clients send `{}` where no body is expected.
+    None,
+    /// A JSON document.
+    Json,
+    /// A key's value (`limits.kv_max_value_size`).
+    KvValue,
+    /// The payload of an event.
+    Payload,
+    /// The operations of a transaction (`limits.txn_max_req_len`).
+    Transaction,
+    /// Read as a stream ([`ARCHIVE_MAX`](lictor_core::archive::ARCHIVE_MAX)), and never part of the call.
+    Streamed,
+}
+
+/// Maximum size of a JSON document in bytes. The largest sensible one is a node with all its checks.
+const JSON_MAX: usize = 2 << 20;
+
+impl Body {
+    /// Maximum size of the body in bytes; a larger one is refused with [`super::answer::too_large`].
+    #[must_use]
+    pub const fn max(self, facts: &Facts) -> usize {
+        match self {
+            Self::Streamed => 0,
+            Self::None | Self::Json => JSON_MAX,
+            Self::KvValue => facts.config.limits.kv_max_value_size,
+            Self::Payload => EVENT_MAX,
+            Self::Transaction => facts.config.limits.txn_max_req_len,
+        }
+    }
+}
+
+/// A route without documentation; [`Entry::says`] adds it.
+pub(super) struct Entry {
+    pub(super) method: Method,
+    pub(super) pattern: &'static str,
+    pub(super) permission: Permission,
+    pub(super) body: Body,
+    pub(super) served_by: ServedBy,
+    pub(super) handler: Handler,
+}
+
+impl Entry {
+    /// Adds a summary, the parameters, and the content of answers.
+    pub(super) const fn says(
+        self,
+        summary: &'static str,
+        params: &'static [&'static [Param]],
+        answers: &'static [Content],
+    ) -> Route {
+        let Self { method, pattern, permission, body, served_by, handler } = self;
+        let doc = Doc { summary, params, body: None, body_required: false, answers, others: &[] };
+        Route { method, pattern: Pattern::new(pattern), permission, body, served_by, handler, doc }
+    }
+}
+
+/// Reads of the catalog whose refusals do not tell its index.
+const SILENT: [&str; 10] = [
+    "/v1/kv/",
+    "/v1/lock/",
+    "/v1/health/service/",
+    "/v1/health/connect/",
+    "/v1/health/ingress/",
+    "/v1/peerings",
+    "/v1/connect/ca/",
+    "/v1/connect/intentions/check",
+    "/v1/operator/raft/",
+    "/v1/operator/autopilot/",
+];
+
+impl Route {
+    /// Whether a refusal tells the index of the catalog, as in Consul.
+    pub(super) fn tells_index(&self) -> bool {
+        let pattern = self.pattern.template();
+        self.method == Method::Get
+            && self.served_by == ServedBy::Catalog
+            && !SILENT.iter().any(|silent| pattern.starts_with(silent))
+    }
+
+    /// Adds a required body.
+    pub(super) const fn reads(self, body: Content) -> Self {
+        Self { doc: Doc { body: Some(body), body_required: true, ..self.doc }, ..self }
+    }
+
+    /// Adds an optional body.
+    pub(super) const fn may_read(self, body: Content) -> Self {
+        Self { doc: Doc { body: Some(body), ..self.doc }, ..self }
+    }
+
+    /// Adds other statuses.
+    pub(super) const fn or(self, others: &'static [Other]) -> Self {
+        Self { doc: Doc { others, ..self.doc }, ..self }
+    }
+}

@@ -1,0 +1,206 @@
+//! Finds the route of a call, or the answer that Consul gives instead.
+
+use super::ROUTES;
+use crate::call::{Call, Method, Params, Plan, Reply};
+use crate::http::Context;
+use crate::http::answer;
+use crate::http::pattern::Pattern;
+use crate::http::route::{Body, Route};
+use lictor_config::facts::Facts;
+use std::borrow::Cow;
+
+/// Parameters, and headers that were turned into parameters, that may only name the default.
+const SCOPES: [(&str, &str, &str); 4] = [
+    ("ns", "query parameter: \"ns\"", "Namespaces"),
+    ("partition", "query parameter: \"partition\"", "Partitions"),
+    ("x-consul-namespace", "header: \"X-Consul-Namespace\"", "Namespaces"),
+    ("x-consul-partition", "header: \"X-Consul-Partition\"", "Partitions"),
+];
+
+/// The result of looking up a call.
+#[derive(Debug)]
+pub enum Found<'c> {
+    /// A handler, with the decoded id in the path.
+    Route(&'static Route, Cow<'c, str>),
+    /// An answer that needs no handler.
+    Answer(Reply),
+}
+
+/// Finds the most specific route for a call, or the answer that Consul gives instead.
+#[must_use]
+pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
+    let path = call.path.as_str();
+    let Some(decoded) = decode(path) else {
+        return Found::Answer(Reply::text(400, format!("invalid URL escape or encoding in {path:?}")));
+    };
+    if !facts.config.http_config.unprintable_paths && !printable(&decoded) {
+        return Found::Answer(Reply::empty(400));
+    }
+    if let Cow::Owned(clean) = clean(path) {
+        let query = if call.params == Params::default() { String::new() } else { format!("?{}", call.params.encode()) };
+        return Found::Answer(Reply::empty(301).with("location", clean + &query));
+    }
+    if is_blocked(&facts.config.http_config.block_endpoints, path) {
+        return Found::Answer(Reply::text(403, "Endpoint is blocked by agent configuration"));
+    }
+    if !may_write(facts, call) {
+        return Found::Answer(Reply::text(403, "Access is restricted"));
+    }
+    for (name, shown, what) in SCOPES {
+        if call.params.get(name).is_some_and(|value| !value.is_empty() && !value.eq_ignore_ascii_case("default")) {
+            return Found::Answer(Reply::text(
+                400,
+                format!("Invalid {shown} - {what} are a Consul Enterprise feature"),
+            ));
+        }
+    }
+    let Some((pattern, id)) = best(path) else { return Found::Answer(unknown(path)) };
+    let mut methods = ROUTES.iter().filter(|route| route.pattern == pattern);
+    match methods.clone().find(|route| route.method == call.method) {
+        Some(route) => Found::Route(route, decode(id).unwrap_or_default()),
+        None => {
+            let allow = methods.by_ref().fold(String::from("OPTIONS"), |all, route| all + "," + route.method.as_str());
+            let reply = match call.method {
+                Method::Options => Reply::empty(200),
+                other => Reply::text(405, format!("method {} not allowed", other.as_str())),
+            };
+            Found::Answer(reply.with("allow", allow))
+        }
+    }
+}
+
+/// What to do with a call: finds its route and asks the handler.
+#[must_use]
+pub fn plan(context: &Context<'_>, call: &Call) -> Plan {
+    match find(context.facts, call) {
+        Found::Answer(reply) => Plan::Answer(reply),
+        Found::Route(route, rest) => {
+            if call.body.len() > route.body.max(context.facts) {
+                return Plan::Answer(answer::too_large(call.body.len(), route.body, context.facts));
+            }
+            (route.handler)(context, call, &rest).unwrap_or_else(Plan::Answer)
+        }
+    }
+}
+
+/// Whether a path begins with one of these prefixes, however either is spelled.
+fn is_blocked(prefixes: &[String], path: &str) -> bool {
+    if prefixes.is_empty() {
+        return false;
+    }
+    // `/v1/kv` is served as `/v1/kv/`.
+    let path = best(path).map_or_else(|| path.to_owned(), |(pattern, id)| pattern.path(id));
+    let decoded = decode(&path).unwrap_or_default();
+    prefixes.iter().any(|prefix| {
+        path.starts_with(prefix)
+            || decoded.starts_with(prefix)
+            || decode(prefix).is_some_and(|prefix| decoded.starts_with(&*prefix))
+    })
+}
+
+/// Whether the client may change anything. A call from another agent was already checked there; a unix socket is
+/// protected by the permissions of its file.
+fn may_write(facts: &Facts, call: &Call) -> bool {
+    let reads = matches!(call.method, Method::Get | Method::Head | Method::Options);
+    let from =
+        call.source.filter(|_| !reads && call.agent.is_none() && !facts.config.http_config.write_from.is_empty());
+    from.is_none_or(|from| {
+        facts.config.http_config.write_from.iter().any(|network| network.contains(&from.to_canonical()))
+    })
+}
+
+/// The kind of body that a call may have, known before the body is read.
+#[must_use]
+pub fn body(method: Method, path: &str) -> Body {
+    best(path)
+        .and_then(|(pattern, _)| ROUTES.iter().find(|route| route.pattern == pattern && route.method == method))
+        .map_or(Body::None, |route| route.body)
+}
+
+/// The most specific pattern for a path, and the id in it.
+fn best(path: &str) -> Option<(Pattern, &str)> {
+    let of = ROUTES.iter().filter_map(|route| Some((route.pattern, route.pattern.id_in(path)?)));
+    of.max_by_key(|(pattern, _)| pattern.weight())
+}
+
+fn unknown(path: &str) -> Reply {
+    if path == "/" {
+        return Reply::text(
+            200,
+            "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.",
+        );
+    }
+    answer::not_found(path)
+}
+
+/// The path without redundant parts: repeated slashes, and segments `.` and `..` with those that they cancel. Go's
+/// servers redirect clients there. Such parts of a key are percent-encoded: `/v1/kv/a%2F%2Fb`, `/v1/kv/%2E`.
+fn clean(path: &str) -> Cow<'_, str> {
+    let says_all = |segment: &str| !matches!(segment, "" | "." | "..");
+    let Some((segments, last)) = path.strip_prefix('/').map(|rest| rest.rsplit_once('/').unwrap_or(("", rest))) else {
+        return Cow::Borrowed(path);
+    };
+    let is_clean = (segments.is_empty() || segments.split('/').all(says_all)) && (last.is_empty() || says_all(last));
+    if is_clean && !path.starts_with("//") {
+        return Cow::Borrowed(path);
+    }
+    let mut kept: Vec<&str> = Vec::new();
+    for segment in path.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => drop(kept.pop()),
+            segment => kept.push(segment),
+        }
+    }
+    // As in Go, only a slash at the very end stays.
+    let end = if path.ends_with('/') && !kept.is_empty() { "/" } else { "" };
+    Cow::Owned(format!("/{}{end}", kept.join("/")))
+}
+
+fn decode(path: &str) -> Option<Cow<'_, str>> {
+    let bytes = path.as_bytes();
+    let hex = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_hexdigit);
+    if bytes.iter().enumerate().any(|(at, byte)| *byte == b'%' && !(hex(at + 1) && hex(at + 2))) {
+        return None;
+    }
+    percent_encoding::percent_decode_str(path).decode_utf8().ok()
+}
+
+/// Go's `unicode.IsPrint`: letters, marks, numbers, punctuation, symbols, and the ASCII space.
+fn printable(path: &str) -> bool {
+    path.chars().all(|c| match c {
+        ' '..='~' => true,
+        c if c.is_ascii() => false,
+        // Rust's own table decides the rest. It escapes a mark only at the beginning of a text, so another character is
+        // put before it.
+        c => !String::from_iter(['x', c]).escape_debug().any(|shown| shown == '\\'),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_cleaned_as_go_cleans_them() {
+        for (path, expected) in [
+            ("//v1/kv/x", "/v1/kv/x"),
+            ("/v1//catalog//nodes", "/v1/catalog/nodes"),
+            ("/v1/kv/a/../b", "/v1/kv/b"),
+            ("/v1/kv/./b/", "/v1/kv/b/"),
+            ("/v1/kv//lead2", "/v1/kv/lead2"),
+            ("/v1/kv/a//", "/v1/kv/a/"),
+            ("/v1/kv/a/..", "/v1/kv"),
+            ("/../../etc", "/etc"),
+            ("//", "/"),
+            ("/..", "/"),
+        ] {
+            assert_eq!(clean(path), expected, "{path}");
+            assert!(matches!(clean(path), Cow::Owned(_)), "{path}");
+            assert!(matches!(clean(expected), Cow::Borrowed(_)), "{expected} is clean");
+        }
+        for path in ["/", "/v1/kv/", "/v1/kv/a%2F%2Fb", "/v1/kv/%2E%2E/b", "/v1/kv/.../..a/b..", "*", ""] {
+            assert!(matches!(clean(path), Cow::Borrowed(_)), "{path}");
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! `/v1/status/servers`: which server leads, and how the others are. An addition to Consul's API, for those who look at
+//! once: any server answers from what it knows when there is no leader.
+
+use super::answer::Freshness;
+use super::{Context, options, wire};
+use crate::call::{Call, Plan, Reply};
+use lictor_catalog::Authorizer as _;
+use lictor_catalog::model::ServerState;
+use lictor_core::view::Server;
+use lictor_gossip::MemberStatus;
+use schemars::JsonSchema;
+use serde::Serialize;
+use uuid::Uuid;
+
+/// How the servers are together.
+#[derive(JsonSchema, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Servers<'a> {
+    /// The name of the leader; empty if there is none, or it may not be seen.
+    leader: &'a str,
+    /// Since when there is no leader; empty while there is one.
+    leaderless_since: String,
+    /// When the server that answers last heard its leader. It moves on each second while all is well.
+    last_contact: String,
+    /// How many servers may fail before nothing can be written.
+    failure_tolerance: usize,
+    /// How many servers must come back before anything can be written.
+    missing: usize,
+    servers: Vec<Shown<'a>>,
+}
+
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "ServerStanding")]
+#[serde(rename_all = "PascalCase")]
+struct Shown<'a> {
+    #[serde(rename = "ID")]
+    id: Uuid,
+    node: &'a str,
+    voter: bool,
+    /// `leads`, `follows`, `trails` or `silent`.
+    #[schemars(with = "String")]
+    state: &'static str,
+    /// How many entries of the log it is behind, if it trails.
+    behind: u64,
+}
+
+/// How a server is: as its leader sees it, or else by what the leader said last, and by gossip.
+pub(super) fn state(context: &Context<'_>, server: &Server) -> ServerState {
+    let view = context.view;
+    if let Some(state) = server.state(view.applied, view.store.autopilot()) {
+        return state;
+    }
+    let known_leader = Freshness::of(view, context.now).known_leader;
+    let member = context.local.members.iter().find(|member| member.id == server.id);
+    let lives = server.id == context.facts.node_id
+        || member.is_some_and(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect));
+    match view.store.server_state(&server.name) {
+        _ if !lives => ServerState::Silent,
+        _ if server.leader && known_leader => ServerState::Leads,
+        Some((state, _)) if known_leader && !state.is_well() => state,
+        _ => ServerState::Follows,
+    }
+}
+
+/// How many voters may fail before there is no majority, and how many must come back before there is one.
+pub(super) fn spare<'a>(servers: impl Iterator<Item = (&'a Server, bool)> + Clone) -> (usize, usize) {
+    let voters = servers.filter(|(server, _)| server.voter);
+    let majority = voters.clone().count() / 2 + 1;
+    let well = voters.filter(|(_, well)| *well).count();
+    (well.saturating_sub(majority), majority.saturating_sub(well))
+}
+
+/// The servers by the leader, or by this server if there is none or any may answer.
+pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    let view = context.view;
+    let known_leader = Freshness::of(view, context.now).known_leader;
+    if !view.leading && known_leader && !call.params.has("stale") {
+        return Ok(Plan::Leader);
+    }
+    let all: Vec<(&'a Server, ServerState)> =
+        view.servers.iter().map(|server| (server, state(context, server))).collect();
+    let (failure_tolerance, lacking) = spare(all.iter().map(|(server, state)| (*server, state.is_well())));
+    let seen = all.iter().filter(|(server, _)| context.speaker.may.node_read(&server.name));
+    let leader = seen.clone().find(|(_, state)| *state == ServerState::Leads);
+    let age = u64::try_from(view.age(context.now).as_millis()).unwrap_or(u64::MAX);
+    let since_ms = context.unix_ms.saturating_sub(age);
+    let shown = |(server, state): &(&'a Server, ServerState)| {
+        let (state, behind) = wire::server_state(*state);
+        Shown { id: server.id, node: &server.name, voter: server.voter, state, behind }
+    };
+    let answer = Servers {
+        leader: leader.map_or("", |(server, _)| &server.name),
+        leaderless_since: if known_leader { String::new() } else { wire::rfc3339(since_ms) },
+        last_contact: wire::rfc3339(since_ms),
+        failure_tolerance,
+        // A server that lags may be unwell, and still be one of the majority.
+        missing: if known_leader { 0 } else { lacking },
+        servers: seen.map(shown).collect(),
+    };
+    Ok(Plan::Answer(wire::reply(context, call, &answer)))
+}

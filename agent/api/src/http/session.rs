@@ -1,0 +1,139 @@
+//! `/v1/session/...`: sessions, which hold locks for as long as their owner is alive.
+
+use super::openapi::body::SessionRequest;
+use super::{Context, answer, body, options, undecodable};
+use crate::call::{Call, Plan, Reply, WriteAnswer};
+use lictor_base::json::{BadField, Object};
+use lictor_base::time::{format_duration, parse_duration};
+use lictor_catalog::model::{Behavior, CheckId, SERF_HEALTH, ServiceCheck, Ttl};
+use lictor_catalog::{Command, Query, Session, SessionCommand};
+use serde_json::Value;
+use std::time::Duration;
+use uuid::Uuid;
+
+const LOCK_DELAY: Duration = Duration::from_secs(15);
+const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
+
+pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::read(context, call, Query::Sessions)
+}
+
+pub fn of_node(context: &Context<'_>, call: &Call, node: &str) -> Result<Plan, Reply> {
+    if node.is_empty() {
+        return Err(Reply::text(400, "Missing node name"));
+    }
+    options::read(context, call, Query::SessionsOfNode { node: node.to_owned() })
+}
+
+pub fn info(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    // No session has the nil id, so text that is not an id finds none.
+    options::read(context, call, Query::Session { id: id(present(text)?).unwrap_or_default() })
+}
+
+pub fn renew(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    let id = id(present(text)?).ok_or_else(|| answer::no_session(text))?;
+    Ok(Plan::Write(Command::Session(SessionCommand::Renew(id)), WriteAnswer::Session(id)))
+}
+
+/// Unknown sessions count as destroyed.
+pub fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    Ok(match id(present(text)?) {
+        Some(id) => Plan::Write(Command::Session(SessionCommand::Destroy(id)), WriteAnswer::Boolean),
+        None => Plan::Answer(answer::boolean(true, super::pretty(context.facts, call))),
+    })
+}
+
+/// The leader draws the id.
+pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    let value = if call.body.is_empty() { Value::Null } else { body::<SessionRequest>(call)? };
+    let object = Object::of(&value).map_err(undecodable)?;
+    let node = object.string("Node").map_err(undecodable)?;
+    let (node_checks, service_checks) = checks(&object).map_err(undecodable)?;
+    let session = Session {
+        name: object.string("Name").map_err(undecodable)?,
+        node: if node.is_empty() { context.asked(call).clone() } else { node.into() },
+        node_checks,
+        service_checks,
+        lock_delay: lock_delay(&object).map_err(undecodable)?,
+        behavior: behavior(&object.string("Behavior").map_err(undecodable)?)?,
+        ttl: ttl(context, object.string("TTL").map_err(undecodable)?)?,
+        ..Session::default()
+    };
+    Ok(Plan::Write(Command::Session(SessionCommand::Create(Box::new(session))), WriteAnswer::Id))
+}
+
+/// Why a text does not name a session.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoHolder {
+    #[error("missing session")]
+    Missing,
+    #[error("invalid session {0:?}")]
+    Invalid(String),
+}
+
+/// The session that acquires or releases a lock.
+pub(super) fn holder(text: &str) -> Result<Uuid, NoHolder> {
+    if text.is_empty() {
+        return Err(NoHolder::Missing);
+    }
+    id(text).ok_or_else(|| NoHolder::Invalid(text.to_owned()))
+}
+
+/// The id of a session or a prepared query, in the only form that Consul accepts.
+pub(super) fn id(text: &str) -> Option<Uuid> {
+    Uuid::try_parse(text).ok().filter(|_| text.len() == uuid::fmt::Hyphenated::LENGTH)
+}
+
+fn present(text: &str) -> Result<&str, Reply> {
+    if text.is_empty() { Err(Reply::text(400, "Missing session")) } else { Ok(text) }
+}
+
+/// The checks that a session depends on: the node's `serfHealth`, unless `NodeChecks` or an empty list of `Checks`
+/// replaces it; those in `ServiceChecks`; and the rest of `Checks`, the older field.
+fn checks(object: &Object<'_>) -> Result<(Vec<CheckId>, Vec<ServiceCheck>), BadField> {
+    let given = |name| object.get(name).map(|_| object.strings(name)).transpose();
+    let (of_node, older) = (given("NodeChecks")?, given("Checks")?);
+    let none = older.as_ref().is_some_and(Vec::is_empty);
+    let lives = || if none { Vec::new() } else { vec![SERF_HEALTH.to_owned()] };
+    let of_node: Vec<CheckId> = of_node.unwrap_or_else(lives).into_iter().map(CheckId::from).collect();
+    let of_service =
+        |check: Object<'_>| Ok(ServiceCheck { id: check.string("ID")?.into(), namespace: check.string("Namespace")? });
+    let mut of_services =
+        object.objects("ServiceChecks")?.into_iter().map(of_service).collect::<Result<Vec<_>, _>>()?;
+    let older = older.unwrap_or_default();
+    if older.iter().any(|id| !of_node.iter().any(|named| **named == **id)) {
+        of_services.extend(older.into_iter().map(|id| ServiceCheck::older(id.into())));
+    }
+    Ok((of_node, of_services))
+}
+
+/// A number below 1000 means seconds, a larger one nanoseconds.
+fn lock_delay(object: &Object<'_>) -> Result<Duration, BadField> {
+    let delay = object.duration("LockDelay")?.unwrap_or(LOCK_DELAY);
+    let number = object.get("LockDelay").is_some_and(Value::is_number);
+    Ok(if number && delay.as_nanos() < 1000 { delay * 1_000_000_000 } else { delay })
+}
+
+fn behavior(word: &str) -> Result<Behavior, Reply> {
+    let named = |behavior: &Behavior| behavior.as_str() == word || word.is_empty();
+    let found = [Behavior::Release, Behavior::Delete].into_iter().find(named);
+    found.ok_or_else(|| Reply::text(500, format!("Invalid Behavior setting '{word}'")))
+}
+
+/// Consul ends a session only after twice its TTL, and so does lictor unless configured otherwise.
+fn ttl(context: &Context<'_>, text: String) -> Result<Ttl, Reply> {
+    if text.is_empty() {
+        return Ok(Ttl::default());
+    }
+    let span = parse_duration(&text).map_err(|bad| Reply::text(500, format!("Session TTL '{text}' invalid: {bad}")))?;
+    let min = context.facts.config.http_config.session_ttl_min;
+    if !span.is_zero() && !(min..=TTL_MAX).contains(&span) {
+        let (min, max, span) = (format_duration(min), format_duration(TTL_MAX), span.as_nanos());
+        return Err(Reply::text(500, format!("Invalid Session TTL '{span}', must be between [{min}={max}]")));
+    }
+    let lives = if context.facts.config.http_config.session_ttl_exact { 1 } else { 2 };
+    Ok(Ttl { span: span * lives, text })
+}

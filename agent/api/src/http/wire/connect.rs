@@ -1,0 +1,190 @@
+//! Certificates, and the authority that signs them.
+
+use super::date::rfc3339;
+use crate::ca::authority::{Certificate, trust_domain};
+use crate::ca::pem;
+use lictor_base::time::format_duration;
+use lictor_catalog::Authority;
+use lictor_catalog::model::Signing;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// `agent/connect/ca/leaf`; the leader returns it without the private key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Leaf {
+    pub serial_number: String,
+    #[serde(rename = "CertPEM")]
+    pub cert_pem: String,
+    #[serde(rename = "PrivateKeyPEM")]
+    pub private_key_pem: String,
+    pub service: String,
+    #[serde(rename = "ServiceURI")]
+    pub service_uri: String,
+    pub valid_after: String,
+    pub valid_before: String,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
+
+impl Leaf {
+    /// `index` is that of the catalog when it was signed.
+    pub(in crate::http) fn of(certificate: &Certificate, index: u64) -> Self {
+        let Certificate { service, uri, serial, der, not_before, not_after } = certificate;
+        Self {
+            serial_number: hexadecimal(serial),
+            cert_pem: pem::certificate(der),
+            private_key_pem: String::new(),
+            service: service.clone(),
+            service_uri: uri.clone(),
+            valid_after: rfc3339(not_before * 1000),
+            valid_before: rfc3339(not_after * 1000),
+            create_index: index,
+            modify_index: index,
+        }
+    }
+
+    /// Adds the private key, for the client that asked this agent.
+    pub fn with_key(self, sec1: &[u8]) -> Self {
+        Self { private_key_pem: pem::key(sec1), ..self }
+    }
+}
+
+/// `connect/ca/roots`.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "Roots")]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::http) struct WireRoots {
+    #[serde(rename = "ActiveRootID")]
+    active_root_id: String,
+    trust_domain: String,
+    roots: Vec<WireRoot>,
+}
+
+impl WireRoots {
+    pub(super) fn of(authority: Option<&Authority>) -> Self {
+        let root = authority.map(WireRoot::from);
+        Self {
+            active_root_id: root.as_ref().map(|root| root.id.clone()).unwrap_or_default(),
+            trust_domain: authority.map(|authority| trust_domain(authority.trust_domain)).unwrap_or_default(),
+            roots: root.into_iter().collect(),
+        }
+    }
+}
+
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "Root")]
+#[serde(rename_all = "PascalCase")]
+struct WireRoot {
+    #[serde(rename = "ID")]
+    id: String,
+    name: &'static str,
+    serial_number: u64,
+    #[serde(rename = "SigningKeyID")]
+    signing_key_id: String,
+    external_trust_domain: Uuid,
+    not_before: String,
+    not_after: String,
+    #[serde(rename = "RootCert")]
+    root_cert: String,
+    intermediate_certs: Option<[(); 0]>,
+    active: bool,
+    private_key_type: &'static str,
+    private_key_bits: u16,
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl From<&Authority> for WireRoot {
+    fn from(authority: &Authority) -> Self {
+        let Authority {
+            trust_domain,
+            id,
+            key_id,
+            serial,
+            not_before,
+            not_after,
+            certificate,
+            key: _,
+            signing: _,
+            create_index,
+            modify_index: _,
+        } = authority;
+        Self {
+            id: hexadecimal(id),
+            name: "Consul CA Root Cert",
+            serial_number: *serial,
+            signing_key_id: hexadecimal(key_id),
+            external_trust_domain: *trust_domain,
+            not_before: rfc3339(not_before * 1000),
+            not_after: rfc3339(not_after * 1000),
+            root_cert: pem::certificate(certificate),
+            intermediate_certs: None,
+            active: true,
+            private_key_type: "ec",
+            private_key_bits: 256,
+            create_index: create_index.0,
+            modify_index: create_index.0,
+        }
+    }
+}
+
+/// `connect/ca/configuration`: the settings of certificates.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "CertificateConfiguration")]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::http) struct WireConfiguration {
+    provider: &'static str,
+    config: Lives,
+    state: Option<BTreeMap<String, String>>,
+    force_without_cross_signing: bool,
+    create_index: u64,
+    modify_index: u64,
+}
+
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "CertificateLives")]
+struct Lives {
+    #[serde(rename = "IntermediateCertTTL")]
+    intermediate: String,
+    #[serde(rename = "LeafCertTTL")]
+    leaf: String,
+    #[serde(rename = "RootCertTTL")]
+    root: String,
+}
+
+impl WireConfiguration {
+    pub(super) fn of(authority: Option<&Authority>) -> Self {
+        let Signing { leaf_life, intermediate_life, root_life, state } =
+            authority.map_or_else(Signing::default, |authority| authority.signing.clone());
+        Self {
+            provider: "consul",
+            config: Lives { intermediate: life(intermediate_life), leaf: life(leaf_life), root: life(root_life) },
+            state: Some(state).filter(|state| !state.is_empty()),
+            force_without_cross_signing: false,
+            create_index: authority.map_or(0, |authority| authority.create_index.0),
+            modify_index: authority.map_or(0, |authority| authority.modify_index.0),
+        }
+    }
+}
+
+/// Whole hours are written as in Consul's defaults: `72h`, not `72h0m0s`.
+fn life(span: Duration) -> String {
+    match (span.as_secs(), span.subsec_nanos()) {
+        (seconds, 0) if seconds.is_multiple_of(3600) => format!("{}h", seconds / 3600),
+        _ => format_duration(span),
+    }
+}
+
+/// Serial numbers and fingerprints of certificates as they are shown: `0a:1b`.
+fn hexadecimal(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len() * 3);
+    for (at, byte) in bytes.iter().enumerate() {
+        let _ = write!(text, "{}{byte:02x}", if at > 0 { ":" } else { "" });
+    }
+    text
+}

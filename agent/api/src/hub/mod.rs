@@ -1,0 +1,471 @@
+//! Blocking queries as values. This page is their whole contract.
+//!
+//! A waiting read is a [`Waiter`]: a subject, the index its client has seen, and a deadline. It is answered when the
+//! index of its query is above that index, or at the deadline with the current answer. Waiters are indexed by what they
+//! wait for ([`Watch`]), so a published batch looks only at the waiters of what it touched. Waiters with the same query
+//! and encoding form a *group*: each batch that touches it evaluates and encodes (and compresses) the answer once, and
+//! all members get the same bytes.
+//!
+//! No wake-up is lost: registration compares with the hub's own latest view *after* the waiter is filed, and a view
+//! reaches the hub before any request of its batch is answered. No answer is early either: a member keeps waiting while
+//! the index of its touched group is not above its own, or while the answer, after all options and filters, stays the
+//! same to the byte. A replaced store (snapshot installed) wakes every waiter.
+//!
+//! While the view is outdated, changes do not arrive here. The waiters for catalog queries are then woken every few
+//! seconds, so that they can move to another server (`forward/blocking.rs`).
+//!
+//! The agent's own data is waited for in the same way: the user events that it has received, and its own services.
+//! Only, their index does not rise: it is the id of the last event, or the content hash of the service. So any index
+//! other than the client's is answered, as is the removal of a service. So are the parts of the catalog that agents follow:
+//! their index is a fingerprint.
+//!
+//! The hub knows no socket, no clock and no thread. One thread owns it in production (`runtime/src/driver/hub.rs`); the simulator
+//! owns it directly.
+
+mod recent;
+#[cfg(test)]
+mod tests;
+
+pub use recent::Recent;
+
+use crate::acl::May;
+use crate::call::{Blocking, Encoding, Read, Subject};
+use crate::http::wire::{self, Encoded};
+use lictor_base::time::Instant;
+use lictor_catalog::acl::{Noting, Resource};
+use lictor_catalog::{Authorizer, Index, Query, Rows, Service, Store, Touched, Watch};
+use lictor_core::view::{LocalView, View};
+use lictor_gossip::UserEvent;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum number of waiting reads at one agent; more are refused.
+pub const WAITERS_MAX: usize = 100_000;
+/// Interval at which waiters are woken while the view is outdated.
+pub(crate) const RELEASE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Identifies a waiting read; its answer carries the same id.
+pub type WaitId = u64;
+
+/// A waiting read.
+#[derive(Clone, Debug)]
+pub struct Waiter {
+    pub id: WaitId,
+    pub subject: Subject,
+    pub encoding: Encoding,
+    pub may: May,
+    pub min_index: Index,
+    pub deadline: Instant,
+}
+
+impl Waiter {
+    /// `None` when the read does not block.
+    #[must_use]
+    pub fn of(read: &Read, id: WaitId, now: Instant) -> Option<Self> {
+        let Blocking { min_index, wait } = read.blocking?;
+        let (subject, encoding, may) = (read.subject.clone(), read.encoding.clone(), read.may.clone());
+        Some(Self { id, subject, encoding, may, min_index, deadline: now + wait })
+    }
+}
+
+/// The answer to a read: evaluated and encoded once, and shared by all clients that asked the same.
+#[derive(Clone, Debug)]
+pub struct Found {
+    pub index: Index,
+    pub encoded: Encoded,
+    /// The client may not see all of it.
+    pub filtered: bool,
+    /// The view that it was evaluated in.
+    pub view: Arc<View>,
+}
+
+/// The answer about a subject, before it is encoded.
+enum Shown<'a> {
+    Rows(&'a Query, Rows),
+    Events(Vec<&'a UserEvent>),
+    /// With its content hash.
+    Service(&'a str, Option<(&'a Service, u64)>),
+    Part(Box<Store>),
+}
+
+impl<'a> Shown<'a> {
+    /// Evaluates a subject.
+    fn look(
+        view: &View,
+        local: &'a LocalView,
+        subject: &'a Subject,
+        near: Option<&str>,
+        may: &dyn Authorizer,
+    ) -> (Index, Self) {
+        match subject {
+            Subject::Catalog(query) => {
+                let (index, mut rows) = query.run(&view.store, may);
+                if let Some(near) = near {
+                    rows.sort_by_nearness(&view.store, near);
+                }
+                (index, Self::Rows(query, rows))
+            }
+            Subject::Events { name } => {
+                let named = local.events.iter().filter(|event| name.is_empty() || event.announcement.name == *name);
+                let seen = named.filter(|event| may.shows(Resource::Event, &event.announcement.name));
+                let shown: Vec<&UserEvent> = seen.map(|event| &**event).collect();
+                (Index(shown.last().map_or(1, |last| last.index())), Self::Events(shown))
+            }
+            Subject::Service { id } => {
+                let service = local.services.get(id.as_str()).map(|service| (&**service, wire::content_hash(service)));
+                (Index(service.map_or(0, |(_, hash)| hash)), Self::Service(id, service))
+            }
+            Subject::Part { scope, since } => {
+                let part = view.store.part(scope).seen_by(may);
+                (Index(part.fingerprint().unwrap_or_default()), Self::Part(Box::new(part.changes(*since))))
+            }
+        }
+    }
+
+    fn encode(&self, encoding: &Encoding, datacenter: &str) -> Encoded {
+        match self {
+            Self::Rows(query, rows) => wire::encode(query, rows, encoding, datacenter),
+            Self::Events(events) => wire::events(events, encoding),
+            Self::Service(id, service) => wire::own_service(id, *service, encoding, datacenter),
+            Self::Part(rows) => Encoded::bytes(rows.chunks().flatten().collect()),
+        }
+    }
+}
+
+/// Whether an answer at `index` is new to a client that has seen the one at `seen`.
+const fn is_news(rises: bool, index: Index, seen: Index) -> bool {
+    if rises { index.0 > seen.0 } else { index.0 != seen.0 }
+}
+
+/// Evaluates and encodes a read at once.
+#[must_use]
+pub fn find(
+    view: &Arc<View>,
+    local: &LocalView,
+    (subject, encoding, may): (&Subject, &Encoding, &May),
+    datacenter: &str,
+) -> Found {
+    let noting = Noting::new(may);
+    let (index, shown) = Shown::look(view, local, subject, encoding.near.as_deref(), &noting);
+    Found { index, encoded: shown.encode(encoding, datacenter), filtered: noting.left_out(), view: Arc::clone(view) }
+}
+
+/// Whether anything that can be waited for differs between two views of the agent's own data.
+#[must_use]
+pub fn is_news_of_own(old: &LocalView, new: &LocalView) -> bool {
+    !Arc::ptr_eq(&old.events, &new.events) || !Arc::ptr_eq(&old.services, &new.services)
+}
+
+/// Why a read stops waiting without an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unheard {
+    Full(Full),
+    /// The agent stops.
+    Stopped,
+}
+
+/// Too many reads are waiting already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("too many reads are waiting at this agent already; try again later or wait at another agent")]
+pub struct Full;
+
+type Key = (Subject, Encoding, May);
+
+#[derive(Debug, Default)]
+struct Group {
+    /// What it waits for in the catalog.
+    watches: Vec<Watch>,
+    /// Sorted by the index that each member has seen: the first ones wake first.
+    members: BTreeSet<(Index, WaitId)>,
+    /// Index of the last known change of the answer; cleared when a batch touches a watch.
+    changed: Option<Index>,
+    /// Hash of the last answer, for queries whose index can rise without a visible change.
+    print: Option<u64>,
+}
+
+/// Counters of the hub's work; evaluations and encodes that are missing from `answers` were saved by sharing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    pub evaluations: u64,
+    pub encodes: u64,
+    pub answers: u64,
+}
+
+/// All waiting reads of one agent.
+#[derive(Debug)]
+pub struct Hub {
+    datacenter: String,
+    view: Arc<View>,
+    local: Arc<LocalView>,
+    groups: HashMap<Key, Group>,
+    by_watch: BTreeMap<Watch, BTreeSet<u64>>,
+    /// Groups that wait for the agent's own data.
+    by_own: BTreeSet<u64>,
+    /// Number of each group, by which `by_watch` refers to it; a number is never reused.
+    names: HashMap<Key, u64>,
+    keys: BTreeMap<u64, Key>,
+    waiters: HashMap<WaitId, (u64, Index, Instant)>,
+    deadlines: BTreeSet<(Instant, WaitId)>,
+    next_name: u64,
+    /// The earliest time at which an outdated view wakes the waiters again.
+    next_release: Instant,
+    /// Randomly keyed, so that clients cannot craft colliding answers.
+    hasher: RandomState,
+    /// The answers for the present view that clients may wait upon next.
+    recent: recent::Cache,
+    pub counters: Counters,
+}
+
+/// Whether the index of a query can rise while its answer stays the same.
+fn needs_print((subject, encoding, _): &Key, filtered: bool) -> bool {
+    filtered || encoding.filter.is_some() || !subject.shows_what_it_watches()
+}
+
+impl Hub {
+    #[must_use]
+    pub fn new(datacenter: String, view: Arc<View>) -> Self {
+        Self {
+            datacenter,
+            view,
+            local: Arc::default(),
+            groups: HashMap::new(),
+            by_watch: BTreeMap::new(),
+            by_own: BTreeSet::new(),
+            names: HashMap::new(),
+            keys: BTreeMap::new(),
+            waiters: HashMap::new(),
+            deadlines: BTreeSet::new(),
+            next_name: 0,
+            next_release: Instant::default(),
+            hasher: RandomState::new(),
+            recent: recent::Cache::default(),
+            counters: Counters::default(),
+        }
+    }
+
+    /// Files a waiting read, or answers it at once when the hub's view is already past its index.
+    ///
+    /// # Errors
+    /// [`Full`]; nothing was filed.
+    pub fn wait(&mut self, waiter: Waiter, answers: &mut Vec<(WaitId, Found)>) -> Result<(), Full> {
+        // Agents that follow parts of the catalog must leave room for clients.
+        let max = if matches!(waiter.subject, Subject::Part { .. }) { WAITERS_MAX / 2 } else { WAITERS_MAX };
+        if self.waiters.len() >= max {
+            return Err(Full);
+        }
+        let key = (waiter.subject, waiter.encoding, waiter.may);
+        let name = match self.names.get(&key) {
+            Some(&name) => name,
+            None => match self.recent.get(&self.view, &key) {
+                Some(found) if found.index > waiter.min_index => {
+                    self.counters.answers += 1;
+                    answers.push((waiter.id, found));
+                    return Ok(());
+                }
+                found => self.open(&key, found.as_ref()),
+            },
+        };
+        let rises = key.0.index_rises();
+        let group = self.groups.entry(key).or_default();
+        group.members.insert((waiter.min_index, waiter.id));
+        let sleeps = group.changed.is_some_and(|changed| !is_news(rises, changed, waiter.min_index));
+        self.waiters.insert(waiter.id, (name, waiter.min_index, waiter.deadline));
+        self.deadlines.insert((waiter.deadline, waiter.id));
+        if !sleeps {
+            self.wake(name, answers);
+        }
+        Ok(())
+    }
+
+    /// The client went away.
+    pub fn cancel(&mut self, id: WaitId) {
+        self.remove(id);
+    }
+
+    /// Takes a newer view and what differs. Answers whose index rose are appended.
+    pub fn published(&mut self, view: Arc<View>, touched: &Touched, answers: &mut Vec<(WaitId, Found)>) {
+        self.view = view;
+        let woken: BTreeSet<u64> = if touched.all {
+            // A restored store may have a lower index, so that every waiter gets its content now.
+            self.release(|subject| matches!(subject, Subject::Catalog(_) | Subject::Part { .. }), answers);
+            BTreeSet::new()
+        } else {
+            touched.watches.iter().flat_map(|watch| self.watchers(watch)).collect()
+        };
+        for name in woken {
+            self.wake(name, answers);
+        }
+    }
+
+    /// Takes a newer view of the agent's own data.
+    pub fn told(&mut self, local: Arc<LocalView>, answers: &mut Vec<(WaitId, Found)>) {
+        self.local = local;
+        for name in self.by_own.clone() {
+            self.wake(name, answers);
+        }
+    }
+
+    /// Answers every waiter whose deadline has come, with the current state.
+    pub fn timer(&mut self, now: Instant, answers: &mut Vec<(WaitId, Found)>) {
+        let due: Vec<WaitId> = self.deadlines.range(..=(now, WaitId::MAX)).map(|&(_, id)| id).collect();
+        self.answer_all(due, answers);
+        // This needs no deadline: a server publishes a view ten times a second.
+        if now >= self.next_release && self.view.is_outdated(now) {
+            self.next_release = now + RELEASE_INTERVAL;
+            self.release(|subject| matches!(subject, Subject::Catalog(_)), answers);
+        }
+    }
+
+    /// Answers all waiters for these subjects, whatever their index.
+    fn release(&mut self, selects: fn(&Subject) -> bool, answers: &mut Vec<(WaitId, Found)>) {
+        let groups = self.groups.iter().filter(|((subject, ..), _)| selects(subject));
+        let mut ids: Vec<WaitId> = groups.flat_map(|(_, group)| group.members.iter().map(|(_, id)| *id)).collect();
+        // In order of arrival: the order of the map differs between runs.
+        ids.sort_unstable();
+        self.answer_all(ids, answers);
+    }
+
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|&(deadline, _)| deadline)
+    }
+
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.waiters.len()
+    }
+
+    /// Opens a group. `found`: the present answer, if it is known.
+    fn open(&mut self, key: &Key, found: Option<&Found>) -> u64 {
+        let name = self.next_name;
+        self.next_name += 1;
+        self.names.insert(key.clone(), name);
+        self.keys.insert(name, key.clone());
+        let watches = match &key.0 {
+            Subject::Catalog(query) => query.watches(),
+            // What a prepared query looks up is known only now; if that changes, so does the answer.
+            Subject::Part { scope, .. } => scope.watches(&self.view.store).unwrap_or_default(),
+            Subject::Events { .. } | Subject::Service { .. } => {
+                self.by_own.insert(name);
+                Vec::new()
+            }
+        };
+        for watch in &watches {
+            self.by_watch.entry(watch.clone()).or_default().insert(name);
+        }
+        let changed = found.map(|found| found.index);
+        let print = found.and_then(|found| self.print(key, found.filtered, &found.encoded));
+        self.groups.insert(key.clone(), Group { watches, changed, print, ..Group::default() });
+        name
+    }
+
+    /// The groups that a change may concern. A changed key concerns the waiters for it and for every prefix of it, a
+    /// changed node those for it and for all nodes.
+    fn watchers(&self, watch: &Watch) -> Vec<u64> {
+        let mut found: Vec<u64> = self.by_watch.get(watch).into_iter().flatten().copied().collect();
+        if let Watch::Node(_) = watch {
+            found.extend(self.by_watch.get(&Watch::AnyNode).into_iter().flatten());
+        }
+        if let Watch::Key(key) = watch {
+            let prefixes = (0..=key.len()).filter(|&end| key.is_char_boundary(end)).map(|end| &key[..end]);
+            for prefix in prefixes {
+                found.extend(self.by_watch.get(&Watch::Prefix(prefix.into())).into_iter().flatten());
+            }
+        }
+        found
+    }
+
+    /// What tells two answers apart whose index alone does not.
+    fn print(&self, key: &Key, filtered: bool, encoded: &Encoded) -> Option<u64> {
+        needs_print(key, filtered).then(|| self.hasher.hash_one(encoded))
+    }
+
+    /// Evaluates a group once, and answers the members that have not seen the current answer.
+    fn wake(&mut self, name: u64, answers: &mut Vec<(WaitId, Found)>) {
+        let Some(key) = self.keys.get(&name).cloned() else { return };
+        let noting = Noting::new(&key.2);
+        let (index, shown) = Shown::look(&self.view, &self.local, &key.0, key.1.near.as_deref(), &noting);
+        let filtered = noting.left_out();
+        self.counters.evaluations += 1;
+        let Some(group) = self.groups.get_mut(&key) else { return };
+        let mut encode = || {
+            self.counters.encodes += 1;
+            shown.encode(&key.1, &self.datacenter)
+        };
+        let mut encoded = None;
+        let mut print = None;
+        if needs_print(&key, filtered) {
+            let encoded = encoded.insert(encode());
+            print = Some(self.hasher.hash_one(&*encoded));
+        }
+        if group.changed.is_none() || print.is_none() || group.print != print {
+            group.changed = Some(index);
+        }
+        group.print = print;
+        let seen = group.changed.unwrap_or(index);
+        let mut passed: Vec<WaitId> = group.members.range(..(seen, 0)).map(|&(_, id)| id).collect();
+        if !key.0.index_rises() {
+            passed.extend(group.members.range((seen, WaitId::MAX)..).map(|&(_, id)| id));
+        }
+        if passed.is_empty() {
+            return;
+        }
+        let encoded = encoded.unwrap_or_else(encode);
+        let found = Found { index, encoded, filtered, view: Arc::clone(&self.view) };
+        if recent::lasts(&key.0) {
+            // Most clients wait again at once.
+            self.recent.get(&self.view, &key);
+            self.recent.put(key, &found);
+        }
+        for id in passed {
+            self.remove(id);
+            self.counters.answers += 1;
+            answers.push((id, found.clone()));
+        }
+    }
+
+    /// Answers these waiters whatever their index, encoding once per group.
+    fn answer_all(&mut self, ids: Vec<WaitId>, answers: &mut Vec<(WaitId, Found)>) {
+        let mut ready: BTreeMap<u64, Found> = BTreeMap::new();
+        for id in ids {
+            let Some(&(name, ..)) = self.waiters.get(&id) else { continue };
+            let Some((subject, encoding, may)) = self.keys.get(&name) else { continue };
+            let found = ready.entry(name).or_insert_with(|| {
+                self.counters.evaluations += 1;
+                self.counters.encodes += 1;
+                find(&self.view, &self.local, (subject, encoding, may), &self.datacenter)
+            });
+            answers.push((id, found.clone()));
+            self.remove(id);
+            self.counters.answers += 1;
+        }
+    }
+
+    fn remove(&mut self, id: WaitId) {
+        let Some((name, min_index, deadline)) = self.waiters.remove(&id) else { return };
+        self.deadlines.remove(&(deadline, id));
+        let Some(key) = self.keys.get(&name) else { return };
+        let Some(group) = self.groups.get_mut(key) else { return };
+        group.members.remove(&(min_index, id));
+        if group.members.is_empty() {
+            self.close(name);
+        }
+    }
+
+    fn close(&mut self, name: u64) {
+        let Some(key) = self.keys.remove(&name) else { return };
+        self.names.remove(&key);
+        self.by_own.remove(&name);
+        let Some(group) = self.groups.remove(&key) else { return };
+        for watch in &group.watches {
+            if let Some(names) = self.by_watch.get_mut(watch) {
+                names.remove(&name);
+                if names.is_empty() {
+                    self.by_watch.remove(watch);
+                }
+            }
+        }
+    }
+}

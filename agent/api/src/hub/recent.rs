@@ -1,0 +1,158 @@
+//! Cached answers to reads of the newest state. Equal queries on an equal store have equal answers, so each is
+//! evaluated and encoded once per state.
+
+use super::{Found, Key, find};
+use crate::call::{Read, Subject};
+use lictor_catalog::{Index, Query};
+use lictor_core::view::{LocalView, View};
+use std::collections::HashMap;
+use std::hash::{Hash as _, Hasher};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Maximum total size of the cached answers in bytes.
+const BYTES_MAX: usize = 8 << 20;
+/// Maximum total size of their queries and filters in bytes.
+const KEY_BYTES_MAX: usize = 8 << 20;
+/// Maximum number of cached answers: their queries take memory even when the answers are empty.
+const ANSWERS_MAX: usize = 4096;
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub struct Recent(Mutex<Cache>);
+
+/// The answers for one state.
+#[derive(Debug, Default)]
+pub(super) struct Cache {
+    applied: Index,
+    epoch: u64,
+    found: HashMap<Key, Found>,
+    bytes: usize,
+    key_bytes: usize,
+}
+
+impl Recent {
+    /// Evaluates and encodes a read, unless its answer is cached for this state; `true`: it was.
+    pub fn find(&self, view: &Arc<View>, local: &LocalView, read: &Read, datacenter: &str) -> (Found, bool) {
+        let found = || find(view, local, (&read.subject, &read.encoding, &read.may), datacenter);
+        if !lasts(&read.subject) {
+            return (found(), false);
+        }
+        let key = (read.subject.clone(), read.encoding.clone(), read.may.clone());
+        if let Some(cached) = self.lock().get(view, &key) {
+            return (cached, true);
+        }
+        let found = found();
+        self.lock().put(key, &found);
+        (found, false)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Cache> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether the answer about a subject stays the same as long as the catalog does.
+pub(super) const fn lasts(subject: &Subject) -> bool {
+    match subject {
+        // Shuffled anew for each request.
+        Subject::Catalog(Query::Execute(_)) => false,
+        Subject::Catalog(_) => true,
+        Subject::Events { .. } | Subject::Service { .. } | Subject::Part { .. } => false,
+    }
+}
+
+impl Cache {
+    pub(super) fn get(&mut self, view: &Arc<View>, key: &Key) -> Option<Found> {
+        // Answers for an earlier state are useless.
+        if (self.applied, self.epoch) != (view.applied, view.epoch) {
+            *self = Self { applied: view.applied, epoch: view.epoch, ..Self::default() };
+        }
+        self.found.get(key).map(|found| Found { view: Arc::clone(view), ..found.clone() })
+    }
+
+    /// Caches an answer, if it belongs to the current state and there is room.
+    pub(super) fn put(&mut self, key: Key, found: &Found) {
+        let bytes = self.bytes + found.encoded.body.len();
+        let current = (self.applied, self.epoch) == (found.view.applied, found.view.epoch);
+        let key_bytes = self.key_bytes + key_size(&key);
+        let fits = bytes <= BYTES_MAX && key_bytes <= KEY_BYTES_MAX && self.found.len() < ANSWERS_MAX;
+        if current && fits && !self.found.contains_key(&key) {
+            (self.bytes, self.key_bytes) = (bytes, key_bytes);
+            self.found.insert(key, found.clone());
+        }
+    }
+}
+
+/// Estimated memory of a key in bytes. Hashing visits every field of every kind of query.
+fn key_size(key: &Key) -> usize {
+    struct Counter(usize);
+
+    impl Hasher for Counter {
+        fn write(&mut self, bytes: &[u8]) {
+            self.0 += size_of::<String>() + bytes.len();
+        }
+
+        fn finish(&self) -> u64 {
+            self.0 as u64
+        }
+    }
+
+    let mut counter = Counter(key.1.filter.as_ref().map_or(0, |filter| filter.size()));
+    key.hash(&mut counter);
+    counter.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acl::May;
+    use crate::call::Encoding;
+
+    fn key(number: usize) -> Key {
+        (Subject::Catalog(Query::KvGet { key: number.to_string() }), Encoding::default(), May::default())
+    }
+
+    fn answer(view: &Arc<View>, key: &Key) -> Found {
+        find(view, &LocalView::default(), (&key.0, &key.1, &key.2), "dc1")
+    }
+
+    fn view(applied: u64, epoch: u64) -> Arc<View> {
+        Arc::new(View { applied: Index(applied), epoch, ..View::default() })
+    }
+
+    #[test]
+    fn large_queries_count_even_if_their_answers_are_empty() {
+        let (mut cache, view) = (Cache::default(), view(0, 0));
+        for number in 0..10 {
+            let query = Query::KvGet { key: number.to_string().repeat(KEY_BYTES_MAX / 4) };
+            let key = (Subject::Catalog(query), Encoding::default(), May::default());
+            cache.put(key.clone(), &answer(&view, &key));
+        }
+        assert_eq!(cache.found.len(), 3);
+    }
+
+    #[test]
+    fn recent_answers_are_bounded_and_die_with_their_state() {
+        let mut cache = Cache::default();
+        let old = view(5, 1);
+        for number in 0..ANSWERS_MAX + 10 {
+            let key = key(number);
+            assert!(cache.get(&old, &key).is_none());
+            cache.put(key.clone(), &answer(&old, &key));
+        }
+        assert_eq!(cache.found.len(), ANSWERS_MAX, "even empty answers");
+        assert!(cache.get(&old, &key(1)).is_some());
+        let new = view(6, 1);
+        assert!(cache.get(&new, &key(1)).is_none());
+        cache.put(key(1), &answer(&old, &key(1)));
+        assert!(cache.found.is_empty(), "an answer to an older state came too late");
+        let mut large = answer(&new, &key(1));
+        large.encoded.body = vec![0; BYTES_MAX].into();
+        cache.put(key(1), &large);
+        cache.put(key(1), &large);
+        cache.put(key(2), &large);
+        assert_eq!((cache.found.len(), cache.bytes), (1, BYTES_MAX));
+        assert!(cache.get(&view(6, 2), &key(1)).is_none());
+        assert_eq!((cache.found.len(), cache.bytes), (0, 0));
+    }
+}

@@ -1,0 +1,435 @@
+//! The messages between agents and servers on the server port (8300), without the transport.
+//!
+//! The transport is HTTP/2 (`runtime/rpc`). A connection begins with [`Hello`]; a caller from another datacenter or
+//! cluster is refused with the reason, and nothing else that it sends is read. Then, by path:
+//!
+//! | path | body | answer |
+//! |---|---|---|
+//! | `/hello` | [`Hello`] | 200 with [`Paths`], or 403 with the reason as text |
+//! | `/call` | [`Forwarded`] | [`Answered`] |
+//! | `/submit` | [`Submission`] | [`Submitted`] |
+//! | `/submit/2` | [`Submission`] and its token | [`Submitted`] |
+//! | `/identify` | the secret of a token | [`Told`] |
+//! | `/part` | a `Scope` | the chunks of a partial store, without what feature level 2 added |
+//! | `/part/2` | a `Scope` | the chunks of a partial store |
+//! | `/part/changed` | a `Scope` and the `Store::fingerprint` of what the caller knows | as `/part/2`, or nothing if it is that |
+//! | `/part/3` | [`AskedPart`] | as `/part/changed`, as far as its token may see it |
+//! | `/part/current` | [`AskedPart`] | the same, once the server holds all that was committed before |
+//! | `/follow` | a framed secret of a token, then an endless stream of framed [`AskedToFollow`] | an endless stream of framed [`News`] |
+//! | `/view` | a `ViewRequest` | an `Update` and its rows |
+//! | `/subscribe` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows |
+//! | `/identify/2` | the secret of a token | [`Told`], and the age of the server's state |
+//! | `/registration` | nothing | the `Registration` of the caller's node |
+//! | `/save` | [`AskedToSave`] | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
+//! | `/save/2` | [`AskedToSave`] and the secret of a token | as `/save` |
+//! | `/letters` | a framed [`Signature`], then an endless stream of framed Raft messages | at the end |
+//! | `/state` | a framed [`Signature`] and Raft message, then the chunks of a store | 200 when it was handled |
+//! | `/bootstrap` | one bootstrap message | 200 |
+//! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
+//! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
+//!
+//! `forward::port` decides which caller may use which path.
+//!
+//! A message never changes: a new format gets a new path. An agent uses it if the answer to `/hello` lists it, and the
+//! old one otherwise, so that servers can be upgraded in any order. Agents that know no tokens count as clients without one.
+//!
+//! This module opens no socket, and no term or ballot passes through it in the clear.
+
+mod bounded;
+pub mod views;
+
+pub use bounded::decode_request;
+
+use crate::acl::{Identified, Stranger};
+use crate::call::{Call, Consistency, Reply};
+use bytes::Bytes;
+use lictor_catalog::model::NodeName;
+use lictor_catalog::store::Scope;
+use lictor_catalog::{Command, Index, Outcome, Restore, Store};
+use lictor_consensus::{COMMAND_BYTES_MAX, EngineId};
+use lictor_core::unserved::Unserved;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// The version of all formats in this module. The previous release must be able to work with this one.
+pub const VERSION: u16 = 1;
+/// The paths that this release serves, except those of versioned views. [`Paths::of_this_release`] has all.
+pub const PATHS: [&str; 18] = [
+    "/hello",
+    "/call",
+    "/submit",
+    "/part",
+    "/save",
+    "/letters",
+    "/state",
+    "/bootstrap",
+    "/part/2",
+    "/part/changed",
+    "/part/3",
+    "/submit/2",
+    "/identify",
+    "/save/2",
+    "/certificate",
+    "/settings",
+    "/part/current",
+    "/follow",
+];
+/// How many of them the first release served; its answer to `/hello` is empty.
+const FIRST_PATHS: usize = 8;
+/// Maximum size of a framed Raft message: a command, and room for the rest.
+pub const ENVELOPE_MAX: usize = COMMAND_BYTES_MAX + (1 << 20);
+/// Maximum size of one forwarded call or answer in bytes.
+pub const CALL_MAX: usize = 256 << 20;
+/// The optional header of `/settings` by which a machine is recognized when it retries: a random id.
+pub const MACHINE: &str = "x-lictor-machine";
+/// Maximum number of times that a call may be forwarded inside a datacenter.
+pub const HOPS_MAX: u8 = 2;
+
+/// The agent that opens a connection, and its cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hello {
+    pub version: u16,
+    pub datacenter: String,
+    /// Absent for client agents, and for servers that are not part of a cluster yet.
+    pub cluster: Option<Uuid>,
+    pub node: Uuid,
+    pub name: String,
+}
+
+/// Why a connection was refused; the text is the body of the answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("this server speaks RPC version {VERSION}, {name} speaks {theirs}: upgrade the older of the two")]
+    Version { name: String, theirs: u16 },
+    #[error(
+        "this server is of datacenter {ours:?}, {name} is of {theirs:?}: point {name} at servers of its own datacenter"
+    )]
+    Datacenter { name: String, ours: String, theirs: String },
+    #[error(
+        "this server is of cluster {ours}, {name} is of cluster {theirs}: they were bootstrapped apart; \
+         empty {name}'s data directory to let it join this one, or correct its retry_join"
+    )]
+    Cluster { name: String, ours: Uuid, theirs: Uuid },
+}
+
+impl Hello {
+    /// Whether a caller with this greeting may use the connection.
+    ///
+    /// # Errors
+    /// [`Refusal`], naming the caller and the remedy.
+    pub fn admit(&self, theirs: &Self) -> Result<(), Refusal> {
+        let name = format!("{:?}", theirs.name);
+        if theirs.version != self.version {
+            return Err(Refusal::Version { name, theirs: theirs.version });
+        }
+        if theirs.datacenter != self.datacenter {
+            let (ours, theirs) = (self.datacenter.clone(), theirs.datacenter.clone());
+            return Err(Refusal::Datacenter { name, ours, theirs });
+        }
+        match (self.cluster, theirs.cluster) {
+            (Some(ours), Some(theirs)) if ours != theirs => Err(Refusal::Cluster { name, ours, theirs }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The paths that a server serves: its answer to [`Hello`], one per line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Paths(String);
+
+impl Paths {
+    /// The paths of this release.
+    #[must_use]
+    pub fn of_this_release() -> Self {
+        Self([&PATHS[..], &views::PATHS].concat().join("\n"))
+    }
+
+    /// Parses an answer to `/hello`.
+    #[must_use]
+    pub fn read(answer: &[u8]) -> Self {
+        if answer.is_empty() {
+            return Self(PATHS[..FIRST_PATHS].join("\n"));
+        }
+        Self(String::from_utf8_lossy(answer).into_owned())
+    }
+
+    #[must_use]
+    pub fn serve(&self, path: &str) -> bool {
+        self.0.lines().any(|served| served == path)
+    }
+}
+
+impl From<Paths> for Bytes {
+    fn from(paths: Paths) -> Self {
+        paths.0.into()
+    }
+}
+
+/// First frame of every stream of Raft messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Signature {
+    pub from: EngineId,
+    pub to: EngineId,
+}
+
+/// A forwarded call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forwarded {
+    pub call: Call,
+    /// How often the call was forwarded, including this time.
+    pub hops: u8,
+    /// Time left until the caller's deadline.
+    pub budget_ms: u64,
+}
+
+impl Forwarded {
+    /// The call as `agent` forwards it. The first agent to do so is stored as the one that the client asked.
+    #[must_use]
+    pub fn of(call: &Call, agent: &NodeName, hops: u8, budget_ms: u64) -> Self {
+        let mut call = call.clone();
+        call.agent.get_or_insert_with(|| agent.clone());
+        Self { call, hops, budget_ms }
+    }
+}
+
+/// The result of a forwarded call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Answered {
+    Reply(Reply),
+    /// It surely had no effect; the origin may retry, here or at another server.
+    Unserved(Unserved),
+}
+
+/// A write of anti-entropy for the leader: what an agent owns, as a command instead of JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Submission {
+    pub command: Command,
+    pub hops: u8,
+    pub budget_ms: u64,
+    /// The secret with which it is submitted. It follows the rest in a message of its own format.
+    #[serde(skip)]
+    pub token: String,
+}
+
+/// What a server says of a token.
+pub type Told = Result<Identified, Stranger>;
+
+/// The result of a [`Submission`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Submitted {
+    Applied(Outcome),
+    Unserved(Unserved),
+    /// It was proposed, but its outcome is unknown.
+    Unknown,
+}
+
+/// Requests a backup of the catalog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskedToSave {
+    pub consistency: Consistency,
+    pub hops: u8,
+    pub budget_ms: u64,
+}
+
+/// The state of the catalog in a backup; the archive follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Saved {
+    pub index: Index,
+    pub known_leader: bool,
+    pub last_contact_ms: u64,
+}
+
+/// Why another agent gave no answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Failed {
+    /// The request surely did not arrive.
+    NotSent,
+    /// The server refuses this agent or this request; the reason is the server's own.
+    Refused(String),
+    /// The request may have arrived.
+    Lost,
+}
+
+/// Which part of the catalog an agent needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskedPart {
+    pub scope: Scope,
+    /// The fingerprint of the part that it has.
+    pub known: Option<u64>,
+    /// The secret of the token that it is for.
+    pub token: String,
+    /// Whether it must hold all that was committed before. The path says so.
+    #[serde(skip)]
+    pub current: bool,
+}
+
+impl AskedPart {
+    /// As agents ask that know no tokens.
+    #[must_use]
+    pub const fn without_token(scope: Scope, known: Option<u64>) -> Self {
+        Self { scope, known, token: String::new(), current: false }
+    }
+}
+
+/// A part of the catalog that an agent wants to be kept up to date.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskedToFollow {
+    pub scope: Scope,
+    /// The fingerprint of what the agent has, and its last change.
+    pub known: Option<(u64, Index)>,
+}
+
+/// What an agent is told that follows parts of the catalog.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum News {
+    /// Nothing was missed up to so many ms ago. It is the first message, and comes each [`BEAT`].
+    Heard { ms: u64 },
+    /// A part has changed. The chunks of a store follow, with `whole` of it or what is new; with these rows, it has this
+    /// fingerprint.
+    Changed { scope: Scope, whole: bool, fingerprint: u64 },
+    /// What changes in this part is not told: there are too many, or a prepared query speaks with a token that is gone.
+    Refused { scope: Scope },
+    /// The token does not exist.
+    Unknown,
+}
+
+/// How often an agent hears from the server that it follows.
+pub const BEAT: Duration = Duration::from_secs(2);
+
+/// News, and the rows that belong to it.
+#[must_use]
+pub fn write_news(news: &News, rows: &[u8]) -> Bytes {
+    encode_with_rows(news, rows)
+}
+
+/// The reverse of [`write_news`].
+///
+/// # Errors
+/// [`Malformed`].
+pub fn read_news(bytes: &[u8]) -> Result<(News, Store), Malformed> {
+    decode_with_rows(bytes)
+}
+
+/// A message, followed by the chunks of a store.
+pub(crate) fn encode_with_rows(message: &impl Serialize, rows: &[u8]) -> Bytes {
+    [&encode(message), rows].concat().into()
+}
+
+/// The reverse of [`encode_with_rows`].
+pub fn decode_with_rows<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Store), Malformed> {
+    let (message, rows) = postcard::take_from_bytes(bytes).or(Err(Malformed))?;
+    if rows.is_empty() {
+        return Ok((message, Store::default()));
+    }
+    Ok((message, Restore::whole(rows).or(Err(Malformed))?))
+}
+
+/// A part of the catalog as it is sent: nothing if the caller knows it by this fingerprint.
+#[must_use]
+pub fn write_part(part: &Store, known: Option<u64>) -> Bytes {
+    if known.is_some() && part.fingerprint() == known {
+        return Bytes::new();
+    }
+    part.chunks().flatten().collect()
+}
+
+/// The reverse of [`write_part`]: `None` if the part is the known one.
+///
+/// # Errors
+/// [`Failed::Lost`] if it does not decode.
+pub fn read_part(bytes: &[u8], known: Option<u64>) -> Result<Option<Store>, Failed> {
+    if bytes.is_empty() && known.is_some() {
+        return Ok(None);
+    }
+    Restore::whole(bytes).map(Some).or(Err(Failed::Lost))
+}
+
+/// A client agent without a certificate asks for one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskedCertificate {
+    pub datacenter: String,
+    pub node: NodeName,
+    /// Its public key: a point on P-256, uncompressed.
+    pub key: Vec<u8>,
+    /// What it is valid for beside the agent's own machine.
+    pub names: Vec<String>,
+    pub addresses: Vec<IpAddr>,
+    /// The secret of the agent's token.
+    pub token: String,
+}
+
+/// A client agent that knows only servers asks for its settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskedSettings {
+    pub datacenter: String,
+    pub node: NodeName,
+    /// The JWT that proves that it is this node.
+    pub token: String,
+    /// Whether a server that does not lead has passed it on.
+    pub passed: bool,
+}
+
+/// A message that does not decode: damaged, or written by another release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("an RPC message does not decode: it is damaged, or from a release that this one cannot work beside")]
+pub struct Malformed;
+
+#[must_use]
+pub fn encode(message: &impl Serialize) -> Bytes {
+    postcard::to_allocvec(message).expect("a message is a plain value and memory is the only sink").into()
+}
+
+/// # Errors
+/// [`Malformed`]; trailing bytes count as damage.
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
+    match postcard::take_from_bytes(bytes) {
+        Ok((message, [])) => Ok(message),
+        Ok(_) | Err(_) => Err(Malformed),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hello(datacenter: &str, cluster: Option<u128>) -> Hello {
+        Hello {
+            version: VERSION,
+            datacenter: datacenter.to_owned(),
+            cluster: cluster.map(Uuid::from_u128),
+            node: Uuid::nil(),
+            name: "n2".to_owned(),
+        }
+    }
+
+    #[test]
+    fn strangers_are_refused_by_name() {
+        let ours = hello("dc1", Some(1));
+        assert_eq!(ours.admit(&hello("dc1", Some(1))), Ok(()));
+        assert_eq!(ours.admit(&hello("dc1", None)), Ok(()));
+        let text = |theirs| ours.admit(&theirs).expect_err("a stranger").to_string();
+        assert!(text(hello("dc2", Some(1))).contains("\"n2\" is of \"dc2\""));
+        assert!(text(hello("dc1", Some(2))).contains("empty \"n2\"'s data directory"));
+        assert!(text(Hello { version: 9, ..hello("dc1", None) }).contains("speaks 9"));
+    }
+
+    #[test]
+    fn a_server_says_what_it_serves_and_the_first_release_said_nothing() {
+        let now = Paths::read(&Bytes::from(Paths::of_this_release()));
+        assert!(PATHS.iter().all(|path| now.serve(path)));
+        let first = Paths::read(b"");
+        assert!(first.serve("/call") && !first.serve("/ca") && !first.serve("/of-a-later-release"));
+        assert!(Paths::read(b"/call\n/of-a-later-release").serve("/of-a-later-release"));
+    }
+
+    #[test]
+    fn trailing_bytes_are_damage() {
+        let mut bytes = encode(&Unserved::Busy).to_vec();
+        assert_eq!(decode::<Unserved>(&bytes), Ok(Unserved::Busy));
+        bytes.push(0);
+        assert_eq!(decode::<Unserved>(&bytes), Err(Malformed));
+    }
+}

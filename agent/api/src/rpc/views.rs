@@ -1,0 +1,100 @@
+//! Messages that carry the version and age of a server's state, for what client agents cache.
+//!
+//! Every [`Update`] responds to a request and echoes the time at which the client sent it. The client counts the age from
+//! then, so a response that was delayed on the way never looks fresher than it is.
+
+use super::{AskedToFollow, Failed};
+use lictor_catalog::{Index, Scope};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use uuid::Uuid;
+
+pub const VIEW: &str = "/view";
+pub const SUBSCRIBE: &str = "/subscribe";
+pub const IDENTIFY: &str = "/identify/2";
+pub const REGISTRATION: &str = "/registration";
+pub(super) const PATHS: [&str; 4] = [VIEW, SUBSCRIBE, IDENTIFY, REGISTRATION];
+
+/// Identifies a sequence of catalog states. A new cluster, a recovery and a restore each start another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct History {
+    pub cluster: Uuid,
+    pub restore: Option<u64>,
+}
+
+/// The state from which a server responded. Servers of earlier releases do not report all of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamp {
+    pub history: Option<History>,
+    pub index: Option<Index>,
+    /// Time since a leader last confirmed that state.
+    pub age: Duration,
+}
+
+/// Fetches one view.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ViewRequest {
+    /// The client's clock, in ns.
+    pub sent: u64,
+    pub scope: Scope,
+    pub token: String,
+    /// A server with an older state tries to confirm it with a quorum first.
+    pub max_age: Duration,
+}
+
+/// A message from a subscriber. `sent` is its clock in ns, and rises with each request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// Requests one update, once the view differs at `min_index` or later. Replaces an earlier watch of the same scope.
+    Watch { sent: u64, view: AskedToFollow, min_index: Index },
+    /// Requests [`Content::Unchanged`].
+    Heartbeat { sent: u64 },
+}
+
+/// A server's response to a [`ViewRequest`] or a [`Request`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Update {
+    /// `sent` of the request.
+    pub request: u64,
+    pub stamp: Stamp,
+    /// Unix time in ms at which the client's token expires.
+    pub token_expires_ms: Option<u64>,
+    pub content: Content,
+}
+
+impl Update {
+    /// An update from a source that does not report its history.
+    pub const fn without_history(request: u64, index: Option<Index>, age: Duration, content: Content) -> Self {
+        Self { request, stamp: Stamp { history: None, index, age }, token_expires_ms: None, content }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Content {
+    /// No view has changed whose watch was sent earlier and is still open.
+    Unchanged,
+    /// Rows follow: the `whole` view, or the changes since the version that the watch named.
+    Rows { scope: Scope, whole: bool, fingerprint: u64 },
+    /// The server has no room for another watch.
+    Overloaded(Scope),
+    /// The token for this view, such as a prepared query's own, does not exist.
+    Denied(Scope),
+    /// The client's token does not exist.
+    UnknownToken,
+}
+
+/// What an agent's rows in the catalog rest on. When it changes, they may be gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Registration {
+    pub stamp: Stamp,
+    /// The index at which the node was created; `None` if it is not in the catalog.
+    pub node: Option<Index>,
+}
+
+/// One end of a stream that delivers messages in order until it fails. Dropping it closes the stream.
+pub trait Duplex<Outgoing, Incoming>: Send {
+    fn send(&mut self, message: Outgoing) -> impl Future<Output = Result<(), Failed>> + Send;
+
+    /// Must lose no message when the future is dropped.
+    fn receive(&mut self) -> impl Future<Output = Result<Incoming, Failed>> + Send;
+}

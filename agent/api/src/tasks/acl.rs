@@ -1,0 +1,120 @@
+//! The leader's work for ACLs: creates the built-in rows and the configured tokens, and deletes expired tokens.
+
+use super::leader;
+use crate::acl::{Speakers, digest, draw, rules};
+use crate::forward::Host;
+use lictor_catalog::acl::PolicyTemplate;
+use lictor_catalog::model::{AclPolicy, Grants, Secret, TemplatedPolicy, Token};
+use lictor_catalog::store::Acl;
+use lictor_catalog::{AclCommand, AclKey, AclRow, Command};
+use std::sync::Arc;
+
+/// The policy of the servers' agent token.
+const SERVERS_POLICY: &str = "servers";
+const SERVERS_RULES: &str = r#"node_prefix "" { policy = "write" } service_prefix "" { policy = "read" }"#;
+
+/// A token that the leader creates from its configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConfiguredToken {
+    pub description: &'static str,
+    setting: &'static str,
+}
+
+impl ConfiguredToken {
+    const MANAGEMENT: Self = Self { description: "Initial Management Token", setting: "acl.tokens.initial_management" };
+    const AGENT: Self =
+        Self { description: "Nodes of the servers", setting: "acl.tokens.agent (with acl.create_tokens)" };
+    const DNS: Self = Self { description: "DNS", setting: "acl.tokens.dns (with acl.create_tokens)" };
+    pub const ALL: [Self; 3] = [Self::MANAGEMENT, Self::AGENT, Self::DNS];
+
+    pub fn deletion_warning(self) -> String {
+        format!(
+            "the deleted token returns at the next election or restore as long as a server has its secret in {}: replace \
+             it there on every server, and restart them one at a time",
+            self.setting
+        )
+    }
+}
+
+pub async fn run<H: Host>(host: &H) {
+    let mut configured_in = None;
+    let mut present = Vec::new();
+    leader::maintain(host, |view| {
+        // The leader raises the level as soon as all servers support it.
+        if view.store.feature_level() < Acl::LEVEL {
+            return None;
+        }
+        let (acl, now_ms) = (view.store.acl(), host.unix_ms());
+        if !acl.is_founded() {
+            return Some(Command::Acl(AclCommand::Found { anonymous: digest("anonymous"), now_ms }));
+        }
+        // A configured token that is deleted stays deleted until the next election or restore.
+        let period = Some((view.epoch, view.store.last_restore()));
+        if configured_in != period
+            && let Some(mut command) = missing_row(host.speakers(), acl, now_ms)
+        {
+            draw(&mut command, || host.secret());
+            return Some(Command::Acl(command));
+        }
+        if configured_in != period {
+            present.clear();
+        }
+        configured_in = period;
+        warn_of_deletions(host.speakers(), acl, &mut present);
+        acl.ended(now_ms).next().map(|accessor| Command::Acl(AclCommand::Delete(AclKey::Token(accessor))))
+    })
+    .await;
+}
+
+/// Warns once of each configured token that was `present` at the last call, and no longer is.
+fn warn_of_deletions(speakers: &Speakers, acl: &Acl, present: &mut Vec<Secret>) {
+    let (config, tokens) = (speakers.config(), speakers.tokens());
+    let secrets = [&config.initial_management, &tokens.agent, &tokens.dns];
+    let previous = std::mem::take(present);
+    for (token, secret) in ConfiguredToken::ALL.into_iter().zip(secrets) {
+        if secret.reveal().is_empty() || (token != ConfiguredToken::MANAGEMENT && !config.create_tokens) {
+            continue;
+        }
+        if acl.token_by(&digest(secret.reveal())).is_some() {
+            present.push(secret.clone());
+        } else if previous.contains(secret) {
+            tracing::warn!("{}", token.deletion_warning());
+        }
+    }
+}
+
+/// The command that creates the first row which the configuration requires and the catalog lacks.
+fn missing_row(speakers: &Speakers, acl: &Acl, now_ms: u64) -> Option<AclCommand> {
+    let missing = |secret: &Secret, token: ConfiguredToken, grants| {
+        let absent = !secret.reveal().is_empty() && acl.token_by(&digest(secret.reveal())).is_none();
+        let (secret, description) = (secret.clone(), token.description.to_owned());
+        if absent {
+            tracing::info!("creating the token in {}", token.setting);
+        }
+        absent.then(|| Arc::new(Token { secret, description, grants, created_ms: now_ms, ..Token::default() }))
+    };
+    let policy = |id| Grants { policies: vec![id], ..Grants::default() };
+    let config = speakers.config();
+    if let Some(token) = missing(&config.initial_management, ConfiguredToken::MANAGEMENT, policy(AclPolicy::MANAGEMENT))
+    {
+        return Some(AclCommand::Bootstrap { token, reset: Some(acl.bootstrapped()) });
+    }
+    if !config.create_tokens {
+        return None;
+    }
+    let Some(servers) = acl.policy_named(SERVERS_POLICY) else {
+        let (name, text) = (SERVERS_POLICY.to_owned(), SERVERS_RULES.to_owned());
+        let rules = rules::parse(SERVERS_RULES).expect("the built-in rules are valid");
+        return Some(AclCommand::Create(AclRow::Policy(Arc::new(AclPolicy {
+            name,
+            text,
+            rules,
+            ..AclPolicy::default()
+        }))));
+    };
+    let tokens = speakers.tokens();
+    let dns = TemplatedPolicy { template: PolicyTemplate::Dns, name: String::new(), datacenters: Vec::new() };
+    missing(&tokens.agent, ConfiguredToken::AGENT, policy(servers.id))
+        .or_else(|| missing(&tokens.dns, ConfiguredToken::DNS, Grants { templates: vec![dns], ..Grants::default() }))
+        .map(|token| AclCommand::Create(AclRow::Token(token)))
+}

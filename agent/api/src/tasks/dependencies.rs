@@ -1,0 +1,161 @@
+//! Notices which services are asked for from this node, over DNS and by watches, and tells the catalog, so that it can be seen
+//! who depends on whom.
+
+use super::LOG;
+use crate::forward::timing::sleep;
+use crate::forward::{self, By, Host};
+use lictor_base::backoff::Backoff;
+use lictor_base::time::Instant;
+use lictor_catalog::command::JOURNAL_LEVEL;
+use lictor_catalog::model::{Dependency, ServiceId, ServiceName, folded};
+use lictor_catalog::{Command, Outcome};
+use lictor_core::effect::Pushed;
+use lictor_core::server::offered_level;
+use lictor_core::view::LocalView;
+use lictor_local::Credential;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// How often to look for something new.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Delay after a report was refused.
+const RETRY: Backoff = Backoff::new(INTERVAL, Duration::from_secs(30));
+/// Time after which the catalog is told again of what is still asked for. It forgets it after twice as long.
+const REPEAT: Duration = Duration::from_secs(12 * 3600);
+/// Maximum number of dependencies that are remembered; further ones are left out.
+const NOTED_MAX: usize = 512;
+/// Maximum length of a name, in bytes. DNS has no longer ones.
+const NAME_MAX: usize = 255;
+
+/// What is asked for from this node.
+#[derive(Debug, Default)]
+pub struct Dependencies(Mutex<BTreeMap<Dependency, Noted>>);
+
+#[derive(Clone, Copy, Debug)]
+struct Noted {
+    asked: Instant,
+    told: Option<Instant>,
+}
+
+impl Noted {
+    /// Whether the catalog is to be told of it.
+    fn is_news(self) -> bool {
+        self.told.is_none_or(|told| self.asked.since(told) >= REPEAT)
+    }
+}
+
+impl Dependencies {
+    fn noted(&self) -> MutexGuard<'_, BTreeMap<Dependency, Noted>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A client asks for a service. `local`: this agent's node and services; clients elsewhere are not noted.
+    pub fn ask(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
+        let Some(by) = asker(local, client).filter(|_| service.len() <= NAME_MAX && !service.is_empty()) else {
+            return;
+        };
+        let dependency = Dependency { by, service: ServiceName::from(&*folded(service)) };
+        let mut noted = self.noted();
+        if noted.len() >= NOTED_MAX && !noted.contains_key(&dependency) {
+            // What was not asked for lately makes room.
+            noted.retain(|_, noted| now.since(noted.asked) < REPEAT);
+        }
+        let full = noted.len() >= NOTED_MAX;
+        match noted.get_mut(&dependency) {
+            Some(known) => known.asked = now,
+            None if full => {}
+            None => drop(noted.insert(dependency, Noted { asked: now, told: None })),
+        }
+    }
+
+    /// Reports everything again, because the catalog may have lost it.
+    pub(super) fn resend(&self, now: Instant) {
+        let mut noted = self.noted();
+        noted.retain(|_, noted| now.since(noted.asked) < REPEAT);
+        noted.values_mut().for_each(|noted| noted.told = None);
+    }
+
+    fn news(&self) -> Vec<Dependency> {
+        self.noted().iter().filter(|(_, noted)| noted.is_news()).map(|(dependency, _)| dependency.clone()).collect()
+    }
+
+    fn told(&self, dependencies: &[Dependency], now: Instant) {
+        let mut noted = self.noted();
+        for dependency in dependencies {
+            if let Some(noted) = noted.get_mut(dependency) {
+                noted.told = Some(now);
+            }
+        }
+    }
+}
+
+/// What asks from this address: the instance that has it, or something on this node.
+fn asker(local: &LocalView, client: IpAddr) -> Option<ServiceId> {
+    let client = client.to_canonical();
+    let has = |address: &str| address.parse::<IpAddr>().is_ok_and(|address| address.to_canonical() == client);
+    if client.is_loopback() || has(&local.node.address) {
+        return Some(ServiceId::default());
+    }
+    local.services.values().find(|service| has(&service.address)).map(|service| service.id.clone())
+}
+
+/// Tells the catalog what is new, as long as the agent runs.
+pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
+    let (facts, mut backoff) = (host.facts(), RETRY);
+    loop {
+        sleep(host, INTERVAL).await;
+        let news = dependencies.news();
+        let offered = || offered_level(&host.local().members, &facts.config.datacenter);
+        // Older servers could not read it.
+        if news.is_empty() || offered().is_none_or(|level| level < JOURNAL_LEVEL) {
+            continue;
+        }
+        let command = Command::Depend { node: facts.node_name.as_str().into(), on: news.clone() };
+        let token = host.speakers().credential(&Credential::Agent);
+        // Before the write, so that a `resend` during it is not lost.
+        dependencies.told(&news, host.now());
+        match forward::submit(host, command, By::Token(&token), || {}).await {
+            Pushed::Applied(Outcome::Done) => backoff = RETRY,
+            // The node is not in the catalog yet, or there is no leader.
+            refused => {
+                tracing::debug!(target: LOG, "service dependencies were not reported: {refused:?}");
+                dependencies.resend(host.now());
+                sleep(host, backoff.delay(&mut host.rng())).await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lictor_catalog::{Node, Service};
+    use std::sync::Arc;
+
+    #[test]
+    fn who_asks_is_known_by_the_address() {
+        let pod = Service { id: "web-1".into(), address: "10.1.0.7".to_owned(), ..Service::default() };
+        let local = LocalView {
+            node: Arc::new(Node { address: "10.0.0.1".to_owned(), ..Node::default() }),
+            services: Arc::new([(pod.id.clone(), Arc::new(pod))].into()),
+            ..LocalView::default()
+        };
+        let (all, at) = (Dependencies::default(), |seconds| Instant(0) + Duration::from_secs(seconds));
+        for (client, service) in
+            [("127.0.0.1", "DB"), ("::ffff:10.0.0.1", "db"), ("10.1.0.7", "db"), ("10.9.9.9", "db")]
+        {
+            all.ask(&local, client.parse().expect("an address"), service, at(1));
+        }
+        let mut news = all.news();
+        news.sort();
+        let of = |by: &str| Dependency { by: by.into(), service: "db".into() };
+        assert_eq!(news, [of(""), of("web-1")], "not what asks from elsewhere");
+        all.told(&news, at(2));
+        all.ask(&local, [127, 0, 0, 1].into(), "db", at(3));
+        assert_eq!(all.news(), [], "the catalog knows it");
+        all.ask(&local, [127, 0, 0, 1].into(), "db", at(3) + REPEAT);
+        assert_eq!(all.news(), [of("")], "it would forget it");
+    }
+}

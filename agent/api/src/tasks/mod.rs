@@ -1,0 +1,24 @@
+//! The background tasks of an agent. The runtime and the simulator both run them.
+//!
+//! Each is an async function that never returns, over `forward::Host` and a small trait for what else it needs. Sockets, files
+//! and key generation stay behind those traits.
+//!
+//! | Module | Runs on | Job |
+//! |---|---|---|
+//! | [`acl`] | servers | creates the built-in and configured tokens, deletes expired ones |
+//! | [`ca`] | servers | creates the root certificate, trusts the current one |
+//! | [`enrol`] | client agents | obtains and renews the agent's certificate |
+//! | [`subscription`] | client agents | keeps the client cache up to date |
+//! | [`registration`] | all | notices a restore, or the removal of the agent's node |
+//! | [`dependencies`] | all | reports which services this node looks up |
+
+pub mod acl;
+pub mod ca;
+pub mod dependencies;
+pub mod enrol;
+mod leader;
+pub mod registration;
+pub mod subscription;
+
+/// The log target of all tasks. Operators filter their lines by the module `agent.runtime`.
+const LOG: &str = "lictor_agent::runtime";

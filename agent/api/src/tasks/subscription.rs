@@ -1,0 +1,171 @@
+//! Keeps the client cache up to date: subscribes to one server, and to another when that one fails or loses its leader.
+
+use crate::forward::lookup::Followed;
+use crate::forward::timing::{sleep, unless};
+use crate::forward::{self, Host};
+use crate::rpc::views::{Content, Duplex, Request, Update};
+use crate::rpc::{BEAT, Failed};
+use lictor_base::backoff::Backoff;
+use lictor_base::time::Instant;
+use lictor_catalog::Store;
+use lictor_core::view::OUTDATED_AFTER;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// How long a subscription lasts, so that agents spread over servers that came later.
+const TERM: Duration = Duration::from_secs(600);
+/// The same for a server that had no leader to begin with.
+const TERM_WITHOUT_LEADER: Duration = Duration::from_secs(5);
+/// How long a server may take to respond to the first heartbeat.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a server may be silent after a later one.
+const SILENCE: Duration = Duration::from_secs(4);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+/// Delay when the servers are of a release without subscriptions.
+const RETRY_UNSUPPORTED: Duration = Duration::from_secs(60);
+/// How often the cache is persisted while its rows change.
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+/// After this many intervals it is persisted anyway, for the times of confirmation.
+const SAVE_ALWAYS_EVERY: u32 = 10;
+
+/// An agent that can open subscriptions.
+pub trait Subscriber: Host {
+    type Stream: Duplex<Vec<Request>, (Update, Store)>;
+
+    /// Opens a stream within a bounded time. `None`: the server's release has no subscriptions.
+    fn subscribe(
+        &self,
+        server: SocketAddr,
+        token: &str,
+    ) -> impl Future<Output = Result<Option<Self::Stream>, Failed>> + Send;
+}
+
+struct Connection<S> {
+    server: SocketAddr,
+    stream: S,
+    /// The age of the server's state at the start.
+    age: Duration,
+}
+
+enum ConnectError {
+    Unreachable,
+    Unsupported,
+}
+
+pub async fn run<H: Subscriber>(host: &H, cache: &Followed) {
+    let mut backoff = RETRY;
+    loop {
+        while cache.parts().is_empty() {
+            cache.wanted().await;
+        }
+        let (leadership, started, token) = (host.leadership(), host.now(), cache.token(host));
+        // With no server in sight, a fetch fails at once.
+        let has_servers = !forward::servers(host).is_empty();
+        let connection = connect(host, cache, &token).await;
+        cache.parts().set_offline(has_servers && matches!(connection, Err(ConnectError::Unreachable)));
+        match connection {
+            Ok(connection) => {
+                *cache.server() = Some(connection.server);
+                // Whatever ends it, the remedy is another subscription.
+                let _ = receive_updates(host, cache, &token, connection).await;
+                *cache.server() = None;
+                if host.now().since(started) > BEAT {
+                    backoff = RETRY;
+                    continue;
+                }
+            }
+            Err(ConnectError::Unsupported) => {
+                cache.parts().follow_none();
+                host.pause(RETRY_UNSUPPORTED, leadership).await;
+            }
+            Err(ConnectError::Unreachable) => {}
+        }
+        host.pause(backoff.delay(&mut host.rng()), leadership).await;
+    }
+}
+
+/// Subscribes to the first server that is in contact with a leader, else to the one that was so last.
+async fn connect<H: Subscriber>(
+    host: &H,
+    cache: &Followed,
+    token: &str,
+) -> Result<Connection<H::Stream>, ConnectError> {
+    let (mut lagging, mut error) = (Vec::new(), ConnectError::Unreachable);
+    for server in forward::servers(host) {
+        match open(host, cache, server, token).await {
+            Ok(Some(connection)) if connection.age < OUTDATED_AFTER => return Ok(connection),
+            Ok(Some(connection)) => lagging.push(connection),
+            Ok(None) => error = ConnectError::Unsupported,
+            Err(_) => {}
+        }
+    }
+    lagging.into_iter().min_by_key(|connection| connection.age).ok_or(error)
+}
+
+async fn open<H: Subscriber>(
+    host: &H,
+    cache: &Followed,
+    server: SocketAddr,
+    token: &str,
+) -> Result<Option<Connection<H::Stream>>, Failed> {
+    let Some(mut stream) = host.subscribe(server, token).await? else { return Ok(None) };
+    let sent = cache.parts().next_request(host.now());
+    stream.send(vec![Request::Heartbeat { sent }]).await?;
+    let (greeting, _) = unless(sleep(host, CONNECT_TIMEOUT), stream.receive()).await.ok_or(Failed::Lost)??;
+    Ok(Some(Connection { server, stream, age: greeting.stamp.age }))
+}
+
+/// Sends watches and heartbeats and admits the responses, until another subscription is due.
+async fn receive_updates<H: Subscriber>(
+    host: &H,
+    cache: &Followed,
+    token: &str,
+    Connection { mut stream, age, .. }: Connection<H::Stream>,
+) -> Result<(), Failed> {
+    let (started, mut had_leader) = (host.now(), age < OUTDATED_AFTER);
+    cache.parts().follow_another();
+    // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
+    let (mut in_flight, mut deadline) = (None, started);
+    while host.speakers().secret_for_dns() == token {
+        let watches = cache.parts().watches(host.now());
+        if !watches.is_empty() {
+            stream.send(watches).await?;
+        }
+        if host.now() >= deadline {
+            if in_flight.is_some() {
+                return Err(Failed::Lost);
+            }
+            let sent = cache.parts().next_request(host.now());
+            stream.send(vec![Request::Heartbeat { sent }]).await?;
+            (in_flight, deadline) = (Some(sent), host.now() + SILENCE);
+        }
+        let interrupt = unless(cache.wanted(), sleep(host, deadline.since(host.now())));
+        let Some(response) = unless(interrupt, stream.receive()).await else { continue };
+        let (update, rows) = response?;
+        let (request, has_leader) = (update.request, update.stamp.age < OUTDATED_AFTER);
+        let token_unknown = update.content == Content::UnknownToken;
+        cache.admit(host, token, update, rows);
+        if in_flight == Some(request) {
+            (in_flight, deadline) = (None, Instant(request) + BEAT);
+        } else if in_flight.is_some() {
+            deadline = host.now() + SILENCE;
+        }
+        let term = if has_leader { TERM } else { TERM_WITHOUT_LEADER };
+        if token_unknown || (had_leader && !has_leader) || host.now().since(started) > term {
+            break;
+        }
+        had_leader = has_leader;
+    }
+    Ok(())
+}
+
+/// Calls `save` regularly, which writes [`forward::Parts::to_save`] to the disk.
+pub async fn persist<H: Host, F: Future>(host: &H, cache: &Followed, save: impl Fn() -> F) {
+    loop {
+        for _ in 0..SAVE_ALWAYS_EVERY {
+            sleep(host, SAVE_INTERVAL).await;
+            save().await;
+        }
+        cache.parts().mark_unsaved();
+    }
+}

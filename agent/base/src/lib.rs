@@ -1,0 +1,19 @@
+//! Small values that all other crates of the agent use.
+//!
+//! Start with [`time::Instant`] and [`rng::Rng`]: code without I/O gets the time and its randomness from its caller, so
+//! that the simulator can replay it. [`json`] reads request bodies by Go's rules. [`escape`] and [`redact`] make
+//! untrusted text safe to show. The modules do not require any calling order.
+
+pub mod backoff;
+pub mod cause;
+pub mod escape;
+pub mod json;
+#[cfg(feature = "malformed")]
+pub mod malformed;
+pub mod metrics;
+pub mod nearest;
+pub mod origin;
+pub mod redact;
+pub mod rng;
+pub mod time;
+pub mod version;

@@ -1,0 +1,140 @@
+//! Which web pages may send requests from a browser. A browser sends whatever a page requests, and names the page's site
+//! in `Origin`; other clients send no such header.
+
+use http::{HeaderMap, header};
+use std::net::IpAddr;
+
+/// The host names of this agent's own page, and other sites that may write.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Origins {
+    /// The node's name and `ui_config.hosts`.
+    pub hosts: Vec<String>,
+    /// The DNS domains that the agent answers for, without the final dot.
+    pub domains: Vec<String>,
+    /// `Access-Control-Allow-Origin` of `http_config.response_headers`.
+    pub allowed: Option<String>,
+}
+
+impl Origins {
+    /// The reason to refuse a write that a page of another site has requested. `host` is the host that the request was sent
+    /// to: if that name is not this agent's, the other site may have pointed it at the agent.
+    #[must_use]
+    pub fn refuse(&self, origin: &str, host: &str) -> Option<String> {
+        let own = || is_same(origin, host) && self.is_own(name(host));
+        if origin.is_empty() || own() || self.allows(origin) {
+            return None;
+        }
+        Some(format!(
+            "a page of {origin:?} may not write at {host:?}: open this agent's own page by its address, or add the name to \
+             ui_config.hosts or the origin to http_config.response_headers as Access-Control-Allow-Origin"
+        ))
+    }
+
+    /// The reason to refuse any request of a browser: another site may have pointed this host name at the agent (DNS
+    /// rebinding), and its page could then read the response.
+    pub fn refuse_host(&self, origin: &str, host: &str) -> Option<String> {
+        let trusted = self.is_own(name(host)) || (!origin.is_empty() && self.allows(origin));
+        (!trusted).then(|| {
+            format!(
+                "browsers may not reach this agent as {host:?}: use its address, or add the name to ui_config.hosts"
+            )
+        })
+    }
+
+    fn allows(&self, origin: &str) -> bool {
+        self.allowed.as_deref().is_some_and(|allowed| allowed == "*" || allowed == origin)
+    }
+
+    fn is_own(&self, name: &str) -> bool {
+        let is = |own: &str| name.eq_ignore_ascii_case(own);
+        let below = |domain: &String| {
+            let host = name.len().checked_sub(domain.len() + 1).and_then(|at| name.split_at_checked(at));
+            host.is_some_and(|(_, end)| end.strip_prefix('.').is_some_and(|end| end.eq_ignore_ascii_case(domain)))
+        };
+        name.parse::<IpAddr>().is_ok()
+            || is("localhost")
+            || self.hosts.iter().any(|own| is(own))
+            || self.domains.iter().any(|domain| !domain.is_empty() && below(domain))
+    }
+}
+
+/// Whether a browser sent a request. A page can suppress `Referer`, and in some browsers replace `User-Agent`, so any
+/// one sign is enough.
+pub fn is_browser(headers: &HeaderMap) -> bool {
+    let has = |name: &str| headers.contains_key(name);
+    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+    // Node's `fetch` names a language too, but with a lone `Sec-Fetch-Mode`, which no page can send.
+    let language = has("accept-language") && !has("sec-fetch-mode");
+    let mozilla = agent.starts_with("Mozilla/") && !agent.contains("PowerShell/");
+    mozilla || language || ["origin", "referer", "sec-fetch-site"].into_iter().any(has)
+}
+
+/// Whether a page of this origin came from this host. Default ports may be left out.
+fn is_same(origin: &str, host: &str) -> bool {
+    let Some((scheme, authority)) = origin.split_once("://") else { return false };
+    let port = if scheme == "https" { ":443" } else { ":80" };
+    let plain = |authority: &str| authority.strip_suffix(port).unwrap_or(authority).to_ascii_lowercase();
+    !authority.is_empty() && plain(authority) == plain(host)
+}
+
+/// A host without its port, and without the brackets of an IPv6 address.
+fn name(host: &str) -> &str {
+    if let Some((address, _)) = host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        return address;
+    }
+    host.rsplit_once(':').map_or(host, |(name, _)| name).trim_end_matches('.')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn origins() -> Origins {
+        let hosts = vec!["web-1".to_owned(), "discovery.example.com".to_owned()];
+        Origins { hosts, domains: vec!["consul".to_owned()], allowed: Some("https://admin.example.com".to_owned()) }
+    }
+
+    #[track_caller]
+    fn check(origin: &str, host: &str, allowed: bool) {
+        assert_eq!(origins().refuse(origin, host).is_none(), allowed, "{origin} at {host}");
+    }
+
+    #[test]
+    fn pages_of_other_sites_cannot_write() {
+        for host in ["127.0.0.1:8500", "localhost:8500", "10.0.0.1"] {
+            check("http://other.example", host, false);
+            check("null", host, false);
+            check("http://127.0.0.1:9999", host, false);
+            check("", host, true);
+        }
+        check("https://admin.example.com", "127.0.0.1:8500", true);
+        check("http://admin.example.com", "127.0.0.1:8500", false);
+    }
+
+    #[test]
+    fn its_own_page_can_by_the_names_that_the_agent_has() {
+        for host in [
+            "127.0.0.1:8500",
+            "[::1]:8500",
+            "localhost:8500",
+            "WEB-1:8500",
+            "web-1.node.consul:8500",
+            "discovery.example.com",
+            "10.0.0.1",
+        ] {
+            check(&format!("http://{host}"), host, true);
+        }
+        check("https://discovery.example.com", "discovery.example.com:443", true);
+        check("http://web-1:8500", "web-1", false);
+        // A foreign name that points at the agent.
+        check("http://evil.example:8500", "evil.example:8500", false);
+        check("http://notconsul:8500", "notconsul:8500", false);
+        check("http://consul.evil.example", "consul.evil.example", false);
+    }
+
+    #[test]
+    fn any_page_can_where_the_operator_allows_all() {
+        let origins = Origins { allowed: Some("*".to_owned()), ..Origins::default() };
+        assert_eq!(origins.refuse("http://other.example", "127.0.0.1:8500"), None);
+    }
+}

@@ -1,0 +1,67 @@
+//! `audit`: where a line goes for each request.
+
+use super::error::ConfigError;
+use super::file::labelled;
+use super::resolved::Rotation;
+use super::settings::Settings;
+use lictor_base::json::{BadField, Object};
+use serde_json::{Map, Value};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// A file of the audit log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuditFile {
+    pub path: PathBuf,
+    pub rotation: Rotation,
+}
+
+/// The files; none unless the audit log is on.
+pub(super) fn read(settings: &Settings<'_>) -> Result<Vec<AuditFile>, ConfigError> {
+    if !settings.on("audit.enabled") {
+        return Ok(Vec::new());
+    }
+    let mut files = Vec::new();
+    for path in ["audit.sink", "audit.sinks"] {
+        let Some(leaf) = settings.0.get(path) else { continue };
+        let Some(blocks) = labelled(&leaf.value) else {
+            return settings.refuse(path, "must be blocks with a name each, such as sink \"all\" { … }");
+        };
+        for (name, block) in blocks {
+            match file(block) {
+                Ok(file) => files.push(file),
+                Err(problem) => return settings.refuse(path, format!("{name}: {problem}")),
+            }
+        }
+    }
+    Ok(files)
+}
+
+/// What a block may have; `delivery_guarantee` has only one value in Consul.
+const KEYS: [&str; 7] =
+    ["delivery_guarantee", "format", "path", "rotate_bytes", "rotate_duration", "rotate_max_files", "type"];
+
+fn file(block: &Map<String, Value>) -> Result<AuditFile, String> {
+    let bad = |bad: BadField| bad.to_string();
+    let block = Object::from(block);
+    if let Some((key, _)) = block.iter().find(|(key, _)| !KEYS.contains(key)) {
+        return Err(format!("unknown key {key:?}; there are {}", KEYS.join(", ")));
+    }
+    for (key, only) in [("type", "file"), ("format", "json")] {
+        let given = block.string(key).map_err(bad)?;
+        if !given.is_empty() && given != only {
+            return Err(format!("{key} must be {only:?}"));
+        }
+    }
+    let path = block.string("path").map_err(bad)?;
+    if path.is_empty() {
+        return Err("path must name a file".to_owned());
+    }
+    let old_files = block.number("rotate_max_files", u32::MAX.into()).map_err(bad)?;
+    let rotation = Rotation {
+        bytes: block.number("rotate_bytes", 1 << 50).map_err(bad)?.unwrap_or_default(),
+        span: block.duration("rotate_duration").map_err(bad)?.unwrap_or(Duration::from_secs(24 * 3600)),
+        old_files: old_files.and_then(|files| usize::try_from(files).ok()).filter(|files| *files > 0),
+    };
+    Ok(AuditFile { path: path.into(), rotation })
+}

@@ -1,0 +1,151 @@
+//! `dns_config`, `recursors`, and the domains.
+
+use super::address::Host;
+use super::error::ConfigError;
+use super::rules;
+use super::settings::Settings;
+use lictor_base::time::{NOTATION, parse_duration};
+use lictor_dns::{Near, Unhealthy};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// The domain, unless another is set.
+pub(super) const DOMAIN: &str = "consul.";
+
+/// `dns_config`, `domain` and `alt_domain`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DnsConfig {
+    /// With a trailing dot, like `alt_domain`, which is empty when there is none.
+    pub domain: String,
+    pub alt_domain: String,
+    pub allow_stale: bool,
+    pub max_stale: Duration,
+    /// 0 for no limit.
+    pub a_record_limit: usize,
+    pub udp_answer_limit: usize,
+    pub enable_truncate: bool,
+    pub only_passing: bool,
+    pub disable_compression: bool,
+    pub enable_additional_node_meta_txt: bool,
+    pub node_ttl: Duration,
+    /// By service name, by a prefix followed by `*`, or by `*` for all.
+    pub service_ttl: BTreeMap<String, Duration>,
+    pub soa: Soa,
+    /// Name servers for names outside the domain, how long each of them may take, and whether they are asked in any order.
+    pub recursors: Vec<SocketAddr>,
+    pub recursor_timeout: Duration,
+    pub recursors_shuffled: bool,
+    /// Which instances of a service come first.
+    pub near: Near,
+    /// Whether TTLs of services grow with the time since their last change.
+    pub adaptive_ttl: bool,
+    /// What is answered about services without a healthy instance, by service as `service_ttl`.
+    pub unhealthy: BTreeMap<String, Unhealthy>,
+    /// Answers over UDP a second to each network of clients; 0 for no limit.
+    pub client_rate: u32,
+}
+
+/// The fields of the SOA record, in seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Soa {
+    pub refresh: u32,
+    pub retry: u32,
+    pub expire: u32,
+    pub min_ttl: u32,
+}
+
+/// All but the recursors, which depend on the machine.
+pub(super) fn read(settings: &Settings<'_>) -> Result<DnsConfig, ConfigError> {
+    let service_ttl = by_service(settings, "dns_config.service_ttl", |text| {
+        parse_duration(text).map_err(|bad| format!("{bad}; {NOTATION}"))
+    })?;
+    let unhealthy = by_service(settings, "dns_config.unhealthy", |text| match text {
+        "nxdomain" => Ok(Unhealthy::Absent),
+        "nodata" => Ok(Unhealthy::Empty),
+        "all" => Ok(Unhealthy::All),
+        _ => Err(format!("{text:?} is not one of nxdomain, nodata and all")),
+    })?;
+    let near = match settings.text("dns_config.near") {
+        Some("_agent") => Near::Agent,
+        Some(_zone) => match settings.locality().filter(|own| !own.zone.is_empty()) {
+            Some(zone) => Near::Zone(zone),
+            None => return settings.refuse("dns_config.near", "the agent does not know its zone: set locality.zone"),
+        },
+        None => Near::Any,
+    };
+    Ok(DnsConfig {
+        domain: rules::domain(settings, "domain")?.unwrap_or_else(|| DOMAIN.to_owned()),
+        alt_domain: rules::domain(settings, "alt_domain")?.unwrap_or_default(),
+        allow_stale: settings.flag("dns_config.allow_stale").unwrap_or(true),
+        max_stale: settings.duration("dns_config.max_stale", Duration::from_secs(87_600 * 3600)),
+        a_record_limit: settings.size("dns_config.a_record_limit", 0, 0)?,
+        udp_answer_limit: settings.size("dns_config.udp_answer_limit", 3, 0)?,
+        enable_truncate: settings.on("dns_config.enable_truncate"),
+        only_passing: settings.on("dns_config.only_passing"),
+        disable_compression: settings.on("dns_config.disable_compression"),
+        enable_additional_node_meta_txt: settings.flag("dns_config.enable_additional_node_meta_txt").unwrap_or(true),
+        node_ttl: settings.duration("dns_config.node_ttl", Duration::ZERO),
+        service_ttl,
+        soa: Soa {
+            refresh: settings.number32("dns_config.soa.refresh", 3600, 0)?,
+            retry: settings.number32("dns_config.soa.retry", 600, 0)?,
+            expire: settings.number32("dns_config.soa.expire", 86_400, 0)?,
+            min_ttl: settings.number32("dns_config.soa.min_ttl", 0, 0)?,
+        },
+        recursors: Vec::new(),
+        recursor_timeout: settings.duration("dns_config.recursor_timeout", Duration::from_secs(2)),
+        recursors_shuffled: settings.text("dns_config.recursor_strategy") == Some("random"),
+        near,
+        adaptive_ttl: settings.on("dns_config.adaptive_ttl"),
+        unhealthy,
+        client_rate: settings.number32("dns_config.client_rate", 0, 0)?,
+    })
+}
+
+/// What is set for each service.
+fn by_service<T>(
+    settings: &Settings<'_>,
+    path: &'static str,
+    read: impl Fn(&str) -> Result<T, String>,
+) -> Result<BTreeMap<String, T>, ConfigError> {
+    let mut found = BTreeMap::new();
+    for (service, text) in settings.map(path) {
+        match read(&text) {
+            Ok(value) => found.insert(service, value),
+            Err(problem) => return settings.refuse(path, format!("{service}: {problem}")),
+        };
+    }
+    Ok(found)
+}
+
+/// All of it. `own`: where this agent answers; it cannot ask itself.
+pub(super) fn resolve(
+    settings: &Settings<'_>,
+    host: &Host,
+    own: &[SocketAddr],
+    warnings: &mut Vec<String>,
+) -> Result<DnsConfig, ConfigError> {
+    /// The port of DNS.
+    const PORT: u16 = 53;
+    let mut config = read(settings)?;
+    for text in settings.texts("recursors") {
+        let address = match text.parse().or_else(|_no_port| host.address(&text).map(|ip| SocketAddr::new(ip, PORT))) {
+            Ok(address) => address,
+            Err(problem) => {
+                warnings.push(format!("recursors: {problem}; it is left out"));
+                continue;
+            }
+        };
+        if address.ip().is_unspecified() {
+            return settings.refuse("recursors", format!("{text} is no address that can be asked"));
+        }
+        let everywhere = |own: &SocketAddr| own.ip().is_unspecified() && address.ip().is_loopback();
+        if own.iter().any(|own| own.port() == address.port() && (own.ip() == address.ip() || everywhere(own))) {
+            warnings.push(format!("recursors: {text} is this agent itself, and left out"));
+        } else {
+            config.recursors.push(address);
+        }
+    }
+    Ok(config)
+}

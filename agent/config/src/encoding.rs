@@ -1,0 +1,73 @@
+//! Text as saved by editors and shells: UTF-8, or UTF-16 as Windows writes it, with or without a byte-order mark.
+
+use std::char::decode_utf16;
+
+/// The bytes are not valid text. Lines count from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} is not UTF-8; save the text as UTF-8")]
+pub struct NotText {
+    pub(crate) line: usize,
+}
+
+/// The text without its byte-order mark. Configuration and JSON begin with an ASCII character, so UTF-16 without a mark
+/// is recognised by the zero byte next to it.
+///
+/// # Errors
+/// [`NotText`] with the first line that is neither UTF-8 nor UTF-16.
+pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [1..=255, 0, ..] => utf16(bytes, u16::from_le_bytes),
+        [0, 1..=255, ..] => utf16(bytes, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
+        _ => utf8(bytes),
+    }
+}
+
+fn utf8(bytes: &[u8]) -> Result<String, NotText> {
+    let text = str::from_utf8(bytes);
+    text.map(str::to_owned).map_err(|error| NotText {
+        line: bytes[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count() + 1,
+    })
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
+    let (pairs, odd) = bytes.as_chunks();
+    let mut text = String::with_capacity(pairs.len());
+    // An odd byte at the end is half a character. A lone surrogate in its place makes the decoder fail there.
+    let half = odd.first().map(|_| 0xd800);
+    for c in decode_utf16(pairs.iter().map(|pair| unit(*pair)).chain(half)) {
+        match c {
+            Ok(c) => text.push(c),
+            Err(_unpaired) => return Err(NotText { line: text.matches('\n').count() + 1 }),
+        }
+    }
+    Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_usual_encoding_is_read_and_others_are_refused_by_line() {
+        let text = "a = \"é 🚀\"\n";
+        let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+        let (little, big) = (wide(u16::to_le_bytes), wide(u16::to_be_bytes));
+        for (mark, bytes) in [
+            (&b""[..], text.as_bytes()),
+            (b"\xef\xbb\xbf", text.as_bytes()),
+            (b"\xff\xfe", &little),
+            (b"\xfe\xff", &big),
+            (b"", &little),
+            (b"", &big),
+        ] {
+            assert_eq!(decode(&[mark, bytes].concat()).as_deref(), Ok(text), "{mark:?}");
+        }
+        assert_eq!(decode(b""), Ok(String::new()));
+        assert_eq!(decode(b"a = 1\nb = \"M\xfcller\""), Err(NotText { line: 2 }), "an older code page");
+        assert_eq!(decode(b"\xff\xfea\0\n\0b"), Err(NotText { line: 2 }), "half a character at the end");
+        assert_eq!(decode(b"\xff\xfe\0\xdc"), Err(NotText { line: 1 }));
+    }
+}

@@ -1,0 +1,133 @@
+//! Why a configuration was refused. Each error names the key, the value, the place where it was written, and the
+//! remedy.
+
+use lictor_base::cause::cause;
+use std::path::PathBuf;
+
+/// One error, or several.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConfigError {
+    #[error("cannot read {}: {}", path.display(), cause(source))]
+    Read { path: PathBuf, source: std::io::Error },
+    #[error(
+        "file {} has unknown extension; must be .hcl or .json, or config format must be set (-config-format)",
+        path.display()
+    )]
+    Extension { path: PathBuf },
+    #[error("{} is {size} bytes long; a configuration file may have {max}", path.display())]
+    TooLarge { path: PathBuf, size: u64, max: u64 },
+    #[error("{file}:{line}:{column}: {message}")]
+    Syntax { file: String, line: usize, column: usize, message: String },
+    #[error("{file}: invalid config key \"{key}\"{}", hint(nearest.as_deref()))]
+    UnknownKey { file: String, key: String, nearest: Option<String> },
+    #[error("{file}: {key}: expected {want}, got {got}")]
+    Type { file: String, key: String, want: &'static str, got: String },
+    /// The value has the right type but is invalid.
+    #[error("{file}: {key} = {value}: {problem}")]
+    Value { file: String, key: String, value: String, problem: String },
+    /// One key in two spellings.
+    #[error("{file}: {key} is written twice, as {first:?} and as {second:?}; leave one of them out")]
+    Twice { file: String, key: String, first: String, second: String },
+    /// Two keys that exclude each other, or one that requires another.
+    #[error("{0}")]
+    Conflict(String),
+    #[error("data_dir cannot be empty; set data_dir, give -data-dir=<path>, or use -dev to keep everything in memory")]
+    NoDataDir,
+    #[error(
+        "{key}: no single private IPv4 address to advertise to the other members; set advertise_addr (-advertise) or \
+         bind_addr (-bind) to one of: {}",
+        candidates.join(", ")
+    )]
+    NoAddress { key: &'static str, candidates: Vec<String> },
+    #[error("{first} and {second} are both on {address}; give one of them another port, or -1 to switch it off")]
+    PortTwice { first: String, second: String, address: String },
+    /// `what` is the kind of the definition with its id or name, or its number.
+    #[error("{file}: {what}: {problem}")]
+    Definition { file: String, what: String, problem: String },
+    #[error("{0}")]
+    Arguments(String),
+    /// Several errors, none of them of this variant.
+    #[error("{} errors occurred:{}", .0.len(), listed(.0))]
+    Several(Vec<Self>),
+}
+
+impl ConfigError {
+    pub(crate) fn twice(file: &str, key: &str, first: &str, second: &str) -> Self {
+        Self::Twice { file: file.into(), key: key.into(), first: first.into(), second: second.into() }
+    }
+
+    /// Its text, or those of all errors that it stands for.
+    pub fn texts(&self) -> Vec<String> {
+        match self {
+            Self::Several(errors) => errors.iter().map(ToString::to_string).collect(),
+            error => vec![error.to_string()],
+        }
+    }
+
+    /// Whether it is an error of this file.
+    pub(crate) fn names(&self, name: &str) -> bool {
+        match self {
+            Self::Read { path, .. } | Self::Extension { path } | Self::TooLarge { path, .. } => {
+                path.display().to_string() == name
+            }
+            Self::Syntax { file, .. }
+            | Self::UnknownKey { file, .. }
+            | Self::Type { file, .. }
+            | Self::Value { file, .. }
+            | Self::Twice { file, .. }
+            | Self::Definition { file, .. } => file == name,
+            Self::Several(errors) => errors.iter().any(|error| error.names(name)),
+            Self::Conflict(_)
+            | Self::NoDataDir
+            | Self::NoAddress { .. }
+            | Self::PortTwice { .. }
+            | Self::Arguments(_) => false,
+        }
+    }
+}
+
+/// Collects errors, so that one run reports all of them.
+#[derive(Debug, Default)]
+pub(crate) struct Faults(Vec<ConfigError>);
+
+impl Faults {
+    pub(crate) fn add(&mut self, error: ConfigError) {
+        match error {
+            ConfigError::Several(errors) => self.0.extend(errors),
+            error => self.0.push(error),
+        }
+    }
+
+    /// The value, if it was read without an error; otherwise the error is collected.
+    pub(crate) fn keep<T>(&mut self, read: Result<T, ConfigError>) -> Option<T> {
+        read.map_err(|error| self.add(error)).ok()
+    }
+
+    /// Returns `value` if there were no errors.
+    ///
+    /// # Errors
+    /// All collected errors, as one.
+    pub(crate) fn or<T>(self, value: T) -> Result<T, ConfigError> {
+        if self.is_empty() { Ok(value) } else { Err(self.into()) }
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl From<Faults> for ConfigError {
+    /// A single error is returned as it is.
+    fn from(mut faults: Faults) -> Self {
+        if faults.0.len() == 1 { faults.0.remove(0) } else { Self::Several(faults.0) }
+    }
+}
+
+fn listed(errors: &[ConfigError]) -> String {
+    errors.iter().map(|error| format!("\n  * {error}")).collect()
+}
+
+fn hint(nearest: Option<&str>) -> String {
+    nearest.map_or_else(String::new, |key| format!("; did you mean \"{key}\"?"))
+}

@@ -1,0 +1,40 @@
+//! Settings that have no field in [`Resolved`], because a new field would break programs that build or destructure it.
+//!
+//! They are parsed from its rendering in [`Resolved::debug`], so read them once, at the start.
+
+use super::Resolved;
+use lictor_gossip::Plaintext;
+use serde::Deserialize;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Extra {
+    #[serde(rename = "HTTPVerifyBrowserHost")]
+    verify_browser_host: Option<bool>,
+    #[serde(rename = "StaticRuntimeConfig")]
+    gossip: Gossip,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Gossip {
+    encrypt_verify_incoming: Option<bool>,
+    encrypt_verify_outgoing: Option<bool>,
+}
+
+impl Resolved {
+    fn extra(&self) -> Extra {
+        serde_json::from_str(&self.debug).unwrap_or_default()
+    }
+
+    /// `http_config.verify_browser_host`
+    pub fn verify_browser_host(&self) -> bool {
+        self.extra().verify_browser_host.unwrap_or(self.dev)
+    }
+
+    /// What `encrypt_verify_incoming` and `encrypt_verify_outgoing` allow.
+    pub fn gossip_plaintext(&self) -> Plaintext {
+        let Gossip { encrypt_verify_incoming, encrypt_verify_outgoing } = self.extra().gossip;
+        Plaintext { incoming: encrypt_verify_incoming == Some(false), outgoing: encrypt_verify_outgoing == Some(false) }
+    }
+}

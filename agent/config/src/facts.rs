@@ -1,0 +1,21 @@
+//! What never changes while an agent runs.
+
+use crate::Resolved;
+use lictor_catalog::model::NodeName;
+use uuid::Uuid;
+
+/// The agent's identity, and its configuration as it was at the start. What a reload changes is passed on by itself:
+/// `runtime/src/reload.rs`.
+#[derive(Clone, Debug)]
+pub struct Facts {
+    pub node_id: Uuid,
+    pub node_name: NodeName,
+    pub config: Resolved,
+}
+
+impl Facts {
+    #[must_use]
+    pub fn new(node_id: Uuid, config: Resolved) -> Self {
+        Self { node_id, node_name: NodeName::from(config.node_name.as_str()), config }
+    }
+}

@@ -1,0 +1,216 @@
+//! Configuration files and directories: which files are read, in which order and format.
+
+use super::encoding::decode;
+use super::error::ConfigError;
+use super::hcl;
+use super::raw::Raw;
+use super::tree::{Json, Repeated};
+use serde::de::DeserializeSeed;
+use serde_json::{Map, Value};
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+/// Maximum size of a configuration file in bytes.
+const SIZE_MAX: u64 = 16 << 20;
+
+/// The name of a file in messages, and its content.
+pub type Named = (String, Map<String, Value>);
+
+/// The format of a configuration file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    Hcl,
+    Json,
+}
+
+impl Format {
+    /// The format with this name, as in `-config-format`.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        match name {
+            "hcl" => Some(Self::Hcl),
+            "json" => Some(Self::Json),
+            _ => None,
+        }
+    }
+
+    fn of(path: &Path) -> Option<Self> {
+        path.extension().and_then(|suffix| Self::named(&suffix.to_str()?.to_lowercase()))
+    }
+}
+
+/// Parses a text into an object. An empty text is an empty object.
+///
+/// # Errors
+/// [`ConfigError::Syntax`].
+pub fn parse(
+    name: &str,
+    text: &str,
+    format: Format,
+    warnings: &mut Vec<String>,
+) -> Result<Map<String, Value>, ConfigError> {
+    parse_bounded(name, text, format, warnings, usize::MAX)
+}
+
+/// As [`parse`], with a limit for [`hcl::parse`].
+fn parse_bounded(
+    name: &str,
+    text: &str,
+    format: Format,
+    warnings: &mut Vec<String>,
+    containers: usize,
+) -> Result<Map<String, Value>, ConfigError> {
+    let fault = |line, column, message| ConfigError::Syntax { file: name.to_owned(), line, column, message };
+    let mut repeated = Repeated::new();
+    let map = match format {
+        Format::Hcl => hcl::parse(text, &mut repeated, containers)
+            .map_err(|error| fault(error.line, error.column, error.message))?,
+        Format::Json if text.trim().is_empty() => Map::new(),
+        Format::Json => match json(text, &mut repeated) {
+            Ok(Value::Object(map)) => map,
+            Ok(_) => return Err(fault(1, 1, "a configuration file holds one JSON object, in braces".to_owned())),
+            Err(error) => {
+                // The position is reported separately, so serde_json's own at the end of the message is cut off.
+                let message = error.to_string();
+                let message = message.split(" at line ").next().unwrap_or_default().to_owned();
+                return Err(fault(error.line(), error.column(), message));
+            }
+        },
+    };
+    warnings.extend(repeated.iter().map(|key| written_twice(name, key)));
+    Ok(map)
+}
+
+/// Parses a text in HCL, or in JSON if it begins with a brace, in which each key may be written once.
+pub fn parse_once(text: &str) -> Result<Map<String, Value>, String> {
+    /// Enough for 32,000 rules of a policy.
+    const CONTAINERS_MAX: usize = 1 << 16;
+    let format = if text.trim_start().starts_with('{') { Format::Json } else { Format::Hcl };
+    let mut warnings = Vec::new();
+    if matches!(format, Format::Json) {
+        lictor_base::json::check_size(text.as_bytes()).map_err(|error| error.to_string())?;
+    }
+    let map = parse_bounded("", text, format, &mut warnings, CONTAINERS_MAX).map_err(|error| match error {
+        ConfigError::Syntax { line, column, message, .. } => format!("At {line}:{column}: {message}"),
+        error => error.to_string(),
+    })?;
+    match warnings.first() {
+        Some(twice) => Err(twice.trim_start_matches(": ").to_owned()),
+        None => Ok(map),
+    }
+}
+
+/// The blocks of one key, each with its label: `key "a" { … } key "b" { … }`. `None` if something else stands there.
+pub fn labelled(value: &Value) -> Option<Vec<(&str, &Map<String, Value>)>> {
+    fn all(value: &Value) -> &[Value] {
+        value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice)
+    }
+    let mut found = Vec::new();
+    for block in all(value) {
+        for (label, bodies) in block.as_object()? {
+            for body in all(bodies) {
+                found.push((label.as_str(), body.as_object()?));
+            }
+        }
+    }
+    Some(found)
+}
+
+fn json(text: &str, repeated: &mut Repeated) -> Result<Value, serde_json::Error> {
+    let mut text = serde_json::Deserializer::from_str(text);
+    let value = Json(repeated).deserialize(&mut text)?;
+    text.end()?;
+    Ok(value)
+}
+
+/// The warning about a repeated key: its earlier value is lost, which is rarely intended.
+pub(super) fn written_twice(file: &str, key: &str) -> String {
+    format!("{file}: {key} is written twice; the last one counts")
+}
+
+/// A file, or every `.hcl` and `.json` file of a directory in alphabetical order (not its subdirectories).
+///
+/// # Errors
+/// [`ConfigError::Read`]; [`ConfigError::Extension`] for a path to a file with another extension.
+fn list(
+    path: &Path,
+    forced: Option<Format>,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<(PathBuf, Format)>, ConfigError> {
+    let failed = |source| ConfigError::Read { path: path.to_path_buf(), source };
+    let format = |file: &Path| forced.or_else(|| Format::of(file));
+    if !std::fs::metadata(path).map_err(failed)?.is_dir() {
+        let format = format(path).ok_or_else(|| ConfigError::Extension { path: path.to_path_buf() })?;
+        return Ok(vec![(path.to_path_buf(), format)]);
+    }
+    let mut files: Vec<PathBuf> = std::fs::read_dir(path)
+        .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect())
+        .map_err(failed)?;
+    files.retain(|file| file.is_file());
+    files.sort();
+    let mut found = Vec::new();
+    for file in files {
+        match format(&file) {
+            Some(format) => found.push((file, format)),
+            // Certificates beside the configuration are no mistake.
+            None if file.extension().is_some_and(|extension| extension == "pem") => {}
+            None => warnings.push(format!(
+                "skipping file {}, extension must be .hcl or .json, or config format must be set",
+                file.display()
+            )),
+        }
+    }
+    Ok(found)
+}
+
+/// Reads one file.
+///
+/// # Errors
+/// [`ConfigError::Read`], [`ConfigError::TooLarge`], [`ConfigError::Syntax`].
+pub fn read(path: &Path, format: Format, warnings: &mut Vec<String>) -> Result<Named, ConfigError> {
+    let name = path.display().to_string();
+    let failed = |source| ConfigError::Read { path: path.to_path_buf(), source };
+    let mut bytes = Vec::new();
+    let size = File::open(path).and_then(|file| file.take(SIZE_MAX + 1).read_to_end(&mut bytes)).map_err(failed)?;
+    if size as u64 > SIZE_MAX {
+        return Err(ConfigError::TooLarge { path: path.to_path_buf(), size: size as u64, max: SIZE_MAX });
+    }
+    let text = decode(&bytes).map_err(|error| ConfigError::Syntax {
+        file: name.clone(),
+        line: error.line,
+        column: 1,
+        message: "this line is not UTF-8; save the file as UTF-8".to_owned(),
+    })?;
+    let map = parse(&name, &text, format, warnings)?;
+    Ok((name, map))
+}
+
+/// The text of a file that was read before, if it is still there.
+pub(super) fn text(path: &Path) -> Option<String> {
+    // A pipe has no second reading.
+    path.metadata().ok().filter(std::fs::Metadata::is_file)?;
+    let mut bytes = Vec::new();
+    File::open(path).and_then(|file| file.take(SIZE_MAX).read_to_end(&mut bytes)).ok()?;
+    decode(&bytes).ok()
+}
+
+/// Reads every file, in order: its name, and its settings or all its errors. A path that cannot be listed stands for
+/// itself.
+pub(crate) fn read_each(
+    paths: &[PathBuf],
+    forced: Option<Format>,
+    warnings: &mut Vec<String>,
+) -> Vec<(String, Result<Raw, ConfigError>)> {
+    let mut read_all = Vec::new();
+    for path in paths {
+        match list(path, forced, warnings) {
+            Ok(files) => read_all.extend(files.into_iter().map(|(file, format)| {
+                let raw = read(&file, format, warnings).and_then(|(name, map)| Raw::read(&name, &map));
+                (file.display().to_string(), raw)
+            })),
+            Err(error) => read_all.push((path.display().to_string(), Err(error))),
+        }
+    }
+    read_all
+}

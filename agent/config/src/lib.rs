@@ -1,0 +1,166 @@
+//! The configuration. Files, directories, fragments and flags are each read into a `raw::Raw`, merged in Consul's
+//! order, and resolved into one typed [`Resolved`].
+//!
+//! This module reads only configuration files: the data directory, the clock and the network belong to `runtime`, and
+//! facts about the machine are passed in as a [`Host`].
+//!
+//! [`load`] reads a configuration once. An agent uses [`Sources::load`], and [`Sources::read_again`] for each reload.
+
+mod address;
+mod audit;
+mod auto_config;
+mod debug;
+mod definition;
+mod dns;
+pub mod encoding;
+mod error;
+mod extra;
+pub mod facts;
+pub mod file;
+pub mod flags;
+mod hcl;
+#[cfg(feature = "malformed")]
+pub mod malformed;
+mod place;
+mod raw;
+mod resolve;
+mod resolved;
+mod rules;
+mod schema;
+mod settings;
+pub mod signing;
+mod sources;
+mod template;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod tree;
+mod ui;
+mod unbuilt;
+mod unix;
+
+pub use address::{Flag, Host, HttpAddr, Interface};
+pub use audit::AuditFile;
+pub use auto_config::{Authorization, AutoConfig, Introduction};
+pub use dns::{DnsConfig, Soa};
+pub use error::ConfigError;
+pub use file::Format;
+pub use flags::AgentArgs;
+pub use resolved::{
+    AclConfig, Addresses, AgentToken, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig,
+    LeaveConfig, Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,
+};
+pub use sources::{Reread, Sources};
+pub use tls::{AutoEncrypt, TlsConfig, TlsFace};
+pub use ui::UiConfig;
+pub use unix::UnixSockets;
+
+use error::Faults;
+use raw::Raw;
+use serde_json::Value;
+use settings::Settings;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// The settings implied by `-dev`. Files and flags override them.
+const DEV: &str = r#"
+    bind_addr = "127.0.0.1"
+    server = true
+    bootstrap = true
+    log_level = "DEBUG"
+    enable_debug = true
+    disable_keyring_file = true
+    skip_leave_on_interrupt = true
+    ui_config { enabled = true }
+    connect { enabled = true }
+    ports { grpc = 8502 }
+    performance { raft_multiplier = 1 }
+"#;
+const DEV_SOURCE: &str = "-dev";
+/// The settings that servers may give to an agent, and what they are called in messages.
+const GIVEN: [&str; 6] = ["acl", "auto_encrypt", "encrypt", "primary_datacenter", "retry_join", "tls"];
+const GIVEN_SOURCE: &str = "auto_config";
+
+/// The agent's complete configuration: defaults, `-dev`, files, `-hcl` fragments and flags, merged and checked. Later
+/// sources override earlier ones.
+///
+/// # Errors
+/// Every [`ConfigError`] of the files. Of the remaining errors, all that do not just follow from others.
+pub fn load(args: &AgentArgs, host: &Host) -> Result<Resolved, ConfigError> {
+    read(args, host).map(|(_, _, resolved)| resolved).map_err(ConfigError::placed)
+}
+
+/// The settings of each file, all settings together, and what they make.
+fn read(args: &AgentArgs, host: &Host) -> Result<(BTreeMap<String, Raw>, Raw, Resolved), ConfigError> {
+    let (mut warnings, mut faults) = (Vec::new(), Faults::default());
+    let files = file::read_each(&args.paths, args.format, &mut warnings);
+    let files: Vec<_> = files.into_iter().filter_map(|(name, raw)| Some((name, faults.keep(raw)?))).collect();
+    let merged = merge(args, &files, faults, &mut warnings)?;
+    let resolved = resolved(args, &merged, host, warnings)?;
+    Ok((files.into_iter().collect(), merged, resolved))
+}
+
+fn resolved(args: &AgentArgs, merged: &Raw, host: &Host, warnings: Vec<String>) -> Result<Resolved, ConfigError> {
+    Ok(Resolved { config_paths: args.paths.clone(), ..resolve::resolve(merged, args.dev, host, warnings)? })
+}
+
+/// The configuration of an agent for which only this text is set, for tests and the simulator.
+///
+/// # Panics
+/// If the text is refused.
+#[must_use]
+pub fn of(text: &str) -> Resolved {
+    let args = AgentArgs { fragments: vec![text.to_owned()], ..AgentArgs::default() };
+    load(&args, &Host::any()).expect("a configuration of our own")
+}
+
+/// Merges the settings of `-dev`, those from servers, the files, `-hcl` fragments and flags.
+fn merge(
+    args: &AgentArgs,
+    files: &[(String, Raw)],
+    mut faults: Faults,
+    warnings: &mut Vec<String>,
+) -> Result<Raw, ConfigError> {
+    let mut raw = Raw::default();
+    if args.dev {
+        raw.merge(Raw::read(DEV_SOURCE, &file::parse(DEV_SOURCE, DEV, Format::Hcl, warnings)?)?);
+    }
+    if let Some(given) = &args.given {
+        let read = file::parse(GIVEN_SOURCE, given, Format::Json, warnings).and_then(|mut map| {
+            map.retain(|key, _| GIVEN.contains(&key.as_str()));
+            Raw::read(GIVEN_SOURCE, &map)
+        });
+        raw.merge(faults.keep(read).unwrap_or_default());
+    }
+    files.iter().for_each(|(_, file)| raw.merge(file.clone()));
+    for (place, fragment) in args.fragments.iter().enumerate() {
+        let name = format!("-hcl fragment {}", place + 1);
+        let read = file::parse(&name, fragment, Format::Hcl, warnings).and_then(|map| Raw::read(&name, &map));
+        raw.merge(faults.keep(read).unwrap_or_default());
+    }
+    raw.merge(args.settings.clone());
+    warnings.append(&mut raw.warnings);
+    if !faults.is_empty() {
+        // The other files may have mistakes that are found later only.
+        let settings = Settings(&raw);
+        settings.definitions(definition::Defined::Service, &mut faults);
+        settings.definitions(definition::Defined::Check, &mut faults);
+    }
+    faults.or(raw)
+}
+
+/// The services defined in a file or a directory, each with the name of its file. They are checked as at the start of
+/// an agent.
+///
+/// # Errors
+/// As [`load`].
+pub fn services(path: &PathBuf, warnings: &mut Vec<String>) -> Result<Vec<(String, Value)>, ConfigError> {
+    let (mut faults, mut raw) = (Faults::default(), Raw::default());
+    for (_, read) in file::read_each(std::slice::from_ref(path), None, warnings) {
+        raw.merge(faults.keep(read).unwrap_or_default());
+    }
+    let mut faults = faults.or(Faults::default()).map_err(ConfigError::placed)?;
+    let settings = Settings(&raw);
+    let found = settings.definitions(definition::Defined::Service, &mut faults);
+    faults.or(found.into_iter().map(|one| (one.file, raw::opened(one.text).0)).collect()).map_err(ConfigError::placed)
+}

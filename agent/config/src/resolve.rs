@@ -1,0 +1,497 @@
+//! Turns raw settings into the resolved configuration: defaults, derived values, and validation.
+
+use super::address::{Host, HttpAddr};
+use super::definition::{self, Defined, Spec};
+use super::error::{ConfigError, Faults};
+use super::raw::{Raw, opened};
+use super::resolved::{
+    AclConfig, Addresses, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig, LeaveConfig,
+    Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,
+};
+use super::settings::Settings;
+use super::tls::TlsConfig;
+use super::unix::UnixSockets;
+use super::{audit, auto_config, debug, dns, rules, tls, ui, unbuilt};
+use crate::signing::{BadSigning, provided_by, read as read_signing};
+use lictor_base::json::Object;
+use lictor_base::origin::Origins;
+use lictor_catalog::Autopilot;
+use lictor_catalog::model::{Locality, Secret, Signing, folded};
+use lictor_consensus::{Algorithm, COMMAND_BYTES_MAX};
+use serde_json::Value;
+use std::collections::{BTreeMap, HashMap};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Maximum size of a value or a transaction in bytes. With its metadata it must fit into one command.
+const REPLICATED_MAX: usize = COMMAND_BYTES_MAX - (1 << 20);
+
+/// The datacenter, unless another is set.
+const DATACENTER: &str = "dc1";
+
+/// A parsed definition with its origin.
+pub(crate) struct Definition<'a> {
+    pub(crate) file: String,
+    /// The definition with its origin, as [`opened`] reads it.
+    pub(crate) text: &'a str,
+    spec: Spec,
+}
+
+impl Settings<'_> {
+    /// The trust domain, if it is given, and the parameters of signing.
+    fn authority(&self) -> Result<(Option<Uuid>, Signing), ConfigError> {
+        if let Some(provider) = self.text("connect.ca_provider") {
+            provided_by(provider).or_else(|problem| self.refuse("connect.ca_provider", problem.to_string()))?;
+        }
+        let path = "connect.ca_config";
+        let Some(leaf) = self.0.get(path) else { return Ok((None, Signing::default())) };
+        let read = || {
+            let config = Object::of(&leaf.value)?;
+            Ok((config.string("ClusterID")?, read_signing(&config)?))
+        };
+        let (domain, signing) = read().or_else(|problem: BadSigning| self.refuse(path, problem.to_string()))?;
+        match Uuid::try_parse(&domain) {
+            _ if domain.is_empty() => Ok((None, signing)),
+            Ok(domain) => Ok((Some(domain), signing)),
+            Err(_) => self.refuse(path, "cluster_id must be a UUID"),
+        }
+    }
+
+    fn autopilot(&self) -> Result<Autopilot, ConfigError> {
+        let default = Autopilot::default();
+        let text = |path| self.text(path).unwrap_or_default().to_owned();
+        let threshold = self.duration("autopilot.last_contact_threshold", default.last_contact_threshold);
+        let stabilization = self.duration("autopilot.server_stabilization_time", default.server_stabilization_time);
+        Ok(Autopilot {
+            cleanup_dead_servers: self.flag("autopilot.cleanup_dead_servers").unwrap_or(default.cleanup_dead_servers),
+            last_contact_threshold: threshold,
+            max_trailing_logs: self.number("autopilot.max_trailing_logs", default.max_trailing_logs, 0, u64::MAX)?,
+            min_quorum: self.number32("autopilot.min_quorum", default.min_quorum, 0)?,
+            server_stabilization_time: stabilization,
+            redundancy_zone_tag: text("autopilot.redundancy_zone_tag"),
+            disable_upgrade_migration: self.on("autopilot.disable_upgrade_migration"),
+            upgrade_version_tag: text("autopilot.upgrade_version_tag"),
+            ..default
+        })
+    }
+
+    /// Where the agent is.
+    pub(super) fn locality(&self) -> Option<Locality> {
+        let text = |path| self.text(path).unwrap_or_default().to_owned();
+        let locality = Locality { region: text("locality.region"), zone: text("locality.zone") };
+        (locality != Locality::default()).then_some(locality)
+    }
+
+    fn ports(&self, server: bool) -> Result<Ports, ConfigError> {
+        Ok(Ports {
+            dns: self.port("ports.dns", Some(8600))?,
+            http: self.port("ports.http", Some(8500))?,
+            https: self.port("ports.https", None)?,
+            grpc: self.port("ports.grpc", None)?,
+            grpc_tls: self.port("ports.grpc_tls", server.then_some(8503))?,
+            serf_lan: self.needed_port("ports.serf_lan", 8301)?,
+            serf_wan: self.port("ports.serf_wan", Some(8302))?,
+            server: self.needed_port("ports.server", 8300)?,
+        })
+    }
+
+    fn log(&self) -> Result<LogConfig, ConfigError> {
+        let name = self.text("log_level").unwrap_or("INFO");
+        let Some(level) = LogLevel::named(name) else {
+            return self.refuse("log_level", "must be trace, debug, info, warn or error");
+        };
+        Ok(LogConfig {
+            level,
+            json: self.on("log_json"),
+            file: self.path("log_file"),
+            rotation: Rotation {
+                bytes: self.number("log_rotate_bytes", 0, 0, 1 << 50)?,
+                span: self.duration("log_rotate_duration", HOUR * 24),
+                old_files: match self.0.get("log_rotate_max_files").and_then(|leaf| leaf.value.as_i64()) {
+                    Some(-1) => Some(0),
+                    _ => Some(self.size("log_rotate_max_files", 0, 0)?).filter(|files| *files > 0),
+                },
+            },
+            syslog: self.syslog()?,
+        })
+    }
+
+    fn syslog(&self) -> Result<Option<Syslog>, ConfigError> {
+        if !self.on("enable_syslog") {
+            return Ok(None);
+        }
+        let facility = Syslog::named(self.text("syslog_facility").unwrap_or("LOCAL0"));
+        let problem = "is no facility of syslog, such as DAEMON, USER or LOCAL0 to LOCAL7";
+        facility.map_or_else(|| self.refuse("syslog_facility", problem), |facility| Ok(Some(facility)))
+    }
+
+    /// Calls per second; negative numbers mean no limit.
+    fn rate(&self, path: &str, burst: Option<u32>) -> Rate {
+        let per_second = self.0.get(path).and_then(|leaf| leaf.value.as_f64()).filter(|rate| *rate >= 0.0);
+        let per_second = per_second.unwrap_or(f64::INFINITY);
+        Rate { per_second, burst: burst.unwrap_or_else(|| per_second.ceil() as u32) }
+    }
+
+    fn rate_limits(&self) -> Result<RateLimits, ConfigError> {
+        Ok(RateLimits {
+            enforcement: match self.text("limits.request_limits.mode") {
+                Some("enforcing") => Enforcement::Enforcing,
+                Some("permissive") => Enforcement::Permissive,
+                _ => Enforcement::Disabled,
+            },
+            read: self.rate("limits.request_limits.read_rate", None),
+            write: self.rate("limits.request_limits.write_rate", None),
+            rpc: self.rate("limits.rpc_rate", Some(self.number32("limits.rpc_max_burst", 1000, 0)?)),
+        })
+    }
+
+    fn limits(&self) -> Result<Limits, ConfigError> {
+        let replicated = |path| match self.size(path, 512 << 10, 1)? {
+            size if size <= REPLICATED_MAX => Ok(size),
+            _ => self.refuse(path, format!("must be at most {REPLICATED_MAX}: servers could not replicate more")),
+        };
+        let kv_max_value_size = replicated("limits.kv_max_value_size")?;
+        Ok(Limits {
+            kv_max_value_size,
+            txn_max_req_len: replicated("limits.txn_max_req_len")?.max(kv_max_value_size),
+            http_max_conns_per_client: self.size("limits.http_max_conns_per_client", 200, 0)?,
+            https_handshake: self.duration("limits.https_handshake_timeout", SECOND * 5),
+            rates: self.rate_limits()?,
+        })
+    }
+
+    /// Collects every error that depends only on the files.
+    fn check_all(&self, server: bool, dev: bool, faults: &mut Faults) {
+        let unused = &mut Vec::new();
+        let found = [
+            rules::data_dir(self, dev, unused).err(),
+            rules::bootstrap(self, server, dev, unused).err(),
+            rules::datacenter(self, "datacenter").err(),
+            rules::datacenter(self, "primary_datacenter").err(),
+            rules::datacenter(self, "acl_datacenter").err(),
+            rules::node_id(self).err(),
+            rules::encrypt(self).err(),
+            self.log().err(),
+            self.limits().err(),
+            dns::read(self).err(),
+            self.authority().err(),
+            self.autopilot().err(),
+            rules::write_from(self).err(),
+            self.check_config().err(),
+            self.raft(unused).err(),
+            self.tls(server, unused).err(),
+            audit::read(self).err(),
+            ui::read(self).err(),
+            auto_config::read(self, server).err(),
+        ];
+        found.into_iter().flatten().for_each(|error| faults.add(error));
+    }
+
+    /// The agent's datacenter, and the one that access control comes from.
+    fn datacenters(&self) -> Result<(String, String), ConfigError> {
+        let own = rules::datacenter(self, "datacenter")?.unwrap_or_else(|| DATACENTER.to_owned());
+        let primary = match rules::datacenter(self, "primary_datacenter")? {
+            Some(primary) => Some(primary),
+            None => rules::datacenter(self, "acl_datacenter")?,
+        };
+        let primary = primary.unwrap_or_else(|| own.clone());
+        Ok((own, primary))
+    }
+
+    fn tls(&self, server: bool, warnings: &mut Vec<String>) -> Result<TlsConfig, ConfigError> {
+        // Mistakes in these two are told where they are read.
+        let datacenter = self.datacenters().map_or_else(|_| DATACENTER.to_owned(), |(own, _)| own);
+        let domain = rules::domain(self, "domain").ok().flatten().unwrap_or_else(|| dns::DOMAIN.to_owned());
+        tls::read(self, server, format!("server.{datacenter}.{}", domain.trim_end_matches('.')), warnings)
+    }
+
+    fn join(&self, host: &Host, warnings: &mut Vec<String>) -> Result<JoinConfig, ConfigError> {
+        Ok(JoinConfig {
+            retry_join: rules::join(self, "retry_join", host, warnings)?,
+            start_join: rules::join(self, "start_join", host, warnings)?,
+            retry_interval: self.duration("retry_interval", SECOND * 30),
+            retry_max: self.number32("retry_max", 0, 0)?,
+        })
+    }
+
+    fn leave(&self, server: bool) -> LeaveConfig {
+        LeaveConfig {
+            rejoin_after_leave: self.flag("rejoin_after_leave"),
+            leave_on_terminate: self.flag("leave_on_terminate").unwrap_or(!server),
+            skip_leave_on_interrupt: self.flag("skip_leave_on_interrupt").unwrap_or(server),
+            leave_drain_time: self.duration("performance.leave_drain_time", SECOND * 5),
+        }
+    }
+
+    fn check_config(&self) -> Result<CheckConfig, ConfigError> {
+        Ok(CheckConfig {
+            enable_script_checks: self.on("enable_script_checks"),
+            enable_local_script_checks: self.on("enable_local_script_checks"),
+            agent_tls: self.on("enable_agent_tls_for_checks"),
+            check_update_interval: self.duration("check_update_interval", SECOND * 300),
+            check_output_max_size: self.size("check_output_max_size", 4096, 1)?,
+            check_flap_half_life: self.duration("check_flap_half_life", Duration::ZERO),
+            discard_check_output: self.on("discard_check_output"),
+        })
+    }
+
+    fn reconnect_timeout(&self) -> Duration {
+        // As in Consul, 0 stands for the default.
+        let given = self.duration("reconnect_timeout", Duration::ZERO);
+        if given.is_zero() { HOUR * 72 } else { given }
+    }
+
+    /// The first of these keys that has a value: each has had other names.
+    fn secret(&self, paths: &[&str]) -> Secret {
+        let text = paths.iter().find_map(|path| self.text(path)).unwrap_or_default();
+        Secret::from(text.to_owned())
+    }
+
+    fn acl(&self) -> AclConfig {
+        let either = |path, older| self.text(path).or_else(|| self.text(older));
+        let ttl = self.duration("acl.token_ttl", self.duration("acl_ttl", SECOND * 30));
+        AclConfig {
+            enabled: self.on("acl.enabled"),
+            open: either("acl.default_policy", "acl_default_policy") != Some("deny"),
+            down: match either("acl.down_policy", "acl_down_policy") {
+                Some("allow") => DownPolicy::Allow,
+                Some("deny") => DownPolicy::Deny,
+                _ => DownPolicy::ExtendCache,
+            },
+            ttl: ttl.min(self.duration("acl.policy_ttl", SECOND * 30)),
+            role_ttl: self.duration("acl.role_ttl", Duration::ZERO),
+            list_keys: self.on("acl.enable_key_list_policy") || self.on("acl_enable_key_list_policy"),
+            persist: self.on("acl.enable_token_persistence"),
+            initial_management: self.secret(&[
+                "acl.tokens.initial_management",
+                "acl.tokens.master",
+                "acl_master_token",
+            ]),
+            create_tokens: self.on("acl.create_tokens"),
+            tokens: AgentTokens {
+                agent: self.secret(&["acl.tokens.agent", "acl_agent_token"]),
+                default: self.secret(&["acl.tokens.default", "acl_token"]),
+                recovery: self.secret(&[
+                    "acl.tokens.agent_recovery",
+                    "acl.tokens.agent_master",
+                    "acl_agent_master_token",
+                ]),
+                replication: self.secret(&["acl.tokens.replication", "acl_replication_token"]),
+                files: self.secret(&["acl.tokens.config_file_service_registration"]),
+                dns: self.secret(&["acl.tokens.dns"]),
+            },
+        }
+    }
+
+    fn raft(&self, warnings: &mut Vec<String>) -> Result<RaftConfig, ConfigError> {
+        let algorithm = self.text("consensus").and_then(Algorithm::named).unwrap_or_default();
+        let priority = self.number32("leader_priority", 0, 0)?;
+        if priority > 0 && algorithm == Algorithm::Raft {
+            warnings.push("leader_priority has no effect without consensus = \"paxos\"".to_owned());
+        }
+        Ok(RaftConfig {
+            algorithm,
+            priority,
+            multiplier: match self.number("performance.raft_multiplier", 0, 0, 10)? {
+                0 => None,
+                multiplier => u32::try_from(multiplier).ok(),
+            },
+            snapshot_threshold: self.number("raft_snapshot_threshold", 16_384, 1, 1 << 40)?,
+            snapshot_interval: self.duration("raft_snapshot_interval", SECOND * 30),
+            trailing_logs: self.number("raft_trailing_logs", 10_240, 1, 1 << 40)?,
+        })
+    }
+
+    fn http_config(&self, origins: Origins) -> Result<HttpConfig, ConfigError> {
+        Ok(HttpConfig {
+            default_query_time: self.duration("default_query_time", SECOND * 300),
+            max_query_time: self.duration("max_query_time", SECOND * 600),
+            session_ttl_min: self.duration("session_ttl_min", SECOND * 10),
+            session_ttl_exact: self.on("session_ttl_exact"),
+            response_headers: self.map("http_config.response_headers").into_iter().collect(),
+            block_endpoints: self.texts("http_config.block_endpoints"),
+            write_from: rules::write_from(self)?,
+            origins,
+            unprintable_paths: self.on("disable_http_unprintable_char_filter"),
+        })
+    }
+
+    /// The valid definitions of one kind.
+    pub(crate) fn definitions(&self, what: Defined, faults: &mut Faults) -> Vec<Definition<'_>> {
+        let path = match what {
+            Defined::Service => "services",
+            Defined::Check => "checks",
+        };
+        let list = self.0.get(path).and_then(|leaf| leaf.value.as_array());
+        let (mut found, mut numbers) = (Vec::new(), BTreeMap::<String, usize>::new());
+        for text in list.into_iter().flatten().filter_map(Value::as_str) {
+            let (definition, file) = opened(text);
+            let number = numbers.entry(file.clone()).or_default();
+            *number += 1;
+            if let Some(spec) = faults.keep(Spec::read(what, &file, *number, &definition)) {
+                found.push(Definition { file, text, spec });
+            }
+        }
+        found
+    }
+
+    /// The definitions of one kind, checked for whether this agent can run them.
+    fn runnable(&self, what: Defined, faults: &mut Faults, warnings: &mut Vec<String>) -> Vec<Definition<'_>> {
+        let scripts = self.on("enable_script_checks") || self.on("enable_local_script_checks");
+        let found = self.definitions(what, faults);
+        for Definition { file, spec, .. } in &found {
+            faults.keep(definition::runnable(what, file, spec, scripts));
+            warnings.extend(spec.warnings().iter().map(|warning| format!("{file}: {warning}")));
+        }
+        let mut files = HashMap::new();
+        for Definition { file, spec, .. } in &found {
+            if let Some(earlier) = files.insert(folded(spec.id()), file) {
+                let (what, id) = (what.word(), spec.id());
+                warnings
+                    .push(format!("{file}: {what} {id:?} takes the place of the one in {earlier}: both have this id"));
+            }
+        }
+        found
+    }
+}
+
+fn addresses(
+    settings: &Settings<'_>,
+    host: &Host,
+    ports: &Ports,
+    server: bool,
+    warnings: &mut Vec<String>,
+) -> Result<Addresses, ConfigError> {
+    let bind = settings.address(host, "bind_addr")?.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    let tcp = |addresses: Vec<HttpAddr>| {
+        let tcp = addresses.into_iter().filter_map(|address| match address {
+            HttpAddr::Tcp(address) => Some(address),
+            HttpAddr::Unix(_) => None,
+        });
+        tcp.collect::<Vec<_>>()
+    };
+    let wan_ip = settings.address(host, "serf_wan")?.unwrap_or(bind);
+    let client = tcp(settings.listeners(host, "client_addr", Some(0), false)?);
+    Ok(Addresses {
+        client: client.iter().map(SocketAddr::ip).collect(),
+        bind,
+        advertise: advertise(settings, host, bind, warnings)?,
+        http: settings.listeners(host, "addresses.http", ports.http, true)?,
+        https: tcp(settings.listeners(host, "addresses.https", ports.https, false)?),
+        dns: tcp(settings.listeners(host, "addresses.dns", ports.dns, false)?),
+        serf_lan: SocketAddr::new(settings.address(host, "serf_lan")?.unwrap_or(bind), ports.serf_lan),
+        serf_lan_allowed: rules::networks(settings, "serf_lan_allowed_cidrs")?,
+        serf_wan: ports.serf_wan.filter(|_| server).map(|port| SocketAddr::new(wan_ip, port)),
+        server_rpc: SocketAddr::new(bind, ports.server),
+    })
+}
+
+const SECOND: Duration = Duration::from_secs(1);
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Resolves and checks all settings. Errors that depend only on the files are found before those that depend on the
+/// machine.
+pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<String>) -> Result<Resolved, ConfigError> {
+    let settings = Settings(raw);
+    let server = settings.on("server");
+    let mut faults = Faults::default();
+    let services = settings.runnable(Defined::Service, &mut faults, &mut warnings);
+    let checks = settings.runnable(Defined::Check, &mut faults, &mut warnings);
+    let shown = [&services, &checks].map(|all| debug::definitions(all.iter().map(|one| one.text)));
+    settings.check_all(server, dev, &mut faults);
+    faults.or(())?;
+    let (datacenter, primary_datacenter) = settings.datacenters()?;
+    let (bootstrap, bootstrap_expect) = rules::bootstrap(&settings, server, dev, &mut warnings)?;
+    let (trust_domain, signing) = settings.authority()?;
+    let ports = settings.ports(server)?;
+    let addresses = addresses(&settings, host, &ports, server, &mut warnings)?;
+    let dns_config = dns::resolve(&settings, host, &addresses.dns, &mut warnings)?;
+    let locality = settings.locality();
+    let node_name = rules::node_name(&settings, host, &mut warnings)?;
+    let resolved = Resolved {
+        primary_datacenter,
+        datacenter,
+        node_id: rules::node_id(&settings)?,
+        data_dir: rules::data_dir(&settings, dev, &mut warnings)?,
+        config_paths: Vec::new(),
+        auto_reload_config: settings.on("auto_reload_config"),
+        dev,
+        server,
+        bootstrap,
+        bootstrap_expect,
+        ui: ui::read(&settings)?,
+        enable_debug: settings.on("enable_debug"),
+        http_config: settings.http_config(rules::origins(&settings, &node_name, &dns_config))?,
+        node_name,
+        addresses,
+        ports,
+        join: settings.join(host, &mut warnings)?,
+        leave: settings.leave(server),
+        reconnect_timeout: settings.reconnect_timeout(),
+        rpc_hold_timeout: settings.duration("performance.rpc_hold_timeout", SECOND * 7),
+        node_meta: settings.map("node_meta"),
+        tagged_addresses: tagged_addresses(&settings, host)?,
+        encrypt: rules::encrypt(&settings)?,
+        disable_keyring_file: settings.on("disable_keyring_file"),
+        disable_coordinates: settings.on("disable_coordinates"),
+        acl: settings.acl(),
+        tls: settings.tls(server, &mut warnings)?,
+        audit: audit::read(&settings)?,
+        auto_config: auto_config::read(&settings, server)?,
+        log: settings.log()?,
+        pid_file: settings.path("pid_file"),
+        check_config: settings.check_config()?,
+        raft: settings.raft(&mut warnings)?,
+        limits: settings.limits()?,
+        dns_config,
+        locality: locality.clone(),
+        telemetry: rules::telemetry(&settings, host, &mut warnings),
+        unix_sockets: UnixSockets::read(&settings)?,
+        connect: settings.flag("connect.enabled").unwrap_or(true),
+        trust_domain,
+        signing,
+        autopilot: settings.autopilot()?,
+        services: services.into_iter().filter_map(|one| Some(one.spec.service()?.located(locality.as_ref()))).collect(),
+        checks: checks.into_iter().filter_map(|one| one.spec.check()).collect(),
+        watches: raw.value("watches").as_array().cloned().unwrap_or_default(),
+        debug: Arc::from(""),
+        warnings: Vec::new(),
+    };
+    rules::check(&settings, &resolved)?;
+    unbuilt::check(&settings)?;
+    warnings.extend(unbuilt::warnings(raw));
+    warnings.extend(rules::idle(&settings, &resolved));
+    Ok(Resolved { debug: debug::render(&resolved, raw, shown).into(), warnings, ..resolved })
+}
+
+/// The configured tagged addresses, and those of `advertise_addr_ipv4` and `advertise_addr_ipv6`.
+fn tagged_addresses(settings: &Settings<'_>, host: &Host) -> Result<BTreeMap<String, String>, ConfigError> {
+    let mut tagged = settings.map("tagged_addresses");
+    for (network, path) in [("lan_ipv4", "advertise_addr_ipv4"), ("lan_ipv6", "advertise_addr_ipv6")] {
+        if let Some(address) = settings.address(host, path)? {
+            tagged.entry(network.to_owned()).or_insert_with(|| address.to_string());
+        }
+    }
+    Ok(tagged)
+}
+
+/// The address advertised to other members: the configured one, the bind address, or the only private address.
+fn advertise(
+    settings: &Settings<'_>,
+    host: &Host,
+    bind: IpAddr,
+    warnings: &mut Vec<String>,
+) -> Result<IpAddr, ConfigError> {
+    let by_family = if bind.is_ipv6() { "advertise_addr_ipv6" } else { "advertise_addr_ipv4" };
+    for path in ["advertise_addr", by_family] {
+        if let Some(address) = settings.address(host, path)? {
+            if address.is_unspecified() {
+                return settings.refuse(path, "is no address that can be reached; give the one that other members use");
+            }
+            return Ok(address);
+        }
+    }
+    if bind.is_unspecified() { host.advertise(bind, "bind_addr", warnings) } else { Ok(bind) }
+}

@@ -1,0 +1,686 @@
+//! Every key of Consul's configuration, with its type, its effect in lictor and its default. Any other key is refused, and the
+//! nearest known one is suggested. `docs/configuration.md` lists all of them.
+
+use serde_json::{Map, Value};
+
+/// The type of a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Boolean,
+    Number,
+    Text,
+    /// One of these words, which are separated by blanks.
+    OneOf(&'static str),
+    /// A Go duration string.
+    Duration,
+    Texts,
+    TextMap,
+    /// Blocks of `service` or `check`, one or many, gathered under the plural.
+    Definitions,
+    /// One block or many, read where they are used.
+    Blocks,
+    /// Read where it is used.
+    Anything,
+}
+
+/// The effect of a key in lictor, with its default as written in a file; empty if there is none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// Works as in Consul. The default is that of a client agent; a test holds it to `resolve`.
+    Works(&'static str),
+    /// No effect yet, unlike in Consul: any value except the default is accepted with a warning.
+    Unused(&'static str),
+    /// No effect, and none is missing: any value is accepted silently.
+    Moot(&'static str),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Key {
+    pub(crate) kind: Kind,
+    pub(crate) effect: Effect,
+    /// What it is for, in Markdown.
+    text: &'static str,
+}
+
+impl Key {
+    /// What it is for, as plain text.
+    pub(crate) fn help(self) -> String {
+        let mut plain = String::with_capacity(self.text.len());
+        let mut rest = self.text;
+        // Of a link, its text.
+        while let Some((before, link)) = rest.split_once('[')
+            && let Some((text, target)) = link.split_once("](")
+            && let Some((_, after)) = target.split_once(')')
+        {
+            plain.extend([before, text]);
+            rest = after;
+        }
+        (plain + rest).replace('`', "")
+    }
+
+    /// The default; null or an empty value if there is none.
+    pub(crate) fn default(self) -> Value {
+        let (Works(text) | Unused(text) | Moot(text)) = self.effect;
+        match self.kind {
+            Boolean => Value::Bool(text == "true"),
+            Number => text.parse::<i64>().map_or(Value::Null, Value::from),
+            Text | OneOf(_) | Duration => text.into(),
+            Texts | Definitions | Blocks => Value::Array(Vec::new()),
+            TextMap | Anything => Value::Object(Map::new()),
+        }
+    }
+}
+
+use Effect::{Moot, Unused, Works};
+use Kind::{Anything, Blocks, Boolean, Definitions, Duration, Number, OneOf, Text, TextMap, Texts};
+
+/// Versions of TLS.
+const VERSIONS: &str = "TLS_AUTO TLSv1_0 TLSv1_1 TLSv1_2 TLSv1_3";
+
+type Row = (&'static str, Kind, Effect, &'static str);
+
+/// A row for each line, however long that is.
+macro_rules! rows {
+    ($($path:literal $kind:ident $(($words:expr))? $effect:ident($default:literal) $text:literal;)*) => {
+        &[$(($path, $kind $(($words))?, $effect($default), $text)),*]
+    };
+}
+
+/// Every key by its path, in alphabetical order: type, effect with the default, and what it is for, as the manual and `-h`
+/// say it. A block is named by the paths of its keys.
+const TABLE: &[Row] = rows! {
+    "acl.create_tokens" Boolean Works("false") "After an election or restore, the leader creates `acl.tokens.agent` and `acl.tokens.dns` if they are missing. Not in Consul.";
+    "acl.default_policy" OneOf("allow deny") Works("allow") "Policy for requests that no rule covers.";
+    "acl.disabled_ttl" Duration Unused("0s") "How long an agent waits before it asks again whether access control is on.";
+    "acl.down_policy" OneOf("allow deny extend-cache async-cache") Works("extend-cache") "What counts on a client agent while no server can be asked.";
+    "acl.enable_key_list_policy" Boolean Works("false") "Requires the `list` permission for recursive reads of keys.";
+    "acl.enable_token_persistence" Boolean Works("false") "Keeps tokens that were set over the API.";
+    "acl.enable_token_replication" Boolean Unused("false") "Replicates tokens between datacenters.";
+    "acl.enabled" Boolean Works("false") "[Access control](access-control.md).";
+    "acl.msp_disable_bootstrap" Boolean Unused("false") "Disables the bootstrap endpoint (Consul Enterprise).";
+    "acl.policy_ttl" Duration Works("30s") "How long policies are cached.";
+    "acl.role_ttl" Duration Works("0s") "How long roles are cached.";
+    "acl.token_ttl" Duration Works("30s") "How long tokens are cached.";
+    "acl.tokens.agent" Text Works("") "Token for the agent's own operations.";
+    "acl.tokens.agent_master" Text Works("") "Old name of `acl.tokens.agent_recovery`.";
+    "acl.tokens.agent_recovery" Text Works("") "Token for the agent's API while no server can be reached.";
+    "acl.tokens.config_file_service_registration" Text Works("") "Token for services and checks in configuration files.";
+    "acl.tokens.default" Text Works("") "Token for requests without one.";
+    "acl.tokens.dns" Text Works("") "Token for DNS.";
+    "acl.tokens.initial_management" Text Works("") "Secret of a token that may do everything, which the first leader makes.";
+    "acl.tokens.managed_service_provider" Anything Unused("") "Tokens of a provider (Consul Enterprise).";
+    "acl.tokens.master" Text Works("") "Old name of `acl.tokens.initial_management`.";
+    "acl.tokens.replication" Text Unused("") "Token for replication between datacenters.";
+    "acl_agent_master_token" Text Works("") "Old name of `acl.tokens.agent_recovery`.";
+    "acl_agent_token" Text Works("") "Old name of `acl.tokens.agent`.";
+    "acl_datacenter" Text Works("") "Old way to ask for access control.";
+    "acl_default_policy" OneOf("allow deny") Works("allow") "Old name of `acl.default_policy`.";
+    "acl_disabled_ttl" Duration Moot("0s") "Old name of `acl.disabled_ttl`.";
+    "acl_down_policy" OneOf("allow deny extend-cache async-cache") Works("extend-cache") "Old name of `acl.down_policy`.";
+    "acl_enable_key_list_policy" Boolean Works("false") "Old name of `acl.enable_key_list_policy`.";
+    "acl_enforce_version_8" Boolean Moot("true") "Access control of old releases.";
+    "acl_master_token" Text Works("") "Old name of `acl.tokens.initial_management`.";
+    "acl_replication_token" Text Unused("") "Old name of `acl.tokens.replication`.";
+    "acl_token" Text Works("") "Old name of `acl.tokens.default`.";
+    "acl_ttl" Duration Works("30s") "Old name of `acl.token_ttl`.";
+    "addresses.dns" Text Works("") "Addresses for DNS, separated by blanks, instead of `client_addr`.";
+    "addresses.grpc" Text Unused("") "Addresses for gRPC.";
+    "addresses.grpc_tls" Text Unused("") "Addresses for gRPC with TLS.";
+    "addresses.http" Text Works("") "Addresses for HTTP, separated by blanks, instead of `client_addr`; also `unix:///path`.";
+    "addresses.https" Text Works("") "Addresses for HTTPS.";
+    "advertise_addr" Text Works("") "Address that other members use for this agent. Otherwise `bind_addr`, or the machine's only private IPv4 address.";
+    "advertise_addr_ipv4" Text Works("") "As `advertise_addr`, if `bind_addr` is IPv4; also the node's `lan_ipv4` address.";
+    "advertise_addr_ipv6" Text Works("") "As `advertise_addr`, if `bind_addr` is IPv6; also the node's `lan_ipv6` address.";
+    "advertise_addr_wan" Text Unused("") "Address that other datacenters use for this agent.";
+    "advertise_addr_wan_ipv4" Text Unused("") "As `advertise_addr_wan`, for IPv4.";
+    "advertise_addr_wan_ipv6" Text Unused("") "As `advertise_addr_wan`, for IPv6.";
+    "advertise_reconnect_timeout" Duration Unused("0s") "How soon the others forget this agent after it has failed.";
+    "ae_interval" Duration Moot("1m") "Pause between comparisons of the agent with the catalog.";
+    "alt_domain" Text Works("") "A second domain for DNS.";
+    "audit.enabled" Boolean Works("false") "[Audit log](security.md#audit-log): a line for each request.";
+    "audit.rpc_enabled" Boolean Unused("false") "Audit log of RPC (Consul Enterprise).";
+    "audit.sink" Anything Works("") "Files of the audit log, each in a block with a name.";
+    "audit.sinks" Anything Works("") "As `audit.sink`.";
+    "auto_config.authorization.enabled" Boolean Works("false") "Servers configure client agents.";
+    "auto_config.authorization.static.allow_reuse" Boolean Moot("false") "Lets a token be used more than once, as lictor always does.";
+    "auto_config.authorization.static.bound_audiences" Texts Works("") "Audiences that a token may be for.";
+    "auto_config.authorization.static.bound_issuer" Text Works("") "Issuer that a token must have.";
+    "auto_config.authorization.static.claim_assertions" Texts Works("") "Conditions on a token's claims.";
+    "auto_config.authorization.static.claim_mappings" TextMap Works("") "Names for a token's claims.";
+    "auto_config.authorization.static.clock_skew_leeway" Duration Works("0s") "Tolerated difference of clocks.";
+    "auto_config.authorization.static.expiration_leeway" Duration Works("0s") "Tolerated time after a token's end.";
+    "auto_config.authorization.static.jwks_ca_cert" Text Unused("") "Certificate authority of `jwks_url`.";
+    "auto_config.authorization.static.jwks_url" Text Unused("") "Where the keys of tokens are.";
+    "auto_config.authorization.static.jwt_supported_algs" Texts Works("") "Algorithms of signatures.";
+    "auto_config.authorization.static.jwt_validation_pub_keys" Texts Works("") "Public keys of tokens.";
+    "auto_config.authorization.static.list_claim_mappings" TextMap Works("") "Names for a token's claims that are lists.";
+    "auto_config.authorization.static.not_before_leeway" Duration Works("0s") "Tolerated time before a token's begin.";
+    "auto_config.authorization.static.oidc_discovery_ca_cert" Text Unused("") "Certificate authority of `oidc_discovery_url`.";
+    "auto_config.authorization.static.oidc_discovery_url" Text Unused("") "Address of an OIDC provider.";
+    "auto_config.dns_sans" Texts Works("") "DNS names for the agent's certificate.";
+    "auto_config.enabled" Boolean Works("false") "A client agent gets its configuration from servers.";
+    "auto_config.intro_token" Text Works("") "Token by which the agent introduces itself.";
+    "auto_config.intro_token_file" Text Works("") "File with that token.";
+    "auto_config.ip_sans" Texts Works("") "IP addresses for the agent's certificate.";
+    "auto_config.server_addresses" Texts Works("") "Servers to ask for the configuration.";
+    "auto_encrypt.allow_tls" Boolean Works("false") "Servers give certificates to client agents.";
+    "auto_encrypt.dns_san" Texts Works("") "DNS names for the agent's certificate.";
+    "auto_encrypt.ip_san" Texts Works("") "IP addresses for the agent's certificate.";
+    "auto_encrypt.tls" Boolean Works("false") "A client agent gets its certificate from servers.";
+    "auto_reload_config" Boolean Works("false") "Reloads when a configuration file or a TLS file changes.";
+    "autopilot.cleanup_dead_servers" Boolean Works("true") "A new server replaces a failed one, and forgotten servers are removed.";
+    "autopilot.disable_upgrade_migration" Boolean Moot("false") "Upgrade migration (Consul Enterprise). Shown only.";
+    "autopilot.last_contact_threshold" Duration Works("200ms") "A server that the leader has not heard for this long is unhealthy.";
+    "autopilot.max_trailing_logs" Number Works("250") "A server that is this many log entries behind is unhealthy.";
+    "autopilot.min_quorum" Number Works("0") "Number of servers below which none is removed automatically.";
+    "autopilot.redundancy_zone_tag" Text Moot("") "Redundancy zones (Consul Enterprise). Shown only.";
+    "autopilot.server_stabilization_time" Duration Works("10s") "How long a new server must be healthy before it votes.";
+    "autopilot.upgrade_version_tag" Text Moot("") "Upgrade migration (Consul Enterprise). Shown only.";
+    "bind_addr" Text Works("0.0.0.0") "Address for gossip and server RPC.";
+    "bootstrap" Boolean Works("false") "The server forms a cluster alone.";
+    "bootstrap_expect" Number Works("0") "Number of servers that form the first cluster together: [first servers](operations.md#first-servers).";
+    "build_date" Text Moot("") "Build information.";
+    "ca_file" Text Works("") "Old name of `tls.defaults.ca_file`.";
+    "ca_path" Text Works("") "Old name of `tls.defaults.ca_path`.";
+    "cache.entry_fetch_max_burst" Number Unused("2") "Burst of requests for one cached entry.";
+    "cache.entry_fetch_rate" Number Unused("") "Rate of requests for one cached entry.";
+    "cert_file" Text Works("") "Old name of `tls.defaults.cert_file`.";
+    "check" Definitions Works("") "A check of the node: [checks](#checks).";
+    "check_deregister_interval_min" Duration Moot("1m") "Least value of `deregister_critical_service_after`.";
+    "check_flap_half_life" Duration Works("0s") "Above 0, a check whose status keeps changing keeps its worst one until it is steady: [flapping](operations.md#checks-that-flap). How soon half of the changes are forgotten.";
+    "check_output_max_size" Number Works("4096") "Bytes of a check's output that are kept.";
+    "check_reap_interval" Duration Moot("30s") "Pause between searches for services to deregister.";
+    "check_update_interval" Duration Works("5m") "How long a change of only a check's output may wait before the catalog gets it; at most 10 s if the check fails.";
+    "checks" Definitions Works("") "Several checks.";
+    "client_addr" Text Works("127.0.0.1") "Addresses for HTTP and DNS, separated by blanks.";
+    "cloud" Anything Unused("") "Connection to HashiCorp's cloud.";
+    "config_entries.bootstrap" Anything Unused("") "Configuration entries to write at the start.";
+    "connect.ca_config" Anything Works("") "Certificates: `cluster_id` (trust domain), `leaf_cert_ttl`, `intermediate_cert_ttl`, `root_cert_ttl`. Used until they are set over the API.";
+    "connect.ca_provider" Text Works("consul") "Certificate authority; there is only the built-in one.";
+    "connect.enable_mesh_gateway_wan_federation" Boolean Unused("false") "Connects datacenters through gateways.";
+    "connect.enable_serverless_plugin" Boolean Unused("false") "Mesh for AWS Lambda.";
+    "connect.enabled" Boolean Works("true") "Serves roots and signs certificates for services.";
+    "connect.test_ca_leaf_root_change_spread" Duration Moot("0s") "For tests of Consul.";
+    "consensus" OneOf("raft paxos") Works("raft") "[Engine](consensus.md) of the servers. Chosen at the bootstrap.";
+    "consul.coordinate.update_batch_size" Number Moot("128") "Coordinates in one write.";
+    "consul.coordinate.update_max_batches" Number Moot("5") "Writes of coordinates in one period.";
+    "consul.coordinate.update_period" Duration Moot("5s") "Pause between writes of coordinates.";
+    "consul.raft.election_timeout" Duration Moot("1s") "Timing of elections; see `performance.raft_multiplier`.";
+    "consul.raft.heartbeat_timeout" Duration Moot("1s") "Timing of elections; see `performance.raft_multiplier`.";
+    "consul.raft.leader_lease_timeout" Duration Moot("500ms") "Timing of elections; see `performance.raft_multiplier`.";
+    "consul.server.health_interval" Duration Moot("2s") "Pause between looks at the servers' health.";
+    "data_dir" Text Works("") "[Directory](operations.md#data-directory) for everything that survives a restart. Required, except with `-dev`.";
+    "datacenter" Text Works("dc1") "Name of the datacenter: letters, digits, `-` and `_`.";
+    "default_intention_policy" Text Unused("") "Policy for connections that no intention covers.";
+    "default_query_time" Duration Works("5m") "How long a blocking query without `wait` waits.";
+    "disable_anonymous_signature" Boolean Moot("false") "Anonymises the update check.";
+    "disable_coordinates" Boolean Works("false") "Switches network coordinates off.";
+    "disable_host_node_id" Boolean Unused("true") "A new node gets a random id, never one made from the machine.";
+    "disable_http_unprintable_char_filter" Boolean Works("false") "Allows unprintable characters in paths of HTTP requests.";
+    "disable_keyring_file" Boolean Works("false") "Keeps gossip keys out of the data directory, where they are [saved](security.md#encrypt-gossip) otherwise.";
+    "disable_kv_key_validation" Boolean Moot("false") "Allows keys that are hard to type; lictor allows them always.";
+    "disable_remote_exec" Boolean Unused("true") "Switches `consul exec` off.";
+    "disable_update_check" Boolean Moot("false") "Switches the search for new releases off.";
+    "discard_check_output" Boolean Works("false") "Keeps the output of checks out of the catalog.";
+    "discovery_max_stale" Duration Unused("0s") "Makes default reads stale, up to this age.";
+    "dns_config.a_record_limit" Number Works("0") "Maximum number of A and AAAA records in an answer; 0 is no limit.";
+    "dns_config.adaptive_ttl" Boolean Works("false") "Lets answers about a service be cached for no longer than it [has not changed](dns.md#ttl). Not in Consul.";
+    "dns_config.allow_stale" Boolean Works("true") "Answers DNS from a state that may be old: [without servers](dns.md#without-servers).";
+    "dns_config.cache_max_age" Duration Moot("0s") "Age of cached answers. Agents always [hold what was asked for](dns.md#without-servers).";
+    "dns_config.client_rate" Number Works("0") "Answers over UDP a second for each [network of clients](dns.md#protection); 0 is no limit. Not in Consul.";
+    "dns_config.disable_compression" Boolean Works("false") "Sends names uncompressed.";
+    "dns_config.enable_additional_node_meta_txt" Boolean Works("true") "Adds the node's metadata as TXT records.";
+    "dns_config.enable_truncate" Boolean Works("false") "Marks shortened answers as truncated.";
+    "dns_config.max_stale" Duration Works("87600h") "How old a server's state may be for DNS before it asks a majority.";
+    "dns_config.near" OneOf("_agent _zone") Works("") "Which [instances come first](dns.md#order). Not in Consul.";
+    "dns_config.node_ttl" Duration Works("0s") "[TTL](dns.md#ttl) of answers about nodes.";
+    "dns_config.only_passing" Boolean Works("false") "Leaves out instances in warning, too.";
+    "dns_config.prefer_namespace" Boolean Unused("false") "How names with one label before `service` are read (Consul Enterprise).";
+    "dns_config.recursor_strategy" OneOf("sequential random") Works("sequential") "Order in which [recursors](dns.md#other-names) are asked.";
+    "dns_config.recursor_timeout" Duration Works("2s") "How long a recursor may take.";
+    "dns_config.service_ttl" TextMap Works("") "[TTL](dns.md#ttl) of answers about services, by name or prefix.";
+    "dns_config.soa.expire" Number Works("86400") "Field of the SOA record, in seconds.";
+    "dns_config.soa.min_ttl" Number Works("0") "Field of the SOA record, in seconds; also how long NXDOMAIN may be cached.";
+    "dns_config.soa.refresh" Number Works("3600") "Field of the SOA record, in seconds.";
+    "dns_config.soa.retry" Number Works("600") "Field of the SOA record, in seconds.";
+    "dns_config.udp_answer_limit" Number Works("3") "Maximum number of records for UDP clients without EDNS.";
+    "dns_config.unhealthy" TextMap Works("") "Answer about services [without a healthy instance](dns.md#codes), by name or prefix: `nxdomain`, `nodata` or `all`. Not in Consul.";
+    "dns_config.use_cache" Boolean Moot("false") "Answers from the agent's cache. Agents always [hold what was asked for](dns.md#without-servers).";
+    "domain" Text Works("consul.") "Domain for DNS.";
+    "enable_acl_replication" Boolean Unused("false") "Old name of `acl.enable_token_replication`.";
+    "enable_agent_tls_for_checks" Boolean Works("false") "Checks over TLS show the agent's certificate, and trust its authorities instead of the machine's.";
+    "enable_central_service_config" Boolean Unused("true") "Merges configuration entries into services.";
+    "enable_debug" Boolean Unused("false") "Profiling endpoints.";
+    "enable_local_script_checks" Boolean Works("false") "Allows [script checks](security.md#script-checks) from configuration files.";
+    "enable_script_checks" Boolean Works("false") "Allows [script checks](security.md#script-checks) from files and from the HTTP API.";
+    "enable_syslog" Boolean Works("false") "Writes the log to the machine's syslog too.";
+    "encrypt" Text Works("") "[Key for gossip](security.md#encrypt-gossip): 16, 24 or 32 bytes in base64.";
+    "encrypt_verify_incoming" Boolean Works("true") "Refuses unencrypted gossip. Off while a cluster [moves to encryption](tls.md#encrypt-gossip-in-a-running-cluster).";
+    "encrypt_verify_outgoing" Boolean Works("true") "Encrypts outgoing gossip. Off in the first step of a move to encryption.";
+    "experiments" Texts Moot("") "Experimental features.";
+    "gossip_lan.gossip_interval" Duration Unused("200ms") "Pause between gossip messages.";
+    "gossip_lan.gossip_nodes" Number Unused("3") "Members that get each gossip message.";
+    "gossip_lan.probe_interval" Duration Unused("1s") "Pause between probes.";
+    "gossip_lan.probe_timeout" Duration Unused("500ms") "How long a probe may take.";
+    "gossip_lan.retransmit_mult" Number Unused("4") "How often news are repeated.";
+    "gossip_lan.suspicion_mult" Number Unused("4") "How long a suspect has to answer.";
+    "gossip_wan.gossip_interval" Duration Unused("500ms") "As in `gossip_lan`, between datacenters.";
+    "gossip_wan.gossip_nodes" Number Unused("3") "As in `gossip_lan`, between datacenters.";
+    "gossip_wan.probe_interval" Duration Unused("5s") "As in `gossip_lan`, between datacenters.";
+    "gossip_wan.probe_timeout" Duration Unused("3s") "As in `gossip_lan`, between datacenters.";
+    "gossip_wan.retransmit_mult" Number Unused("4") "As in `gossip_lan`, between datacenters.";
+    "gossip_wan.suspicion_mult" Number Unused("6") "As in `gossip_lan`, between datacenters.";
+    "http_config.allow_write_http_from" Texts Works("") "Networks that [writes over HTTP](security.md#restrict-http) may come from; all if empty.";
+    "http_config.block_endpoints" Texts Works("") "Beginnings of paths that are [answered with 403](security.md#restrict-http).";
+    "http_config.max_header_bytes" Number Unused("0") "Size of a request's headers.";
+    "http_config.response_headers" TextMap Works("") "Headers for every answer.";
+    "http_config.use_cache" Boolean Unused("true") "Lets clients ask for cached answers.";
+    "http_config.verify_browser_host" Boolean Works("false") "Refuses [browsers](security.md#browsers) that reach the agent by a foreign host name. On with `-dev`.";
+    "key_file" Text Works("") "Old name of `tls.defaults.key_file`.";
+    "leader_priority" Number Works("0") "With Paxos, elections [prefer](consensus.md#priorities) servers with a higher number.";
+    "leave_on_terminate" Boolean Works("true") "Leaves the cluster on SIGTERM. Servers: `false`.";
+    "license_path" Text Unused("") "License file (Consul Enterprise).";
+    "limits.http_max_conns_per_client" Number Works("200") "HTTP connections from one address; 0 is no limit.";
+    "limits.https_handshake_timeout" Duration Works("5s") "How long a TLS handshake may take.";
+    "limits.kv_max_value_size" Number Works("524288") "Bytes of a key's value, up to 62 MiB.";
+    "limits.request_limits.mode" OneOf("disabled permissive enforcing") Works("disabled") "What happens to requests beyond the rates: `permissive` counts them (`rpc.rate_limit.exceeded`), `enforcing` answers them with 429.";
+    "limits.request_limits.read_rate" Number Works("-1") "Reads per second that a server answers; -1 for no limit.";
+    "limits.request_limits.write_rate" Number Works("-1") "Writes per second that a server answers; -1 for no limit. What agents report of their services is not counted.";
+    "limits.rpc_client_timeout" Duration Unused("60s") "How long a read from a server may take.";
+    "limits.rpc_handshake_timeout" Duration Unused("5s") "How long an RPC connection may take to begin.";
+    "limits.rpc_max_burst" Number Works("1000") "How many of these calls may come at once.";
+    "limits.rpc_max_conns_per_client" Number Unused("100") "RPC connections from one address.";
+    "limits.rpc_rate" Number Works("-1") "Calls per second that an agent passes on to servers; -1 for no limit. Others are answered with 429.";
+    "limits.txn_max_req_len" Number Works("524288") "Bytes of a transaction, up to 62 MiB. Never less than `kv_max_value_size`.";
+    "locality.region" Text Works("") "Region of the agent, and of its services that do not name one.";
+    "locality.zone" Text Works("") "Zone of the agent, and of its services that do not name one.";
+    "log_file" Text Works("") "File for the log, too: each start makes a new one, `name-<time>.log`. In a directory they are called `consul-<time>.log`.";
+    "log_json" Boolean Works("false") "Writes log lines as JSON.";
+    "log_level" Text Works("INFO") "`trace`, `debug`, `info`, `warn` or `error`.";
+    "log_rotate_bytes" Number Works("0") "Size after which a new log file begins; 0 is no limit.";
+    "log_rotate_duration" Duration Works("24h") "Age after which a new log file begins.";
+    "log_rotate_max_files" Number Works("0") "Old log files that are kept; 0 keeps all, -1 none.";
+    "max_query_time" Duration Works("10m") "Longest time that a blocking query may wait.";
+    "node_id" Text Works("") "UUID of the node. Otherwise the one in the data directory, or a random one.";
+    "node_meta" TextMap Works("") "Metadata of the node: up to 64 pairs.";
+    "node_name" Text Works("") "Name of the node. Otherwise the machine's host name.";
+    "non_voting_server" Boolean Unused("false") "Old name of `read_replica`.";
+    "partition" Text Unused("") "Partition of the agent (Consul Enterprise).";
+    "partition_config" Anything Moot("") "Partitions (Consul Enterprise).";
+    "peering.enabled" Boolean Unused("true") "Peering with other clusters.";
+    "performance.enable_xds_load_balancing" Boolean Unused("true") "Spreads proxies over the servers.";
+    "performance.grpc_keepalive_interval" Duration Unused("30s") "Pause between signs of life on gRPC connections.";
+    "performance.grpc_keepalive_timeout" Duration Unused("20s") "How long an answer to them may take.";
+    "performance.leave_drain_time" Duration Works("5s") "How long a server that has left still answers, as long as clients ask it.";
+    "performance.raft_multiplier" Number Works("0") "Scales election timeouts, up to 10; 0 is the same as 1.";
+    "performance.rpc_hold_timeout" Duration Works("7s") "How long a call waits for a leader.";
+    "pid_file" Text Works("") "File for the process id.";
+    "ports.dns" Number Works("8600") "Port for DNS; -1 switches it off.";
+    "ports.expose_max_port" Number Unused("21755") "Ports for exposed checks of proxies.";
+    "ports.expose_min_port" Number Unused("21500") "Ports for exposed checks of proxies.";
+    "ports.grpc" Number Unused("-1") "Port for gRPC.";
+    "ports.grpc_tls" Number Unused("-1") "Port for gRPC with TLS.";
+    "ports.http" Number Works("8500") "Port for HTTP; -1 switches it off.";
+    "ports.https" Number Works("-1") "Port for HTTPS.";
+    "ports.proxy_max_port" Number Unused("20255") "Ports for proxies.";
+    "ports.proxy_min_port" Number Unused("20000") "Ports for proxies.";
+    "ports.serf_lan" Number Works("8301") "Port for gossip.";
+    "ports.serf_wan" Number Moot("8302") "Port for gossip between datacenters; only checked against the other ports.";
+    "ports.server" Number Works("8300") "Port for server RPC.";
+    "ports.sidecar_max_port" Number Unused("21255") "Ports for sidecar proxies.";
+    "ports.sidecar_min_port" Number Unused("21000") "Ports for sidecar proxies.";
+    "primary_datacenter" Text Moot("") "Datacenter that owns replicated data. Shown only.";
+    "primary_gateways" Texts Unused("") "Gateways of the primary datacenter.";
+    "primary_gateways_interval" Duration Unused("30s") "Pause between attempts to reach them.";
+    "protocol" Number Moot("2") "Version of Consul's gossip protocol.";
+    "protocol_version" Text Moot("") "Version of Consul's gossip protocol.";
+    "raft_boltdb.nofreelistsync" Boolean Unused("false") "Option of Consul's log store.";
+    "raft_logstore.backend" Text Unused("default") "Consul's log store.";
+    "raft_logstore.boltdb.no_freelist_sync" Boolean Unused("false") "Option of Consul's log store.";
+    "raft_logstore.disable_log_cache" Boolean Unused("false") "Option of Consul's log store.";
+    "raft_logstore.verification.enabled" Boolean Unused("false") "Option of Consul's log store.";
+    "raft_logstore.verification.interval" Duration Unused("0s") "Option of Consul's log store.";
+    "raft_logstore.wal.segment_size_mb" Number Unused("64") "Option of Consul's log store.";
+    "raft_prevote_disabled" Boolean Unused("false") "Switches the vote before an election off.";
+    "raft_protocol" Number Moot("3") "Version of Consul's Raft protocol.";
+    "raft_snapshot_interval" Duration Unused("30s") "Pause between looks whether a snapshot is due.";
+    "raft_snapshot_threshold" Number Unused("16384") "Log entries before a snapshot. lictor makes one after 32 MiB of log.";
+    "raft_trailing_logs" Number Works("10240") "Log entries that are kept after a snapshot for servers that lag, at most 16 MiB.";
+    "read_replica" Boolean Unused("false") "A server that never votes (Consul Enterprise).";
+    "reconnect_timeout" Duration Works("72h") "How long a failed member is remembered; 0 stands for the default.";
+    "reconnect_timeout_wan" Duration Unused("0s") "As `reconnect_timeout`, between datacenters.";
+    "recursors" Texts Works("") "[DNS servers](dns.md#other-names) for names outside the domain.";
+    "rejoin_after_leave" Boolean Works("") "`false`: after a leave, only `retry_join` counts. Otherwise the agent also joins the members that it knew last.";
+    "reporting.license.enabled" Boolean Unused("true") "Reports to HashiCorp (Consul Enterprise).";
+    "retry_interval" Duration Works("30s") "Longest pause between attempts of `retry_join`.";
+    "retry_interval_wan" Duration Unused("30s") "As `retry_interval`, between datacenters.";
+    "retry_join" Texts Works("") "Members to join at the start, tried until one answers: names or addresses, with a port if it is not the usual one.";
+    "retry_join_wan" Texts Unused("") "As `retry_join`, between datacenters.";
+    "retry_max" Number Works("0") "Attempts of `retry_join` before the agent stops; 0 is no limit.";
+    "retry_max_wan" Number Unused("0") "As `retry_max`, between datacenters.";
+    "revision" Text Moot("") "Build information.";
+    "rpc.enable_streaming" Boolean Unused("true") "Streaming from servers to agents.";
+    "segment" Text Unused("") "Network segment (Consul Enterprise). A value is refused.";
+    "segment_limit" Number Moot("64") "Network segments (Consul Enterprise).";
+    "segment_name_limit" Number Moot("64") "Network segments (Consul Enterprise).";
+    "segments" Anything Unused("") "Network segments (Consul Enterprise). A value is refused.";
+    "serf_lan" Text Works("") "Address for gossip, instead of `bind_addr`.";
+    "serf_lan_allowed_cidrs" Texts Works("") "Networks that members may come from; all if there are none.";
+    "serf_wan" Text Unused("") "Address for gossip between datacenters.";
+    "serf_wan_allowed_cidrs" Texts Unused("") "As `serf_lan_allowed_cidrs`, between datacenters.";
+    "server" Boolean Works("false") "Makes the agent a server: it holds the catalog and votes.";
+    "server_name" Text Unused("") "Name for TLS.";
+    "server_rejoin_age_max" Duration Unused("168h") "Longest absence after which a server may join again.";
+    "service" Definitions Works("") "A service of the node: [services](#services).";
+    "services" Definitions Works("") "Several services.";
+    "session_ttl_exact" Boolean Works("false") "Sessions end after their TTL, not after up to twice as long.";
+    "session_ttl_min" Duration Works("10s") "Shortest TTL of a session.";
+    "skip_leave_on_interrupt" Boolean Works("false") "Stops on SIGINT without leaving the cluster. Servers: `true`.";
+    "snapshot_agent" Anything Moot("") "Regular snapshots (Consul Enterprise).";
+    "start_join" Texts Works("") "As `retry_join`.";
+    "start_join_wan" Texts Unused("") "As `start_join`, between datacenters.";
+    "sync_coordinate_interval_min" Duration Moot("15s") "Shortest pause between updates of a node's coordinates.";
+    "sync_coordinate_rate_target" Number Moot("64") "Updates of coordinates per second in the whole cluster.";
+    "syslog_facility" Text Works("LOCAL0") "Facility for syslog.";
+    "tagged_addresses" TextMap Works("") "More addresses of the node, by name: `lan`, `lan_ipv4`, `wan` and others.";
+    "telemetry.circonus_api_app" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_api_token" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_api_url" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_broker_id" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_broker_select_tag" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_check_display_name" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_check_force_metric_activation" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_check_id" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_check_instance_id" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_check_search_tag" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_check_tags" Text Unused("") "Metrics for Circonus.";
+    "telemetry.circonus_submission_interval" Duration Unused("10s") "Metrics for Circonus.";
+    "telemetry.circonus_submission_url" Text Unused("") "Metrics for Circonus.";
+    "telemetry.disable_compat_1.9" Boolean Moot("false") "Metrics under names of old releases.";
+    "telemetry.disable_hostname" Boolean Works("false") "Leaves the host name out of the names of gauges.";
+    "telemetry.disable_per_tenancy_usage_metrics" Boolean Unused("false") "Usage metrics by namespace.";
+    "telemetry.disable_service_metrics" Boolean Moot("false") "Metrics of single services.";
+    "telemetry.dogstatsd_addr" Text Works("") "Sends metrics to DogStatsD, with labels as tags.";
+    "telemetry.dogstatsd_tags" Texts Works("") "Tags for each of them, such as `env:prod`.";
+    "telemetry.enable_host_metrics" Boolean Unused("false") "Metrics of the machine.";
+    "telemetry.filter_default" Boolean Works("true") "Shows metrics that no `prefix_filter` matches.";
+    "telemetry.metrics_prefix" Text Works("consul") "First part of the names of metrics.";
+    "telemetry.prefix_filter" Texts Works("") "`+prefix` shows and `-prefix` hides metrics; the longest match counts.";
+    "telemetry.prometheus_retention_time" Duration Works("0s") "Anything above 0 switches [Prometheus' format](monitoring.md#prometheus) on.";
+    "telemetry.retry_failed_connection" Boolean Moot("false") "lictor always tries on.";
+    "telemetry.statsd_address" Text Works("") "Sends metrics to [statsd](monitoring.md#statsd) at this `host:port`.";
+    "telemetry.statsite_address" Text Works("") "Sends metrics to statsite, over TCP.";
+    "tls.defaults.ca_file" Text Works("") "Certificate authority.";
+    "tls.defaults.ca_path" Text Works("") "Directory with certificate authorities.";
+    "tls.defaults.cert_file" Text Works("") "Certificate of the agent.";
+    "tls.defaults.key_file" Text Works("") "Key of that certificate.";
+    "tls.defaults.tls_cipher_suites" Text Works("") "Allowed ciphers.";
+    "tls.defaults.tls_min_version" OneOf(VERSIONS) Works("TLSv1_2") "Lowest version of TLS.";
+    "tls.defaults.use_auto_cert" Boolean Unused("false") "Uses a certificate from `auto_encrypt` or `auto_config`.";
+    "tls.defaults.verify_incoming" Boolean Works("false") "Requires client certificates.";
+    "tls.defaults.verify_outgoing" Boolean Works("false") "Requires server certificates.";
+    "tls.defaults.verify_server_hostname" Boolean Works("false") "Requires the server's name in its certificate.";
+    "tls.grpc.ca_file" Text Unused("") "As in `tls.defaults`, for gRPC.";
+    "tls.grpc.ca_path" Text Unused("") "As in `tls.defaults`, for gRPC.";
+    "tls.grpc.cert_file" Text Unused("") "As in `tls.defaults`, for gRPC.";
+    "tls.grpc.key_file" Text Unused("") "As in `tls.defaults`, for gRPC.";
+    "tls.grpc.tls_cipher_suites" Text Unused("") "As in `tls.defaults`, for gRPC.";
+    "tls.grpc.tls_min_version" OneOf(VERSIONS) Unused("") "As in `tls.defaults`, for gRPC.";
+    "tls.grpc.use_auto_cert" Boolean Unused("false") "As in `tls.defaults`, for gRPC.";
+    "tls.grpc.verify_incoming" Boolean Unused("false") "As in `tls.defaults`, for gRPC.";
+    "tls.grpc.verify_outgoing" Boolean Unused("false") "As in `tls.defaults`, for gRPC.";
+    "tls.grpc.verify_server_hostname" Boolean Unused("false") "As in `tls.defaults`, for gRPC.";
+    "tls.https.ca_file" Text Works("") "As in `tls.defaults`, for HTTPS.";
+    "tls.https.ca_path" Text Works("") "As in `tls.defaults`, for HTTPS.";
+    "tls.https.cert_file" Text Works("") "As in `tls.defaults`, for HTTPS.";
+    "tls.https.key_file" Text Works("") "As in `tls.defaults`, for HTTPS.";
+    "tls.https.tls_cipher_suites" Text Works("") "As in `tls.defaults`, for HTTPS.";
+    "tls.https.tls_min_version" OneOf(VERSIONS) Works("") "As in `tls.defaults`, for HTTPS.";
+    "tls.https.use_auto_cert" Boolean Unused("false") "As in `tls.defaults`, for HTTPS.";
+    "tls.https.verify_incoming" Boolean Works("false") "As in `tls.defaults`, for HTTPS.";
+    "tls.https.verify_outgoing" Boolean Unused("false") "As in `tls.defaults`, for HTTPS.";
+    "tls.https.verify_server_hostname" Boolean Unused("false") "As in `tls.defaults`, for HTTPS.";
+    "tls.internal_rpc.ca_file" Text Works("") "As in `tls.defaults`, for server RPC.";
+    "tls.internal_rpc.ca_path" Text Works("") "As in `tls.defaults`, for server RPC.";
+    "tls.internal_rpc.cert_file" Text Works("") "As in `tls.defaults`, for server RPC.";
+    "tls.internal_rpc.key_file" Text Works("") "As in `tls.defaults`, for server RPC.";
+    "tls.internal_rpc.tls_cipher_suites" Text Works("") "As in `tls.defaults`, for server RPC.";
+    "tls.internal_rpc.tls_min_version" OneOf(VERSIONS) Works("") "As in `tls.defaults`, for server RPC.";
+    "tls.internal_rpc.use_auto_cert" Boolean Unused("false") "As in `tls.defaults`, for server RPC.";
+    "tls.internal_rpc.verify_incoming" Boolean Works("false") "As in `tls.defaults`, for server RPC.";
+    "tls.internal_rpc.verify_outgoing" Boolean Works("false") "As in `tls.defaults`, for server RPC.";
+    "tls.internal_rpc.verify_server_hostname" Boolean Works("false") "As in `tls.defaults`, for server RPC.";
+    "tls_cipher_suites" Text Works("") "Old name of `tls.defaults.tls_cipher_suites`.";
+    "tls_min_version" OneOf("TLS_AUTO TLSv1_0 TLSv1_1 TLSv1_2 TLSv1_3 tls10 tls11 tls12 tls13") Works("") "Old name of `tls.defaults.tls_min_version`.";
+    "tls_prefer_server_cipher_suites" Boolean Moot("false") "Order of ciphers in old releases.";
+    "translate_wan_addrs" Boolean Unused("false") "Gives clients the WAN addresses of other datacenters.";
+    "ui" Boolean Works("false") "Old name of `ui_config.enabled`.";
+    "ui_config.content_path" Text Works("/ui/") "Path of the [web page](web-page.md).";
+    "ui_config.dashboard_url_templates" TextMap Unused("") "Links to dashboards.";
+    "ui_config.dependencies" Boolean Works("true") "Notices [which services are asked for](web-page.md#who-asks-for-whom) from this node.";
+    "ui_config.dir" Text Works("") "Directory with another web page.";
+    "ui_config.enabled" Boolean Works("false") "Serves the [web page](web-page.md); `-dev` does so by itself.";
+    "ui_config.hosts" Texts Works("") "Names by which [browsers](security.md#browsers) may use this agent.";
+    "ui_config.metrics_provider" Text Unused("") "Metrics on the web page.";
+    "ui_config.metrics_provider_files" Texts Unused("") "Metrics on the web page.";
+    "ui_config.metrics_provider_options_json" Text Unused("") "Metrics on the web page.";
+    "ui_config.metrics_proxy.add_headers" Anything Unused("") "Metrics on the web page.";
+    "ui_config.metrics_proxy.base_url" Text Unused("") "Metrics on the web page.";
+    "ui_config.metrics_proxy.path_allowlist" Texts Unused("") "Metrics on the web page.";
+    "ui_content_path" Text Works("/ui/") "Old name of `ui_config.content_path`.";
+    "ui_dir" Text Works("") "Old name of `ui_config.dir`.";
+    "unix_sockets.group" Text Works("") "Group of the unix socket: name or number.";
+    "unix_sockets.mode" Text Works("") "Permissions of the unix socket, in octal.";
+    "unix_sockets.user" Text Works("") "Owner of the unix socket: name or number.";
+    "use_streaming_backend" Boolean Unused("true") "Streaming from servers to agents.";
+    "verify_incoming" Boolean Works("false") "Old name of `tls.defaults.verify_incoming`.";
+    "verify_incoming_https" Boolean Works("false") "Old name of `tls.https.verify_incoming`.";
+    "verify_incoming_rpc" Boolean Works("false") "Old name of `tls.internal_rpc.verify_incoming`.";
+    "verify_outgoing" Boolean Works("false") "Old name of `tls.defaults.verify_outgoing`.";
+    "verify_server_hostname" Boolean Works("false") "Old name of `tls.internal_rpc.verify_server_hostname`.";
+    "version" Text Moot("") "Build information.";
+    "version_metadata" Text Moot("") "Build information.";
+    "version_prerelease" Text Moot("") "Build information.";
+    "watches" Blocks Works("") "Programs or addresses that get news: [watches](#watches).";
+    "xds.update_max_per_second" Number Unused("250") "Updates of proxies per second.";
+};
+
+/// What stands at a path.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Found {
+    Key(&'static str, Key),
+    /// A block whose keys the table names.
+    Block,
+    Unknown,
+}
+
+/// Looks a lower-case path up. Below a key that holds anything, everything is known.
+pub(crate) fn find(path: &str) -> Found {
+    match TABLE.get(TABLE.partition_point(|(known, ..)| *known < path)) {
+        Some(&(known, kind, effect, text)) if known == path => Found::Key(known, Key { kind, effect, text }),
+        Some((known, ..)) if known.strip_prefix(path).is_some_and(|rest| rest.starts_with('.')) => Found::Block,
+        _ => Found::Unknown,
+    }
+}
+
+/// Settings that a running agent applies when it reads its configuration again. All under `dns_config` and `tls` are too.
+const LIVE: &[&str] = &[
+    "acl.tokens.agent",
+    "acl.tokens.agent_master",
+    "acl.tokens.agent_recovery",
+    "acl.tokens.config_file_service_registration",
+    "acl.tokens.default",
+    "acl.tokens.dns",
+    "acl.tokens.replication",
+    "acl_agent_master_token",
+    "acl_agent_token",
+    "acl_replication_token",
+    "acl_token",
+    "ca_file",
+    "ca_path",
+    "cert_file",
+    "check_flap_half_life",
+    "check_output_max_size",
+    "check_update_interval",
+    "checks",
+    "discard_check_output",
+    "key_file",
+    "limits.http_max_conns_per_client",
+    "limits.request_limits.mode",
+    "limits.request_limits.read_rate",
+    "limits.request_limits.write_rate",
+    "limits.rpc_max_burst",
+    "limits.rpc_rate",
+    "log_level",
+    "node_meta",
+    "recursors",
+    "services",
+    "telemetry.filter_default",
+    "telemetry.prefix_filter",
+    "tls_cipher_suites",
+    "tls_min_version",
+    "verify_incoming",
+    "verify_incoming_https",
+    "verify_incoming_rpc",
+    "verify_outgoing",
+    "verify_server_hostname",
+    "watches",
+];
+
+/// Whether a running agent applies a change of this setting.
+pub(crate) fn is_live(path: &str) -> bool {
+    path.starts_with("dns_config.") || path.starts_with("tls.") || LIVE.contains(&path)
+}
+
+/// The known path nearest to an unknown one, if any is near enough to be what was meant.
+pub(crate) fn nearest(path: &str) -> Option<&'static str> {
+    let keys = TABLE.iter().map(|(key, ..)| *key);
+    let blocks = keys.clone().filter_map(|key| key.rsplit_once('.').map(|(block, _)| block));
+    lictor_base::nearest::nearest(path, keys.chain(blocks))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{self as config, AgentArgs, Host};
+    use std::fs;
+    use std::path::Path;
+
+    #[test]
+    fn the_table_is_in_order_and_no_path_is_both_key_and_block() {
+        for pair in TABLE.windows(2) {
+            let (path, next) = (pair[0].0, pair[1].0);
+            assert!(path < next, "{path} stands before {next}");
+            assert!(!next.starts_with(&format!("{path}.")), "{path} is both a key and a block");
+        }
+    }
+
+    #[test]
+    fn a_default_is_of_its_keys_kind() {
+        for &(path, kind, effect, _) in TABLE {
+            let (Works(text) | Unused(text) | Moot(text)) = effect;
+            if text.is_empty() {
+                continue;
+            }
+            let fits = match kind {
+                Boolean => matches!(text, "true" | "false"),
+                Number => text.parse::<i64>().is_ok(),
+                Duration => lictor_base::time::parse_duration(text).is_ok(),
+                OneOf(words) => words.split(' ').any(|word| word == text),
+                Text => true,
+                Texts | TextMap | Definitions | Blocks | Anything => false,
+            };
+            assert!(fits, "{path} = {text}");
+        }
+    }
+
+    /// A setting as HCL, with the blocks that it stands in.
+    fn written(path: &str, kind: Kind, value: &str) -> String {
+        let value = if matches!(kind, Boolean | Number) { value.to_owned() } else { format!("{value:?}") };
+        let mut names = path.rsplit('.');
+        let key = format!("{} = {value}", names.next().expect("a name"));
+        names.fold(key, |inner, block| format!("{block} {{ {inner} }}"))
+    }
+
+    #[test]
+    fn to_set_a_default_changes_nothing() {
+        let host = Host::new("box", &[("eth0", [10, 0, 0, 7].into())]);
+        let loaded = |setting: String| {
+            let fragments = vec!["data_dir = \"/d\"".to_owned(), setting];
+            format!("{:?}", config::load(&AgentArgs { fragments, ..AgentArgs::default() }, &host).expect("valid"))
+        };
+        let bare = loaded(String::new());
+        for &(path, kind, effect, _) in TABLE {
+            if let Works(default) = effect
+                && !default.is_empty()
+            {
+                assert_eq!(loaded(written(path, kind, default)), bare, "{path} = {default}");
+            }
+        }
+    }
+
+    /// Where the reference in `docs/configuration.md` begins; it goes on to the end.
+    const REFERENCE: &str = "### Keys that work\n";
+
+    /// The reference, made of the table.
+    fn reference() -> String {
+        let row = |&(path, kind, effect, text): &Row| {
+            let kind = match kind {
+                Boolean => "boolean".to_owned(),
+                Number => "number".to_owned(),
+                Text => "text".to_owned(),
+                OneOf(words) => format!("`{}`", words.replace(' ', "`, `")),
+                Duration => "duration".to_owned(),
+                Texts => "list".to_owned(),
+                TextMap => "map".to_owned(),
+                Definitions | Blocks => "blocks".to_owned(),
+                Anything => "block".to_owned(),
+            };
+            let (Works(default) | Unused(default) | Moot(default)) = effect;
+            let default = if default.is_empty() { String::new() } else { format!("`{default}`") };
+            format!("| `{path}` | {kind} | {default} | {text} |\n")
+        };
+        let headings = [
+            REFERENCE,
+            "\n### Keys without effect, with a warning\n",
+            "\n### Keys without effect, accepted silently\n",
+        ];
+        let section = |effect| match effect {
+            Works(_) => 0,
+            Unused(_) => 1,
+            Moot(_) => 2,
+        };
+        let mut out = String::new();
+        for (place, heading) in headings.iter().enumerate() {
+            out += &format!("{heading}\n| Key | Type | Default | |\n|---|---|---|---|\n");
+            out.extend(TABLE.iter().filter(|(_, _, effect, _)| section(*effect) == place).map(row));
+        }
+        out
+    }
+
+    #[test]
+    fn the_manual_has_every_key() {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+        let page = fs::read_to_string(&file).expect("docs/configuration.md");
+        let (text, old) = page.split_once(REFERENCE).expect("a reference");
+        let new = reference();
+        if std::env::var_os("WRITE_DOCS").is_some() {
+            fs::write(&file, format!("{text}{new}")).expect("writable");
+        } else {
+            assert!(
+                new.strip_prefix(REFERENCE) == Some(old),
+                "docs/configuration.md differs from this table; write it anew by: \
+                 WRITE_DOCS=1 cargo test --workspace the_manual_has_every_key"
+            );
+        }
+    }
+
+    #[test]
+    fn near_words_are_suggested_and_far_ones_are_not() {
+        assert_eq!(nearest("datacentre"), Some("datacenter"));
+        assert_eq!(nearest("node_nmae"), Some("node_name"));
+        assert_eq!(nearest("ports.htpp"), Some("ports.http"));
+        assert_eq!(nearest("performence"), Some("performance"));
+        assert_eq!(nearest("quite_another_thing"), None);
+    }
+}

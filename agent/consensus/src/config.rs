@@ -1,0 +1,49 @@
+//! Timing and bounds, which are the same for every engine.
+
+/// Number of ticks between two heartbeats of a leader. It is not scaled: followers may have a lower multiplier.
+pub(super) const HEARTBEAT_TICKS: u64 = 2;
+/// Minimum number of ticks that a follower waits before it stands for election. It waits less than twice as many.
+pub(super) const ELECTION_TICKS: u32 = 10;
+/// Maximum of [`Config::multiplier`].
+const MULTIPLIER_MAX: u32 = 100;
+/// Maximum number of read-index requests that wait on a leader.
+pub(super) const ASKS_MAX: usize = 4096;
+/// Maximum number of servers in one configuration.
+pub(super) const MEMBERS_MAX: usize = 256;
+/// Maximum size of the entries that wait for a follower's disk. Beyond it further ones are dropped, and the leader sends
+/// them again.
+pub(super) const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
+/// Maximum size of what one turn hands out.
+pub(super) const TURN_BYTES_MAX: usize = 4 << 20;
+
+/// How an engine is set up.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Stretches election timeouts (Consul's `raft_multiplier`).
+    pub multiplier: u32,
+    /// Size of the log since the last snapshot, in bytes, beyond which it is compacted.
+    pub log_bytes_max: usize,
+    /// Maximum number of entries that a compaction leaves to peers that lag (Consul's `raft_trailing_logs`). They take at most
+    /// half of `log_bytes_max`.
+    pub trailing_entries: usize,
+    /// Paxos only: of the servers that can be elected, the one with the highest priority is.
+    pub priority: u32,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self { multiplier: 1, log_bytes_max: 32 << 20, trailing_entries: 10_240, priority: 0 }
+    }
+}
+
+impl Config {
+    /// The shortest election timeout.
+    pub fn election_ticks(&self) -> u64 {
+        u64::from(ELECTION_TICKS * self.multiplier.clamp(1, MULTIPLIER_MAX))
+    }
+
+    /// Maximum size of the entries that a compaction leaves.
+    pub(super) const fn trailing_bytes(&self) -> usize {
+        self.log_bytes_max / 2
+    }
+}

@@ -1,0 +1,99 @@
+//! The acceptor: it votes on what a proposer sends, and grants its leader a lease.
+
+use super::Paxos;
+use super::codec::{Ballot, Body, Header, Heartbeat};
+use super::instance::Instance;
+use crate::{Index, Peer, Refused};
+
+/// This server's share of a lease: until the tick `until`, it promises nothing to another proposer. The crate would
+/// promise any higher ballot at once.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Grant {
+    /// The leader's ballot. `None` if the holder is not known, as after a restart.
+    to: Option<Ballot>,
+    until: u64,
+}
+
+impl Paxos {
+    pub(super) fn grant(&mut self, to: Option<Ballot>) {
+        self.grant = Grant { to, until: self.now + self.config.election_ticks() };
+        self.postpone_election();
+    }
+
+    const fn grants(&self) -> bool {
+        self.now < self.grant.until
+    }
+
+    pub(super) fn leader(&self) -> Option<Peer> {
+        if self.leads() {
+            return Some(self.me);
+        }
+        let ballot = self.grant.to.filter(|ballot| self.grants() && *ballot == self.log.vote.promised)?;
+        self.configuration.owner(ballot).filter(|leader| *leader != self.me)
+    }
+
+    /// Becomes a plain acceptor that waits for a `Prepare` of at least this ballot, as after a restart.
+    pub(super) fn follow(&mut self, ballot: Ballot) {
+        self.flush();
+        self.log.vote.promised = self.log.vote.promised.max(ballot);
+        self.proposer = None;
+        self.instance = Instance::acceptor(&self.configuration, self.me, &mut self.log);
+    }
+
+    /// Whether a proposer is heeded. `free`: no lease stands against a higher ballot.
+    fn heeds(&mut self, ballot: Ballot, free: bool) -> bool {
+        if ballot > self.log.vote.promised && free {
+            self.follow(ballot);
+        }
+        let heeds = ballot == self.log.vote.promised;
+        if heeds {
+            self.postpone_election();
+        }
+        heeds
+    }
+
+    /// Phase 1b.
+    pub(super) fn on_prepare(&mut self, from: Peer, header: Header, succeeds: Option<Ballot>, prepare: Body) {
+        let free = !self.grants() || self.grant.to.is_some_and(|to| to == header.ballot || Some(to) == succeeds);
+        if free && self.heeds(header.ballot, free) {
+            self.learner.step();
+            self.phase_one(from, header, prepare);
+        }
+    }
+
+    /// Phase 2b, and the news of what is decided. While the disk is behind, it is dropped and asked for again later.
+    pub(super) fn on_accept(&mut self, from: Peer, header: Header, accept: Body) {
+        if !self.is_congested()
+            && let Some(instance) = &mut self.instance
+        {
+            let before = (instance.accepts(), self.log.last(), self.log.vote);
+            instance.receive(&mut self.log, from, header, accept);
+            if before != (instance.accepts(), self.log.last(), self.log.vote) {
+                self.learner.step();
+            }
+        }
+    }
+
+    pub(super) fn on_heartbeat(&mut self, from: Peer, header: Header, heartbeat: Heartbeat) -> Result<(), Refused> {
+        // A majority has promised a leader's ballot, so every earlier lease is over.
+        if !self.heeds(header.ballot, heartbeat.leads || !self.grants()) {
+            return Ok(());
+        }
+        let last = self.log.last();
+        if heartbeat.accepted > last {
+            return Err(Refused::Forgotten { last: Index(last), told: Index(heartbeat.accepted) });
+        }
+        if heartbeat.leads {
+            self.grant(Some(header.ballot));
+        }
+        let unsynced = self.instance.as_ref().is_some_and(|instance| !instance.accepts() || last < heartbeat.last);
+        if unsynced || self.log.vote.decided < header.decided {
+            self.lacks(from);
+        }
+        // The answer does not wait for the disk, or a slow one would look like a dead server. But it confirms only a
+        // ballot that a crash cannot make this server forget.
+        let round = if self.promise_is_durable() { heartbeat.round } else { 0 };
+        self.send(from, Body::Heard { round, accepted: self.durably_accepted() });
+        Ok(())
+    }
+}

@@ -1,0 +1,225 @@
+//! Sequence Paxos among the voters of one configuration, by the `omnipaxos` crate (`=0.2.4`), in lictor's own terms.
+//!
+//! The crate expects links that neither repeat nor reorder, and small, dense ids; each guard here names its trap. An
+//! instance holds nothing but what a crash would take, so it can be replaced at any time.
+
+use super::codec::{Ballot, Body, Configuration, Entry, Header, Sequence, Suffix};
+use super::log::{Log, pieces};
+use super::storage::Lent;
+use crate::Peer;
+use omnipaxos::ballot_leader_election as theirs;
+use omnipaxos::messages::Message;
+use omnipaxos::messages::sequence_paxos::{
+    AcceptDecide, AcceptSync, Accepted, Decide, PaxosMessage, PaxosMsg, Prepare, PrepareReq, Promise,
+};
+use omnipaxos::util::{LogSync, SequenceNumber};
+use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The crate's id of every configuration: messages of other ones never reach it.
+const CONFIGURATION: u32 = 1;
+
+/// See the module documentation.
+pub(super) struct Instance {
+    paxos: OmniPaxos<Entry, Lent>,
+    storage: Lent,
+    configuration: Configuration,
+    /// On a proposer: the acceptors whose promise it holds.
+    promised: BTreeSet<Peer>,
+    /// Those of them that were sent its log, with the number of the last message. The crate does not know of pieces.
+    synced: BTreeMap<Peer, Sequence>,
+    /// What its `Prepare`s say.
+    succeeds: Option<Ballot>,
+}
+
+/// The crate's id of a voter: it sizes vectors by the greatest one.
+fn dense(configuration: &Configuration, peer: Peer) -> Option<u64> {
+    configuration.members.voters.iter().position(|voter| voter.engine == peer).map(|place| place as u64 + 1)
+}
+
+fn ballot(configuration: &Configuration, n: Ballot) -> theirs::Ballot {
+    let owner = configuration.owner(n).and_then(|owner| dense(configuration, owner));
+    theirs::Ballot::with(CONFIGURATION, n, 0, owner.unwrap_or(0))
+}
+
+const fn sequence((session, counter): Sequence) -> SequenceNumber {
+    SequenceNumber { session, counter }
+}
+
+/// `None` if the suffix does not join the log, or would cut off decided entries.
+fn log_sync(log: &Log, suffix: Suffix) -> Option<LogSync<Entry>> {
+    let joins = suffix.after <= log.last() && suffix.last() >= log.vote.decided;
+    let Suffix { after, entries } = joins.then(|| log.news(suffix))?;
+    Some(LogSync { decided_snapshot: None, suffix: entries, sync_idx: after as usize, stopsign: None })
+}
+
+impl Instance {
+    /// An acceptor. `None` on a server that does not vote, or is the only one that does.
+    pub(super) fn acceptor(configuration: &Configuration, me: Peer, log: &mut Log) -> Option<Self> {
+        let nodes = (1..=configuration.members.voters.len() as u64).collect();
+        let cluster = ClusterConfig { configuration_id: CONFIGURATION, nodes, flexible_quorum: None };
+        let server = ServerConfig { pid: dense(configuration, me)?, buffer_size: 1, ..ServerConfig::default() };
+        let storage = Lent::new(ballot(configuration, log.vote.promised), ballot(configuration, log.vote.accepted));
+        let mut paxos = storage.lend(log, || cluster.build_for_server(server, storage.clone())).ok()?;
+        // It would ask all peers to prepare it again; `learner.rs` asks the leader, once that is known.
+        paxos.take_outgoing_messages(&mut Vec::new());
+        let (promised, synced) = (BTreeSet::new(), BTreeMap::new());
+        Some(Self { paxos, storage, configuration: configuration.clone(), promised, synced, succeeds: None })
+    }
+
+    /// A proposer that begins phase 1 with the promised ballot, which must be its own.
+    pub(super) fn proposer(
+        configuration: &Configuration,
+        me: Peer,
+        log: &mut Log,
+        succeeds: Option<Ballot>,
+    ) -> Option<Self> {
+        // The crate takes the ballot after its promise.
+        log.vote.promised -= 1;
+        let acceptor = Self::acceptor(configuration, me, log);
+        log.vote.promised += 1;
+        let mut instance = Self { succeeds, ..acceptor? };
+        instance.storage.lend(log, || instance.paxos.try_become_leader());
+        Some(instance)
+    }
+
+    /// Whether this server is in phase 2 of the promised ballot.
+    pub(super) fn accepts(&self) -> bool {
+        self.paxos.get_current_leader().is_some_and(|(_, accepts)| accepts)
+    }
+
+    /// Whether this acceptor has done its part of phase 1, and others have not.
+    pub(super) fn keeps_waiting(&self, peer: Peer) -> bool {
+        !self.accepts() && self.promised.contains(&peer)
+    }
+
+    /// Only on a proposer in phase 2: anywhere else the crate would silently forward or buffer the entry.
+    pub(super) fn propose(&mut self, log: &mut Log, entry: Entry) {
+        // It refuses only after a stop sign of its own kind.
+        let _ = self.storage.lend(log, || self.paxos.append(entry));
+    }
+
+    /// Counts an acceptor's vote for the entries up to `last`.
+    pub(super) fn count(&mut self, log: &mut Log, from: Peer, last: u64) {
+        let accepted = Accepted { n: self.paxos.get_promise(), accepted_idx: last as usize };
+        self.handle(log, from, PaxosMsg::Accepted(accepted));
+    }
+
+    /// Asks the proposer to begin again with phase 1 for this acceptor.
+    pub(super) fn prepare_again(&mut self, proposer: Peer) {
+        if let Some(proposer) = dense(&self.configuration, proposer) {
+            self.paxos.reconnected(proposer);
+        }
+    }
+
+    /// A message of the promised ballot. What does not fit is dropped, as a network would.
+    pub(super) fn receive(&mut self, log: &mut Log, from: Peer, header: Header, body: Body) {
+        if let Some(message) = self.admit(log, from, header, body) {
+            self.handle(log, from, message);
+        }
+    }
+
+    fn handle(&mut self, log: &mut Log, from: Peer, msg: PaxosMsg<Entry>) {
+        let Some(from) = dense(&self.configuration, from) else { return };
+        let message = Message::SequencePaxos(PaxosMessage { from, to: self.paxos.get_pid(), msg });
+        self.storage.lend(log, || self.paxos.handle_incoming(message));
+    }
+
+    fn admit(&mut self, log: &Log, from: Peer, header: Header, body: Body) -> Option<PaxosMsg<Entry>> {
+        let (n, decided_idx) = (ballot(&self.configuration, header.ballot), header.decided as usize);
+        Some(match body {
+            Body::Prepare { accepted, last, .. } => {
+                let n_accepted = ballot(&self.configuration, accepted);
+                PaxosMsg::Prepare(Prepare { n, decided_idx, n_accepted, accepted_idx: last as usize })
+            }
+            Body::Promise { accepted, last, suffix } => {
+                let log_sync = match suffix.filter(|_| !self.accepts()) {
+                    Some(suffix) => Some(log_sync(log, suffix)?),
+                    None => None,
+                };
+                // The crate does not know that a log grows by learning, and would send what was learnt again.
+                let learnt = self.accepts() && header.decided == last;
+                let n_accepted = if learnt { n } else { ballot(&self.configuration, accepted) };
+                // A repeated promise would begin a new session, which the acceptor would take for a gap.
+                self.promised.insert(from).then_some(())?;
+                PaxosMsg::Promise(Promise { n, n_accepted, decided_idx, accepted_idx: last as usize, log_sync })
+            }
+            // A late one would cut off entries that this server has accepted since.
+            Body::Sync(_, suffix) if log.vote.accepted == header.ballot && suffix.last() < log.last() => return None,
+            Body::Sync(number, suffix) => {
+                let decided_idx = decided_idx.min(suffix.last() as usize);
+                let log_sync = log_sync(log, suffix)?;
+                PaxosMsg::AcceptSync(AcceptSync { n, seq_num: sequence(number), decided_idx, log_sync })
+            }
+            Body::Accept(number, entries) => {
+                PaxosMsg::AcceptDecide(AcceptDecide { n, seq_num: sequence(number), decided_idx, entries })
+            }
+            Body::Decide(number) => PaxosMsg::Decide(Decide { n, seq_num: sequence(number), decided_idx }),
+            Body::PrepareAgain => {
+                self.promised.remove(&from);
+                self.synced.remove(&from);
+                PaxosMsg::PrepareReq(PrepareReq { n })
+            }
+            _ => return None,
+        })
+    }
+
+    /// What the crate wants to send. To be called before and after each message of phase 1: the crate would merge new
+    /// entries into an unsent message of an earlier session, and a suffix is judged by the log that it was cut from.
+    pub(super) fn outgoing(&mut self, log: &Log) -> Vec<(Peer, Body)> {
+        let mut messages = Vec::new();
+        self.paxos.take_outgoing_messages(&mut messages);
+        let mut outgoing = Vec::new();
+        for message in messages {
+            if let Message::SequencePaxos(PaxosMessage { to, msg, .. }) = message
+                && let Some(&to) =
+                    to.checked_sub(1).and_then(|place| self.configuration.members.voters.get(place as usize))
+            {
+                outgoing.extend(self.bodies(log, to.engine, msg).into_iter().map(|body| (to.engine, body)));
+            }
+        }
+        outgoing
+    }
+
+    /// The crate puts all that a peer lacks into one message, however much that is.
+    fn bodies(&mut self, log: &Log, to: Peer, message: PaxosMsg<Entry>) -> Vec<Body> {
+        // An acceptor that has accepted in a ballot must hold all that its proposer adopted, so that is never cut.
+        let cut = |entries| pieces(entries, |entry| entry.ballot == log.vote.promised).into_iter();
+        match message {
+            PaxosMsg::Promise(Promise { log_sync: Some(sync), .. })
+            | PaxosMsg::AcceptSync(AcceptSync { log_sync: sync, .. })
+                if !log.is_near(sync.sync_idx as u64) =>
+            {
+                vec![Body::Behind]
+            }
+            PaxosMsg::Prepare(Prepare { n_accepted, accepted_idx, .. }) => {
+                vec![Body::Prepare { accepted: n_accepted.n, last: accepted_idx as u64, succeeds: self.succeeds }]
+            }
+            PaxosMsg::Promise(Promise { n_accepted, accepted_idx, log_sync, .. }) => {
+                let suffix = log_sync.map(|sync| Suffix { after: sync.sync_idx as u64, entries: sync.suffix });
+                vec![Body::Promise { accepted: n_accepted.n, last: accepted_idx as u64, suffix }]
+            }
+            PaxosMsg::AcceptSync(AcceptSync { seq_num, log_sync, .. }) => {
+                let (number, mut pieces) = ((seq_num.session, seq_num.counter), cut(log_sync.suffix));
+                let first = Suffix { after: log_sync.sync_idx as u64, entries: pieces.next().unwrap_or_default() };
+                self.synced.insert(to, number);
+                let rest = pieces.filter_map(|piece| Some(Body::Accept(self.next_number(to)?, piece)));
+                std::iter::once(Body::Sync(number, first)).chain(rest).collect()
+            }
+            PaxosMsg::AcceptDecide(accept) => {
+                cut(accept.entries).filter_map(|piece| Some(Body::Accept(self.next_number(to)?, piece))).collect()
+            }
+            PaxosMsg::Decide(_) => self.next_number(to).map(Body::Decide).into_iter().collect(),
+            PaxosMsg::Accepted(accepted) => vec![Body::Accepted { last: accepted.accepted_idx as u64 }],
+            PaxosMsg::PrepareReq(_) => vec![Body::PrepareAgain],
+            _ => Vec::new(),
+        }
+    }
+
+    /// `None` if the acceptor was not sent the log, and can use nothing that follows it.
+    fn next_number(&mut self, to: Peer) -> Option<Sequence> {
+        let (session, counter) = self.synced.get_mut(&to)?;
+        *counter += 1;
+        Some((*session, *counter))
+    }
+}

@@ -1,0 +1,270 @@
+//! The proposer: it prepares a ballot, proposes entries and counts the votes. Once elected it is the leader, which also
+//! confirms reads and hands over.
+
+use super::Paxos;
+use super::codec::{Ballot, Body, Entry, Header, Heartbeat, Value};
+use super::instance::Instance;
+use crate::{ASKS_MAX, COMMAND_BYTES_MAX, HEARTBEAT_TICKS, Index, Peer, Refused};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Maximum size of the undecided entries, unless there is only one: phase 1 carries them all in one message.
+const UNDECIDED_BYTES_MAX: usize = COMMAND_BYTES_MAX;
+/// Number of election timeouts for which the proposer's disk alone may keep all writes waiting.
+const STALL_TIMEOUTS_MAX: u64 = 6;
+/// Number of ticks for which a transfer of leadership waits for the leader's own disk.
+const TRANSFER_STALL_TICKS: u64 = 4;
+
+#[derive(Debug, Default)]
+pub(super) struct Proposer {
+    /// A majority has promised its ballot, and it has proposed an entry of its own.
+    leads: bool,
+    followers: BTreeMap<Peer, Follower>,
+    /// The number of the last heartbeat, and the tick at which the next one is due.
+    round: u64,
+    heartbeat_due: u64,
+    reads: VecDeque<Read>,
+    /// The last transfer of leadership in this ballot.
+    transfer: Option<Transfer>,
+}
+
+/// What the proposer knows of another member.
+#[derive(Clone, Copy, Debug, Default)]
+struct Follower {
+    /// The tick of its last answer.
+    heard: u64,
+    /// The last heartbeat that it has confirmed, and the last entry that it has accepted, in this configuration.
+    round: u64,
+    accepted: u64,
+    /// How far its log is known to reach, by votes or by learning.
+    holds: u64,
+}
+
+/// A read index that waits for a majority to confirm a heartbeat.
+#[derive(Clone, Copy, Debug)]
+struct Read {
+    round: u64,
+    by: Peer,
+    ask: u64,
+    index: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Transfer {
+    /// The successor, until it was told.
+    to: Option<Peer>,
+    /// The tick at which the leader gives up, and proposes again.
+    until: u64,
+}
+
+impl Proposer {
+    pub(super) const fn has_transferred(&self) -> bool {
+        self.transfer.is_some()
+    }
+
+    /// What a follower has reached. The proposer itself has reached everything.
+    fn reached(&self, peer: Peer, what: impl Fn(&Follower) -> u64) -> u64 {
+        self.followers.get(&peer).map_or(u64::MAX, what)
+    }
+}
+
+impl Paxos {
+    pub(super) fn leads(&self) -> bool {
+        self.proposer.as_ref().is_some_and(|proposer| proposer.leads)
+    }
+
+    /// On a proposer: whether phase 1 is over.
+    pub(super) const fn accepts(&self) -> bool {
+        self.log.vote.accepted == self.log.vote.promised
+    }
+
+    /// On a leader: whether it knows everything that was decided before its ballot.
+    pub(super) fn has_decided_own(&self) -> bool {
+        self.log.ballot(self.log.vote.decided) == Some(self.log.vote.promised)
+    }
+
+    /// Phase 1a, with the promised ballot.
+    pub(super) fn prepare(&mut self, proposer: Proposer, succeeds: Option<Ballot>) {
+        let others = self.configuration.members.all().map(|member| member.engine).filter(|peer| *peer != self.me);
+        let follower = |peer| {
+            let holds = proposer.followers.get(&peer).map_or(0, |known| known.holds);
+            (peer, Follower { heard: self.now, holds, ..Follower::default() })
+        };
+        self.proposer = Some(Proposer { followers: others.map(follower).collect(), heartbeat_due: 0, ..proposer });
+        self.instance = Instance::proposer(&self.configuration, self.me, &mut self.log, succeeds);
+        if self.instance.is_none() {
+            // The promise of the only voter is a majority.
+            self.log.vote.accepted = self.log.vote.promised;
+        }
+        self.flush();
+    }
+
+    /// Begins to lead when phase 1 is over. With an adopted stop sign, the proposer only gets that decided.
+    fn lead(&mut self) {
+        if self.accepts()
+            && !self.log.is_stopping()
+            && let Some(proposer) = self.proposer.as_mut().filter(|proposer| !proposer.leads)
+        {
+            (proposer.leads, proposer.heartbeat_due) = (true, 0);
+            self.grant(Some(self.log.vote.promised));
+            self.append(Entry { ballot: self.log.vote.promised, value: Value::Nothing });
+        }
+    }
+
+    /// Proposes a value on the leader, if it can now.
+    pub(super) fn offer(&mut self, value: Value) -> Result<Index, Refused> {
+        let entry = Entry { ballot: self.log.vote.promised, value };
+        let undecided = self.log.bytes(self.log.vote.decided, self.log.last());
+        let full = undecided > 0 && undecided + entry.cost() > UNDECIDED_BYTES_MAX;
+        let transfer = self.proposer.as_ref().and_then(|proposer| proposer.transfer);
+        if full || self.is_changing() || transfer.is_some_and(|transfer| self.now < transfer.until) {
+            return Err(Refused::Busy);
+        }
+        self.append(entry);
+        Ok(Index(self.log.last()))
+    }
+
+    /// Phase 2a.
+    fn append(&mut self, entry: Entry) {
+        match &mut self.instance {
+            Some(instance) => instance.propose(&mut self.log, entry),
+            None => self.log.append([entry]),
+        }
+    }
+
+    /// A member asks for entries. Until it has reached this configuration, that is its only sign of life.
+    pub(super) fn hear_learner(&mut self, from: Peer, header: Header) {
+        if header.ballot <= self.log.vote.promised
+            && let Some(follower) = self.proposer.as_mut().and_then(|proposer| proposer.followers.get_mut(&from))
+        {
+            (follower.heard, follower.holds) = (self.now, follower.holds.max(header.decided));
+        }
+    }
+
+    /// A follower confirms a heartbeat, or has accepted entries.
+    pub(super) fn on_answer(&mut self, from: Peer, header: Header, round: u64, accepted: u64) -> Result<(), Refused> {
+        let Some(proposer) = &mut self.proposer else { return Ok(()) };
+        if round > proposer.round || accepted > self.log.last() {
+            return Err(Refused::Malformed);
+        }
+        if let Some(follower) = proposer.followers.get_mut(&from) {
+            follower.heard = self.now;
+            follower.round = follower.round.max(round);
+            follower.accepted = follower.accepted.max(accepted);
+            // A voter also learns of decisions that its disk has not taken.
+            let stored = if self.configuration.members.is_voter(from) { accepted } else { header.decided };
+            follower.holds = follower.holds.max(stored);
+        }
+        Ok(())
+    }
+
+    /// Learns what a majority has accepted. The crate counts the proposer's own vote at once, so it is told of the
+    /// others only as far as the own disk has come. That lets entries leave before they are written, and all disks work
+    /// at the same time.
+    fn count_votes(&mut self) {
+        let Some(proposer) = &self.proposer else { return };
+        let voted = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.accepted));
+        let chosen = voted.min(self.durably_accepted());
+        if chosen <= self.log.vote.decided {
+            return;
+        }
+        match &mut self.instance {
+            Some(instance) => {
+                let voters = proposer.followers.iter().filter(|(_, follower)| follower.accepted >= chosen);
+                voters.for_each(|(peer, _)| instance.count(&mut self.log, *peer, chosen));
+            }
+            None => self.log.vote.decided = chosen,
+        }
+    }
+
+    /// Takes a request for a read index.
+    pub(super) fn confirm(&mut self, by: Peer, ask: u64) -> Result<(), Refused> {
+        let settled = self.has_decided_own();
+        let proposer = self.proposer.as_mut().filter(|proposer| settled && proposer.reads.len() < ASKS_MAX);
+        let proposer = proposer.ok_or(Refused::Busy)?;
+        proposer.reads.push_back(Read { round: proposer.round + 1, by, ask, index: self.log.vote.decided });
+        proposer.heartbeat_due = 0;
+        Ok(())
+    }
+
+    fn answer_reads(&mut self) {
+        let Some(proposer) = self.proposer.as_mut().filter(|proposer| !proposer.reads.is_empty()) else { return };
+        let confirmed = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.round));
+        let count = proposer.reads.partition_point(|read| read.round <= confirmed);
+        for Read { by, ask, index, .. } in proposer.reads.drain(..count).collect::<Vec<_>>() {
+            if by == self.me {
+                self.turn.reads.push((ask, Index(index)));
+            } else {
+                self.send(by, Body::ReadAt { ask, index });
+            }
+        }
+    }
+
+    fn send_heartbeats(&mut self) {
+        let (now, durable) = (self.now, self.promise_is_durable());
+        let Some(proposer) = self.proposer.as_mut().filter(|proposer| durable && proposer.heartbeat_due <= now) else {
+            return;
+        };
+        proposer.round += 1;
+        proposer.heartbeat_due = now + HEARTBEAT_TICKS;
+        let (leads, round, last) = (proposer.leads, proposer.round, self.log.last());
+        for (peer, Follower { accepted, .. }) in proposer.followers.clone() {
+            self.send(peer, Body::Heartbeat(Heartbeat { leads, round, last, accepted }));
+        }
+    }
+
+    pub(super) fn begin_transfer(&mut self, to: Peer) {
+        if let Some(proposer) = &mut self.proposer {
+            proposer.transfer = Some(Transfer { to: Some(to), until: self.now + self.config.election_ticks() });
+        }
+    }
+
+    /// Tells the successor once it has everything and no write waits for an answer. What a stalled disk keeps from
+    /// being decided here, the successor decides.
+    fn hand_over(&mut self) {
+        let Some(Proposer { transfer: Some(transfer), followers, .. }) = &mut self.proposer else { return };
+        let last = self.log.last();
+        let drained = self.log.vote.decided == last || self.disk.stalled() >= TRANSFER_STALL_TICKS;
+        let due = self.now < transfer.until && drained;
+        let level = |to: &mut Peer| due && followers.get(to).is_some_and(|follower| follower.accepted == last);
+        if let Some(to) = transfer.to.take_if(level) {
+            self.send(to, Body::TakeOver);
+        }
+    }
+
+    /// What a proposer does at the end of each turn.
+    pub(super) fn go_on_proposing(&mut self) {
+        self.lead();
+        self.count_votes();
+        self.pass_stop_signs();
+        self.send_heartbeats();
+        self.answer_reads();
+        self.hand_over();
+    }
+
+    /// A proposer that no majority answers gives up, so that the servers that still hear it can elect another. So does one
+    /// whose disk is full or hangs while those of a majority work.
+    pub(super) fn tick_proposer(&mut self) {
+        let (now, durable) = (self.now, self.promise_is_durable());
+        let (timeout, own) = (self.config.election_ticks(), self.durably_accepted());
+        let Some(proposer) = &mut self.proposer else { return };
+        if !durable {
+            // No follower was asked yet.
+            proposer.followers.values_mut().for_each(|follower| follower.heard = now);
+        }
+        let heard = self.configuration.majority(|peer| proposer.reached(peer, |follower| follower.heard));
+        let ahead = |peer| proposer.followers.get(&peer).is_some_and(|follower| follower.accepted > own);
+        let hinders = self.disk.stalled() > STALL_TIMEOUTS_MAX * timeout && self.configuration.majority(ahead);
+        if now.saturating_sub(heard) > 2 * timeout || hinders {
+            self.follow(self.log.vote.promised);
+        } else if proposer.leads {
+            self.grant(Some(self.log.vote.promised));
+        }
+    }
+
+    /// See [`Status::progress`](crate::Status::progress).
+    pub(super) fn progress(&self) -> BTreeMap<Peer, Index> {
+        let Some(proposer) = self.proposer.as_ref().filter(|proposer| proposer.leads) else { return BTreeMap::new() };
+        let others = proposer.followers.iter().map(|(peer, follower)| (*peer, Index(follower.holds)));
+        others.chain([(self.me, Index(self.disk.durable().last))]).collect()
+    }
+}

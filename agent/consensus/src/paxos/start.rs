@@ -1,0 +1,76 @@
+//! Starting a Paxos engine: from what the log store recovered, or as one of the first servers of a new cluster.
+
+use super::codec::{Configuration, Entry, Handle, Record as _, Vote};
+use super::disk::{Content, Disk};
+use super::{Election, Grant, Instance, Learner, Log, Paxos};
+use crate::store::Recovered;
+use crate::{Batch, Config, Members, Ready, RecoverError, Snapshot};
+
+/// See [`Algorithm::bootstrap`](crate::Algorithm::bootstrap).
+pub(crate) fn bootstrap(members: &Members) -> Snapshot {
+    let configuration = Configuration { since: 1, ballot: 1, members: members.sorted() };
+    Handle { index: 1, ballot: 1, configuration }.snapshot()
+}
+
+impl Paxos {
+    /// Starts from the content of the log store, which is empty on a server that waits to be added.
+    ///
+    /// The host must have restored the snapshot's state; everything decided after it comes out of `ready` again.
+    ///
+    /// # Errors
+    /// [`RecoverError`] when the parts do not fit together.
+    pub fn new(found: &Recovered, config: Config) -> Result<Self, RecoverError> {
+        let snapshot = found.snapshot.as_ref().map(|snapshot| Handle::decode(&snapshot.engine));
+        let snapshot = snapshot.unwrap_or_else(|| Some(Handle::default())).ok_or(RecoverError::Snapshot)?;
+        let mut log = log(found, &snapshot)?;
+        let configuration = log.configuration_after(snapshot.index).unwrap_or_else(|| snapshot.configuration.clone());
+        let mut paxos = Self {
+            me: found.engine,
+            config,
+            now: 0,
+            disk: Disk::new(Content { vote: log.vote, configuration: configuration.since, last: log.last() }),
+            instance: Instance::acceptor(&configuration, found.engine, &mut log),
+            configuration,
+            scanned: log.vote.decided,
+            log,
+            proposer: None,
+            grant: Grant::default(),
+            election: Election::default(),
+            learner: Learner::default(),
+            told: 0,
+            handed_out: snapshot.index,
+            applied: snapshot.index,
+            needless: 0,
+            snapshot,
+            turn: Ready { batch: Batch(1), ..Ready::default() },
+        };
+        if paxos.configuration.majority(|peer| peer == paxos.me) {
+            paxos.stand(0, None);
+        } else if found.vote.is_some() {
+            // The process before this one may have granted a lease.
+            paxos.grant(None);
+        }
+        Ok(paxos)
+    }
+}
+
+fn log(found: &Recovered, snapshot: &Handle) -> Result<Log, RecoverError> {
+    let vote = found.vote.as_deref().map_or_else(|| Some(Vote::default()), Vote::decode).ok_or(RecoverError::Vote)?;
+    let vote = Vote { promised: vote.promised.max(snapshot.ballot), decided: vote.decided.max(snapshot.index), ..vote };
+    // This server does not need what the snapshot covers, so everything up to the last unreadable entry is left out.
+    let covered = found.trailing.iter().rev().zip((1..=snapshot.index).rev());
+    let covered = covered.map_while(|((stored, record), index)| Entry::decode(record).filter(|_| *stored == index));
+    let mut entries: Vec<Entry> = covered.collect();
+    let first = entries.pop().map_or(snapshot.ballot, |first| first.ballot);
+    let start = (snapshot.index - entries.len() as u64, first);
+    entries.reverse();
+    for ((stored, record), index) in found.log.iter().zip(snapshot.index + 1..) {
+        let entry = Entry::decode(record).ok_or(RecoverError::Record(*stored))?;
+        if *stored != index || snapshot.index == 0 || entry.ballot > vote.promised {
+            return Err(RecoverError::Contradiction);
+        }
+        entries.push(entry);
+    }
+    let log = Log::new(vote, start, entries);
+    if vote.decided > log.last() { Err(RecoverError::Contradiction) } else { Ok(log) }
+}

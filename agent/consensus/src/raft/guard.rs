@@ -1,0 +1,139 @@
+//! Guards against traps of the engine: messages on which it would stop the process, elections that it cannot win yet,
+//! and its own RNG.
+
+use super::Raft;
+use crate::{ASKS_MAX, Index, Refused, UNWRITTEN_BYTES_MAX};
+use raft::StateRole;
+use raft::eraftpb as pb;
+use raft::eraftpb::MessageType;
+
+/// Maximum number of ticks that count as one for a candidate whose voters have slow disks.
+const CANDIDACY_TICKS_MAX: u64 = 8;
+
+impl Raft {
+    /// Whether a message may reach the engine. `Ok(false)` drops a valid message that must not be handled now.
+    pub(super) fn admit(&self, message: &pb::Message) -> Result<bool, Refused> {
+        let raft = &self.node.raft;
+        let last = raft.raft_log.last_index();
+        let current = message.term >= raft.term;
+        match message.get_msg_type() {
+            // The engine refuses votes only while it knows a leader, which a restarted server does not, and never those
+            // that a transfer asks for. Both could elect a second leader within the first one's lease.
+            MessageType::MsgRequestVote => Ok(self.deaf == 0),
+            MessageType::MsgRequestPreVote => Ok(self.deaf == 0 && !self.elects()),
+            MessageType::MsgTimeoutNow => Ok(!self.must_wait_for_disk()),
+            MessageType::MsgAppend if !message.entries.is_empty() => Ok(self.unwritten <= UNWRITTEN_BYTES_MAX),
+            // A heartbeat never names more than this server has acknowledged in the leader's epoch.
+            MessageType::MsgHeartbeat if current && message.commit > last => {
+                Err(Refused::Forgotten { last: Index(last), told: Index(message.commit) })
+            }
+            // The engine would believe it without a check.
+            MessageType::MsgAppendResponse if current && !message.reject && message.index > last => {
+                Err(Refused::Malformed)
+            }
+            MessageType::MsgReadIndex if raft.state != StateRole::Leader => Ok(false),
+            MessageType::MsgReadIndex if raft.pending_read_count() >= ASKS_MAX => Err(Refused::Busy),
+            _ => Ok(true),
+        }
+    }
+
+    /// Remembers the commit index that a leader sends with entries and heartbeats. Heartbeats of the first release
+    /// carry none.
+    pub(super) fn hear(&mut self, message: &pb::Message) {
+        let told = match message.get_msg_type() {
+            MessageType::MsgAppend => message.commit,
+            MessageType::MsgHeartbeat => message.index,
+            _ => return,
+        };
+        if message.term >= self.node.raft.term {
+            self.told = self.told.max(told);
+        }
+    }
+
+    /// A snapshot of the leader is being written to disk. The engine no longer has the log below it and has not applied
+    /// it yet: in an election it would look for the entries in between, and stop the process.
+    pub fn installs(&self) -> bool {
+        self.node.raft.raft_log.unstable_snapshot().is_some()
+            || self.queued.iter().any(|queued| queued.installed.is_some())
+    }
+
+    /// Whether this server may not stand for election before its disk is done: while it installs a snapshot, and while its own
+    /// vote alone would elect it although its log is not on the disk yet. The engine asserts `last_index == persisted` when it
+    /// becomes leader; with other voters the vote requests wait for the disk.
+    pub(super) fn must_wait_for_disk(&self) -> bool {
+        let log = &self.node.raft.raft_log;
+        self.node.raft.state != StateRole::Leader
+            && (self.installs() || (self.is_alone() && log.persisted != log.last_index()))
+    }
+
+    /// Whether a tick does not count towards the election timeout. While a candidate's own vote is being written to
+    /// disk, it does not have that vote yet. It also waits for the disks of other voters, longer after each failed
+    /// attempt: if it asked again before they are done, it would never be elected.
+    pub(super) fn election_clock_stands(&self) -> bool {
+        match self.node.raft.state {
+            StateRole::Leader => false,
+            StateRole::Candidate if !self.ticks.is_multiple_of(self.candidacy_ticks) => true,
+            _ => self.must_wait_for_disk() || self.promises(),
+        }
+    }
+
+    /// Whether this server takes part in an election that only waits for disks. Another election would undo it.
+    fn elects(&self) -> bool {
+        self.promises() || self.awaits_votes()
+    }
+
+    /// Whether it is a candidate that no other server has refused.
+    pub(super) fn awaits_votes(&self) -> bool {
+        let raft = &self.node.raft;
+        raft.state == StateRole::Candidate && raft.prs().tally_votes().1 == 0
+    }
+
+    /// Whether a term or a vote of this server is on its way to the disk.
+    fn promises(&self) -> bool {
+        self.queued.iter().any(|queued| queued.promises)
+    }
+
+    /// After a tick. `waited`: this server was awaiting votes before it.
+    pub(super) fn adapt_candidacy(&mut self, waited: bool) {
+        if waited && self.node.raft.state != StateRole::Candidate {
+            self.candidacy_ticks = (self.candidacy_ticks * 2).min(CANDIDACY_TICKS_MAX);
+        } else if self.node.raft.leader_id != 0 {
+            self.candidacy_ticks = 1;
+        }
+    }
+
+    fn is_alone(&self) -> bool {
+        let voters = self.node.raft.prs().conf().voters();
+        voters.contains(self.id) && voters.ids().len() == 1
+    }
+
+    /// The only voter need not wait for an election timeout.
+    pub(super) fn elect_alone(&mut self) {
+        if self.node.raft.state != StateRole::Leader && self.is_alone() && !self.must_wait_for_disk() {
+            // It stays a follower until agreed changes of members are applied; the next tick tries again.
+            let _ = self.node.campaign();
+        }
+    }
+
+    /// The engine forgets to leave a joint configuration when its leader stepped down in between.
+    pub(super) fn leave_joint(&mut self) {
+        let raft = &self.node.raft;
+        if raft.state == StateRole::Leader && !raft.has_pending_conf() && self.conf().is_joint() {
+            // Refused while a transfer runs; the next tick tries again.
+            let _ = self.node.propose_conf_change(Vec::new(), pb::ConfChangeV2::default());
+        }
+    }
+
+    /// The engine draws its election timeout from the thread's RNG. After every call it is overwritten with one from
+    /// our own RNG, which is drawn anew only when role or term changed: comparing the two timeouts instead would depend
+    /// on the engine's draw.
+    pub(super) fn overwrite_timeout(&mut self) {
+        let now = (self.node.raft.state, self.node.raft.term);
+        if self.drawn_for != now {
+            self.drawn_for = now;
+            let ticks = self.config.election_ticks();
+            self.timeout = (ticks + self.rng.below(ticks)) as usize;
+        }
+        self.node.raft.set_randomized_election_timeout(self.timeout);
+    }
+}

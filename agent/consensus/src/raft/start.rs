@@ -1,0 +1,166 @@
+//! Starting a Raft engine: from what the log store recovered, or as one of the first servers of a new cluster.
+
+use super::Raft;
+use super::codec::{Conf, Entry, Handle, Vote};
+use super::outgoing::APPEND_BYTES_MAX;
+use super::storage::{Memory, Trailing};
+use crate::store::Recovered;
+use crate::{Claim, Config, EngineId, HEARTBEAT_TICKS, Index, Member, Members, RecoverError, Snapshot, TURN_BYTES_MAX};
+use bytes::Bytes;
+use lictor_base::rng::Rng;
+use raft::eraftpb as pb;
+use raft::{RawNode, ReadOnlyOption, StateRole};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Maximum number of appends on their way to one peer.
+const APPENDS_MAX: usize = 64;
+/// Maximum size of the proposals that wait for agreement.
+const UNAGREED_BYTES_MAX: u64 = 64 << 20;
+
+/// See [`Algorithm::bootstrap`](crate::Algorithm::bootstrap).
+pub(crate) fn bootstrap(members: &Members) -> Snapshot {
+    beginning(members, Index(1), 1)
+}
+
+/// What a Raft engine starts from that goes on where a log of any kind ends. `epoch`: the last one of that log's engine.
+pub(crate) fn succeed(members: &Members, last: Index, epoch: u64, commands: Vec<(Index, Bytes)>) -> Claim {
+    let vote = Vote { term: epoch, vote: 0, commit: last.0 };
+    Claim { commands, snapshot: beginning(members, last, epoch), vote: vote.encode() }
+}
+
+/// A snapshot that no log leads to.
+fn beginning(members: &Members, index: Index, term: u64) -> Snapshot {
+    let sorted = members.sorted();
+    let ids = |members: &[Member]| members.iter().map(|member| member.engine.0).collect();
+    let conf = Conf { voters: ids(&sorted.voters), learners: ids(&sorted.learners), ..Conf::default() };
+    let names = sorted.all().map(|member| (member.engine.0, member.node)).collect();
+    Snapshot { index, members: members.clone(), engine: Handle { index: index.0, term, conf, names }.encode() }
+}
+
+impl Raft {
+    /// Starts from the content of the log store, which is empty on a server that waits to be added.
+    ///
+    /// The host must have restored the snapshot's state; everything agreed after it comes out of `ready` again.
+    ///
+    /// # Errors
+    /// [`RecoverError`] when the parts do not fit together.
+    pub fn new(found: &Recovered, config: Config, rng: Rng) -> Result<Self, RecoverError> {
+        let id = found.engine;
+        if id.0 == 0 {
+            return Err(RecoverError::Id);
+        }
+        let handle = found.snapshot.as_ref().map(|snapshot| Handle::decode(&snapshot.engine)).transpose();
+        let handle = handle.map_err(|_malformed| RecoverError::Snapshot)?;
+        let vote = found.vote.as_deref().map(Vote::decode).transpose().map_err(|_malformed| RecoverError::Vote)?;
+        let base = handle.as_ref().map_or((0, 0), |handle| (handle.index, handle.term));
+        let entries = entries(&found.log, base)?;
+        let hard = hard_state(vote, base, entries.len() as u64)?;
+        // A server that has just started in its cluster has not answered any peer yet.
+        let restarted = !entries.is_empty() || vote.is_some();
+        let mut log = covered(&found.trailing, base);
+        log.extend(entries);
+        let trailing = Trailing { entries: config.trailing_entries, bytes: config.trailing_bytes() };
+        let memory = Memory::new(hard.clone(), handle.clone(), log, trailing);
+        let node = RawNode::new(&settings(id, base.0, &config), memory, &slog::Logger::root(slog::Discard, slog::o!()))
+            .map_err(|_refused| RecoverError::Contradiction)?;
+        let names = handle.iter().flat_map(|handle| handle.names.iter().copied()).collect();
+        let mut raft = Self {
+            id: id.0,
+            node,
+            rng,
+            timeout: 0,
+            // Differs from the current state, so that the first timeout is drawn.
+            drawn_for: (StateRole::Leader, u64::MAX),
+            deaf: if restarted { config.election_ticks() + 1 } else { 0 },
+            config,
+            confs: VecDeque::from([(
+                base.0,
+                handle.as_ref().map(|handle| handle.conf.clone()).unwrap_or_default(),
+                names,
+            )]),
+            names: handle.iter().flat_map(|handle| handle.names.iter().copied()).collect(),
+            agreed: VecDeque::new(),
+            handed_out: base.0,
+            queued: VecDeque::new(),
+            batch: 0,
+            unwritten: 0,
+            written: Vote::of(&hard),
+            durable: vote.unwrap_or_default(),
+            compaction: None,
+            forgotten: 0,
+            transferred: None,
+            ticks: 0,
+            candidacy_ticks: 1,
+            probes: BTreeMap::new(),
+            told: 0,
+        };
+        raft.overwrite_timeout();
+        raft.elect_alone();
+        raft.overwrite_timeout();
+        Ok(raft)
+    }
+}
+
+fn entries(log: &[(u64, Bytes)], base: (u64, u64)) -> Result<VecDeque<pb::Entry>, RecoverError> {
+    let mut entries = VecDeque::with_capacity(log.len());
+    let mut at = base;
+    for (index, record) in log {
+        let entry = Entry::decode(record).map_err(|_malformed| RecoverError::Record(*index))?;
+        if entry.index != *index || entry.index != at.0 + 1 || entry.term < at.1 {
+            return Err(RecoverError::Contradiction);
+        }
+        at = (entry.index, entry.term);
+        entries.push_back(entry.into_engine().map_err(|_malformed| RecoverError::Record(*index))?);
+    }
+    if base.0 == 0 && !entries.is_empty() { Err(RecoverError::Contradiction) } else { Ok(entries) }
+}
+
+/// The entries up to the snapshot, which peers may still lack. This server does not need them, so everything up to the
+/// last invalid one is left out.
+fn covered(records: &[(u64, Bytes)], base: (u64, u64)) -> VecDeque<pb::Entry> {
+    let mut entries = VecDeque::new();
+    let (mut index, mut term) = base;
+    for (stored, record) in records.iter().rev() {
+        let entry = Entry::decode(record).ok().filter(|entry| entry.index == index && *stored == index);
+        // The last one is the entry at which the snapshot was taken.
+        let fits = |entry: &Entry| if entries.is_empty() { entry.term == term } else { entry.term <= term };
+        let Some(entry) = entry.filter(fits).and_then(|entry| entry.into_engine().ok()) else { break };
+        (index, term) = (index.saturating_sub(1), entry.term);
+        entries.push_front(entry);
+    }
+    entries
+}
+
+/// The commit index must lie between the snapshot and the end of the log, or the engine stops the process.
+fn hard_state(vote: Option<Vote>, base: (u64, u64), length: u64) -> Result<pb::HardState, RecoverError> {
+    let mut hard = pb::HardState { term: base.1, commit: base.0, ..pb::HardState::default() };
+    if let Some(vote) = vote {
+        if vote.commit > base.0 + length || vote.term < base.1 {
+            return Err(RecoverError::Contradiction);
+        }
+        hard.term = vote.term;
+        hard.vote = vote.vote;
+        hard.commit = vote.commit.max(base.0);
+    } else if length > 0 {
+        return Err(RecoverError::Contradiction);
+    }
+    Ok(hard)
+}
+
+fn settings(id: EngineId, applied: u64, config: &Config) -> raft::Config {
+    raft::Config {
+        id: id.0,
+        election_tick: config.election_ticks() as usize,
+        heartbeat_tick: HEARTBEAT_TICKS as usize,
+        applied,
+        max_size_per_msg: APPEND_BYTES_MAX as u64,
+        max_inflight_msgs: APPENDS_MAX,
+        check_quorum: true,
+        pre_vote: true,
+        read_only_option: ReadOnlyOption::Safe,
+        batch_append: true,
+        max_uncommitted_size: UNAGREED_BYTES_MAX,
+        max_committed_size_per_ready: TURN_BYTES_MAX as u64,
+        ..raft::Config::default()
+    }
+}

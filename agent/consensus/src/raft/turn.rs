@@ -1,0 +1,279 @@
+//! One turn of the engine: its effects in the order that keeps them safe (`ready`), and what follows once they are on the
+//! disk (`stored`).
+
+use super::codec::{Change, Entry, Handle, Vote};
+use super::{Agreed, Committed, Queued, Raft, succeed};
+use crate::{Batch, Claim, Envelope, Index, Members, Peer, Ready, Snapshot, Write};
+use bytes::Bytes;
+use raft::eraftpb as pb;
+use raft::{GetEntriesContext, StateRole};
+
+/// Number of batches that wait for the disk, beyond which those without writes are not queued.
+const QUEUED_MAX: usize = 4096;
+
+impl Raft {
+    pub(super) fn turn(&mut self) -> Option<Ready> {
+        if !self.node.has_ready() && !self.can_hand_out() && self.compaction.is_none() {
+            return None;
+        }
+        self.node.mut_store().free_some();
+        self.batch += 1;
+        let mut turn = Ready { batch: Batch(self.batch), ..Ready::default() };
+        let mut queued = Queued { batch: self.batch, ..Queued::default() };
+        if self.node.has_ready() {
+            self.take_ready(&mut turn, &mut queued);
+        }
+        self.hand_out(&mut turn);
+        self.take_compaction(&mut turn);
+        self.forget(&mut turn);
+        if self.queued.len() >= QUEUED_MAX && turn.store.is_empty() && !turn.sync {
+            // Heartbeats would pile up behind a full disk. What waits for it is dropped, as a network would.
+            return Some(turn);
+        }
+        turn.then = queued.envelopes.len();
+        queued.sync = turn.sync;
+        queued.vote = self.written;
+        queued.promises = turn.store.iter().any(|write| matches!(write, Write::Vote { guard: true, .. }));
+        self.unwritten += queued.bytes;
+        self.queued.push_back(queued);
+        Some(turn)
+    }
+
+    /// Between `ready` and `advance_append_async` the engine must not be called.
+    fn take_ready(&mut self, turn: &mut Ready, queued: &mut Queued) {
+        let mut ready = self.node.ready();
+        let messages = ready.take_messages();
+        turn.now = self.envelopes(messages);
+        for state in ready.take_read_states() {
+            turn.reads.extend(self.own_ask(&state.request_ctx).map(|ask| (ask, Index(state.index))));
+        }
+        if !ready.snapshot().is_empty() {
+            queued.installed = Some(self.install(ready.snapshot(), turn));
+        }
+        if !ready.entries().is_empty() {
+            let entries = ready.take_entries();
+            self.node.mut_store().append(&entries);
+            let record = |entry: pb::Entry| (entry.index, Entry::of(entry).encode());
+            let records: Vec<_> = entries.into_iter().map(record).collect();
+            queued.bytes = records.iter().map(|(_, record)| record.len()).sum();
+            turn.store.push(Write::Append(records));
+        }
+        if let Some(hard) = ready.hs() {
+            self.node.mut_store().hard = hard.clone();
+            self.write_vote(Vote::of(hard), turn);
+        }
+        turn.sync = ready.must_sync();
+        let answers = ready.take_persisted_messages();
+        let (now, then) = answers.into_iter().partition(|message| self.may_precede_disk(message));
+        turn.now.extend(self.envelopes(now));
+        queued.envelopes = self.envelopes(then);
+        self.agreed.extend(ready.take_committed_entries().into_iter().map(Agreed::Entry));
+        queued.number = Some(ready.number());
+        self.node.advance_append_async(ready);
+    }
+
+    fn write_vote(&mut self, vote: Vote, turn: &mut Ready) {
+        let guard = (vote.term, vote.vote) != (self.written.term, self.written.vote);
+        self.written = vote;
+        turn.store.push(Write::Vote { record: vote.encode(), guard });
+    }
+
+    /// The engine replaced its log with a snapshot. The commit index that it writes in the same batch is never below
+    /// it.
+    fn install(&mut self, snapshot: &pb::Snapshot, turn: &mut Ready) -> Snapshot {
+        let handle = Handle::of(snapshot);
+        self.names = handle.names.iter().copied().collect();
+        self.confs.clear();
+        self.confs.push_back((handle.index, handle.conf.clone(), self.names.clone()));
+        // Everything not yet handed out lies inside the snapshot.
+        self.agreed.clear();
+        self.compaction = None;
+        self.node.mut_store().install(handle.clone());
+        let snapshot = self.snapshot_of(&handle);
+        turn.store.push(Write::Install(snapshot.clone()));
+        snapshot
+    }
+
+    fn snapshot_of(&self, handle: &Handle) -> Snapshot {
+        Snapshot { index: Index(handle.index), members: self.members(&handle.conf), engine: handle.encode() }
+    }
+
+    /// The number of the request in a read index's context, if it came from this server.
+    fn own_ask(&self, context: &[u8]) -> Option<u64> {
+        let (id, ask) = context.split_first_chunk::<8>()?;
+        (u64::from_le_bytes(*id) == self.id).then_some(u64::from_le_bytes(ask.try_into().ok()?))
+    }
+
+    /// A change of members waits until its commit index is on disk; everything else is handed out at once.
+    fn can_hand_out(&self) -> bool {
+        match self.agreed.front() {
+            Some(Agreed::Entry(entry)) if is_change(entry) => {
+                entry.index <= self.durable.commit || !self.durability_is_coming(entry.index)
+            }
+            Some(_) => true,
+            None => false,
+        }
+    }
+
+    /// A queued, synced batch will make the commit index `index` durable.
+    fn durability_is_coming(&self, index: u64) -> bool {
+        self.queued.iter().any(|queued| queued.sync && queued.vote.commit >= index)
+    }
+
+    fn hand_out(&mut self, turn: &mut Ready) {
+        while let Some(next) = self.agreed.front() {
+            if let Agreed::Entry(entry) = next
+                && is_change(entry)
+                && entry.index > self.durable.commit
+            {
+                self.make_commit_durable(entry.index, turn);
+                return;
+            }
+            match self.agreed.pop_front() {
+                Some(Agreed::Entry(entry)) => {
+                    self.handed_out = entry.index;
+                    let committed = self.committed(entry);
+                    turn.apply.push(committed);
+                }
+                Some(Agreed::Snapshot(snapshot)) => turn.apply.push(Committed::Snapshot(snapshot)),
+                None => return,
+            }
+        }
+    }
+
+    /// The commit index is written lazily, so a server could restart at a point before a change that it had applied,
+    /// and vote with the old members. Hence the commit index of a change is on disk before the change takes effect.
+    fn make_commit_durable(&mut self, index: u64, turn: &mut Ready) {
+        if self.durability_is_coming(index) {
+            return;
+        }
+        if self.written.commit < index || turn.store.is_empty() {
+            let vote = Vote::of(&self.node.raft.hard_state());
+            self.write_vote(vote, turn);
+        }
+        turn.sync = true;
+    }
+
+    fn committed(&mut self, entry: pb::Entry) -> Committed {
+        let index = Index(entry.index);
+        if is_change(&entry) {
+            self.apply_change(&entry);
+            return Committed::Members { index, members: self.members(&self.conf()) };
+        }
+        let command: Bytes = entry.data;
+        if command.is_empty() { Committed::Nothing { index } } else { Committed::Command { index, command } }
+    }
+
+    fn apply_change(&mut self, entry: &pb::Entry) {
+        let change = Change::of(entry);
+        let Ok(engine) = change.clone().into_engine() else { return };
+        // A change that does not fit the configuration is refused by every server alike and changes nothing.
+        if self.node.apply_conf_change(&engine).is_err() {
+            return;
+        }
+        // Entering a joint configuration keeps the nodes of members that are being removed; leaving it drops them.
+        self.names.extend(change.into_names());
+        let conf = self.conf();
+        let ids = conf.ids();
+        self.names.retain(|id, _| ids.contains(id));
+        self.confs.push_back((entry.index, conf, self.names.clone()));
+        // A leader that is no longer a voter would stop the process when its own batch is reported as stored.
+        let raft = &mut self.node.raft;
+        if raft.state == StateRole::Leader && !raft.prs().conf().voters().contains(self.id) {
+            let term = raft.term;
+            raft.become_follower(term, 0);
+        }
+    }
+
+    fn take_compaction(&mut self, turn: &mut Ready) {
+        let Some(handle) = self.compaction.take() else { return };
+        // The same transaction must hold a commit index that is not below the snapshot.
+        let vote = Vote::of(&self.node.raft.hard_state());
+        if self.written != vote || turn.store.is_empty() {
+            self.write_vote(vote, turn);
+        }
+        while self.confs.get(1).is_some_and(|(from, ..)| *from <= handle.index) {
+            self.confs.pop_front();
+        }
+        let names = handle.names.iter().copied().collect();
+        let current = std::mem::replace(&mut self.names, names);
+        turn.store.push(Write::Compact(self.snapshot_of(&handle)));
+        self.names = current;
+        self.node.mut_store().compact(handle);
+    }
+
+    /// The log store need not keep entries that are no longer in memory: they cannot be sent to any peer.
+    fn forget(&mut self, turn: &mut Ready) {
+        let start = self.node.raft.store().start();
+        if start > self.forgotten {
+            self.forgotten = start;
+            turn.store.push(Write::Forget(start));
+        }
+    }
+
+    /// The snapshot handle for an applied index above the last snapshot.
+    pub(super) fn handle_at(&self, index: u64) -> Option<Handle> {
+        let log = &self.node.raft.raft_log;
+        let base = self.node.raft.store().snapshot.as_ref()?.index;
+        // While a received snapshot is on its way to the disk, what the host has applied lies below it.
+        if index <= base || index > log.applied() || self.installs() {
+            return None;
+        }
+        let (_, conf, names) = self.confs.iter().rev().find(|(from, ..)| *from <= index)?;
+        let names = names.iter().map(|(id, node)| (*id, *node)).collect();
+        Some(Handle { index, term: log.term(index).ok()?, conf: conf.clone(), names })
+    }
+
+    /// Everything after what was handed out, and a snapshot at the end of the log with only these members.
+    pub(super) fn claimed(&self, members: &Members) -> Option<Claim> {
+        let log = &self.node.raft.raft_log;
+        let (applied, last) = (log.applied(), log.last_index());
+        // The host does not have a snapshot yet that is being written to disk, nor what was agreed but not handed out.
+        if self.installs() || self.handed_out != applied {
+            return None;
+        }
+        let tail = match last > applied {
+            true => log.entries(applied + 1, None, GetEntriesContext::empty(false)).ok()?,
+            false => Vec::new(),
+        };
+        let commands = tail.into_iter().filter(|entry| !is_change(entry) && !entry.data.is_empty());
+        let commands = commands.map(|entry| (Index(entry.index), entry.data)).collect();
+        Some(succeed(members, Index(last), self.node.raft.term, commands))
+    }
+
+    pub(super) fn on_stored(&mut self, batch: u64) -> Vec<(Peer, Envelope)> {
+        let mut done = Vec::new();
+        while self.queued.front().is_some_and(|queued| queued.batch <= batch) {
+            done.extend(self.queued.pop_front());
+        }
+        if let Some(synced) = done.iter().rposition(|queued| queued.sync) {
+            self.durable = done[synced].vote;
+        }
+        self.unwritten -= done.iter().map(|queued| queued.bytes).sum::<usize>();
+        let envelopes = done.iter_mut().flat_map(|queued| std::mem::take(&mut queued.envelopes)).collect();
+        if let Some(number) = done.iter().rev().find_map(|queued| queued.number) {
+            self.node.on_persist_ready(number);
+        }
+        // The engine must learn here that a stored snapshot is applied, or a later election would stop the process. A
+        // snapshot that is followed by another one on its way to the disk is skipped: the host only has the state of
+        // the last one.
+        let overtaken = self.queued.iter().any(|queued| queued.installed.is_some());
+        let installed = done.into_iter().rev().find_map(|queued| queued.installed);
+        if let Some(snapshot) = installed.filter(|_| !overtaken) {
+            self.advance_applied(snapshot.index.0);
+            self.handed_out = self.handed_out.max(snapshot.index.0);
+            self.agreed.push_front(Agreed::Snapshot(snapshot));
+        }
+        envelopes
+    }
+
+    pub(super) fn advance_applied(&mut self, upto: u64) {
+        if upto > self.node.raft.raft_log.applied() {
+            self.node.advance_apply_to(upto);
+        }
+    }
+}
+
+fn is_change(entry: &pb::Entry) -> bool {
+    entry.get_entry_type() != pb::EntryType::EntryNormal
+}

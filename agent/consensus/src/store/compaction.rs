@@ -1,0 +1,157 @@
+//! Compaction in small steps, between the batches that callers wait for. First the rows of the new state are written,
+//! then the switch to it; then the rows that it replaced and that no peer needs are swept.
+//!
+//! Until the switch, the old snapshot and the log behind it are valid; from then on, the new snapshot is. A crash at
+//! any point leaves one of the two, and rows that the next start sweeps. A newer compaction never interrupts the
+//! current one, or a busy server would never finish any; the newest one waits for its turn.
+
+use super::{CHUNKS, LOG, LogStore, META, Pieces, State, put, put_chunk, record, row};
+use crate::Snapshot;
+use redb::{AccessGuard, ReadableTable as _, StorageError, WriteTransaction};
+
+/// Minimum number of bytes that one step writes or sweeps. It is as many as were written since the last step, if that
+/// is more: otherwise the log could grow faster than the state is written.
+const STEP_BYTES: usize = 128 << 10;
+/// Maximum number of rows that one step sweeps, however small they are.
+const STEP_ROWS: usize = 1024;
+
+/// The work that is left.
+pub(super) struct Compaction {
+    /// There may be obsolete rows.
+    sweep: bool,
+    /// No peer needs the log records before this index.
+    needed_from: u64,
+    /// Bytes that were written since the last step.
+    behind: usize,
+    begun: Option<Begun>,
+    next: Option<(Snapshot, State)>,
+}
+
+struct Begun {
+    snapshot: Snapshot,
+    rows: Pieces,
+    count: u64,
+}
+
+impl Default for Compaction {
+    /// For a store that was just opened, in whatever state it was left.
+    fn default() -> Self {
+        Self { sweep: true, needed_from: 0, behind: 0, begun: None, next: None }
+    }
+}
+
+impl Compaction {
+    pub(super) fn begin(&mut self, snapshot: Snapshot, state: State) {
+        self.next = Some((snapshot, state));
+    }
+
+    pub(super) fn forget(&mut self, before: u64) {
+        self.needed_from = before;
+        // A sweep would also remove the rows of a state that is being written. That state is followed by a sweep
+        // anyway.
+        self.sweep |= self.begun.is_none();
+    }
+
+    /// A batch was written.
+    pub(super) fn wrote(&mut self, bytes: usize) {
+        self.behind = self.behind.saturating_add(bytes);
+    }
+
+    /// A newer state was installed.
+    pub(super) fn overtaken(&mut self) {
+        *self = Self::default();
+    }
+}
+
+impl LogStore {
+    /// One step, in a transaction of its own. `false`: nothing is left to do.
+    pub(super) fn step(&mut self) -> Result<bool, redb::Error> {
+        let bytes = STEP_BYTES.max(std::mem::take(&mut self.compaction.behind));
+        if self.compaction.sweep {
+            self.compaction.sweep = self.sweep(bytes)?;
+            return Ok(true);
+        }
+        if let Some(mut begun) = self.compaction.begun.take() {
+            if self.write_rows(&mut begun, bytes)? {
+                self.compaction.begun = Some(begun);
+            } else {
+                self.compaction.sweep = true;
+            }
+            return Ok(true);
+        }
+        let Some((snapshot, state)) = self.compaction.next.take() else { return Ok(false) };
+        self.compaction.begun = Some(Begun { snapshot, rows: state.rows(), count: 0 });
+        Ok(true)
+    }
+
+    /// Writes some rows; `false`: they were the last, and the new snapshot is valid.
+    fn write_rows(&self, begun: &mut Begun, budget: usize) -> Result<bool, redb::Error> {
+        let mut transaction = self.database().begin_write()?;
+        transaction.set_durability(redb::Durability::Immediate)?;
+        let mut bytes = 0;
+        let mut more = true;
+        {
+            let mut chunks = transaction.open_table(CHUNKS)?;
+            while more && bytes < budget {
+                match begun.rows.next() {
+                    Some(row) => {
+                        put_chunk(&mut chunks, begun.snapshot.index.0, begun.count, &row)?;
+                        begun.count += 1;
+                        bytes += row.len();
+                    }
+                    None => more = false,
+                }
+            }
+        }
+        if !more {
+            let mut meta = transaction.open_table(META)?;
+            put(&mut meta, row::SNAPSHOT, &record::encode_snapshot(&begun.snapshot, begun.count))?;
+        }
+        transaction.commit()?;
+        Ok(more)
+    }
+
+    /// Removes some obsolete rows; `false`: nothing was left.
+    fn sweep(&self, budget: usize) -> Result<bool, redb::Error> {
+        let transaction = self.database().begin_write()?;
+        let swept = sweep(&transaction, self.compaction.needed_from, budget)?;
+        if swept {
+            transaction.commit()?
+        } else {
+            transaction.abort()?
+        }
+        Ok(swept)
+    }
+}
+
+fn sweep(transaction: &WriteTransaction, needed_from: u64, budget: usize) -> Result<bool, redb::Error> {
+    let held = {
+        let meta = transaction.open_table(META)?;
+        let row = meta.get(row::SNAPSHOT)?;
+        row.and_then(|row| record::decode_snapshot(record::open(row::SNAPSHOT.as_bytes(), row.value())?))
+    };
+    let index = held.map_or(0, |(snapshot, _)| snapshot.index.0);
+    let mut chunks = transaction.open_table(CHUNKS)?;
+    let mut log = transaction.open_table(LOG)?;
+    let mut swept = remove(chunks.extract_from_if(..(index, 0), |_, _| true)?, budget)?;
+    swept |= remove(chunks.extract_from_if((index + 1, 0).., |_, _| true)?, budget)?;
+    swept |= remove(log.extract_from_if(..needed_from.min(index + 1), |_, _| true)?, budget)?;
+    Ok(swept)
+}
+
+/// Removes rows up to the budget, but at least one; `false`: there were none. Taking a row from the iterator removes
+/// it.
+fn remove<'r, K: redb::Key + 'static>(
+    rows: impl Iterator<Item = Result<(AccessGuard<'r, K>, AccessGuard<'r, &'static [u8]>), StorageError>>,
+    budget: usize,
+) -> Result<bool, redb::Error> {
+    let (mut count, mut bytes) = (0, 0);
+    for row in rows {
+        bytes += row?.1.value().len();
+        count += 1;
+        if bytes >= budget || count == STEP_ROWS {
+            break;
+        }
+    }
+    Ok(count > 0)
+}

@@ -1,0 +1,47 @@
+//! What a request can ask the agent itself to do.
+
+use lictor_catalog::model::{CheckId, Secret};
+use lictor_config::AgentToken;
+use lictor_gossip::{Announcement, KeyOrder};
+use lictor_local::Change;
+use uuid::Uuid;
+
+/// An action of the agent itself, answered when it is done.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Act {
+    /// Changes the agent's own services and checks; answered when that is persisted.
+    Local(Box<Change>),
+    /// Runs a check now; answered when the run has ended.
+    RunCheck(CheckId),
+    /// Fires a user event.
+    Fire(Box<Announcement>),
+    Join(Vec<String>),
+    /// As [`Self::Join`], through what the operator has configured: programs that name members are run.
+    JoinConfigured(Vec<String>),
+    /// Reads the configuration again, and applies what can be applied.
+    Reload {
+        report: bool,
+    },
+    Leave,
+    ForceLeave {
+        node: String,
+        prune: bool,
+    },
+    /// Lists or changes the keys of gossip, on all living members.
+    Keys(KeyOrder),
+    /// On the leader: hands leadership to this server, or to the best one.
+    TransferLeadership(Option<Uuid>),
+    /// On the leader: removes this server from the configuration.
+    RemoveServer(Uuid),
+    /// Recovers from the loss of most servers; without a confirmation it only reports what that would do.
+    Recover(Option<String>),
+    /// Does nothing: an answer shows that the agent's thread is alive.
+    Turn,
+    /// Gives the agent another token of its own.
+    SetToken {
+        which: AgentToken,
+        secret: Secret,
+    },
+    /// Compares the catalog with the agent's own services and checks soon.
+    Resync,
+}

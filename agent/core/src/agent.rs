@@ -1,0 +1,508 @@
+//! The whole agent as one value: events in, effects out, on one thread and without a clock of its own.
+//!
+//! It routes each event to the part that owns it (gossip, local state, the server's role), passes changes between the
+//! parts, and returns what they want done as effects at the end of each turn. The decisions are in the parts.
+//!
+//! It opens no socket or file, starts no thread, reads no clock and uses only seeded random numbers, so that the
+//! runtime and the simulator drive it alike.
+
+use crate::act::Act;
+use crate::effect::{Answer, Effect, Ending, Holder, Ticket};
+use crate::event::Event;
+use crate::order::CannotRecover;
+use crate::server::role::Role;
+use crate::server::tags::{Own, OwnServer};
+use crate::server::trust::GossipTrust;
+use crate::unserved::Unserved;
+use crate::view::LocalView;
+use lictor_base::metrics::Counts;
+use lictor_base::time::Instant;
+use lictor_config::facts::Facts;
+use lictor_gossip::{Gossip, GossipCounts, KeysTold, Member, MemberEvent, MemberStatus, Output, UserEvent};
+use lictor_local::Heard;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Maximum time between two turns of the agent, even when it has no deadline.
+pub const TURN_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// Maximum time for leaving the cluster; then the agent stops anyway.
+pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How often a leaving leader offers leadership again. If no other server takes it before the leave ends, the others
+/// elect.
+const OFFER_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of members that joined in one turn and get a log line each; more are logged as a count.
+const JOINED_LINES_MAX: usize = 64;
+/// Time reserved for leaving gossip, even if this server still leads or votes.
+const FAREWELL_TIME: Duration = Duration::from_secs(5);
+
+/// See the module documentation.
+pub struct Agent {
+    facts: Arc<Facts>,
+    /// The configuration as last read.
+    shown: Arc<str>,
+    /// Number of local views so far.
+    views: u64,
+    gossip: Gossip,
+    role: Option<Role>,
+    owned: crate::owned::Owned,
+    members: Arc<[Member]>,
+    /// Joins that gossip is still working on.
+    joins: BTreeSet<Ticket>,
+    leaving: Option<Leaving>,
+    /// RPC addresses of the living servers.
+    servers: BTreeSet<SocketAddr>,
+    /// What the current tags say about this server.
+    tagged: Option<OwnServer>,
+    /// This server has caught up and knows a leader.
+    serves: bool,
+    local_changed: bool,
+    heard: Heard,
+    /// Sent after the view they refer to is published.
+    answers: Vec<Effect>,
+    counts: Counts,
+    /// The last member that was logged for using this server's node ID.
+    duplicate: Option<SocketAddr>,
+    ending: Option<Ending>,
+}
+
+/// A leave under way, and the requests to answer when it is done.
+struct Leaving {
+    tickets: Vec<Ticket>,
+    deadline: Instant,
+    /// When leadership is offered next; an offer that was not taken is repeated.
+    next_offer: Instant,
+}
+
+/// The parts of an agent.
+pub struct Parts {
+    pub facts: Arc<Facts>,
+    pub gossip: Gossip,
+    pub role: Option<Role>,
+    pub owned: crate::owned::Owned,
+}
+
+impl Agent {
+    #[must_use]
+    pub fn new(parts: Parts) -> Self {
+        let Parts { facts, gossip, mut role, owned } = parts;
+        if let Some(role) = &mut role {
+            role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
+        }
+        let tagged = role.as_ref().map(Role::tags);
+        let members = gossip.members().into();
+        Self {
+            shown: Arc::clone(&facts.config.debug),
+            views: 0,
+            facts,
+            gossip,
+            role,
+            owned,
+            members,
+            joins: BTreeSet::new(),
+            leaving: None,
+            servers: BTreeSet::new(),
+            tagged,
+            serves: false,
+            local_changed: true,
+            heard: Heard::default(),
+            answers: Vec::new(),
+            counts: Counts::default(),
+            duplicate: None,
+            ending: None,
+        }
+    }
+
+    /// When [`Agent::finish`] has to be called even if nothing happens.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        let parts = [
+            self.gossip.deadline(),
+            self.role.as_ref().map(Role::deadline),
+            self.owned.deadline(),
+            self.leaving.as_ref().map(|leaving| leaving.deadline),
+        ];
+        parts.into_iter().flatten().min()
+    }
+
+    /// Handles one event. Its consequences appear at the end of the turn.
+    pub fn step(&mut self, now: Instant, event: Event, effects: &mut Vec<Effect>) {
+        match event {
+            Event::Dated { unix_ms_at_zero } => {
+                self.owned.dated(unix_ms_at_zero);
+                self.with_role(|role| role.dated(unix_ms_at_zero));
+            }
+            Event::Packet { from, bytes } => self.gossip.packet(now, from, &bytes),
+            Event::GossipAsked { ticket, body } => {
+                let body = self.gossip.request(now, &body);
+                // What must be on the disk before the answer.
+                self.drain_gossip(now, effects);
+                effects.push(Effect::GossipAnswer { ticket, body });
+            }
+            Event::GossipAnswered { dial, answer } => self.gossip.answered(now, dial, answer),
+            Event::Join { addresses, ticket } => {
+                self.joins.insert(ticket);
+                self.gossip.join(now, addresses, ticket);
+            }
+            Event::Envelope { from, cluster, envelope, state } => {
+                if let Some(role) = &mut self.role {
+                    role.envelope(from, envelope, state.map(|state| *state), cluster, now, effects);
+                }
+            }
+            Event::Peer { peer, news } => self.with_role(|role| role.with_replica(|replica| replica.news(peer, news))),
+            Event::Bootstrap { message } => {
+                if let Some(role) = &mut self.role {
+                    role.bootstrap(message, now, effects);
+                }
+            }
+            Event::ServerConfirmed(claim) => {
+                if let Some(role) = &mut self.role {
+                    role.confirm(claim, &self.members, now);
+                }
+            }
+            Event::VerifyIncoming(verify) => {
+                if let Some(role) = &mut self.role {
+                    role.set_trust(GossipTrust::new(&self.facts.config, verify));
+                    role.members(&self.members, now);
+                }
+            }
+            Event::Stored { batch } => {
+                if let Some(role) = &mut self.role {
+                    role.stored(batch, now, effects);
+                }
+            }
+            Event::StoreFull { .. } => self.with_role(|role| role.with_replica(|replica| replica.disk_full())),
+            Event::Write { ticket, command } => match &mut self.role {
+                Some(role) => role.write(ticket, command, now, effects),
+                None => effects.push(not_here(ticket)),
+            },
+            Event::ReadIndex { ticket } => match &mut self.role {
+                Some(role) => role.read_index(ticket, now, effects),
+                None => effects.push(not_here(ticket)),
+            },
+            Event::Act { ticket, act } => self.act(now, ticket, act, effects),
+            Event::Probed { run, outcome } => self.owned.probed(now, run, &outcome),
+            Event::Persisted { ticket, failed } => self.owned.persisted(now, ticket, failed),
+            Event::Configure { ticket, owned, shown } => {
+                self.owned.configure(now, *owned);
+                self.shown = shown;
+                self.answers.push(Effect::Answer { ticket, answer: Answer::Done });
+            }
+            Event::Fetched { ticket, rows } => self.owned.fetched(now, ticket, rows),
+            Event::Pushed { ticket, result } => self.owned.pushed(now, ticket, result),
+            Event::Held => self.owned.servers_away(),
+        }
+    }
+
+    fn with_role(&mut self, act: impl FnOnce(&mut Role)) {
+        if let Some(role) = &mut self.role {
+            act(role);
+        }
+    }
+
+    fn act(&mut self, now: Instant, ticket: Ticket, act: Act, effects: &mut Vec<Effect>) {
+        match act {
+            Act::Local(change) => self.owned.change(now, ticket, *change),
+            Act::RunCheck(id) => self.owned.run_check(now, ticket, &id),
+            Act::Fire(announcement) => {
+                let answer = Answer::Fired(self.gossip.fire(now, *announcement));
+                self.answers.push(Effect::Answer { ticket, answer });
+            }
+            Act::Leave => {
+                if self.leaving.is_none() {
+                    tracing::info!("leaving the cluster");
+                }
+                let deadline = now + LEAVE_TIMEOUT;
+                let leaving = Leaving { tickets: Vec::new(), deadline, next_offer: now };
+                self.leaving.get_or_insert(leaving).tickets.push(ticket);
+                // The leader is about to remove this node from the catalog: nothing may register it again.
+                self.owned.stop_syncing();
+                self.begin_to_leave(now, effects);
+            }
+            Act::ForceLeave { node, prune } => {
+                let answer = match self.gossip.force_leave(now, &node, prune) {
+                    Ok(()) => Answer::Done,
+                    Err(unknown) => Answer::UnknownMember(unknown.0),
+                };
+                effects.push(Effect::Answer { ticket, answer });
+            }
+            Act::Keys(order) => self.gossip.rekey(now, ticket, order),
+            Act::Turn => effects.push(Effect::Answer { ticket, answer: Answer::Done }),
+            Act::Resync => {
+                self.owned.resync(now);
+                effects.push(Effect::Answer { ticket, answer: Answer::Done });
+            }
+            Act::TransferLeadership(to) => match &mut self.role {
+                Some(role) => role.transfer_leadership(ticket, to, now, effects),
+                None => effects.push(not_here(ticket)),
+            },
+            Act::RemoveServer(node) => match &mut self.role {
+                Some(role) => role.remove_server(ticket, node, now, effects),
+                None => effects.push(not_here(ticket)),
+            },
+            Act::Recover(confirm) => match (&mut self.role, confirm) {
+                (Some(role), Some(confirm)) => role.recover(ticket, &confirm, effects),
+                (Some(role), None) => {
+                    effects.push(Effect::Answer { ticket, answer: Answer::Recovery(role.prospect()) })
+                }
+                (None, _) => {
+                    let answer = Answer::Recovery(Err(CannotRecover::NoServer));
+                    effects.push(Effect::Answer { ticket, answer });
+                }
+            },
+            // The host reads the files and sends `Event::Configure` instead.
+            Act::Reload { .. } | Act::SetToken { .. } => {
+                effects.push(Effect::Answer { ticket, answer: Answer::Done });
+            }
+            // The host resolves names and sends `Event::Join` instead.
+            Act::Join(_) | Act::JoinConfigured(_) => {
+                effects.push(Effect::Answer { ticket, answer: Answer::Joined(Ok(0)) })
+            }
+        }
+    }
+
+    /// A leader hands over before it leaves, so that writes do not stop for an election. A voter is removed from the
+    /// voters first, so that the others keep a quorum.
+    fn begin_to_leave(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        let Some(leaving) = &mut self.leaving else { return };
+        let offer = now >= leaving.next_offer;
+        if offer {
+            leaving.next_offer = now + OFFER_INTERVAL;
+        }
+        let waits = self.role.as_mut().is_some_and(|role| role.waits_to_leave(offer, now, effects));
+        if !waits || now + FAREWELL_TIME >= leaving.deadline {
+            self.gossip.leave(now);
+        }
+    }
+
+    #[must_use]
+    pub const fn role(&self) -> Option<&Role> {
+        self.role.as_ref()
+    }
+
+    /// Ends a turn: handles timers that are due, and returns what the parts want done as effects.
+    pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        if self.gossip.deadline().is_some_and(|deadline| deadline <= now) {
+            self.gossip.timer(now);
+        }
+        self.drain_gossip(now, effects);
+        if let Some(role) = &mut self.role {
+            if let Err(diverging) = role.finish(now, effects) {
+                self.ending = Some(Ending::Fatal(diverging.to_string()));
+            }
+            let serves = role.serves();
+            let given_up = role.given_up(now);
+            let tags = Some(role.tags());
+            if self.tagged != tags {
+                self.tagged = tags;
+                self.retag(now);
+                self.drain_gossip(now, effects);
+            }
+            self.ending = self.ending.take().or_else(|| given_up.map(Ending::Fatal));
+            let served = std::mem::replace(&mut self.serves, serves);
+            if serves && !served {
+                self.owned.server_known(now);
+            }
+        }
+        if let Some(coordinate) = self.gossip.coordinate() {
+            self.owned.coordinate(now, coordinate);
+        }
+        self.local_changed |= self.owned.finish(now, effects);
+        if self.leaving.is_some() {
+            self.begin_to_leave(now, effects);
+            self.drain_gossip(now, effects);
+        }
+        if self.leaving.as_ref().is_some_and(|leaving| now >= leaving.deadline) {
+            self.gone(effects);
+        }
+        if std::mem::take(&mut self.local_changed) {
+            effects.push(Effect::PublishLocal(Arc::new(self.local_view())));
+        }
+        effects.append(&mut self.answers);
+        effects.extend(self.owned.answers());
+        if let Some(ending) = self.ending.take() {
+            effects.push(Effect::Exit(ending));
+        }
+    }
+
+    fn drain_gossip(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        let mut changed = false;
+        let outputs = self.gossip.outputs();
+        let joined = outputs.iter().filter(|output| matches!(output, Output::Event(MemberEvent::Joined(_)))).count();
+        if joined > JOINED_LINES_MAX {
+            tracing::info!("{joined} members joined");
+        }
+        for output in outputs {
+            match output {
+                Output::Packet { to, bytes } => effects.push(Effect::Packet { to, bytes }),
+                Output::Dial { to, dial, body } => effects.push(Effect::Dial { to, dial, body }),
+                Output::Changed => changed = true,
+                Output::Event(event) => self.note(&event, joined > JOINED_LINES_MAX),
+                Output::Heard(event) => self.hear(event),
+                Output::Joined { ticket, reached } => self.joined(ticket, Ok(reached), effects),
+                // The ticket stays open: gossip keeps trying.
+                Output::JoinWaits { ticket: _, to, reason } => {
+                    tracing::warn!("{to} does not admit this agent yet: {reason}");
+                }
+                Output::JoinFailed { ticket, failures } => {
+                    let causes: Vec<String> = failures.iter().map(|(to, cause)| format!("{to}: {cause}")).collect();
+                    self.joined(ticket, Err(causes.join("; ")), effects);
+                }
+                Output::Conflict { name, first, second } => {
+                    tracing::warn!("{name:?} is the name of two live members, at {first} and {second}: rename one");
+                }
+                Output::Clone { id, holder, joiner } => self.duplicate_id(id, holder, joiner),
+                Output::Keys { ticket, listed, told } => {
+                    let answer =
+                        Answer::Keys { listed, holders: told.into_iter().map(|one| self.holder(one)).collect() };
+                    effects.push(Effect::Answer { ticket, answer });
+                }
+                Output::Rekeyed(keys) => effects.push(Effect::KeepKeys(keys)),
+                Output::Gone => self.gone(effects),
+            }
+        }
+        if changed {
+            self.members = self.gossip.members().into();
+            self.local_changed = true;
+            let (members, alive) = (Arc::clone(&self.members), self.alive());
+            self.with_role(|role| role.members(&members, now));
+            self.owned.cluster_size(alive);
+            let servers = crate::server::rpc_addresses(&self.members, &self.facts.config.datacenter);
+            // A client agent syncs again when it sees a new server; a server does so once it can serve.
+            if self.role.is_none() && servers.iter().any(|server| !self.servers.contains(server)) {
+                self.owned.server_known(now);
+            }
+            self.servers = servers.into_iter().collect();
+        }
+    }
+
+    /// Another live member has this agent's ID. Anyone with the gossip key can say so, which must not stop a server that
+    /// verifies its peers: they send their messages to one confirmed address.
+    fn duplicate_id(&mut self, id: Uuid, holder: SocketAddr, joiner: SocketAddr) {
+        let problem = format!(
+            "node id {id} is alive at {holder} and this agent has it too, at {joiner}: its data directory is a \
+             copy of a living one; empty it, or stop the other agent"
+        );
+        if self.role.as_ref().is_none_or(Role::trusts_gossip) {
+            self.ending = Some(Ending::Fatal(problem));
+        } else if self.duplicate.replace(holder) != Some(holder) {
+            tracing::error!("{problem}; if you do not know that agent, replace the gossip key");
+        }
+    }
+
+    /// Counts and logs a change of a member. With `many`, joins were already logged as a count.
+    fn note(&mut self, event: &MemberEvent, many: bool) {
+        let (word, member) = told(event);
+        match event {
+            // Only its tags changed: what matters of them, such as who leads or votes, is logged elsewhere.
+            MemberEvent::Updated(_) => tracing::debug!("member {} at {} {word}", member.name, member.address),
+            MemberEvent::Joined(_) if many => tracing::debug!("member {} at {} {word}", member.name, member.address),
+            _ => tracing::info!("member {} at {} {word}", member.name, member.address),
+        }
+        match event {
+            MemberEvent::Joined(_) => self.counts.joined += 1,
+            MemberEvent::Left(_) => self.counts.left += 1,
+            MemberEvent::Failed(_) => self.counts.failed += 1,
+            MemberEvent::Updated(_) => self.counts.updated += 1,
+            MemberEvent::Reaped(_) => {}
+        }
+    }
+
+    /// Handles a user event, which may be meant for this node.
+    fn hear(&mut self, event: Arc<UserEvent>) {
+        let (services, _) = self.owned.view();
+        tracing::debug!("event {:?} ({}) was received", event.announcement.name, event.id);
+        self.local_changed |= self.heard.hear(event, &self.facts.node_name, &services);
+    }
+
+    fn holder(&self, KeysTold { id, name, keys }: KeysTold) -> Holder {
+        let member = self.members.iter().find(|member| member.id == id);
+        let is_server = member.is_some_and(Member::is_server);
+        Holder { name, is_server, keys: keys.map_err(|why| why.to_string()) }
+    }
+
+    fn alive(&self) -> usize {
+        self.members.iter().filter(|member| member.status == MemberStatus::Alive).count()
+    }
+
+    fn joined(&mut self, ticket: Ticket, result: Result<usize, String>, effects: &mut Vec<Effect>) {
+        if self.joins.remove(&ticket) {
+            effects.push(Effect::Answer { ticket, answer: Answer::Joined(result) });
+        }
+    }
+
+    fn gone(&mut self, effects: &mut Vec<Effect>) {
+        if let Some(leaving) = self.leaving.take() {
+            let tickets = leaving.tickets.into_iter();
+            effects.extend(tickets.map(|ticket| Effect::Answer { ticket, answer: Answer::Done }));
+            self.ending = Some(Ending::Left);
+        }
+    }
+
+    /// Updates this agent's tags in gossip.
+    fn retag(&mut self, now: Instant) {
+        let tags = own_tags(&self.facts, self.role.as_ref());
+        self.gossip.set_tags(now, tags);
+    }
+
+    /// What readers see of this agent.
+    pub fn local_view(&mut self) -> LocalView {
+        let (services, checks) = self.owned.view();
+        let health_score = self.gossip.counts().unhealthy;
+        self.views += 1;
+        LocalView {
+            members: Arc::clone(&self.members),
+            services,
+            checks,
+            node: self.owned.node(),
+            config: Arc::clone(&self.shown),
+            events: self.heard.recent(),
+            coordinate: self.gossip.coordinate(),
+            health_score,
+            version: self.views,
+        }
+    }
+
+    /// Counters since the start.
+    #[must_use]
+    pub fn counts(&self) -> Counts {
+        let GossipCounts { packets_refused, packets_malformed, requests_refused, dials_dropped, unhealthy } =
+            self.gossip.counts();
+        Counts {
+            packets_refused,
+            packets_malformed,
+            requests_refused,
+            dials_dropped,
+            health_score: unhealthy,
+            flapping: self.owned.flapping(),
+            ..self.counts
+        }
+    }
+}
+
+/// What an agent announces in its tags.
+#[must_use]
+pub fn own_tags(facts: &Facts, role: Option<&Role>) -> BTreeMap<String, String> {
+    let mut tags = Own { id: facts.node_id, datacenter: &facts.config.datacenter, server: role.map(Role::tags) }.tags();
+    if facts.config.acl.enabled {
+        tags.insert("acls".to_owned(), "1".to_owned());
+    }
+    tags
+}
+
+/// A word for the event, and its member.
+const fn told(event: &MemberEvent) -> (&'static str, &Member) {
+    match event {
+        MemberEvent::Joined(member) => ("joined", member),
+        MemberEvent::Left(member) => ("left", member),
+        MemberEvent::Failed(member) => ("failed", member),
+        MemberEvent::Updated(member) => ("changed", member),
+        MemberEvent::Reaped(member) => ("is forgotten", member),
+    }
+}
+
+fn not_here(ticket: Ticket) -> Effect {
+    Effect::Answer { ticket, answer: Answer::Unserved(Unserved::NoLeader) }
+}

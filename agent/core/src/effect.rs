@@ -1,0 +1,199 @@
+//! Everything the agent does to the outside world: one closed enum, carried out in order by the runtime or the
+//! simulator.
+
+use crate::order::{CannotOperate, CannotRecover, Prospect, Reloaded};
+use crate::unserved::Unserved;
+use crate::view::{LocalView, View};
+use bytes::Bytes;
+use lictor_catalog::model::NodeName;
+use lictor_catalog::{Command, Index, Outcome, Store, Touched};
+use lictor_consensus::bootstrap::Message as BootstrapMessage;
+use lictor_consensus::store::State;
+use lictor_consensus::{EngineId, Envelope, Write};
+use lictor_gossip::{Key, NotFired, UserEvent};
+use lictor_local::checks::{Probe, Run};
+use lictor_local::{Credential, Refused, SyncTicket, Ticket as PersistTicket, Write as Record};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Identifies a request; its answer carries the same ticket.
+pub type Ticket = u64;
+
+/// One batch for the log store. [`Event::Stored`](crate::event::Event::Stored) reports that it is written.
+#[derive(Debug)]
+pub struct Job {
+    pub batch: u64,
+    pub writes: Vec<Write>,
+    /// Answers wait until it is durable.
+    pub sync: bool,
+    /// The state that belongs to the `Install` or `Compact` among the writes.
+    pub state: Option<Store>,
+}
+
+impl Job {
+    /// The state in the form in which it is stored, with the index of its snapshot.
+    pub fn state(&self) -> Option<(u64, State)> {
+        let index = self.writes.iter().find_map(|write| match write {
+            Write::Install(snapshot) | Write::Compact(snapshot) => Some(snapshot.index.0),
+            _ => None,
+        })?;
+        let store = self.state.clone();
+        Some((index, State::new(move || store.clone().into_iter().flat_map(|store| store.chunks().map(Bytes::from)))))
+    }
+}
+
+/// What a member's tags say about the server behind an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServerClaim {
+    pub node: Uuid,
+    pub address: SocketAddr,
+    pub engine: EngineId,
+    pub cluster: Option<Uuid>,
+    /// This server's own cluster, if `cluster` is a later generation of it.
+    pub supersedes: Option<Uuid>,
+}
+
+#[derive(Debug)]
+pub enum Effect {
+    Packet {
+        to: SocketAddr,
+        bytes: Bytes,
+    },
+    /// Send `body` to a member's gossip port over TCP; its answer returns as an event.
+    Dial {
+        to: SocketAddr,
+        dial: u64,
+        body: Bytes,
+    },
+    GossipAnswer {
+        ticket: Ticket,
+        body: Bytes,
+    },
+    /// A Raft message to a peer's RPC port, with the state that must travel with it.
+    Envelope {
+        to: EngineId,
+        address: Option<SocketAddr>,
+        envelope: Envelope,
+        state: Option<Store>,
+    },
+    Bootstrap {
+        address: SocketAddr,
+        message: BootstrapMessage,
+    },
+    /// Check the claim over the server port with verified TLS. If it holds, it returns as an event.
+    ConfirmServer(ServerClaim),
+    /// This server belongs to that cluster from now on; its messages and greetings carry the id.
+    Cluster(Uuid),
+    Store(Job),
+    /// A state that is no longer needed. Dropping it takes long, so that is done on another thread.
+    Retire(Store),
+    Probe {
+        run: Run,
+        probe: Probe,
+    },
+    /// Cancel a run: its check was removed or replaced.
+    StopProbe {
+        run: Run,
+    },
+    /// Keep these keys of gossip for the next start.
+    KeepKeys(Vec<Key>),
+    /// Records of local state, in order; written durably if a ticket waits for them.
+    Persist {
+        ticket: Option<PersistTicket>,
+        writes: Vec<Record>,
+    },
+    Publish {
+        view: Arc<View>,
+        touched: Touched,
+    },
+    PublishLocal(Arc<LocalView>),
+    Answer {
+        ticket: Ticket,
+        answer: Answer,
+    },
+    /// Anti-entropy needs the rows of this node from the catalog.
+    Fetch {
+        ticket: SyncTicket,
+        /// The fingerprint of those that it knows.
+        known: Option<u64>,
+    },
+    /// For the metrics: the catalog has a change of this agent's services, after this time.
+    Told {
+        after: Duration,
+    },
+    /// Anti-entropy writes to the catalog.
+    Push {
+        ticket: SyncTicket,
+        command: Command,
+        credential: Credential,
+    },
+    /// The agent must stop, for this reason.
+    Exit(Ending),
+}
+
+/// Why an agent stops by itself.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Ending {
+    #[error("left the cluster")]
+    Left,
+    #[error("{0}")]
+    Fatal(String),
+}
+
+/// The answer to a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// A write was applied, with this outcome.
+    Applied(Outcome),
+    /// A write was proposed, but its outcome is unknown.
+    Unknown,
+    /// The request surely had no effect.
+    Unserved(Unserved),
+    /// The read may be answered by any view that has applied this index.
+    ReadAt(Index),
+    Local(Result<(), Refused>),
+    /// How many members were reached, or why none.
+    Joined(Result<usize, String>),
+    /// The configuration was read again. `report`: the client wants to know what that led to.
+    Reloaded {
+        reloaded: Reloaded,
+        report: bool,
+    },
+    /// A user event was fired, or why not.
+    Fired(Result<Arc<UserEvent>, NotFired>),
+    /// Done; used for acts that cannot fail.
+    Done,
+    UnknownMember(String),
+    /// What each living member said to an order about the keys of gossip.
+    Keys {
+        listed: bool,
+        holders: Vec<Holder>,
+    },
+    /// Another server leads now.
+    Transferred,
+    CannotOperate(CannotOperate),
+    /// What a recovery would do or did, or why there is none.
+    Recovery(Result<Prospect, CannotRecover>),
+    /// A write was proposed, but this server cannot store it. Its outcome is unknown.
+    DiskFailed,
+}
+
+/// What a member said to an order about the keys of gossip.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holder {
+    pub name: NodeName,
+    pub is_server: bool,
+    /// Its keys, the one that it seals with first.
+    pub keys: Result<Vec<Key>, String>,
+}
+
+/// The result of a write of anti-entropy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pushed {
+    Applied(Outcome),
+    /// Anti-entropy tries it again later.
+    Failed,
+}

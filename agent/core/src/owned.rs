@@ -1,0 +1,448 @@
+//! The services and checks of this agent: local state, its anti-entropy, and the requests that wait for either.
+
+use crate::effect::{Answer, Effect, Pushed, Ticket};
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::model::{CheckId, ServiceId};
+use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service};
+use lictor_local::checks::{CheckSpec, Outcome, Run};
+use lictor_local::{
+    Acceptance, Change, Effect as LocalEffect, Fetched, Key, Local, LocalOptions, Refused, ServiceSpec, Sync,
+    SyncEffect, SyncError, SyncOptions, SyncTicket,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Configuration of local state and its anti-entropy.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub node: Node,
+    pub local: LocalOptions,
+    pub sync: SyncOptions,
+    /// Definitions of the configuration files.
+    pub services: Vec<ServiceSpec>,
+    pub checks: Vec<CheckSpec>,
+}
+
+/// Maximum time that the answer to a change waits for the catalog to have it. The change is made either way.
+const TOLD_WITHIN: Duration = Duration::from_secs(3);
+/// Maximum number of answers that wait for the catalog; more are sent immediately.
+const UNTOLD_MAX: usize = 1024;
+
+/// Log lines about services and checks are those of [`lictor_local`].
+const LOG: &str = "lictor_agent::local";
+
+type View = (Arc<BTreeMap<ServiceId, Arc<Service>>>, Arc<BTreeMap<CheckId, Arc<Check>>>);
+
+/// A change that is made, but not yet in the catalog. Its request is answered once servers have it, so that the client
+/// finds what it registered (Consul's `syncChanges`).
+struct Untold {
+    ticket: Ticket,
+    service: Key,
+    until: Instant,
+}
+
+/// See the module documentation.
+pub struct Owned {
+    local: Local,
+    sync: Sync,
+    rng: Rng,
+    /// Requests whose change is not persisted yet, with its service.
+    waiting: BTreeMap<lictor_local::Ticket, (Ticket, Key, Instant)>,
+    /// Requests whose change is not in the catalog yet, the oldest first.
+    untold: Vec<Untold>,
+    /// Requests that wait for the end of a check's run.
+    awaited: Vec<(Ticket, Key)>,
+    local_effects: Vec<LocalEffect>,
+    sync_effects: Vec<SyncEffect>,
+    answers: Vec<(Ticket, Result<(), Refused>)>,
+    changed: bool,
+    /// Whether changes can reach the catalog.
+    servers: Servers,
+    /// The agent is leaving: nothing more is written to the catalog.
+    silent: bool,
+}
+
+/// The servers, as anti-entropy finds them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Servers {
+    /// None has been reached since the start. Changes wait for one until this time.
+    Awaited(Instant),
+    /// The last request to a server was answered.
+    There,
+    /// The last request to a server failed.
+    Away,
+}
+
+impl Owned {
+    #[must_use]
+    /// `records` are those that the last process left, each with the name of its file.
+    pub fn start(settings: Settings, records: Vec<(String, Vec<u8>)>, rng: Rng, now: Instant) -> Self {
+        let Settings { node, local, sync, services, checks } = settings;
+        let mut owned = Self {
+            local: Local::new(Arc::new(node), local),
+            sync: Sync::new(sync),
+            rng,
+            waiting: BTreeMap::new(),
+            untold: Vec::new(),
+            awaited: Vec::new(),
+            local_effects: Vec::new(),
+            sync_effects: Vec::new(),
+            answers: Vec::new(),
+            changed: true,
+            servers: Servers::Awaited(now + TOLD_WITHIN),
+            silent: false,
+        };
+        owned.define(now, services, checks);
+        owned.local.restore(now, records, &mut owned.local_effects);
+        owned
+    }
+
+    fn define(&mut self, now: Instant, services: Vec<ServiceSpec>, checks: Vec<CheckSpec>) {
+        for (check, refused) in self.local.define(now, services, checks, &mut self.local_effects) {
+            tracing::error!(target: LOG, "check {:?} of the configuration is left out: {refused}", &*check);
+        }
+    }
+
+    /// Applies settings that were read again. Registrations and statuses stay.
+    pub fn configure(&mut self, now: Instant, settings: Settings) {
+        let Settings { node, local, sync, services, checks } = settings;
+        if self.local.configure(node, local) {
+            self.sync.node_changed();
+        }
+        self.sync.configure(sync);
+        self.define(now, services, checks);
+        self.changed = true;
+    }
+
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        let sync = self.sync.deadline().filter(|_| !self.silent);
+        let untold = self.untold.first().map(|untold| untold.until);
+        self.local.deadline().into_iter().chain(sync).chain(untold).min()
+    }
+
+    /// The services and checks as readers see them.
+    pub fn view(&mut self) -> View {
+        self.local.view()
+    }
+
+    #[must_use]
+    pub fn node(&self) -> Arc<Node> {
+        Arc::clone(self.local.node())
+    }
+
+    pub fn change(&mut self, now: Instant, ticket: Ticket, change: Change) {
+        let service = self.local.service_of(&change);
+        match self.local.apply(now, change, &mut self.local_effects) {
+            Ok(Acceptance::Done) => self.made(now, ticket, service),
+            Ok(Acceptance::Waiting(persisting)) => drop(self.waiting.insert(persisting, (ticket, service, now))),
+            Err(refused) => self.answers.push((ticket, Err(refused))),
+        }
+    }
+
+    pub fn persisted(&mut self, now: Instant, persisted: lictor_local::Ticket, failed: Option<String>) {
+        let result = self.local.persisted(now, persisted, failed.map_or(Ok(()), Err), &mut self.local_effects);
+        match (self.waiting.remove(&persisted), result) {
+            (Some((ticket, service, since)), Ok(())) => {
+                self.sync.changed_since(&service, since);
+                self.made(now, ticket, service);
+            }
+            (Some((ticket, ..)), refused) => self.answers.push((ticket, refused)),
+            (None, _) => {}
+        }
+    }
+
+    fn made(&mut self, now: Instant, ticket: Ticket, service: Key) {
+        let until = match self.servers {
+            Servers::Awaited(until) => until,
+            Servers::There => now + TOLD_WITHIN,
+            Servers::Away => now,
+        };
+        if now < until && self.untold.len() < UNTOLD_MAX {
+            self.untold.push(Untold { ticket, service, until });
+        } else {
+            self.answers.push((ticket, Ok(())));
+        }
+    }
+
+    /// Answers requests whose change is in the catalog, or that have waited long enough.
+    fn answer_told(&mut self, now: Instant) {
+        let (sync, in_vain) = (&self.sync, self.silent || self.servers == Servers::Away);
+        let told = |untold: &mut Untold| in_vain || untold.until <= now || !sync.owes(&untold.service);
+        self.answers.extend(self.untold.extract_if(.., told).map(|untold| (untold.ticket, Ok(()))));
+    }
+
+    pub fn probed(&mut self, now: Instant, run: Run, outcome: &Outcome) {
+        let check = self.local.key_of(run);
+        self.local.outcome(now, run, outcome, &mut self.local_effects);
+        let Some(check) = check.filter(|_| !self.awaited.is_empty()) else { return };
+        let service = self.local.service_of_check(&check);
+        // A run that was called off is followed by another, unless its check is gone.
+        if service.is_none() || *outcome != Outcome::Stopped {
+            let ended: Vec<_> = self.awaited.extract_if(.., |(_, awaited)| *awaited == check).collect();
+            ended.into_iter().for_each(|(ticket, _)| self.made(now, ticket, service.clone().unwrap_or_default()));
+        }
+    }
+
+    /// Runs a check now. The request is answered when the run has ended.
+    pub fn run_check(&mut self, now: Instant, ticket: Ticket, id: &CheckId) {
+        let hastened = match self.awaited.len() {
+            UNTOLD_MAX.. => Err(Refused::Busy(UNTOLD_MAX)),
+            _ => self.local.hasten(now, id, &mut self.local_effects),
+        };
+        match hastened {
+            Ok(check) => self.awaited.push((ticket, check)),
+            Err(refused) => self.answers.push((ticket, Err(refused))),
+        }
+    }
+
+    /// Answers requests for checks that are no longer run.
+    fn answer_in_vain(&mut self) {
+        let gone = |(_, check): &mut (Ticket, Key)| !self.local.is_run(check);
+        let refused = |(ticket, check): (Ticket, Key)| (ticket, Err(Refused::UnknownCheck(check.to_string())));
+        self.answers.extend(self.awaited.extract_if(.., gone).map(refused));
+    }
+
+    /// Sets the time of day.
+    pub const fn dated(&mut self, unix_ms_at_zero: u64) {
+        self.local.dated(unix_ms_at_zero);
+    }
+
+    /// Number of checks whose status keeps changing.
+    #[must_use]
+    pub fn flapping(&self) -> usize {
+        self.local.flapping()
+    }
+
+    pub fn fetched(&mut self, now: Instant, ticket: SyncTicket, rows: Option<Fetched>) {
+        self.servers = if rows.is_some() { Servers::There } else { Servers::Away };
+        let rows = rows.ok_or_else(|| SyncError::Failed("no server could be asked".to_owned()));
+        self.sync.fetched(now, ticket, rows, &mut self.local, &mut self.rng, &mut self.sync_effects);
+        // Publishes what was taken over from the catalog.
+        self.local.settle(now, &mut self.local_effects);
+    }
+
+    pub fn pushed(&mut self, now: Instant, ticket: SyncTicket, pushed: Pushed) {
+        self.servers = if pushed == Pushed::Failed { Servers::Away } else { Servers::There };
+        let result = match pushed {
+            Pushed::Applied(Applied::Refused(Refusal::Denied { why, rule })) if rule.is_empty() => {
+                Err(SyncError::Denied(why))
+            }
+            Pushed::Applied(Applied::Refused(Refusal::Denied { why, rule })) => {
+                Err(SyncError::Denied(format!("{}; use a token with the rule {rule}", why.trim_end_matches('.'))))
+            }
+            Pushed::Applied(Applied::Refused(refusal)) => Err(SyncError::Refused(refusal)),
+            Pushed::Applied(_) => Ok(()),
+            Pushed::Failed => Err(SyncError::Failed("no server took it".to_owned())),
+        };
+        self.sync.pushed(now, ticket, result, &mut self.local, &mut self.rng, &mut self.sync_effects);
+    }
+
+    /// No server could be reached: changes are answered at once until one can.
+    pub const fn servers_away(&mut self) {
+        self.servers = Servers::Away;
+    }
+
+    /// There is a server that can be reached, perhaps a new one.
+    pub fn server_known(&mut self, now: Instant) {
+        self.servers = Servers::There;
+        self.sync.server_appeared(now, &mut self.rng);
+        self.sync.leader_known(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
+    }
+
+    /// Begins a full sync at once: a token has changed, or the catalog may have lost rows of this node.
+    pub fn resync(&mut self, now: Instant) {
+        self.sync.resync(now);
+    }
+
+    /// From now on the catalog is neither read nor written.
+    pub const fn stop_syncing(&mut self) {
+        self.silent = true;
+    }
+
+    /// Updates the node's network coordinate.
+    pub fn coordinate(&mut self, now: Instant, coordinate: Coordinate) {
+        self.sync.set_coordinate(now, coordinate);
+    }
+
+    /// The number of living members: the more there are, the less often each one runs a full sync.
+    pub const fn cluster_size(&mut self, members: usize) {
+        self.sync.set_members(members);
+    }
+
+    /// Ends a turn. Returns `true` if what readers see has changed.
+    pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> bool {
+        if self.local.deadline().is_some_and(|deadline| deadline <= now) {
+            self.local.timer(now, &mut self.local_effects);
+        }
+        self.answer_in_vain();
+        for effect in std::mem::take(&mut self.local_effects) {
+            match effect {
+                LocalEffect::Persist { ticket, writes } => effects.push(Effect::Persist { ticket, writes }),
+                LocalEffect::Start { run, check: _, probe } => effects.push(Effect::Probe { run, probe }),
+                LocalEffect::Stop(run) => effects.push(Effect::StopProbe { run }),
+                LocalEffect::Changed => self.changed = true,
+                LocalEffect::Warn(text) => tracing::warn!(target: LOG, "{text}"),
+            }
+        }
+        let changed = std::mem::take(&mut self.changed);
+        if self.silent {
+            self.sync_effects.clear();
+            self.answer_told(now);
+            return changed;
+        }
+        if changed {
+            self.sync.local_changed(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
+        }
+        if self.sync.deadline().is_some_and(|deadline| deadline <= now) {
+            self.sync.timer(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
+        }
+        self.answer_told(now);
+        let mut told_place = false;
+        for effect in self.sync_effects.drain(..) {
+            match effect {
+                SyncEffect::Fetch { ticket, known } => effects.push(Effect::Fetch { ticket, known }),
+                SyncEffect::Push { ticket, command, credential } => {
+                    // Readers see the coordinate that is written to the catalog.
+                    told_place |= matches!(command, Command::Coordinate(_));
+                    effects.push(Effect::Push { ticket, command, credential });
+                }
+                SyncEffect::Told(after) => effects.push(Effect::Told { after }),
+                SyncEffect::Info(text) => tracing::info!(target: LOG, "{text}"),
+                SyncEffect::Warn(text) => tracing::warn!(target: LOG, "{text}"),
+            }
+        }
+        changed || told_place
+    }
+
+    /// Answers to changes that were made or refused, to be sent after the change was published.
+    pub fn answers(&mut self) -> impl Iterator<Item = Effect> {
+        self.answers.drain(..).map(|(ticket, result)| Effect::Answer { ticket, answer: Answer::Local(result) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lictor_catalog::command::{Entry, Register};
+    use lictor_catalog::{Index, Store};
+    use serde_json::json;
+
+    /// Ends a turn, and returns everything that the agent wants done.
+    fn finish(owned: &mut Owned, now: Instant) -> Vec<Effect> {
+        let mut effects = Vec::new();
+        owned.finish(now, &mut effects);
+        effects.extend(owned.answers());
+        effects
+    }
+
+    fn answered(effects: &[Effect]) -> bool {
+        effects.iter().any(|effect| matches!(effect, Effect::Answer { ticket: 1, answer: Answer::Local(Ok(())) }))
+    }
+
+    /// An agent that has not read the catalog yet and was asked to register a service.
+    fn asked() -> (Owned, Instant) {
+        let node = Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() };
+        let (local, sync) = Default::default();
+        let settings = Settings { node, local, sync, services: Vec::new(), checks: Vec::new() };
+        let now = Instant(1_000_000_000);
+        let mut owned = Owned::start(settings, Vec::new(), Rng::new(7), now);
+        let spec = ServiceSpec::parse(&json!({"Name": "web"})).expect("a service");
+        owned.change(now, 1, Change::RegisterService { spec, replace_checks: false });
+        assert!(!answered(&finish(&mut owned, now)), "no server was asked yet");
+        (owned, now)
+    }
+
+    #[test]
+    fn whoever_registers_is_answered_when_the_catalog_has_it() {
+        let (mut owned, now) = asked();
+        owned.server_known(now);
+        let effects = finish(&mut owned, now);
+        let fetch = effects.iter().find_map(|effect| match effect {
+            Effect::Fetch { ticket, .. } => Some(*ticket),
+            _ => None,
+        });
+        owned.fetched(now, fetch.expect("what there is"), Some(Fetched::Rows(Box::default())));
+        for write in ["the node", "the service"] {
+            let effects = finish(&mut owned, now);
+            assert!(!answered(&effects), "{write} is on its way");
+            for effect in &effects {
+                if let Effect::Push { ticket, .. } = effect {
+                    owned.pushed(now, *ticket, Pushed::Applied(Applied::Done));
+                }
+            }
+        }
+        assert!(answered(&finish(&mut owned, now)));
+        assert_eq!(owned.untold.len(), 0);
+    }
+
+    #[test]
+    fn what_no_server_takes_in_time_is_answered() {
+        let (mut owned, now) = asked();
+        let until = owned.deadline().expect("the end of the wait");
+        assert_eq!(until, now + TOLD_WITHIN);
+        assert!(answered(&finish(&mut owned, until)));
+    }
+
+    fn pass(owned: &mut Owned, now: Instant) -> bool {
+        let change =
+            Change::UpdateCheck { id: "ttl".into(), status: lictor_catalog::Status::Passing, output: String::new() };
+        owned.change(now, 1, change);
+        answered(&finish(owned, now))
+    }
+
+    #[test]
+    fn without_servers_changes_are_answered_at_once() {
+        let (mut owned, now) = asked();
+        owned.servers_away();
+        assert!(answered(&finish(&mut owned, now)), "the one that waited");
+        let spec = || {
+            ServiceSpec::parse(&json!({"Name": "api", "Check": {"CheckID": "ttl", "TTL": "10s"}})).expect("a service")
+        };
+        owned.change(now, 1, Change::RegisterService { spec: spec(), replace_checks: false });
+        assert!(answered(&finish(&mut owned, now)), "the next one");
+        assert!(pass(&mut owned, now), "and those of its checks");
+        owned.server_known(now);
+        assert!(!pass(&mut owned, now), "a server is there again");
+        let long_after = now + TOLD_WITHIN * 2;
+        let (mut alone, _) = asked();
+        alone.change(long_after, 1, Change::RegisterService { spec: spec(), replace_checks: false });
+        assert!(answered(&finish(&mut alone, long_after)), "no server was ever reached");
+    }
+
+    #[test]
+    fn tags_that_the_catalog_may_set_are_shown_once_they_are_taken_over() {
+        let node = Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() };
+        let web = ServiceSpec::parse(&json!({"Name": "web", "Tags": ["a"], "EnableTagOverride": true})).unwrap();
+        let mut service = web.service.clone();
+        service.tags = vec!["b".to_owned()];
+        let settings = Settings {
+            node: node.clone(),
+            local: LocalOptions::default(),
+            sync: SyncOptions::default(),
+            services: vec![web],
+            checks: Vec::new(),
+        };
+        let now = Instant(1);
+        let mut owned = Owned::start(settings, Vec::new(), Rng::new(7), now);
+        owned.server_known(now);
+        let mut effects = Vec::new();
+        assert!(owned.finish(now, &mut effects));
+        let fetches = effects.into_iter().filter_map(|effect| match effect {
+            Effect::Fetch { ticket, .. } => Some(ticket),
+            _ => None,
+        });
+        let [ticket] = fetches.collect::<Vec<_>>()[..] else { panic!("one fetch") };
+        let mut store = Store::default();
+        let register = Register { node, skip_node_update: false, service: Some(service), checks: Vec::new() };
+        store.apply(Index(1), &Entry { time_ms: 0, id: 0, command: Command::Register(Box::new(register)) });
+        let tags = |owned: &mut Owned| owned.view().0.values().flat_map(|row| row.tags.clone()).collect::<Vec<_>>();
+        assert_eq!(tags(&mut owned), ["a"]);
+        owned.fetched(now, ticket, Some(Fetched::Rows(Box::new(store))));
+        assert!(owned.finish(now, &mut Vec::new()), "readers must see them");
+        assert_eq!(tags(&mut owned), ["b"]);
+        assert!(!owned.finish(now, &mut Vec::new()), "and once only");
+    }
+}

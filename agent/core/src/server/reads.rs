@@ -1,0 +1,123 @@
+//! Reads that wait for a quorum, and how a server learns that it has caught up. The replica decides when to ask.
+
+use crate::effect::Ticket;
+use lictor_base::time::Instant;
+use lictor_catalog::Index;
+use lictor_consensus::Status;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Longest gap in the leader's messages after which a follower still counts as caught up. In a longer one, because
+/// messages were lost or this process did not run, the leader may have committed entries without this server: its next
+/// message shows that it is alive, not that nothing is missing here.
+const SILENCE: Duration = Duration::from_millis(300);
+/// Interval at which a follower has a quorum confirm its leader. A leader in a minority keeps sending heartbeats for up
+/// to two of its own election timeouts, however long those are.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Reads that wait until a quorum has confirmed the leader.
+#[derive(Debug, Default)]
+pub(super) struct Reads {
+    pub(super) next_ask: u64,
+    /// Waiting for the next read-index request.
+    pub(super) queued: Vec<Ticket>,
+    /// Under way, with the tick of the request. A request may never be answered: its tickets are then sent with a later
+    /// one.
+    pub(super) asked: BTreeMap<u64, (u64, Vec<Ticket>)>,
+}
+
+impl Reads {
+    pub(super) fn waiting(&self) -> usize {
+        self.queued.len() + self.asked.values().map(|(_, tickets)| tickets.len()).sum::<usize>()
+    }
+
+    /// Re-queues reads whose read-index request was sent at `tick` or earlier.
+    pub(super) fn strand(&mut self, tick: u64) {
+        let stranded = self.asked.extract_if(.., |_, (at, _)| *at <= tick).flat_map(|(_, (_, tickets))| tickets);
+        self.queued.extend(stranded);
+    }
+
+    /// The answer has the commit index at the time of its request, and so answers every earlier request too.
+    pub(super) fn answered(&mut self, ask: u64) -> impl Iterator<Item = Ticket> {
+        let later = self.asked.split_off(&ask.saturating_add(1));
+        std::mem::replace(&mut self.asked, later).into_values().flat_map(|(_, tickets)| tickets)
+    }
+}
+
+/// How a follower learns that it has caught up: it asks the leader for its commit index, and applies everything up to
+/// it. Until then, and after a gap in the leader's messages, the age of this server's state is unknown. Afterwards,
+/// nothing is missing up to the moment of a message once everything is applied that the leader had reported as
+/// committed by then.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct CatchUp {
+    /// The leadership that it follows; each one begins anew.
+    epoch: u64,
+    /// When the leader was last heard.
+    heard: Instant,
+    /// The leader was heard in this turn.
+    news: bool,
+    /// When the leader was heard, and the commit index that it had reported by then, until that is applied.
+    behind: Option<(Instant, Index)>,
+    /// The first read-index request to this leader, and when it was sent.
+    pub(super) first: Option<(u64, Instant)>,
+    /// Once this is applied, it has caught up.
+    pub(super) target: Option<Index>,
+    pub(super) done: bool,
+}
+
+impl CatchUp {
+    /// A message of the leader came.
+    pub(super) fn hear(&mut self, now: Instant) {
+        let unconfirmed = self.first.is_some_and(|(_, asked)| now.since(asked) > CONFIRM_INTERVAL);
+        if self.done && (unconfirmed || now.since(self.heard) > SILENCE) {
+            *self = Self { epoch: self.epoch, ..Self::default() };
+        }
+        (self.heard, self.news) = (now, true);
+    }
+
+    /// Ends a turn. Returns the time up to which nothing is missing here, if it has advanced.
+    pub(super) fn observe(&mut self, status: &Status) -> Option<Instant> {
+        if self.epoch != status.epoch {
+            *self = Self { epoch: status.epoch, ..Self::default() };
+        }
+        let news = std::mem::take(&mut self.news);
+        if !self.done {
+            self.done = self.target.is_some_and(|index| status.applied >= index);
+            return self.first.filter(|_| self.done).map(|(_, asked)| asked);
+        }
+        if news {
+            self.behind.get_or_insert((self.heard, status.told));
+        }
+        self.behind.take_if(|(_, told)| *told <= status.applied).map(|(heard, _)| heard)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn at(ms: u64) -> Instant {
+        Instant(ms * 1_000_000)
+    }
+
+    /// The leader sends a message. Returns up to when nothing is missing.
+    fn hear(catch_up: &mut CatchUp, ms: u64, applied: u64, told: u64) -> Option<Instant> {
+        catch_up.hear(at(ms));
+        catch_up.observe(&Status { epoch: 3, applied: Index(applied), told: Index(told), ..Status::default() })
+    }
+
+    #[test]
+    fn a_follower_is_as_old_as_what_it_was_told_of_and_has_not_applied() {
+        let mut follower = CatchUp::default();
+        assert_eq!(hear(&mut follower, 100, 4, 5), None, "it has asked nothing yet");
+        (follower.first, follower.target) = (Some((1, at(110))), Some(Index(5)));
+        assert_eq!(hear(&mut follower, 200, 4, 5), None);
+        assert_eq!(hear(&mut follower, 300, 5, 5), Some(at(110)), "caught up with what there was when it asked");
+        assert_eq!(hear(&mut follower, 400, 5, 5), Some(at(400)));
+        assert_eq!(hear(&mut follower, 500, 5, 9), None, "heard, but something is missing");
+        assert_eq!(hear(&mut follower, 600, 8, 12), None);
+        assert_eq!(hear(&mut follower, 700, 9, 12), Some(at(500)), "what it was told of at 500 ms is there");
+        assert_eq!(hear(&mut follower, 1_100, 12, 12), None, "after a silence it asks again");
+        assert_eq!(hear(&mut follower, 1_200, 12, 12), None);
+    }
+}

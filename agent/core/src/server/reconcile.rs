@@ -1,0 +1,308 @@
+//! Writes the members of gossip into the catalog, as Consul does: a living one has its node and a passing `serfHealth`,
+//! a failed one a critical `serfHealth`, one that left has no node.
+//!
+//! Without [`GossipTrust::Full`], a member speaks only for the agent's node that has its ID, name and address. Those
+//! change by the agent's own registration, which needs a certificate and a token. Nodes that were registered by hand are
+//! then never touched.
+//!
+//! Unlike Consul, a node that gossip does not know is not removed at once: after all servers were restarted together,
+//! gossip knows no members yet. The node turns critical after a grace period, and is removed when a failed member would
+//! be reaped.
+
+use super::tags::ServerTags;
+use super::trust::GossipTrust;
+use lictor_base::time::Instant;
+use lictor_catalog::model::{CheckId, NodeName, SERF_HEALTH, Weights, folded};
+use lictor_catalog::{Check, Command, Deregister, Node, Register, Service, Status, Store, Txn, TxnOp, TxnPut};
+use lictor_gossip::{Member, MemberStatus};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+const ALIVE: &str = "Agent alive and reachable";
+const GONE: &str = "Agent not live or unreachable";
+/// How long a node may be unknown to gossip before it turns critical.
+const UNKNOWN_GRACE: Duration = Duration::from_secs(60);
+/// Maximum number of members in one slice; each needs one write at most.
+const SLICE: usize = 256;
+/// Maximum number of removed nodes whose addresses are remembered.
+const REMOVED_MAX: usize = 16_384;
+/// The key of node metadata that every agent registers.
+pub const VERSION_META: &str = "consul-version";
+const SERVERS_SERVICE: &str = "consul";
+
+/// What this leader has noticed, and since when. Not replicated: a new leader begins anew.
+#[derive(Debug, Default)]
+pub struct Reconciler {
+    pub(super) trust: GossipTrust,
+    /// The last pass found a live member that has yet to register its node.
+    pub(super) awaits_registration: bool,
+    /// Addresses of the nodes that gossip has removed, by folded name: gossip may not create them elsewhere.
+    removed: BTreeMap<Arc<str>, String>,
+    unknown_since: BTreeMap<NodeName, Instant>,
+    due: Option<Instant>,
+    /// Position of the next member to look at.
+    next: usize,
+    /// Number of members that the current pass has still to look at; `None` between two passes.
+    left: Option<usize>,
+}
+
+impl Reconciler {
+    /// The writes that make the catalog match these members; none if it does already. A long list is processed in
+    /// slices, one per call, until [`Self::is_finished`]; members that are gone are included in every call.
+    pub fn wish(
+        &mut self,
+        now: Instant,
+        members: &[Member],
+        store: &Store,
+        me: Uuid,
+        reap_after: Duration,
+    ) -> Vec<Command> {
+        self.awaits_registration &= !self.is_finished();
+        let gone = members.iter().filter(|member| !member.is_live());
+        let mut commands: Vec<Command> = gone.filter_map(|member| self.gone_wish(member, store, me)).collect();
+        let living = LazyCell::new(|| -> BTreeSet<Uuid> {
+            members.iter().filter(|member| member.is_live()).map(|member| member.id).collect()
+        });
+        let left = self.left.unwrap_or(usize::MAX).min(members.len());
+        let from = if self.next < members.len() { self.next } else { 0 };
+        let slice = members.get(from..).unwrap_or_default();
+        let slice = slice.get(..SLICE.min(left)).unwrap_or(slice);
+        let alive = slice.iter().filter(|member| member.is_live());
+        let living = |id| living.contains(&id);
+        for member in alive {
+            commands.extend(if self.trust == GossipTrust::Full || member.id == me {
+                alive_wish(member, store, living)
+            } else {
+                self.untrusted_wish(member, store, living)
+            });
+        }
+        self.next = from + slice.len();
+        self.left = Some(left - slice.len()).filter(|left| *left > 0);
+        if self.is_finished() {
+            self.next = 0;
+            self.look_for_strangers(now, members, store, reap_after, &mut commands);
+        }
+        commands
+    }
+
+    /// Begins a new term as the leader.
+    pub(super) fn restart(&mut self) {
+        *self = Self { trust: self.trust, removed: std::mem::take(&mut self.removed), ..Self::default() };
+    }
+
+    /// The write for a member that is dead or left. Its row is found by its id, since it may have been renamed after the
+    /// row was written.
+    fn gone_wish(&mut self, member: &Member, store: &Store, me: Uuid) -> Option<Command> {
+        let trusted = self.trust == GossipTrust::Full;
+        let node = store.node_by_id(member.id).filter(|node| trusted || is_agent(store, node))?;
+        match member.status {
+            MemberStatus::Left if member.id == me => None,
+            MemberStatus::Left if trusted || is_at(node, member) => Some(self.remove(node)),
+            _ => failure_write(store, &node.name),
+        }
+    }
+
+    /// The write for a live member that may have nothing but the gossip key.
+    fn untrusted_wish(&mut self, member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> Option<Command> {
+        let (by_name, by_id) = (store.node(&member.name), store.node_by_id(member.id));
+        let was_server = store.service(&member.name, SERVERS_SERVICE).is_some();
+        let is_renamed = by_id.is_some_and(|node| folded(&node.name) != folded(&member.name));
+        let is_registered = !is_renamed && by_id.is_some_and(|node| is_at(node, member) && is_agent(store, node));
+        if is_registered && was_server && !member.is_server() && !member.tags.is_empty() {
+            return Some(Command::Deregister(Deregister::Service(member.name.clone(), SERVERS_SERVICE.into())));
+        }
+        // Only confirmed servers have their tags here.
+        let is_new = by_name.is_none() && by_id.is_none() && (member.is_server() || self.may_create(member));
+        let replaces_server = self.trust == GossipTrust::NewNodes && member.is_server() && was_server && !is_renamed;
+        if is_registered || is_new || replaces_server {
+            return alive_wish(member, store, living);
+        }
+        self.awaits_registration = true;
+        let former = by_id.filter(|node| is_renamed && is_agent(store, node));
+        if let Some(node) = former.filter(|node| is_at(node, member)) {
+            // As if it had left: the agent's token may not cover its former name.
+            return Some(self.remove(node));
+        }
+        // The catalog refuses the agent's registration while a passing node has its name or ID.
+        let predecessor = by_name.filter(|node| is_agent(store, node) && node.id.is_some_and(|id| !living(id)));
+        former.into_iter().chain(predecessor).find_map(|node| failure_write(store, &node.name))
+    }
+
+    fn may_create(&self, member: &Member) -> bool {
+        let former = self.removed.get(&member.name.folded());
+        self.trust == GossipTrust::NewNodes && former.is_none_or(|address| address.parse() == Ok(member.address.ip()))
+    }
+
+    fn remove(&mut self, node: &Node) -> Command {
+        if self.trust == GossipTrust::NewNodes {
+            if self.removed.len() >= REMOVED_MAX {
+                self.removed.pop_first();
+            }
+            self.removed.insert(node.name.folded(), node.address.clone());
+        }
+        Command::Deregister(Deregister::Node(node.name.clone()))
+    }
+
+    /// To be called when the list of members has changed, or when not all writes were proposed: a pass that is under
+    /// way then looks at all members once more.
+    pub fn look_again(&mut self) {
+        self.left = self.left.map(|_| usize::MAX);
+    }
+
+    /// Whether the last pass has looked at all members.
+    #[must_use]
+    pub const fn is_finished(&self) -> bool {
+        self.left.is_none()
+    }
+
+    /// Looks for nodes that gossip does not know. Names are compared as in the catalog.
+    fn look_for_strangers(
+        &mut self,
+        now: Instant,
+        members: &[Member],
+        store: &Store,
+        reap_after: Duration,
+        commands: &mut Vec<Command>,
+    ) {
+        let trusted = self.trust == GossipTrust::Full;
+        let ids: BTreeMap<Uuid, &Member> = members.iter().map(|member| (member.id, member)).collect();
+        let names: BTreeSet<_> = members.iter().map(|member| folded(&member.name)).collect();
+        let is_known = |node: &Node| match node.id {
+            Some(id) => ids.get(&id).is_some_and(|member| trusted || is_at(node, member)),
+            None => names.contains(&folded(&node.name)),
+        };
+        let mut unknown_since = BTreeMap::new();
+        self.due = None;
+        for node in store.nodes().filter(|node| !is_known(node)) {
+            let Some(health) = serf_health(store, &node.name) else { continue };
+            let since = self.unknown_since.get(&node.name).copied().unwrap_or(now);
+            unknown_since.insert(node.name.clone(), since);
+            let next = if health == Status::Critical { reap_after } else { UNKNOWN_GRACE.min(reap_after) };
+            self.due = self.due.into_iter().chain([since + next]).min();
+            if now.since(since) >= reap_after {
+                commands.push(self.remove(node));
+            } else if now.since(since) >= UNKNOWN_GRACE && health != Status::Critical {
+                commands.push(health_write(&node.name, Status::Critical));
+            }
+        }
+        self.unknown_since = unknown_since;
+    }
+
+    /// When a node that gossip does not know has to be looked at again.
+    #[must_use]
+    pub const fn due(&self) -> Option<Instant> {
+        self.due
+    }
+}
+
+/// Whether an agent or the leader wrote this node, rather than a client of the catalog API.
+fn is_agent(store: &Store, node: &Node) -> bool {
+    node.meta.contains_key(VERSION_META) || serf_health(store, &node.name).is_some()
+}
+
+fn is_at(node: &Node, member: &Member) -> bool {
+    node.address.parse() == Ok(member.address.ip())
+}
+
+fn serf_health(store: &Store, node: &NodeName) -> Option<Status> {
+    store.check(node, SERF_HEALTH).map(|check| check.status)
+}
+
+/// Turns an agent's node critical, unless it is already.
+fn failure_write(store: &Store, node: &NodeName) -> Option<Command> {
+    (serf_health(store, node) != Some(Status::Critical)).then(|| health_write(node, Status::Critical))
+}
+
+/// As a transaction, which does not bring back a node that was deregistered meanwhile.
+fn health_write(node: &NodeName, status: Status) -> Command {
+    let put = TxnPut::Check(Box::new(health(node, status)));
+    Command::Txn(Txn { fence: None, ops: vec![TxnOp::Put(put, None)] })
+}
+
+fn health(node: &NodeName, status: Status) -> Check {
+    Check {
+        node: node.clone(),
+        id: CheckId::from(SERF_HEALTH),
+        name: "Serf Health Status".to_owned(),
+        status,
+        output: if status == Status::Passing { ALIVE } else { GONE }.to_owned(),
+        ..Check::default()
+    }
+}
+
+/// The write for a living member. `living`: whether the member with this id is alive.
+fn alive_wish(member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> Option<Command> {
+    // Tags say what a member is: until they are known there is nothing to write.
+    if member.tags.is_empty() {
+        return None;
+    }
+    let stored = store.node(&member.name);
+    let usurped = stored.filter(|node| node.id.is_some_and(|id| id != member.id));
+    if usurped.is_some_and(|node| node.id.is_some_and(living)) {
+        // Two living members have the same name: the first keeps it, or each pass would remove the other's services.
+        return None;
+    }
+    let address = member.address.ip().to_string();
+    let same_node = stored.filter(|node| node.id == Some(member.id));
+    let node_fits = same_node.is_some_and(|node| node.address == address);
+    let healthy = same_node.is_some() && serf_health(store, &member.name) == Some(Status::Passing);
+    let service = consul_service(member);
+    let service_fits = service.as_ref().is_none_or(|wished| {
+        same_node.is_some()
+            && store.service(&member.name, &wished.id).is_some_and(|found| {
+                (found.port, &found.meta, &found.address) == (wished.port, &wished.meta, &wished.address)
+            })
+    });
+    if node_fits && healthy && service_fits {
+        return None;
+    }
+    let node = Node {
+        id: Some(member.id),
+        name: member.name.clone(),
+        address,
+        ..same_node.map(|node| Node::clone(node)).unwrap_or_default()
+    };
+    let health = health(&member.name, Status::Passing);
+    // Either the name has a new owner, which inherits nothing, or the owner has a new name, and registers everything
+    // again.
+    let renamed = store.node_by_id(member.id).filter(|_| same_node.is_none());
+    let mut ops: Vec<TxnOp> = usurped
+        .into_iter()
+        .chain(renamed)
+        .map(|node| TxnOp::Remove(Deregister::Node(node.name.clone()), None))
+        .collect();
+    if ops.is_empty() {
+        let register = Register { node, skip_node_update: node_fits, service, checks: vec![health] };
+        return Some(Command::Register(Box::new(register)));
+    }
+    let service = service.map(|service| TxnPut::Service(Box::new(service)));
+    let puts = [Some(TxnPut::Node(Box::new(node))), service, Some(TxnPut::Check(Box::new(health)))];
+    ops.extend(puts.into_iter().flatten().map(|put| TxnOp::Put(put, None)));
+    Some(Command::Txn(Txn { fence: None, ops }))
+}
+
+/// Every server is an instance of the service `consul`, its name in DNS.
+fn consul_service(member: &Member) -> Option<Service> {
+    let tags = ServerTags::of(member)?;
+    let meta = [
+        ("version", super::tags::version(member)),
+        ("raft_version", "3"),
+        ("serf_protocol_current", "2"),
+        ("serf_protocol_min", "2"),
+        ("serf_protocol_max", "3"),
+        ("read_replica", "false"),
+        ("non_voter", "false"),
+    ];
+    Some(Service {
+        node: member.name.clone(),
+        id: SERVERS_SERVICE.into(),
+        name: SERVERS_SERVICE.into(),
+        port: tags.rpc.port(),
+        weights: Weights::default(),
+        meta: meta.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        ..Service::default()
+    })
+}

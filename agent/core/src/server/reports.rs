@@ -1,0 +1,127 @@
+//! What the leader tells of the servers through the log, so that each of them can say it, also when there is no leader: that it
+//! leads, and which others do not keep up.
+
+use crate::view::Server;
+use lictor_base::time::Instant;
+use lictor_catalog::command::JOURNAL_LEVEL;
+use lictor_catalog::model::{NodeName, ServerState};
+use lictor_catalog::{Command, Index, Store};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a server must be as it is before that is told: most pauses are over at once.
+const LASTS: Duration = Duration::from_secs(3);
+/// How often to look.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// What this leader has told, and since when each server has been as it is. A new leader begins anew.
+#[derive(Debug, Default)]
+pub struct Reports {
+    leads: bool,
+    next: Option<Instant>,
+    seen: BTreeMap<NodeName, (ServerState, Instant)>,
+}
+
+impl Reports {
+    /// What is to be told now. `last`: the end of the leader's log.
+    pub fn wish(&mut self, now: Instant, servers: &[Server], last: Index, store: &Store) -> Vec<Command> {
+        if store.feature_level() < JOURNAL_LEVEL || self.next.is_some_and(|next| now < next) {
+            return Vec::new();
+        }
+        self.next = Some(now + INTERVAL);
+        let before = std::mem::take(&mut self.seen);
+        let mut wishes = Vec::new();
+        for server in servers.iter().filter(|server| !server.name.is_empty()) {
+            let Some(state) = server.state(last, store.autopilot()) else { continue };
+            let since =
+                before.get(&server.name).filter(|(was, _)| is_same(*was, state)).map_or(now, |(_, since)| *since);
+            self.seen.insert(server.name.clone(), (state, since));
+            let told = || store.server_state(&server.name).map_or(ServerState::Follows, |(state, _)| state);
+            let news = match state {
+                ServerState::Leads => !std::mem::replace(&mut self.leads, true),
+                state => now.since(since) >= LASTS && !is_same(told(), state),
+            };
+            if news {
+                wishes.push(Command::Server { node: server.name.clone(), state });
+            }
+        }
+        wishes
+    }
+
+    /// That this server leads was not told after all.
+    pub const fn lost(&mut self) {
+        self.leads = false;
+    }
+}
+
+/// Whether nothing is new about a server that does not lead. By how much it trails changes all the time.
+const fn is_same(told: ServerState, now: ServerState) -> bool {
+    match now {
+        ServerState::Leads | ServerState::Follows => told.is_well(),
+        ServerState::Trails { .. } => matches!(told, ServerState::Trails { .. }),
+        ServerState::Silent => matches!(told, ServerState::Silent),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::Health;
+    use lictor_catalog::Entry;
+
+    /// A leader, and a follower that is behind by so many entries and was heard so many ms ago.
+    fn servers(behind: u64, silence: u64) -> Vec<Server> {
+        let server = |name: &str, last_index, health| Server {
+            id: uuid::Uuid::nil(),
+            name: name.into(),
+            address: String::new(),
+            leader: name == "atlas",
+            voter: true,
+            last_index: Index(last_index),
+            health: Some(health),
+        };
+        let last_contact = Some(Duration::from_millis(silence));
+        let health = Health { healthy: true, last_contact, since: at(0) };
+        vec![server("atlas", 1000, health), server("boreas", 1000 - behind, health)]
+    }
+
+    fn at(seconds: u64) -> Instant {
+        Instant(0) + Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn what_lasts_is_told_once() {
+        let (mut reports, mut store, mut index) = (Reports::default(), Store::default(), 0);
+        let mut told = |now, servers: Vec<Server>, level: Option<u32>| {
+            let mut apply = |command: Command| {
+                index += 1;
+                store.apply(Index(index), &Entry { time_ms: 0, id: 0, command });
+            };
+            level.map(Command::FeatureLevel).into_iter().for_each(&mut apply);
+            let wishes = reports.wish(at(now), &servers, Index(1000), &store);
+            let mut apply = |command: Command| {
+                index += 1;
+                store.apply(Index(index), &Entry { time_ms: 0, id: 0, command });
+            };
+            let state = |command: &Command| match command {
+                Command::Server { node, state } => format!("{node} {state:?}"),
+                other => panic!("{other:?}"),
+            };
+            let texts: Vec<String> = wishes.iter().map(state).collect();
+            wishes.into_iter().for_each(&mut apply);
+            texts
+        };
+        assert_eq!(told(0, servers(0, 0), None), [""; 0], "older servers could not read it");
+        assert_eq!(told(1, servers(0, 0), Some(JOURNAL_LEVEL)), ["atlas Leads"]);
+        assert_eq!(told(10, servers(400, 0), None), [""; 0], "most pauses are over at once");
+        assert_eq!(told(12, servers(0, 0), None), [""; 0]);
+        assert_eq!(told(14, servers(400, 0), None), [""; 0]);
+        assert_eq!(told(17, servers(300, 0), None), ["boreas Trails { entries: 300 }"]);
+        assert_eq!(told(18, servers(500, 0), None), [""; 0], "by how much changes all the time");
+        assert_eq!(told(19, servers(500, 5000), None), [""; 0]);
+        assert_eq!(told(22, servers(500, 8000), None), ["boreas Silent"]);
+        assert_eq!(told(23, servers(0, 0), None), [""; 0]);
+        assert_eq!(told(26, servers(0, 900), None), ["boreas Follows"]);
+        assert_eq!(told(90, servers(250, 900), None), [""; 0], "a steady cluster writes nothing");
+    }
+}

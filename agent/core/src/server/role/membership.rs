@@ -1,0 +1,56 @@
+//! The members that a server works with: those of gossip, as far as it believes them.
+
+use super::Role;
+use crate::effect::ServerClaim;
+use crate::server::claims::Claims;
+use crate::server::trust::GossipTrust;
+use lictor_base::time::Instant;
+use lictor_gossip::Member;
+
+impl Role {
+    /// Takes the new list of members.
+    pub fn members(&mut self, members: &[Member], now: Instant) {
+        // Even an unconfirmed cluster must keep this server from bootstrapping a second one.
+        let candidates = members.iter().filter_map(|member| self.candidate(member));
+        self.established = candidates.filter(|candidate| candidate.cluster.is_some()).collect();
+        let members = match &mut self.claims {
+            Some(claims) => claims.filter(members, self.config.me, self.cluster, now),
+            None => members.to_vec(),
+        };
+        self.name_strangers(&members);
+        self.members = members;
+        self.reconciler.look_again();
+        self.next_pass = now;
+        self.next_poll = now;
+        self.tell_replica();
+    }
+
+    /// Takes effect with the next list of members.
+    pub(crate) fn set_trust(&mut self, trust: GossipTrust) {
+        self.reconciler.trust = trust;
+        if trust == GossipTrust::Full {
+            self.claims = None;
+        } else if self.claims.is_none() {
+            self.claims = Some(Claims::trusting(&self.members, self.cluster));
+        }
+    }
+
+    pub(crate) const fn trusts_gossip(&self) -> bool {
+        self.claims.is_none()
+    }
+
+    /// The server port has confirmed the claim of one of `members`, the current list of gossip.
+    pub(crate) fn confirm(&mut self, claim: ServerClaim, members: &[Member], now: Instant) {
+        let owner = self.replica.as_ref().and_then(|replica| replica.status().members.node(claim.engine));
+        if owner.is_none_or(|node| node == claim.node) && self.claims.as_mut().is_some_and(|all| all.confirm(claim)) {
+            self.members(members, now);
+        }
+    }
+
+    /// Whether a voter or learner is alive, but what it supports is not known yet.
+    pub(super) fn has_unconfirmed_peer(&self) -> bool {
+        let Some(replica) = &self.replica else { return false };
+        let mut unconfirmed = self.members.iter().filter(|member| member.is_live() && member.tags.is_empty());
+        unconfirmed.any(|member| replica.status().members.all().any(|peer| peer.node == member.id))
+    }
+}

@@ -1,0 +1,185 @@
+//! Recovery after most voters were lost for good: one survivor declares its log the truth and itself the only voter.
+//!
+//! That is safe only if no living server knows more. While there is no leader, each server announces in its tags how
+//! far its log reaches ([`LogEnd`]); one that has less than another living server refuses, and every server refuses
+//! while a majority is alive. Writes that only the lost servers had are lost. The cluster goes on under the id of its
+//! next generation ([`lineage`]), so that the others, when they come back with their old logs, stop instead of electing
+//! a second leader. It goes on with Raft, as every cluster does that begins with one server.
+//!
+//! It never starts by itself: an operator confirms exactly the situation that was shown.
+
+use super::{RECOVERED, Recovered, Role, no_leader};
+use crate::effect::{Answer, Effect, Job, Ticket};
+use crate::order::{CannotRecover, Prospect};
+use crate::server::lineage;
+use crate::server::tags::ServerTags;
+use crate::server::voters::keeps_quorum;
+use lictor_base::time::Instant;
+use lictor_catalog::{Entry, Store};
+use lictor_consensus::{Algorithm, LogEnd, Member as Voter, Members, Write};
+use lictor_gossip::MemberStatus;
+use std::time::Duration;
+
+/// How long a server must have been without a leader before it reports that, or can count as given up.
+pub(super) const LEADERLESS: Duration = Duration::from_secs(10);
+
+/// A recovery on its way to the disk.
+pub(super) struct Recovering {
+    ticket: Ticket,
+    prospect: Prospect,
+    held: Recovered,
+    store: Store,
+}
+
+impl Role {
+    /// Where this server's log ends, announced while it knows no leader.
+    pub(super) fn log_end(&self) -> Option<LogEnd> {
+        let status = self.replica.as_ref()?.status();
+        (status.leader.is_none() && !status.leading).then_some(status.end)
+    }
+
+    /// The reason to stop when a living server belongs to a later generation of this cluster: this server was given up.
+    /// A cluster that still has its leader goes on all the same: then the recovery was the mistake.
+    #[must_use]
+    pub fn given_up(&self, now: Instant) -> Option<String> {
+        let ours = self.cluster?;
+        if self.followed.is_some_and(|followed| now.since(followed) < LEADERLESS) {
+            return None;
+        }
+        let later = self.members.iter().find(|member| {
+            let theirs = ServerTags::of(member).and_then(|tags| tags.cluster);
+            member.status == MemberStatus::Alive
+                && theirs.is_some_and(|theirs| lineage::supersedes(theirs, ours))
+                && self.claims.as_ref().is_none_or(|claims| claims.supersedes(member.id, ours))
+        })?;
+        Some(format!(
+            "this server's cluster was recovered at {} ({}) without it, and what its log holds no longer counts: empty the \
+             directory raft in its data directory and start it again, then it is copied from the others",
+            later.name, later.address
+        ))
+    }
+
+    /// What a recovery would do now.
+    ///
+    /// # Errors
+    /// [`CannotRecover`], as its variants say.
+    pub fn prospect(&self) -> Result<Prospect, CannotRecover> {
+        let (Some(replica), Some(cluster)) = (&self.replica, self.cluster) else {
+            return Err(CannotRecover::NoCluster);
+        };
+        let status = replica.status();
+        if status.leader.is_some() || status.leading {
+            return Err(CannotRecover::HasLeader);
+        }
+        let voters = &status.members.voters;
+        let name = |voter: &Voter| {
+            let member = self.members.iter().find(|member| member.id == voter.node);
+            member.map_or_else(|| voter.node.to_string(), |member| format!("{} ({})", member.name, member.address.ip()))
+        };
+        if !status.members.is_voter(self.engine) {
+            return Err(CannotRecover::NotAVoter(voters.iter().map(name).collect::<Vec<_>>().join(", ")));
+        }
+        let (living, lost): (Vec<Voter>, Vec<Voter>) = voters.iter().partition(|voter| self.lives(voter));
+        if keeps_quorum(living.len(), voters.len()) {
+            return Err(CannotRecover::Majority { alive: living.len(), voters: voters.len() });
+        }
+        let others: Vec<&Voter> = living.iter().filter(|voter| voter.engine != self.engine).collect();
+        for other in &others {
+            let tags = self.members.iter().find(|member| member.id == other.node).and_then(ServerTags::of);
+            match tags.and_then(|tags| tags.log_end) {
+                None => return Err(CannotRecover::Silent(name(other))),
+                Some(end) if end > status.end => return Err(CannotRecover::Staler { fresher: name(other) }),
+                Some(end) if end == status.end && other.node < self.config.me => {
+                    return Err(CannotRecover::NotFirst(name(other)));
+                }
+                Some(_) => {}
+            }
+        }
+        let situation = format!("{cluster} {} {lost:?} {others:?}", status.end);
+        Ok(Prospect {
+            given_up: lost.iter().map(name).collect(),
+            to_empty: others.into_iter().map(name).collect(),
+            index: status.last.0,
+            leaves_paxos: status.algorithm == Algorithm::Paxos,
+            confirm: format!("{:08x}", crc32c::crc32c(situation.as_bytes())),
+        })
+    }
+
+    /// Recovers, if the situation is still the one that was confirmed. Answered once it is on the disk.
+    pub fn recover(&mut self, ticket: Ticket, confirm: &str, effects: &mut Vec<Effect>) {
+        if let Err(why) = self.begin_recovery(ticket, confirm, effects) {
+            effects.push(Effect::Answer { ticket, answer: Answer::Recovery(Err(why)) });
+        }
+    }
+
+    fn begin_recovery(
+        &mut self,
+        ticket: Ticket,
+        confirm: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), CannotRecover> {
+        let prospect = self.prospect()?;
+        if prospect.confirm != confirm {
+            return Err(CannotRecover::Changed);
+        }
+        let (Some(old), Some(cluster)) = (&self.replica, self.cluster) else { return Err(CannotRecover::NoCluster) };
+        let me = Voter { engine: self.engine, node: self.config.me };
+        let members = Members { voters: vec![me], learners: Vec::new() };
+        let (claim, mut store) = old.claim(&members).ok_or(CannotRecover::Busy)?;
+        for (index, command) in &claim.commands {
+            // What this release cannot read was written by another one, and cannot be kept.
+            let entry = Entry::decode(command).map_err(|_unreadable| CannotRecover::Busy)?;
+            store.apply(*index, &entry);
+        }
+        let cluster =
+            Algorithm::chosen_by(cluster).cluster_id(lineage::next(cluster, self.rng.uuid()), members.voters.len());
+        let (snapshot, vote) = (claim.snapshot, claim.vote);
+        let writes = vec![
+            Write::Cluster(cluster),
+            Write::Install(snapshot.clone()),
+            Write::Vote { record: vote.clone(), guard: true },
+        ];
+        effects.push(Effect::Store(Job { batch: RECOVERED, writes, sync: true, state: Some(store.clone()) }));
+        // There is no replica until that is on the disk: reports of the old engine's last batches come before, and are
+        // ignored.
+        if let Some(mut old) = self.replica.take() {
+            old.abandon(effects);
+        }
+        self.cluster = Some(cluster);
+        let held = Recovered {
+            engine: self.engine,
+            cluster: Some(cluster),
+            snapshot: Some(snapshot),
+            vote: Some(vote),
+            ..Recovered::default()
+        };
+        tracing::warn!(
+            "recovers the cluster as its only voter, as asked: gives up {}; goes on as cluster {cluster}",
+            prospect.given_up.join(", ")
+        );
+        self.recovering = Some(Recovering { ticket, prospect, held, store });
+        Ok(())
+    }
+
+    /// The recovered state is on the disk: this server leads from here.
+    pub(super) fn recovered(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        let Some(Recovering { ticket, prospect, held, store }) = self.recovering.take() else { return };
+        let Some(cluster) = self.cluster else { return };
+        match self.config.replica(cluster, &held, store, &mut self.rng, now) {
+            Ok(replica) => {
+                self.replica = Some(replica);
+                self.was_settled = false;
+                self.bootstrap.joined(cluster);
+                effects.push(Effect::Cluster(cluster));
+                self.tell_replica();
+                effects.push(Effect::Answer { ticket, answer: Answer::Recovery(Ok(prospect)) });
+            }
+            Err(error) => {
+                tracing::error!(
+                    "the consensus engine does not start on what was recovered: {error}; restart this agent"
+                );
+                effects.push(no_leader(ticket));
+            }
+        }
+    }
+}

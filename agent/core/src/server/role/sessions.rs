@@ -1,0 +1,41 @@
+//! What a leader does for sessions: it draws their ids, as it draws those of prepared queries, and ends those that were
+//! not renewed.
+
+use super::Role;
+use crate::effect::Effect;
+use crate::server::replica::Diverging;
+use lictor_base::time::Instant;
+use lictor_catalog::{Command, PreparedCommand, SessionCommand};
+
+/// Maximum number of sessions ended in one turn; the next turn continues.
+const ENDED_AT_ONCE: usize = 256;
+
+impl Role {
+    /// Draws the ids that a command needs before it is proposed, so that all servers apply the same ones.
+    pub(super) fn resolve(&mut self, command: &mut Command) {
+        match command {
+            Command::Session(SessionCommand::Create(session)) => session.id = self.rng.uuid(),
+            Command::Prepared(PreparedCommand::Create(query)) => query.id = self.rng.uuid(),
+            _ => {}
+        }
+    }
+
+    /// Ends expired sessions. Deadlines are in log time, which stands still while there is no leader, so that a session
+    /// never gets less than its TTL.
+    pub(super) fn expire_sessions(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+        let Some(replica) = &mut self.replica else { return Ok(()) };
+        let Some(now_ms) = replica.log_time(now).filter(|_| replica.status().applied >= self.expiring) else {
+            return Ok(());
+        };
+        let due: Vec<_> = replica.store().expiries(now_ms).take(ENDED_AT_ONCE).collect();
+        if due.is_empty() {
+            return Ok(());
+        }
+        for command in due {
+            // A session whose end is refused now is found again.
+            let Ok((index, _)) = replica.propose(Command::Session(command), now) else { break };
+            self.expiring = index;
+        }
+        replica.finish(now, effects)
+    }
+}

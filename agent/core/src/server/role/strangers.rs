@@ -1,0 +1,37 @@
+//! Servers that are members of the same gossip, but can never be peers. The operator is warned of each, once.
+
+use super::Role;
+use crate::server::lineage;
+use crate::server::tags::ServerTags;
+use lictor_gossip::Member;
+use uuid::Uuid;
+
+impl Role {
+    /// To be called with the new list of members, before it replaces the old one.
+    pub(super) fn name_strangers(&self, members: &[Member]) {
+        let Some(ours) = self.cluster else { return };
+        for member in members {
+            let Some(why) = strangeness(member, ours) else { continue };
+            let before = self.members.iter().find(|old| old.id == member.id).and_then(|old| strangeness(old, ours));
+            if before.as_ref() != Some(&why) {
+                tracing::warn!("server {} at {} {why}", member.name, member.address);
+            }
+        }
+    }
+}
+
+/// Why a member that is a server cannot belong to this cluster.
+fn strangeness(member: &Member, ours: Uuid) -> Option<String> {
+    let tags = ServerTags::of(member)?;
+    let Some(theirs) = tags.cluster else {
+        return tags.algorithm.fits(ours).err().map(|mismatch| format!("is refused: {mismatch}"));
+    };
+    // Of two generations of one cluster, the older was given up, and reports that itself.
+    let related = theirs == ours || lineage::supersedes(theirs, ours) || lineage::supersedes(ours, theirs);
+    (!related).then(|| {
+        format!(
+            "belongs to cluster {theirs}, this one to {ours}: they were bootstrapped apart and stay two; empty the data \
+             directory of one of them to let it join the other, or correct its retry_join"
+        )
+    })
+}

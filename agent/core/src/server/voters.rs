@@ -1,0 +1,207 @@
+//! Who should vote: the replicated configuration that fits the living servers. The rules are Consul's autopilot's, and
+//! replicated themselves ([`Autopilot`]).
+//!
+//! A new server becomes a learner, and a voter once it has caught up and has been healthy for a while. A voter that
+//! leaves or left is removed. One that failed stays until a healthy server takes its place, or until gossip has not
+//! known it for as long as a failed member is kept, so that a failure alone never reduces the number of votes. No voter
+//! is removed if the living ones would not be a majority without it. A wiped server comes back with a new engine id and
+//! is a new server; its old id is removed when it is promoted.
+
+use super::tags::ServerTags;
+use lictor_base::time::Instant;
+use lictor_catalog::{Autopilot, Index};
+use lictor_consensus::{EngineId, Member as Voter, Members};
+use lictor_gossip::{Member, MemberStatus};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use uuid::Uuid;
+
+/// How long a learner may be gone before it is removed; if it comes back, it begins anew.
+const LEARNER_GONE_AFTER: Duration = Duration::from_secs(60);
+
+/// What this leader has noticed about the servers, and since when. Not replicated.
+#[derive(Debug)]
+pub struct Electorate {
+    /// This leader, which hands over leadership rather than remove itself.
+    me: Uuid,
+    /// How long gossip may not know a voter before it counts as gone.
+    reap_after: Duration,
+    well_since: BTreeMap<EngineId, Instant>,
+    /// Learners that are not alive. Every wiped data directory leaves one behind.
+    gone_since: BTreeMap<EngineId, Instant>,
+    /// Voters that gossip has known while this leader led: one that it no longer knows was reaped or pruned.
+    known: BTreeSet<EngineId>,
+    /// Voters that gossip does not know at all.
+    unknown_since: BTreeMap<EngineId, Instant>,
+}
+
+/// Whether the living voters are a majority of all.
+#[must_use]
+pub const fn keeps_quorum(living: usize, voters: usize) -> bool {
+    living * 2 > voters
+}
+
+/// What the leader considers besides gossip: how far the logs reach, and the rules.
+#[derive(Clone, Debug)]
+pub struct Progress<'a> {
+    pub committed: Index,
+    pub matched: &'a BTreeMap<EngineId, Index>,
+    pub rules: &'a Autopilot,
+}
+
+impl Electorate {
+    #[must_use]
+    pub const fn new(me: Uuid, reap_after: Duration) -> Self {
+        Self {
+            me,
+            reap_after,
+            well_since: BTreeMap::new(),
+            gone_since: BTreeMap::new(),
+            known: BTreeSet::new(),
+            unknown_since: BTreeMap::new(),
+        }
+    }
+
+    /// The configuration to change to, if it differs from `current`. One step at a time.
+    pub fn wish(
+        &mut self,
+        now: Instant,
+        current: &Members,
+        gossip: &[Member],
+        cluster: Uuid,
+        datacenter: &str,
+        progress: &Progress<'_>,
+    ) -> Option<Members> {
+        let rules = progress.rules;
+        let servers: BTreeMap<Uuid, (&Member, ServerTags)> = gossip
+            .iter()
+            .filter_map(|member| ServerTags::of(member).map(|tags| (member.id, (member, tags))))
+            .filter(|(_, (_, tags))| tags.datacenter == datacenter)
+            .collect();
+        let alive = |voter: &Voter| {
+            servers.get(&voter.node).is_some_and(|(member, tags)| {
+                matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect)
+                    && tags.engine.is_none_or(|engine| engine == voter.engine)
+            })
+        };
+        let me = self.me;
+        let left = |voter: &Voter| {
+            // A leaving server waits to hear that it is no longer a voter, but a leader stops talking to servers that
+            // it has removed: one that does not follow yet would wait in vain.
+            let follows = || progress.matched.get(&voter.engine).is_some_and(|matched| matched.0 > 0);
+            let said = |(_, tags): &(&Member, ServerTags)| tags.leaving && (follows() || !alive(voter));
+            voter.node != me
+                && (gossip.iter().any(|member| member.id == voter.node && member.status == MemberStatus::Left)
+                    || servers.get(&voter.node).is_some_and(said))
+        };
+        let mut wish = current.clone();
+        self.watch_learners(now, current, progress, alive);
+        self.watch_unknown(now, current, gossip);
+
+        // Removes voters that left, and forgotten ones as far as the rules allow, if a majority of the remaining voters
+        // is alive.
+        let forgotten = |voter: &Voter| {
+            let since = self.unknown_since.get(&voter.engine);
+            since.is_some_and(|since| self.known.contains(&voter.engine) || now.since(*since) >= self.reap_after)
+        };
+        let mut stay: Vec<Voter> = current.voters.iter().filter(|voter| !left(voter)).copied().collect();
+        let mut spare = stay.len().saturating_sub(rules.min_quorum as usize);
+        stay.retain(|voter| {
+            let goes = rules.cleanup_dead_servers && spare > 0 && forgotten(voter);
+            spare -= usize::from(goes);
+            !goes
+        });
+        if keeps_quorum(stay.iter().filter(|voter| alive(voter)).count(), stay.len()) {
+            wish.voters = stay;
+        }
+        let gone = |learner: &Voter| {
+            rules.cleanup_dead_servers
+                && self.gone_since.get(&learner.engine).is_some_and(|since| now.since(*since) >= LEARNER_GONE_AFTER)
+        };
+        wish.learners.retain(|learner| !left(learner) && !gone(learner));
+
+        add_newcomers(&mut wish, &servers, cluster);
+        if wish != *current {
+            return Some(wish);
+        }
+        self.promote(now, current, rules, alive)
+    }
+
+    fn watch_learners(
+        &mut self,
+        now: Instant,
+        current: &Members,
+        progress: &Progress<'_>,
+        alive: impl Fn(&Voter) -> bool,
+    ) {
+        let well = |learner: &&Voter| {
+            alive(learner)
+                && progress.matched.get(&learner.engine).is_some_and(|matched| {
+                    let reach = matched.0.saturating_add(progress.rules.max_trailing_logs);
+                    matched.0 > 0 && reach >= progress.committed.0
+                })
+        };
+        let since = |of: &BTreeMap<EngineId, Instant>, learner: &Voter| {
+            (learner.engine, of.get(&learner.engine).copied().unwrap_or(now))
+        };
+        let gone = current.learners.iter().filter(|learner| !alive(learner));
+        self.gone_since = gone.map(|learner| since(&self.gone_since, learner)).collect();
+        self.well_since =
+            current.learners.iter().filter(well).map(|learner| since(&self.well_since, learner)).collect();
+    }
+
+    fn watch_unknown(&mut self, now: Instant, current: &Members, gossip: &[Member]) {
+        let (known, unknown): (Vec<&Voter>, Vec<&Voter>) =
+            current.voters.iter().partition(|voter| gossip.iter().any(|member| member.id == voter.node));
+        self.known.extend(known.into_iter().map(|voter| voter.engine));
+        self.known.retain(|engine| current.is_voter(*engine));
+        self.unknown_since = unknown
+            .into_iter()
+            .map(|voter| (voter.engine, self.unknown_since.get(&voter.engine).copied().unwrap_or(now)))
+            .collect();
+    }
+
+    /// Promotes one learner. It replaces a voter that is gone, if there is one and the rules allow it.
+    fn promote(
+        &self,
+        now: Instant,
+        current: &Members,
+        rules: &Autopilot,
+        alive: impl Fn(&Voter) -> bool,
+    ) -> Option<Members> {
+        let ready = |learner: &&Voter| {
+            let since = self.well_since.get(&learner.engine);
+            since.is_some_and(|since| now.since(*since) >= rules.server_stabilization_time)
+        };
+        let learner = *current.learners.iter().find(ready)?;
+        let mut wish = current.clone();
+        let gone = wish
+            .voters
+            .iter()
+            .position(|voter| voter.node == learner.node)
+            .or_else(|| wish.voters.iter().position(|voter| rules.cleanup_dead_servers && !alive(voter)));
+        if let Some(gone) = gone {
+            wish.voters.remove(gone);
+        }
+        wish.learners.retain(|other| other.engine != learner.engine);
+        wish.voters.push(learner);
+        Some(wish)
+    }
+}
+
+/// New servers start as learners.
+fn add_newcomers(wish: &mut Members, servers: &BTreeMap<Uuid, (&Member, ServerTags)>, cluster: Uuid) {
+    let known: BTreeSet<EngineId> = wish.all().map(|voter| voter.engine).collect();
+    for (&node, (member, tags)) in servers {
+        let fits = tags.cluster.is_none_or(|theirs| theirs == cluster) && tags.algorithm.fits(cluster).is_ok();
+        if let Some(engine) = tags.engine
+            && member.status == MemberStatus::Alive
+            && !tags.leaving
+            && fits
+            && !known.contains(&engine)
+        {
+            wish.learners.retain(|learner| learner.node != node);
+            wish.learners.push(Voter { engine, node });
+        }
+    }
+}

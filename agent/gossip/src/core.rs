@@ -1,0 +1,484 @@
+//! [`Gossip`]: its state, its public methods, and what every call ends with. The parts that talk to foca are in `swim`,
+//! to peers over TCP in `exchange`, and joins in `join`.
+
+use super::check::Check;
+use super::config::GossipConfig;
+use super::exchange::Dialing;
+use super::identity::{Codec, Identity};
+use super::join::Ticket;
+use super::keyring::BadKey;
+use super::member::{Member, MemberStatus};
+use super::merge::Merge;
+use super::output::{MemberEvent, Output, UnknownMember};
+use super::probing::Probing;
+use super::queue::{Key, Queue};
+use super::rekey::Rekeying;
+use super::seal::{Plaintext, Seal};
+use super::suspicion::Suspicion;
+use super::table::{Life, Table};
+use super::timers::{Task, Timers};
+use super::user_event::Events;
+use super::vivaldi::Vivaldi;
+use super::wire::{self, Card, Item, Left};
+use foca::{Foca, NoCustomBroadcast};
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::Coordinate;
+use lictor_catalog::model::{NodeName, folded};
+use rand::rngs::SmallRng;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Delay before urgent news is gossiped, instead of in the next round.
+const URGENT: Duration = Duration::from_millis(10);
+const REAP_PERIOD: Duration = Duration::from_secs(60);
+const FAREWELL_PERIOD: Duration = Duration::from_millis(100);
+const FAREWELLS: u32 = 10;
+/// Maximum number of members that are told directly of a leave, before gossip spreads it.
+const FAREWELL_DIRECT: usize = 64;
+/// Maximum number of members for which every change of the list is reported at once.
+const SMALL_LIST: usize = 1000;
+/// Minimum time between two reports of the list, for each member beyond [`SMALL_LIST`]: creating and reading the list
+/// takes part of it.
+const LIST_PAUSE: Duration = Duration::from_micros(10);
+
+/// Counts of errors, none of which is worth stopping for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GossipCounts {
+    /// Packets of another cluster, key or version, and packets that are not gossip at all.
+    pub packets_refused: u64,
+    /// Packets that opened but could not be read or were refused by the protocol.
+    pub packets_malformed: u64,
+    /// Requests over TCP that were refused: of another cluster or key, unreadable, or not allowed.
+    pub requests_refused: u64,
+    /// Dials that were not made because too many were open.
+    pub dials_dropped: u64,
+    /// Lifeguard's local health of this agent: 0 is healthy, 8 the worst.
+    pub unhealthy: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Present,
+    Leaving,
+    Gone,
+}
+
+pub(super) type Swimmer = Foca<Identity, Codec, SmallRng, NoCustomBroadcast>;
+
+/// Membership of one agent in one cluster, as a value: packets, answers and time go in, outputs come out.
+pub struct Gossip {
+    pub(super) config: GossipConfig,
+    pub(super) swim_config: foca::Config,
+    pub(super) swim: Swimmer,
+    /// This agent's incarnation, as in the last packet that foca wrote.
+    pub(super) incarnation: u16,
+    pub(super) card: Card,
+    pub(super) table: Table,
+    pub(super) suspicions: BTreeMap<Uuid, Suspicion>,
+    /// Members that foca knows.
+    pub(super) probed: Vec<Identity>,
+    /// News about the state of members, which travels in foca's part of a packet.
+    pub(super) news: Queue,
+    pub(super) queue: Queue,
+    pub(super) events: Events,
+    pub(super) seal: Seal,
+    pub(super) timers: Timers,
+    pub(super) probing: Probing,
+    pub(super) vivaldi: Vivaldi,
+    pub(super) dials: BTreeMap<u64, Dialing>,
+    pub(super) checks: BTreeMap<u64, Check>,
+    /// Verdicts of checks on holders of a name or id: when, and whether the holder is alive.
+    pub(super) verdicts: BTreeMap<Identity, (Instant, bool)>,
+    pub(super) tickets: BTreeMap<u64, Ticket>,
+    pub(super) merges: VecDeque<Merge>,
+    /// Orders about keys, by their tickets.
+    pub(super) rekeying: BTreeMap<u64, Rekeying>,
+    /// The member that may change the keys next, and how long it may take.
+    pub(super) promised: Option<(Uuid, Instant)>,
+    pub(super) phase: Phase,
+    pub(super) rng: Rng,
+    /// Numbers dials and checks.
+    pub(super) numbered: u64,
+    pub(super) touched: BTreeSet<Uuid>,
+    pub(super) urgent: bool,
+    next_gossip: Option<Instant>,
+    /// The list differs from the one that was last reported.
+    changed: bool,
+    /// When it may be reported again; `None`: at once.
+    pub(super) list_at: Option<Instant>,
+    pub(super) out: Vec<Output>,
+    pub(super) counts: GossipCounts,
+}
+
+impl Gossip {
+    /// An agent that knows no other member. It sends nothing until it joins a member or a member joins it.
+    ///
+    /// # Errors
+    /// [`BadKey`] when the key does not have a length that AES supports.
+    pub fn new(
+        config: GossipConfig,
+        me: Identity,
+        name: NodeName,
+        tags: BTreeMap<String, String>,
+        mut rng: Rng,
+        now: Instant,
+    ) -> Result<Self, BadKey> {
+        let seal = Seal::new(&config.keys, &config.datacenter, &config.label, config.nonce_seed)?;
+        let swim_config = super::swim::config(&config, seal.overhead());
+        let swim_rng = rng.split().generator().clone();
+        let mut gossip = Self {
+            swim: Foca::new(me, swim_config.clone(), swim_rng, Codec),
+            swim_config,
+            incarnation: 0,
+            card: Card { id: me.id, counter: me.counter, version: 1, name, tags: Arc::new(tags) },
+            table: Table::default(),
+            suspicions: BTreeMap::new(),
+            probed: Vec::new(),
+            news: Queue::default(),
+            queue: Queue::default(),
+            events: Events::default(),
+            seal,
+            timers: Timers::default(),
+            probing: Probing::default(),
+            vivaldi: Vivaldi::new(rng.split()),
+            dials: BTreeMap::new(),
+            checks: BTreeMap::new(),
+            verdicts: BTreeMap::new(),
+            tickets: BTreeMap::new(),
+            merges: VecDeque::new(),
+            rekeying: BTreeMap::new(),
+            promised: None,
+            phase: Phase::Present,
+            numbered: 0,
+            touched: BTreeSet::new(),
+            urgent: false,
+            next_gossip: None,
+            changed: false,
+            list_at: None,
+            out: vec![Output::Changed],
+            counts: GossipCounts::default(),
+            rng,
+            config,
+        };
+        for (period, task) in [
+            (gossip.config.push_pull_period, Task::PushPull),
+            (gossip.config.reconnect_period, Task::Reconnect),
+            (REAP_PERIOD, Task::Reap),
+        ] {
+            let first = gossip.rng.span(period);
+            gossip.timers.set(now + first, task);
+        }
+        Ok(gossip)
+    }
+
+    pub const fn allow_plaintext(&mut self, plaintext: Plaintext) {
+        self.seal.plaintext = plaintext;
+    }
+
+    /// The current identity of this agent; the counter rises when it was declared dead and came back.
+    #[must_use]
+    pub fn me(&self) -> Identity {
+        *self.swim.identity()
+    }
+
+    /// All known members and this agent, by name; those that failed or left are included until they are reaped.
+    #[must_use]
+    pub fn members(&self) -> Vec<Member> {
+        let mut members: Vec<Member> = self.table.members().cloned().collect();
+        members.push(Member {
+            id: self.card.id,
+            name: self.card.name.clone(),
+            address: self.me().address,
+            status: if self.phase == Phase::Present { MemberStatus::Alive } else { MemberStatus::Left },
+            tags: Arc::clone(&self.card.tags),
+        });
+        members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+        members
+    }
+
+    pub(super) fn is_present(&self) -> bool {
+        self.phase == Phase::Present
+    }
+
+    #[must_use]
+    pub fn counts(&self) -> GossipCounts {
+        GossipCounts { unhealthy: self.probing.unhealthy(), ..self.counts }
+    }
+
+    /// This agent's network coordinate; `None` if coordinates are off.
+    #[must_use]
+    pub fn coordinate(&self) -> Option<Coordinate> {
+        self.config.coordinates.then(|| self.vivaldi.coordinate())
+    }
+
+    /// The outputs since the last call, in order.
+    pub fn outputs(&mut self) -> Vec<Output> {
+        std::mem::take(&mut self.out)
+    }
+
+    /// When [`Self::timer`] wants to be called next.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        self.timers.deadline()
+    }
+
+    /// Does what is due.
+    pub fn timer(&mut self, now: Instant) {
+        while let Some(task) = self.timers.due(now) {
+            self.perform(now, task);
+            self.flush(now);
+        }
+    }
+
+    fn perform(&mut self, now: Instant, task: Task) {
+        match task {
+            Task::Farewell(said) => self.farewell(now, said),
+            Task::Dial(dial) => self.dial_timed_out(now, dial),
+            Task::List => self.list_at = None,
+            _ if self.phase != Phase::Present => {}
+            Task::Swim(timer) => self.swim_timer(now, timer),
+            Task::Gossip => {
+                if self.next_gossip.is_some_and(|at| at <= now) {
+                    self.next_gossip = None;
+                    self.drive(now, |swim, caught| swim.gossip(caught));
+                }
+            }
+            Task::PushPull => {
+                self.push_pull(now);
+                // As memberlist does: rarer in large clusters, where each costs more.
+                let stretch = (self.table.living().max(1) as f64 / 32.0).log2().ceil().max(0.0) + 1.0;
+                self.timers.set(now + self.config.push_pull_period.mul_f64(stretch), Task::PushPull);
+            }
+            Task::Reconnect => {
+                self.reconnect(now);
+                self.timers.set(now + self.config.reconnect_period, Task::Reconnect);
+            }
+            Task::Reap => {
+                self.reap(now);
+                self.timers.set(now + REAP_PERIOD, Task::Reap);
+            }
+            Task::Suspicion(id) => self.suspicion_due(now, id),
+            Task::Fetch(id) => self.fetch(now, id),
+            Task::Merge => self.merge_on(now),
+            Task::Check(check) => self.check_due(now, check),
+            Task::Join { ticket, to, tries } => self.ask_to_join(now, ticket, to, tries),
+        }
+    }
+
+    /// Replaces our own tags, everywhere.
+    pub fn set_tags(&mut self, now: Instant, tags: BTreeMap<String, String>) {
+        if *self.card.tags == tags {
+            return;
+        }
+        self.card.version += 1;
+        self.card.tags = Arc::new(tags);
+        self.out.push(Output::Changed);
+        self.publish(&self.card.clone());
+        self.flush(now);
+    }
+
+    /// Announces that this agent leaves; [`Output::Gone`] reports the end of the announcement.
+    pub fn leave(&mut self, now: Instant) {
+        if self.phase != Phase::Present {
+            return;
+        }
+        let left = Left { id: self.card.id, counter: self.me().counter, forced: false, prune: false };
+        let item = wire::write(&Item::Left(left));
+        let mut to: Vec<SocketAddr> = self.table.live().map(|entry| entry.who.address).collect();
+        self.rng.shuffle(&mut to);
+        to.truncate(FAREWELL_DIRECT);
+        for to in to {
+            self.send_item(to, &item);
+        }
+        self.queue.clear();
+        self.queue.push(Key::Left(left.id), u32::MAX, || item);
+        self.phase = Phase::Leaving;
+        self.out.push(Output::Changed);
+        self.timers.set(now, Task::Farewell(0));
+    }
+
+    fn farewell(&mut self, now: Instant, said: u32) {
+        if said < FAREWELLS && self.table.living() > 0 {
+            self.drive(now, |swim, caught| swim.gossip(caught));
+            self.timers.set(now + FAREWELL_PERIOD, Task::Farewell(said + 1));
+        } else if self.phase == Phase::Leaving {
+            self.phase = Phase::Gone;
+            self.dials.clear();
+            self.out.push(Output::Gone);
+        }
+    }
+
+    /// Treats a dead member as one that left; `prune` also removes it from the list. A live member refutes this by
+    /// being alive: then nothing happens, as in Consul.
+    ///
+    /// # Errors
+    /// [`UnknownMember`] when no member has this name.
+    pub fn force_leave(&mut self, now: Instant, name: &str, prune: bool) -> Result<(), UnknownMember> {
+        let found: Vec<Identity> = self.table.named(name).map(|entry| entry.who).collect();
+        if found.is_empty() && folded(name) != folded(&self.card.name) {
+            return Err(UnknownMember(name.to_owned()));
+        }
+        for who in found {
+            self.take_left(now, Left { id: who.id, counter: who.counter, forced: true, prune });
+        }
+        self.flush(now);
+        Ok(())
+    }
+
+    /// A member left, or is to be treated as if it had. Passed on if it is news.
+    pub(super) fn take_left(&mut self, now: Instant, left: Left) {
+        let Some(entry) = self.table.entries.get_mut(&left.id) else { return };
+        let known = entry.left.is_some_and(|counter| counter >= left.counter) && (entry.pruned || !left.prune);
+        if known || entry.who.counter > left.counter || (left.forced && entry.is_live()) {
+            return;
+        }
+        entry.left = entry.left.max(Some(left.counter));
+        entry.pruned |= left.prune;
+        if entry.is_live() {
+            // The intent to leave is a message of its own: a bare Down would look like a failure to a member that
+            // receives it first.
+            let down = Life::down(entry.who);
+            self.hear(now, down, false);
+        }
+        self.touched.insert(left.id);
+        let times = self.transmissions() * 2;
+        self.queue.push(Key::Left(left.id), times, || wire::write(&Item::Left(left)));
+        self.urgent = true;
+    }
+
+    /// Queues a card for gossip. One that is too large for a packet travels by push/pull only.
+    pub(super) fn publish(&mut self, card: &Card) {
+        let bytes = wire::write(&Item::Card(card.clone()));
+        let room = self.packet_room().saturating_sub(2 + self.swim_config.max_packet_size.get());
+        if bytes.len() + 2 <= room {
+            let times = self.transmissions();
+            self.queue.push(Key::Card(card.id), times, || bytes);
+            self.urgent = true;
+        }
+    }
+
+    pub(super) fn packet_room(&self) -> usize {
+        self.config.packet_size_max.saturating_sub(self.seal.overhead())
+    }
+
+    /// How often each item is sent: memberlist's 4 x ceil(log10(n + 1)).
+    pub(super) fn transmissions(&self) -> u32 {
+        4 * ((self.table.living() + 2) as f64).log10().ceil() as u32
+    }
+
+    fn reap(&mut self, now: Instant) {
+        for id in self.table.expired(now, self.config.reconnect_timeout, self.config.left_timeout) {
+            self.vivaldi.forget(id);
+            if let Some(member) = self.table.remove(id) {
+                self.changed = true;
+                self.out.push(Output::Event(MemberEvent::Reaped(member)));
+            }
+        }
+        let verdict_max = Duration::from_secs(10);
+        self.verdicts.retain(|_, (at, _)| now.since(*at) < verdict_max);
+    }
+
+    /// Ends every call: processes the members that it touched and schedules gossip if anything waits.
+    pub(super) fn flush(&mut self, now: Instant) {
+        while let Some(id) = self.touched.pop_first() {
+            if id != self.card.id {
+                self.settle(now, id);
+            }
+        }
+        self.tell_list(now);
+        if self.phase != Phase::Present {
+            return;
+        }
+        let waits = !self.news.is_empty() || !self.queue.is_empty();
+        if waits && self.table.living() > 0 {
+            let at = now + if self.urgent { URGENT } else { self.config.gossip_period };
+            if self.next_gossip.is_none_or(|next| next > at) {
+                self.next_gossip = Some(at);
+                self.timers.set(at, Task::Gossip);
+            }
+        }
+        self.urgent = false;
+    }
+
+    /// Reports to the host that the list has changed. In a large cluster, several changes share one report.
+    fn tell_list(&mut self, now: Instant) {
+        if !self.changed || self.list_at.is_some_and(|at| at > now) {
+            return;
+        }
+        self.changed = false;
+        self.out.push(Output::Changed);
+        self.list_at = None;
+        let large = u32::try_from(self.table.living().saturating_sub(SMALL_LIST)).unwrap_or(u32::MAX);
+        if large > 0 {
+            let at = now + LIST_PAUSE.saturating_mul(large);
+            self.list_at = Some(at);
+            self.timers.set(at, Task::List);
+        }
+    }
+
+    /// Updates the list with what is known of a member, and reports the change to the host.
+    fn settle(&mut self, now: Instant, id: Uuid) {
+        let Some(entry) = self.table.entries.get_mut(&id) else { return };
+        if entry.is_live() {
+            entry.pruned = false;
+            if !self.table.cards.contains_key(&id) {
+                let pause = Duration::from_millis(500);
+                let at = now + pause + self.rng.span(pause);
+                self.timers.set(at, Task::Fetch(id));
+            }
+        }
+        let Some(event) = self.table.shift(id) else { return };
+        self.changed = true;
+        if !matches!(event, None | Some(MemberEvent::Updated(_))) {
+            self.urgent = true;
+        }
+        self.out.extend(event.map(Output::Event));
+        self.compare_names(now, id);
+    }
+
+    /// A name belongs to one member. If one holder is alive, those that failed or left are removed from the list, and
+    /// so is an earlier start at the same address, where two agents cannot listen: its data directory was emptied. Two
+    /// live holders at different addresses are reported.
+    fn compare_names(&mut self, now: Instant, id: Uuid) {
+        let Some(name) = self.table.shown(id).map(|member| member.name.clone()) else { return };
+        let mut holders: Vec<(Identity, bool)> =
+            self.table.named(&name).map(|entry| (entry.who, entry.is_live())).collect();
+        if folded(&name) == folded(&self.card.name) {
+            holders.push((self.me(), self.is_present()));
+        }
+        let Some(&(this, lives)) = holders.iter().find(|(who, _)| who.id == id) else { return };
+        for (other, other_lives) in holders.into_iter().filter(|(who, _)| who.id != id) {
+            let earlier = if (this.counter, this.id) < (other.counter, other.id) { this } else { other };
+            match (lives, other_lives) {
+                (true, true) if this.address == other.address && earlier.id != self.card.id => {
+                    let left = Left { id: earlier.id, counter: earlier.counter, forced: false, prune: true };
+                    self.take_left(now, left);
+                }
+                (true, true) => self.report_conflict(id, name.clone(), other.id, other.address, this.address),
+                (true, false) => self.take_off(other.id),
+                (false, true) => self.take_off(id),
+                (false, false) => {}
+            }
+        }
+    }
+
+    fn take_off(&mut self, id: Uuid) {
+        let Some(entry) = self.table.entries.get_mut(&id) else { return };
+        entry.pruned = true;
+        let event = self.table.shift(id).flatten();
+        self.out.extend(event.map(Output::Event));
+    }
+
+    fn report_conflict(&mut self, id: Uuid, name: NodeName, with: Uuid, first: SocketAddr, second: SocketAddr) {
+        if let Some(entry) = self.table.entries.get_mut(&id)
+            && entry.conflicts_with != Some(with)
+        {
+            entry.conflicts_with = Some(with);
+            self.out.push(Output::Conflict { name, first, second });
+        }
+    }
+}

@@ -1,0 +1,375 @@
+//! TCP: outgoing dials, incoming requests, push/pull between two members, the fallback probe. Owns the open dials;
+//! opens no connection.
+
+use super::core::{Gossip, Phase};
+use super::identity::{Identity, WireState};
+use super::merge::SLICE;
+use super::output::{DialError, JoinError, Output};
+use super::seal::{Kind, Seal, Unopened};
+use super::table::{Entry, Life};
+use super::timers::Task;
+use super::wire::{self, Ask, JoinRefused, Numbered, Reply, Row, Sync};
+use bytes::Bytes;
+use foca::{Header, Message, State};
+use lictor_base::time::Instant;
+use lictor_catalog::model::{NodeName, folded};
+use std::net::SocketAddr;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// What a dial is for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Errand {
+    Join {
+        ticket: u64,
+        to: SocketAddr,
+        tries: u32,
+    },
+    /// `again`: the second attempt, after this agent came back from the dead in the first one, or after another agent
+    /// than the intended one answered.
+    Sync {
+        target: Uuid,
+        with: SocketAddr,
+        again: bool,
+    },
+    Fallback {
+        target: Identity,
+        number: u8,
+    },
+    Check(u64),
+    Keys {
+        ticket: u64,
+        id: Uuid,
+        name: NodeName,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct Dialing {
+    errand: Errand,
+    number: u64,
+}
+
+impl Gossip {
+    /// Asks the host to dial. False when too many dials are open.
+    pub(super) fn dial(&mut self, now: Instant, to: SocketAddr, errand: Errand, ask: Ask) -> bool {
+        if self.dials.len() >= self.config.dials_max {
+            self.counts.dials_dropped += 1;
+            return false;
+        }
+        self.numbered += 1;
+        let (dial, number) = (self.numbered, self.rng.number());
+        // Keys never travel in plain text.
+        let close = if matches!(ask, Ask::Keys { .. }) { Seal::close_sealed } else { Seal::close };
+        let payload = wire::write(&Numbered { number, content: ask });
+        let body = Bytes::from(close(&mut self.seal, Kind::Request, &payload));
+        self.dials.insert(dial, Dialing { errand, number });
+        self.timers.set(now + self.config.dial_timeout, Task::Dial(dial));
+        self.out.push(Output::Dial { to, dial, body });
+        true
+    }
+
+    pub(super) fn dial_timed_out(&mut self, now: Instant, dial: u64) {
+        self.answered(now, dial, Err(DialError::TimedOut));
+    }
+
+    /// The result of a dial. An unknown dial, or one that timed out, is ignored.
+    pub fn answered(&mut self, now: Instant, dial: u64, result: Result<Bytes, DialError>) {
+        let Some(Dialing { errand, number }) = self.dials.remove(&dial) else { return };
+        if self.phase != Phase::Present {
+            return;
+        }
+        let reply = match result {
+            Ok(bytes) => self.read_reply(number, &bytes),
+            Err(error) => Err(JoinError::Dial(error)),
+        };
+        match errand {
+            Errand::Join { ticket, to, tries } => self.join_answered(now, ticket, to, tries, reply),
+            Errand::Sync { target, with, again } => match reply {
+                Ok(Reply::State(sync)) => self.synced(now, with, again, sync),
+                Ok(Reply::Refused(JoinRefused::NotMe)) if !again => self.meet_heir(now, target),
+                _ => {}
+            },
+            Errand::Fallback { target, number } => self.fallback_answered(now, target, number, reply),
+            Errand::Keys { ticket, id, name } => self.keys_told(now, ticket, (id, name), reply),
+            Errand::Check(check) => {
+                if let Ok(Reply::Pong { from, incarnation }) = reply {
+                    self.check_dialled(now, check, from, incarnation);
+                }
+            }
+        }
+        self.flush(now);
+    }
+
+    fn read_reply(&self, number: u64, bytes: &[u8]) -> Result<Reply, JoinError> {
+        if bytes.len() > self.config.body_size_max {
+            return Err(JoinError::Unreadable);
+        }
+        match self.seal.open(Kind::Answer, bytes) {
+            Err(Unopened::Version(theirs)) => {
+                return Err(JoinError::Refused(JoinRefused::Version { theirs, ours: super::seal::VERSION }));
+            }
+            Ok(payload) => {
+                if let Some(payload) =
+                    wire::read::<Numbered<Reply>>(&payload).filter(|payload| payload.number == number)
+                {
+                    return Ok(payload.content);
+                }
+            }
+            Err(_) => {}
+        }
+        // A member that cannot unseal the request can only refuse it unsealed, and without its number. Nothing else is
+        // accepted unsealed.
+        match Seal::open_plain(Kind::Answer, bytes).and_then(wire::read::<Numbered<Reply>>) {
+            Some(Numbered { content: Reply::Refused(refused), .. })
+                if matches!(refused, JoinRefused::Key | JoinRefused::NoKey | JoinRefused::NeedsKey) =>
+            {
+                Err(JoinError::Refused(refused))
+            }
+            _ => Err(JoinError::Unreadable),
+        }
+    }
+
+    /// Takes a peer's request over TCP and returns the answer to write back. The sender's address is in the request,
+    /// since behind address translation it differs from that of the connection.
+    pub fn request(&mut self, now: Instant, body: &[u8]) -> Bytes {
+        let opened = if body.len() > self.config.body_size_max {
+            Err(Unopened::Truncated)
+        } else {
+            self.seal.open(Kind::Request, body)
+        };
+        let is_unauthenticated = self.seal.is_unauthenticated(Kind::Request, body);
+        let (number, reply) = match opened {
+            Ok(payload) => match wire::read::<Numbered<Ask>>(&payload) {
+                Some(Numbered { number, content: Ask::Keys { .. } }) if is_unauthenticated => {
+                    (number, Reply::Refused(JoinRefused::NeedsKey))
+                }
+                Some(Numbered { number, content }) => (number, self.answer(now, content)),
+                None => (0, Reply::Refused(JoinRefused::Unreadable)),
+            },
+            Err(unopened) => {
+                self.counts.requests_refused += 1;
+                let refused = match unopened {
+                    Unopened::Sealed => JoinRefused::NoKey,
+                    Unopened::Plain => JoinRefused::NeedsKey,
+                    Unopened::Key => JoinRefused::Key,
+                    _ => JoinRefused::Unreadable,
+                };
+                let payload = wire::write(&Numbered { number: 0, content: Reply::Refused(refused) });
+                return Bytes::from(self.seal.close_plain(Kind::Answer, &payload));
+            }
+        };
+        if matches!(reply, Reply::Refused(_)) {
+            self.counts.requests_refused += 1;
+        }
+        self.flush(now);
+        let close = if is_unauthenticated { Seal::close } else { Seal::close_sealed };
+        Bytes::from(close(&mut self.seal, Kind::Answer, &wire::write(&Numbered { number, content: reply })))
+    }
+
+    fn answer(&mut self, now: Instant, ask: Ask) -> Reply {
+        if self.phase != Phase::Present {
+            return Reply::Refused(JoinRefused::Leaving);
+        }
+        match ask {
+            Ask::Join { name, sync } => self.answer_join(now, &name, sync),
+            Ask::Sync { target, sync } => {
+                if let Some(refused) = self.foreign(&sync) {
+                    return Reply::Refused(refused);
+                }
+                if target != self.card.id {
+                    return Reply::Refused(JoinRefused::NotMe);
+                }
+                if self.is_joining() {
+                    return Reply::Wait;
+                }
+                // A single row means that the sender only lacks this agent's card.
+                let all = sync.rows.len() > 1;
+                self.merge(now, sync, None);
+                Reply::State(if all { self.state(now) } else { self.own_state(now) })
+            }
+            Ask::Heir { name, sync } => {
+                if let Some(refused) = self.foreign(&sync) {
+                    return Reply::Refused(refused);
+                }
+                if folded(&name) != folded(&self.card.name) {
+                    return Reply::Refused(JoinRefused::NotMe);
+                }
+                self.merge(now, sync, None);
+                Reply::State(self.state(now))
+            }
+            Ask::Ping { target, .. } | Ask::Keys { target, .. } if target != self.card.id => {
+                Reply::Refused(JoinRefused::NotMe)
+            }
+            Ask::Keys { by, order, trial, .. } => Reply::Keys(self.obey(now, by, &order, trial)),
+            Ask::Ping { suspected, .. } => {
+                if let Some((counter, incarnation)) = suspected
+                    && counter == self.me().counter
+                {
+                    self.suspect(now, self.me(), incarnation);
+                }
+                Reply::Pong { from: self.me(), incarnation: self.incarnation }
+            }
+        }
+    }
+
+    /// Why this push/pull belongs to another cluster.
+    pub(super) fn foreign(&self, sync: &Sync) -> Option<JoinRefused> {
+        let Sync { datacenter, label, .. } = sync;
+        // `ours` and `theirs` are from the point of view of the agent that is refused.
+        if *datacenter != self.config.datacenter {
+            return Some(JoinRefused::Datacenter { theirs: self.config.datacenter.clone(), ours: datacenter.clone() });
+        }
+        (*label != self.config.label)
+            .then(|| JoinRefused::Label { theirs: self.config.label.clone(), ours: label.clone() })
+    }
+
+    /// Exchanges everything with a random live member.
+    pub(super) fn push_pull(&mut self, now: Instant) {
+        let live: Vec<Identity> = self.table.live().map(|entry| entry.who).collect();
+        self.sync_with_one(now, &live);
+    }
+
+    /// Dials a random dead member: if it was only cut off, both sides heal from here.
+    pub(super) fn reconnect(&mut self, now: Instant) {
+        let dead = |entry: &&Entry| !entry.is_live() && !entry.has_left() && !entry.pruned;
+        let dead: Vec<Identity> = self.table.entries.values().filter(dead).map(|entry| entry.who).collect();
+        self.sync_with_one(now, &dead);
+    }
+
+    fn sync_with_one(&mut self, now: Instant, among: &[Identity]) {
+        let chosen = self.rng.below(among.len() as u64) as usize;
+        if let Some(who) = among.get(chosen) {
+            self.sync(now, who.id, who.address, false);
+        }
+    }
+
+    fn sync(&mut self, now: Instant, target: Uuid, with: SocketAddr, again: bool) {
+        let ask = Ask::Sync { target, sync: self.state(now) };
+        self.dial(now, with, Errand::Sync { target, with, again }, ask);
+    }
+
+    /// Another agent listens at this member's address. If it has the same name, it is the same machine with an emptied
+    /// data directory, and may not know any member yet; any other agent may belong to another cluster and is left
+    /// alone.
+    fn meet_heir(&mut self, now: Instant, former: Uuid) {
+        let (Some(entry), Some(card)) = (self.table.get(former), self.table.cards.get(&former)) else { return };
+        let (with, name) = (entry.who.address, card.name.clone());
+        let ask = Ask::Heir { name, sync: self.state(now) };
+        self.dial(now, with, Errand::Sync { target: former, with, again: true }, ask);
+    }
+
+    /// Asks a member for its own card if gossip has not brought it.
+    pub(super) fn fetch(&mut self, now: Instant, id: Uuid) {
+        let Some(entry) = self.table.get(id).filter(|entry| entry.is_live()) else { return };
+        if self.table.cards.contains_key(&id) {
+            return;
+        }
+        let with = entry.who.address;
+        // In a small cluster, everything is compared at this opportunity.
+        let small = self.table.entries.len() <= SLICE;
+        let sync = if small { self.state(now) } else { self.own_state(now) };
+        let ask = Ask::Sync { target: id, sync };
+        self.dial(now, with, Errand::Sync { target: id, with, again: false }, ask);
+        let pause = Duration::from_secs(2);
+        let at = now + pause + self.rng.span(pause);
+        self.timers.set(at, Task::Fetch(id));
+    }
+
+    fn synced(&mut self, now: Instant, with: SocketAddr, again: bool, sync: Sync) {
+        if self.foreign(&sync).is_some() {
+            return;
+        }
+        let before = self.me();
+        let target = sync.from.id;
+        self.merge(now, sync, None);
+        if self.me() != before && !again {
+            // The peer took this agent for dead. It should receive the new identity directly.
+            self.sync(now, target, with, true);
+        }
+    }
+
+    /// What this agent knows of itself.
+    fn own_state(&self, now: Instant) -> Sync {
+        let mut sync = self.state_of(now, std::iter::empty());
+        sync.events.clear();
+        sync
+    }
+
+    /// Everything that this agent knows, itself first.
+    pub(super) fn state(&self, now: Instant) -> Sync {
+        self.state_of(now, self.table.entries.values())
+    }
+
+    fn state_of<'a>(&self, now: Instant, others: impl Iterator<Item = &'a Entry>) -> Sync {
+        let me = Row {
+            who: self.me(),
+            incarnation: self.incarnation,
+            state: WireState::Alive,
+            left: false,
+            pruned: false,
+            down_ms: 0,
+            card: Some(self.card.clone()),
+        };
+        let others = others.map(|entry| Row {
+            who: entry.who,
+            incarnation: entry.incarnation,
+            state: entry.state.into(),
+            left: entry.has_left(),
+            pruned: entry.pruned,
+            down_ms: match entry.state {
+                State::Down => u64::try_from(now.since(entry.since).as_millis()).unwrap_or(u64::MAX),
+                State::Alive | State::Suspect => 0,
+            },
+            card: self.table.cards.get(&entry.who.id).cloned(),
+        });
+        let (event_clock, events) = self.events.state();
+        Sync {
+            datacenter: self.config.datacenter.clone(),
+            label: self.config.label.clone(),
+            from: self.me(),
+            rows: std::iter::once(me).chain(others).collect(),
+            event_clock,
+            events,
+        }
+    }
+
+    fn fallback_answered(&mut self, now: Instant, target: Identity, number: u8, reply: Result<Reply, JoinError>) {
+        let waits = self.probing.unanswered(&target) == Some(number);
+        match reply {
+            Ok(Reply::Pong { from, incarnation }) if from == target => {
+                if !waits {
+                    return;
+                }
+                self.probing.answered(number);
+                self.hear_alive(now, target, incarnation);
+                let message = Message::Ack(number);
+                self.hand_over(now, Header { src: target, src_incarnation: incarnation, dst: self.me(), message });
+            }
+            // A later start of the same member.
+            Ok(Reply::Pong { from, incarnation }) if from.id == target.id => self.hear_alive(now, from, incarnation),
+            // The host is up, but the member does not listen there: no need to wait for the end of the probe.
+            Ok(Reply::Refused(JoinRefused::NotMe | JoinRefused::Leaving))
+            | Err(JoinError::Dial(DialError::Refused))
+                if waits =>
+            {
+                self.probing.host_answered(&target);
+                let known = self.table.get(target.id).filter(|known| known.who == target);
+                if let Some(incarnation) = known.map(|known| known.incarnation) {
+                    self.suspect(now, target, incarnation);
+                    self.doubt(now, target, incarnation, self.card.id);
+                }
+                if matches!(reply, Ok(Reply::Refused(JoinRefused::NotMe))) {
+                    self.meet_heir(now, target.id);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A member itself said that it is alive.
+    pub(super) fn hear_alive(&mut self, now: Instant, who: Identity, incarnation: u16) {
+        self.hear(now, Life::new(who, incarnation, State::Alive), true);
+        self.review(now, who.id);
+    }
+}

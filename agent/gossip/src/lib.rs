@@ -1,0 +1,47 @@
+//! Membership: SWIM by foca, extended with what memberlist and serf have and foca lacks. Owns this agent's view of the
+//! cluster's members; opens no socket and reads no clock.
+//!
+//! Added to foca's probes, suspicion and refutation are: joins that ask before they enter, tags as versioned cards,
+//! leaves that differ from failures, push/pull over TCP, a fallback probe over TCP, Lifeguard's suspicions, sealed
+//! packets, user events, network coordinates, and reconnecting to failed members so that partitions heal. See
+//! [`Gossip`].
+
+mod check;
+mod config;
+mod core;
+mod exchange;
+pub mod identity;
+mod join;
+mod keyring;
+#[cfg(feature = "malformed")]
+pub mod malformed;
+mod member;
+mod merge;
+mod output;
+mod probing;
+mod queue;
+mod rekey;
+mod sample;
+pub mod seal;
+mod suspicion;
+mod swim;
+mod table;
+mod timers;
+mod user_event;
+mod vivaldi;
+pub mod wire;
+
+#[cfg(test)]
+mod tests;
+
+pub use self::core::{Gossip, GossipCounts};
+pub use config::GossipConfig;
+pub use identity::{CodecError, Identity};
+pub use keyring::{BadKey, Key, KeyOrder, KeyRefused};
+pub use member::{Member, MemberStatus};
+pub use output::{DialError, JoinError, MemberEvent, Output, UnknownMember};
+pub use rekey::{KeysTold, NoKeys};
+pub use seal::Plaintext;
+pub use user_event::filter as event_filter;
+pub use user_event::{Announcement, EVENT_MAX, NotFired, UserEvent, VERSION as EVENT_VERSION};
+pub use wire::JoinRefused;

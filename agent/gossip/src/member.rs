@@ -1,0 +1,63 @@
+//! A member as the others see it.
+
+use lictor_catalog::model::NodeName;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// A member and its status.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    pub id: Uuid,
+    pub name: NodeName,
+    /// Where it gossips; its other ports are in the tags.
+    pub address: SocketAddr,
+    pub status: MemberStatus,
+    /// `role`, `dc`, `id`, `build`, `vsn`, …: Consul's keys (`Tags`).
+    pub tags: Arc<BTreeMap<String, String>>,
+}
+
+impl Member {
+    pub const fn is_live(&self) -> bool {
+        matches!(self.status, MemberStatus::Alive | MemberStatus::Suspect)
+    }
+
+    #[must_use]
+    pub fn is_server(&self) -> bool {
+        self.tags.get("role").is_some_and(|role| role == "consul")
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum MemberStatus {
+    Alive,
+    /// Did not answer, but is not declared dead yet. Shown as alive.
+    Suspect,
+    /// Stopped without announcing it.
+    Dead,
+    /// Announced that it leaves, or was forced to (`force-leave`).
+    Left,
+}
+
+impl MemberStatus {
+    /// The number in `/v1/agent/members`: 1 alive, 3 left, 4 failed.
+    #[must_use]
+    pub const fn code(self) -> u8 {
+        match self {
+            Self::Alive | Self::Suspect => 1,
+            Self::Left => 3,
+            Self::Dead => 4,
+        }
+    }
+
+    /// The word in `members`.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Alive | Self::Suspect => "alive",
+            Self::Left => "left",
+            Self::Dead => "failed",
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! All members: their state in SWIM, their cards, whether they left on purpose, and how the host was last shown them.
+//! Does not decide which members are alive; each operation here takes logarithmic time.
+
+use super::identity::Identity;
+use super::member::{Member, MemberStatus};
+use super::output::MemberEvent;
+use super::wire::Card;
+use foca::State;
+use lictor_base::time::Instant;
+use lictor_catalog::model::folded;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// One start of a member, and its state.
+pub(super) type Life = foca::Member<Identity>;
+
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    /// The latest known start.
+    pub(super) who: Identity,
+    pub(super) incarnation: u16,
+    pub(super) state: State,
+    /// When it went down.
+    pub(super) since: Instant,
+    /// The latest start that is known to have left.
+    pub(super) left: Option<u64>,
+    /// Removed from the list, but remembered so that old news does not bring it back.
+    pub(super) pruned: bool,
+    /// The folded name under which the host was last shown this member.
+    shown: Option<Arc<str>>,
+    pub(super) conflicts_with: Option<Uuid>,
+}
+
+impl Entry {
+    fn new(life: &Life, now: Instant) -> Self {
+        Self {
+            who: *life.id(),
+            incarnation: life.incarnation(),
+            state: life.state(),
+            since: now,
+            left: None,
+            pruned: false,
+            shown: None,
+            conflicts_with: None,
+        }
+    }
+
+    pub(super) fn life(&self) -> Life {
+        Life::new(self.who, self.incarnation, self.state)
+    }
+
+    pub(super) fn is_live(&self) -> bool {
+        self.state != State::Down
+    }
+
+    /// The present start, or a later one, left.
+    pub(super) fn has_left(&self) -> bool {
+        self.left.is_some_and(|counter| counter >= self.who.counter)
+    }
+
+    fn status(&self) -> MemberStatus {
+        match self.state {
+            State::Alive => MemberStatus::Alive,
+            State::Suspect => MemberStatus::Suspect,
+            State::Down if self.has_left() => MemberStatus::Left,
+            State::Down => MemberStatus::Dead,
+        }
+    }
+}
+
+/// What news did to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// It is alive, and was dead or unknown before.
+    Rose,
+    Fell,
+    Changed,
+}
+
+/// The order of news about one member (SWIM, section 4.2): the latest start wins; within it, death wins, then the
+/// highest incarnation, and then suspicion over life. foca uses the same order.
+fn rank(life: &Life) -> (u64, std::net::SocketAddr, bool, u16, bool) {
+    let (who, state) = (life.id(), life.state());
+    let incarnation = if state == State::Down { 0 } else { life.incarnation() };
+    (who.counter, who.address, state == State::Down, incarnation, state == State::Suspect)
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    pub(super) entries: BTreeMap<Uuid, Entry>,
+    pub(super) cards: BTreeMap<Uuid, Card>,
+    /// Members as the host was last shown them, by folded name.
+    shown: BTreeMap<(Arc<str>, Uuid), Member>,
+    living: usize,
+}
+
+impl Table {
+    pub(super) fn get(&self, id: Uuid) -> Option<&Entry> {
+        self.entries.get(&id)
+    }
+
+    /// Number of live members, without this agent.
+    pub(super) const fn living(&self) -> usize {
+        self.living
+    }
+
+    pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
+        self.shown.values()
+    }
+
+    pub(super) fn live(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.values().filter(|entry| entry.is_live())
+    }
+
+    /// Takes news about a member's state. `None` when it is old.
+    pub(super) fn hear(&mut self, now: Instant, news: &Life) -> Option<Step> {
+        let lives = news.state() != State::Down;
+        let id = news.id().id;
+        let lived = match self.entries.get_mut(&id) {
+            None => {
+                self.entries.insert(id, Entry::new(news, now));
+                false
+            }
+            Some(entry) if rank(news) <= rank(&entry.life()) => return None,
+            Some(entry) => {
+                let lived = entry.is_live();
+                (entry.who, entry.incarnation, entry.state) = (*news.id(), news.incarnation(), news.state());
+                if lived && !lives {
+                    entry.since = now;
+                }
+                lived
+            }
+        };
+        Some(match (lived, lives) {
+            (false, true) => {
+                self.living += 1;
+                Step::Rose
+            }
+            (true, false) => {
+                self.living -= 1;
+                Step::Fell
+            }
+            _ => Step::Changed,
+        })
+    }
+
+    /// This member as the host was last shown it.
+    pub(super) fn shown(&self, id: Uuid) -> Option<&Member> {
+        let name = self.entries.get(&id)?.shown.as_ref()?;
+        self.shown.get(&(Arc::clone(name), id))
+    }
+
+    /// Members that are shown under this name, compared as the catalog does.
+    pub(super) fn named(&self, name: &str) -> impl Iterator<Item = &Entry> + use<'_> {
+        let name: Arc<str> = Arc::from(&*folded(name));
+        let from = (Arc::clone(&name), Uuid::nil());
+        let shown = self.shown.range(from..).take_while(move |((of, _), _)| *of == name);
+        shown.filter_map(|((_, id), _)| self.entries.get(id))
+    }
+
+    /// Stores the card if it is newer. Returns whether it was.
+    pub(super) fn learn(&mut self, card: &Card, cards_max: usize) -> bool {
+        match self.cards.get(&card.id) {
+            Some(known) if known.age() >= card.age() => false,
+            None if self.cards.len() >= cards_max => false,
+            _ => {
+                self.cards.insert(card.id, card.clone());
+                true
+            }
+        }
+    }
+
+    /// Compares what the host was last shown with the current state. `None` when they are equal. The inner event is
+    /// absent when only a suspicion changed, or when a member is already dead when it is first heard of.
+    pub(super) fn shift(&mut self, id: Uuid) -> Option<Option<MemberEvent>> {
+        let entry = self.entries.get_mut(&id)?;
+        let next = self.cards.get(&id).filter(|_| !entry.pruned).map(|card| Member {
+            id,
+            name: card.name.clone(),
+            address: entry.who.address,
+            status: entry.status(),
+            tags: Arc::clone(&card.tags),
+        });
+        let before = entry.shown.take().map(|name| (name, id));
+        let last = before.as_ref().and_then(|at| self.shown.remove(at));
+        if let Some(next) = &next {
+            let name = next.name.folded();
+            entry.shown = Some(Arc::clone(&name));
+            self.shown.insert((name, id), next.clone());
+        }
+        (last != next).then(|| event(last, next))
+    }
+
+    /// Forgets a member. Returns it as the host was last shown it.
+    pub(super) fn remove(&mut self, id: Uuid) -> Option<Member> {
+        self.cards.remove(&id);
+        let entry = self.entries.remove(&id)?;
+        self.living -= usize::from(entry.is_live());
+        self.shown.remove(&(entry.shown?, id))
+    }
+
+    /// Members that have been down for long enough to be forgotten.
+    pub(super) fn expired(&self, now: Instant, dead: Duration, left: Duration) -> Vec<Uuid> {
+        let over =
+            |entry: &&Entry| !entry.is_live() && now.since(entry.since) >= if entry.has_left() { left } else { dead };
+        self.entries.values().filter(over).map(|entry| entry.who.id).collect()
+    }
+}
+
+fn event(last: Option<Member>, next: Option<Member>) -> Option<MemberEvent> {
+    let live = |member: &Member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect);
+    match (last, next) {
+        (None, None) => None,
+        (Some(last), None) => Some(MemberEvent::Reaped(last)),
+        (None, Some(next)) => live(&next).then_some(MemberEvent::Joined(next)),
+        (Some(last), Some(next)) if live(&next) => {
+            let same = (&last.name, last.address, &last.tags) == (&next.name, next.address, &next.tags);
+            match (live(&last), same) {
+                (false, _) => Some(MemberEvent::Joined(next)),
+                (true, false) => Some(MemberEvent::Updated(next)),
+                (true, true) => None,
+            }
+        }
+        (Some(last), Some(next)) if last.status == next.status => Some(MemberEvent::Updated(next)),
+        (Some(_), Some(next)) if next.status == MemberStatus::Left => Some(MemberEvent::Left(next)),
+        (Some(_), Some(next)) => Some(MemberEvent::Failed(next)),
+    }
+}

@@ -1,0 +1,130 @@
+//! Large clusters: what one push/pull costs, counted in steps, and probing by samples.
+
+use super::world::{World, address, id, name};
+use crate::identity::{LOOKS, WireState};
+use crate::merge::SLICE;
+use crate::seal::Kind;
+use crate::wire::{self, Ask, Card, Numbered, Reply, Row, Sync};
+use crate::{Gossip, GossipConfig, Identity, MemberEvent, MemberStatus, Output};
+use bytes::Bytes;
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+const NOW: Instant = Instant(1_000_000_000_000);
+
+fn who(number: u32) -> Identity {
+    let [_, b, c, d] = number.to_be_bytes();
+    Identity { id: id(number.into()), counter: 1, address: ([10, b, c, d], 8301).into() }
+}
+
+fn row(number: u32) -> Row {
+    let tags = ["role", "dc", "segment", "lictor", "vsn", "vsn_min", "vsn_max", "acls", "build"];
+    let tags = Arc::new(tags.map(|key| (key.to_owned(), "node".to_owned())).into());
+    let name = format!("node-{number}").as_str().into();
+    let card = Card { id: who(number).id, counter: 1, version: 1, name, tags };
+    let (incarnation, state, left, pruned, down_ms) = (0, WireState::Alive, false, false, 0);
+    Row { who: who(number), incarnation, state, left, pruned, down_ms, card: Some(card) }
+}
+
+/// What a push/pull costs.
+#[derive(Debug, Default)]
+struct Cost {
+    /// Members that foca looked at.
+    looks: u64,
+    turns: usize,
+    /// How often the host was told that the list has changed.
+    lists: usize,
+    /// Maximum number of members that joined in one turn.
+    most: usize,
+}
+
+impl Cost {
+    fn count(&mut self, gossip: &mut Gossip) -> bool {
+        let outputs = gossip.outputs();
+        let joined = outputs.iter().filter(|output| matches!(output, Output::Event(MemberEvent::Joined(_)))).count();
+        self.turns += 1;
+        self.most = self.most.max(joined);
+        self.lists += outputs.iter().filter(|output| matches!(output, Output::Changed)).count();
+        outputs.iter().any(|output| matches!(output, Output::Joined { .. }))
+    }
+}
+
+/// An agent that joined a cluster of `count` members, and the cost of that.
+fn joined(count: u32) -> (Gossip, Cost) {
+    let config = GossipConfig::lan("dc1", [0; 12]);
+    let mut gossip = Gossip::new(config, who(0), "new".into(), BTreeMap::new(), Rng::new(1), NOW).expect("no key");
+    gossip.join(NOW, vec![who(1).address], 1);
+    let asked = gossip.outputs().into_iter().find_map(|output| match output {
+        Output::Dial { dial, body, .. } => Some((dial, body)),
+        _ => None,
+    });
+    let (dial, body) = asked.expect("a join dials");
+    let payload = gossip.seal.open(Kind::Request, &body).expect("our own request");
+    let number = wire::read::<Numbered<Ask>>(&payload).expect("our own request").number;
+    let sync = Sync {
+        datacenter: "dc1".to_owned(),
+        label: String::new(),
+        from: who(1),
+        rows: (1..=count).map(row).collect(),
+        event_clock: 0,
+        events: Vec::new(),
+    };
+    let answer = wire::write(&Numbered { number, content: Reply::State(sync) });
+    let answer = Bytes::from(gossip.seal.close(Kind::Answer, &answer));
+    LOOKS.set(0);
+    let mut cost = Cost::default();
+    gossip.answered(NOW, dial, Ok(answer));
+    while !cost.count(&mut gossip) {
+        let due = gossip.deadline().expect("the next slice");
+        gossip.timer(due);
+    }
+    cost.looks = LOOKS.get();
+    (gossip, cost)
+}
+
+#[test]
+fn joining_a_large_cluster_costs_each_member_the_same() {
+    let (small, large) = (joined(2000).1, joined(16_000).1);
+    eprintln!("{small:?}, {large:?}");
+    assert!(large.looks < 3 * small.looks, "foca does not search through all members for each");
+    assert!(large.most <= SLICE && small.most <= SLICE, "no turn is long");
+    assert!(large.lists < 16, "the list is not made anew for each slice");
+}
+
+#[test]
+fn a_push_pull_without_news_changes_nothing() {
+    let (mut gossip, _) = joined(4000);
+    let again = gossip.state(NOW);
+    LOOKS.set(0);
+    gossip.outputs();
+    gossip.merge(NOW, again, None);
+    gossip.flush(NOW);
+    let changes = gossip.outputs().into_iter().filter(|output| matches!(output, Output::Changed | Output::Event(_)));
+    assert_eq!((LOOKS.get(), changes.count()), (0, 0));
+}
+
+#[test]
+fn a_large_cluster_is_probed_by_samples() {
+    for seed in 0..20 {
+        let mut world = World::new(seed);
+        world.setup = |config| config.probed_max = 8;
+        world.grow(16);
+        world.run(60);
+        assert_eq!(world.failures(), [], "seed {seed}");
+        world.assert_alive(&(1..=16).collect::<Vec<_>>());
+        assert!((1..=16).all(|n| world.gossip(n).swim.num_members() == 8));
+        world.kill(7);
+        world.run(40);
+        for n in (1..=16).filter(|n| *n != 7) {
+            assert_eq!(world.status(n, 7), Some(MemberStatus::Dead), "seed {seed}: as {n} sees it");
+            assert_eq!(world.gossip(n).swim.num_members(), 8);
+        }
+        assert!(world.failures().iter().all(|(_, _, failed)| *failed == name(7)));
+        world.start(7);
+        world.join_at(address(7), address(2));
+        world.run(2);
+        world.assert_alive(&(1..=16).collect::<Vec<_>>());
+    }
+}

@@ -1,0 +1,201 @@
+//! The formats of everything that is sent beside foca's own messages: items in packets, requests and answers over TCP.
+//! Owns no state.
+
+use super::identity::{Identity, WireState};
+use super::keyring::{Key, KeyOrder, KeyRefused};
+use super::user_event::UserEvent;
+use lictor_catalog::Coordinate;
+use lictor_catalog::model::NodeName;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// What a member says about itself. The later start wins, then the later version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Card {
+    pub(crate) id: Uuid,
+    pub(crate) counter: u64,
+    pub(crate) version: u64,
+    pub(crate) name: NodeName,
+    pub(crate) tags: Arc<BTreeMap<String, String>>,
+}
+
+impl Card {
+    pub(crate) const fn age(&self) -> (u64, u64) {
+        (self.counter, self.version)
+    }
+}
+
+/// One of our own items in a packet. Each is preceded by its length, so that an older release can skip a newer kind.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Item {
+    Card(Card),
+    Left(Left),
+    Suspect(Doubt),
+    /// Asks whether `target` is there.
+    Ping {
+        nonce: u64,
+        target: Uuid,
+    },
+    Pong {
+        nonce: u64,
+        from: Identity,
+    },
+    Event(UserEvent),
+    /// Beside an ack: the sender's network coordinate.
+    Coordinate(Coordinate),
+}
+
+/// A member left on purpose, or is to be treated as if it had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Left {
+    pub(crate) id: Uuid,
+    /// Does not apply to later starts than this one.
+    pub(crate) counter: u64,
+    /// By `force-leave`: applies only where the member is already dead.
+    pub(crate) forced: bool,
+    /// Also remove it from the list.
+    pub(crate) prune: bool,
+}
+
+/// `from` got no answer from `who`. Distinct doubters shorten the suspicion (Lifeguard, section IV.B).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Doubt {
+    pub(crate) who: Identity,
+    pub(crate) incarnation: u16,
+    pub(crate) from: Uuid,
+}
+
+/// One member in a push/pull.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Row {
+    pub(crate) who: Identity,
+    pub incarnation: u16,
+    pub(crate) state: WireState,
+    pub(crate) left: bool,
+    pub(crate) pruned: bool,
+    /// How long it has been down: without this, two agents would remind each other of dead members forever.
+    pub(crate) down_ms: u64,
+    pub(crate) card: Option<Card>,
+}
+
+/// One side of a push/pull.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sync {
+    pub(crate) datacenter: String,
+    pub(crate) label: String,
+    pub(crate) from: Identity,
+    pub rows: Vec<Row>,
+    /// The Lamport clock of events, and the events in its window.
+    pub(crate) event_clock: u64,
+    pub(crate) events: Vec<UserEvent>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ask {
+    /// Asks to be let in, before the first gossip packet.
+    Join { name: NodeName, sync: Sync },
+    /// The periodic push/pull, meant for this member only.
+    Sync { target: Uuid, sync: Sync },
+    /// The fallback probe. It tells a suspect of the suspicion, which lets it refute in its answer.
+    Ping { target: Uuid, suspected: Option<(u64, u16)> },
+    /// A push/pull with any agent of this name, at the address where a member of that name was.
+    Heir { name: NodeName, sync: Sync },
+    /// To do something with its keys, or with `trial` to say whether it could.
+    Keys { target: Uuid, by: Uuid, order: KeyOrder, trial: bool },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    State(Sync),
+    Pong {
+        from: Identity,
+        incarnation: u16,
+    },
+    /// The holders of the joiner's id or name are being checked; retry shortly.
+    Wait,
+    Refused(JoinRefused),
+    Keys(Result<Vec<Key>, KeyRefused>),
+}
+
+/// A request or an answer, with the number that connects them, so that an old answer cannot be replayed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Numbered<T> {
+    pub(crate) number: u64,
+    pub content: T,
+}
+
+/// Why a member did not let this agent in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum JoinRefused {
+    #[error("member of datacenter {theirs:?}, this agent is in {ours:?}: join a member of the same datacenter")]
+    Datacenter { theirs: String, ours: String },
+    #[error("member has gossip label {theirs:?}, this agent has {ours:?}: give both the same")]
+    Label { theirs: String, ours: String },
+    #[error("the member speaks gossip version {theirs}, this agent {ours}: upgrade the older of the two")]
+    Version { theirs: u8, ours: u8 },
+    #[error("gossip is encrypted there with another key than here: set the same `encrypt`")]
+    Key,
+    #[error("gossip is encrypted there and not here: set `encrypt`")]
+    NeedsKey,
+    #[error("gossip is not encrypted there: remove `encrypt` here or set it there")]
+    NoKey,
+    #[error("the member is leaving: join another")]
+    Leaving,
+    #[error("the member could not read the request: are both releases compatible?")]
+    Unreadable,
+    #[error("the member at that address is another one than was meant")]
+    NotMe,
+    #[error(
+        "name {name:?} is held by the live agent at {holder}, and {joiner} asks for it: give one of them another \
+         `node_name`, or stop the holder"
+    )]
+    Name { name: NodeName, holder: SocketAddr, joiner: SocketAddr },
+    #[error(
+        "node id {id} is in use by the live agent at {holder}, and {joiner} has it too: its data directory was copied; \
+         empty one of them"
+    )]
+    Clone { id: Uuid, holder: SocketAddr, joiner: SocketAddr },
+    #[error("the member knows as many members as it may")]
+    Full,
+    #[error("the member admits no agent from {0}: add its network to serf_lan_allowed_cidrs there")]
+    Network(IpAddr),
+}
+
+pub fn write(record: &impl Serialize) -> Vec<u8> {
+    postcard::to_allocvec(record).expect("growing a vector does not fail, and every type here has a known length")
+}
+
+pub fn read<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Option<T> {
+    postcard::from_bytes(bytes).ok()
+}
+
+/// Appends an item that [`write`] wrote; false when it does not fit below `size_max`.
+pub(crate) fn append(payload: &mut Vec<u8>, item: &[u8], size_max: usize) -> bool {
+    let Ok(length) = u16::try_from(item.len()) else { return false };
+    if payload.len() + 2 + item.len() > size_max {
+        return false;
+    }
+    payload.extend_from_slice(&length.to_be_bytes());
+    payload.extend_from_slice(item);
+    true
+}
+
+/// Splits a payload into foca's part and the items that this release can read.
+pub(crate) fn split(payload: &[u8]) -> Option<(&[u8], Vec<Item>)> {
+    let (swim, mut rest) = chop(payload)?;
+    let mut items = Vec::new();
+    while !rest.is_empty() {
+        let (item, after) = chop(rest)?;
+        items.extend(read::<Item>(item));
+        rest = after;
+    }
+    Some((swim, items))
+}
+
+fn chop(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk::<2>()?;
+    rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
+}

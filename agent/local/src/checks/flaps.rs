@@ -1,0 +1,55 @@
+//! Recognises checks whose status keeps changing.
+//!
+//! As for routes that flap (RFC 2439), each change adds one to a penalty, which halves with time. Above one limit the
+//! check is flapping, until the penalty falls below another.
+
+use lictor_base::time::Instant;
+use lictor_catalog::Status;
+use std::time::Duration;
+
+/// Penalty from which on a check is flapping.
+const FLAPPING: f64 = 2.5;
+/// Penalty below which it is steady again.
+const STEADY: f64 = 1.0;
+
+/// The recent changes of one check.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Flaps {
+    penalty: f64,
+    at: Instant,
+    last: Option<Status>,
+    /// The worst status since it was steady.
+    worst: Status,
+    flapping: bool,
+}
+
+impl Flaps {
+    /// Counts a result. Returns the worst status of late if the check is flapping.
+    pub fn count(&mut self, now: Instant, status: Status, half_life: Duration) -> Option<Status> {
+        self.penalty *= (-now.since(self.at).as_secs_f64() / half_life.as_secs_f64()).exp2();
+        self.at = now;
+        if self.last.replace(status).is_some_and(|last| last != status) {
+            self.penalty += 1.0;
+        }
+        self.flapping = self.penalty >= if self.flapping { STEADY } else { FLAPPING };
+        self.worst = if self.penalty >= STEADY { self.worst.max(status) } else { status };
+        self.flapping.then_some(self.worst)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_that_alternates_is_flapping_until_it_was_steady_for_a_while() {
+        let (mut flaps, half_life) = (Flaps::default(), Duration::from_secs(60));
+        let mut at = |second: u64, status| flaps.count(Instant(0) + Duration::from_secs(second), status, half_life);
+        let (good, odd) = (Status::Passing, Status::Warning);
+        assert_eq!([at(0, good), at(10, odd), at(20, good), at(30, odd)], [None, None, None, Some(odd)]);
+        assert!((4..60).all(|turn| at(turn * 10, if turn % 2 == 0 { good } else { odd }) == Some(odd)));
+        let steady = (60..200).find(|turn| at(turn * 10, good).is_none()).expect("it ends");
+        assert!((75..90).contains(&steady), "after {} s", (steady - 59) * 10);
+        assert_eq!(at(3000, Status::Critical), None, "one change is none too many");
+    }
+}

@@ -1,0 +1,33 @@
+//! Health checks: their definitions, what each kind does and how it judges the result, and when each runs.
+//!
+//! Everything here is sans-IO: a check becomes a [`Probe`], a plain value that the runtime executes, and comes back as an
+//! [`Outcome`]. Nothing in this folder opens a socket, starts a process or reads a clock.
+
+pub mod alias;
+mod capture;
+mod flaps;
+mod http;
+mod kind;
+mod placement;
+mod probe;
+mod schedule;
+mod script;
+mod spec;
+mod tcp;
+mod threshold;
+mod ttl;
+mod udp;
+
+pub use capture::{Captured, Tail, head};
+pub use flaps::Flaps;
+pub use http::HttpCheck;
+pub use kind::{Kind, TlsOptions};
+pub use placement::Placement;
+pub use probe::{Outcome, Probe, Verdict};
+pub use schedule::{Checks, Judged, Run, Start};
+pub use script::ScriptCheck;
+pub use spec::{CheckSpec, InvalidCheck, SpecError};
+pub use tcp::TcpCheck;
+pub use threshold::Thresholds;
+pub(crate) use ttl::expired as ttl_expired;
+pub use udp::UdpCheck;

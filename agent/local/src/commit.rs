@@ -1,0 +1,246 @@
+//! Applies changes. Every function here leaves services, checks, timers and the notes for anti-entropy consistent.
+
+use super::admit::{Origin, removal};
+use super::alias::target_of;
+use super::change::{Change, Refused};
+use super::effect::Effect;
+use super::maintenance;
+use super::spec::ServiceSpec;
+use super::state::{Key, Local, OwnedCheck, OwnedService};
+use crate::checks::{CheckSpec, Flaps, Kind, Placement};
+use lictor_base::time::Instant;
+use lictor_catalog::model::{CheckId, ServiceId};
+use lictor_catalog::{Check, Service, Status};
+use std::sync::Arc;
+
+impl Local {
+    /// Applies a change that was admitted, perhaps some time ago: what it depends on may be gone by now.
+    pub(super) fn commit(&mut self, now: Instant, change: Change, effects: &mut Vec<Effect>) -> Result<(), Refused> {
+        match change {
+            Change::RegisterService { spec, replace_checks } => {
+                self.put_service(now, spec, replace_checks, Origin::Api, effects);
+                Ok(())
+            }
+            Change::RegisterCheck(spec) => {
+                let (id, service) = (spec.id.clone(), spec.service_id.to_string());
+                if self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::Api, effects) {
+                    return Ok(());
+                }
+                effects.push(Effect::Persist { ticket: None, writes: removal(&id).into() });
+                Err(Refused::NoSuchServiceForCheck(service))
+            }
+            Change::DeregisterService(id) => {
+                self.remove_service(&id.folded(), effects);
+                Ok(())
+            }
+            Change::DeregisterCheck(id) => {
+                self.remove_check(&id.folded(), effects);
+                Ok(())
+            }
+            Change::NodeMaintenance(Some(reason)) => {
+                self.put_maintenance(now, &ServiceId::default(), &reason);
+                Ok(())
+            }
+            Change::ServiceMaintenance(id, Some(reason)) => {
+                if self.put_maintenance(now, &id, &reason) {
+                    return Ok(());
+                }
+                let writes = removal(&CheckId::maintenance_of(&id)).into();
+                effects.push(Effect::Persist { ticket: None, writes });
+                Err(Refused::UnknownService(id.to_string()))
+            }
+            Change::NodeMaintenance(None) => {
+                self.remove_check(&CheckId::maintenance_of("").folded(), effects);
+                Ok(())
+            }
+            Change::ServiceMaintenance(id, None) => {
+                self.remove_check(&CheckId::maintenance_of(&id).folded(), effects);
+                Ok(())
+            }
+            // Reports of TTL checks need no disk and never wait.
+            Change::UpdateCheck { .. } => Ok(()),
+        }
+    }
+
+    /// Puts a service and its checks. Existing checks keep their status.
+    pub(super) fn put_service(
+        &mut self,
+        now: Instant,
+        spec: ServiceSpec,
+        replace_checks: bool,
+        origin: Origin,
+        effects: &mut Vec<Effect>,
+    ) {
+        let ServiceSpec { mut service, checks, token, warnings } = spec;
+        if origin == Origin::Api {
+            effects.extend(warnings.into_iter().map(Effect::Warn));
+        }
+        service.node = self.node.name.clone();
+        let key = service.id.folded();
+        let old = self.services.get(&key).map(|owned| Arc::clone(&owned.row));
+        let same = old.as_ref().is_some_and(|old| **old == service);
+        let row = old.filter(|_| same).unwrap_or_else(|| Arc::new(service));
+        let from_file = origin == Origin::File;
+        let old_credential = self.credential_of(&key);
+        self.services.insert(Arc::clone(&key), OwnedService { row, token, from_file });
+        // Another token may be allowed to write what was denied.
+        if !same || self.credential_of(&key) != old_credential {
+            self.touch_service(&key);
+            self.relabel_checks(&key);
+        }
+        let fresh: Vec<Key> = checks.iter().map(|check| check.id.folded()).collect();
+        if replace_checks {
+            // Maintenance is an operator's decision about the service, not part of its definition.
+            let dropped: Vec<Key> = self
+                .checks_of(&key)
+                .filter(|check| !fresh.contains(check) && !self.is_maintenance(check))
+                .cloned()
+                .collect();
+            dropped.iter().for_each(|check| self.remove_check(check, effects));
+        }
+        for check in checks {
+            self.put_check(now, Arc::new(check), Placement::Embedded, origin, effects);
+        }
+    }
+
+    /// Puts a check; returns `false` if its service does not exist. An existing check with this id keeps its status and
+    /// output, whatever initial status the definition has: registering it again must not make it flap.
+    pub(super) fn put_check(
+        &mut self,
+        now: Instant,
+        spec: Arc<CheckSpec>,
+        placement: Placement,
+        origin: Origin,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let key = spec.id.folded();
+        let service = spec.service_id.folded();
+        if !service.is_empty() && !self.services.contains_key(&service) {
+            return false;
+        }
+        let old = self.checks.get(&key).cloned();
+        let kept = old.as_ref().filter(|old| old.spec.is_some());
+        let (status, output, since) = match kept {
+            Some(old) => (old.row.status, old.row.output.clone(), old.critical_since),
+            None => (spec.status.unwrap_or_default(), String::new(), None),
+        };
+        let flaps = kept.map(|old| old.flaps).unwrap_or_default();
+        let row = self.labelled(Check {
+            id: spec.id.clone(),
+            name: spec.name.clone(),
+            status,
+            notes: spec.notes.clone(),
+            output,
+            service_id: spec.service_id.clone(),
+            kind: spec.kind.word().to_owned(),
+            interval: spec.interval,
+            timeout: spec.timeout,
+            definition: placement.marker(&spec.service_id),
+            ..Check::default()
+        });
+        let critical_since = (status == Status::Critical).then(|| since.unwrap_or(now));
+        let same_spec = old.as_ref().and_then(|old| old.spec.as_ref()).is_some_and(|held| **held == *spec);
+        if spec.deregister_after.is_some() {
+            self.watch_for_reaping(now);
+        }
+        let owned =
+            OwnedCheck { row, spec: Some(Arc::clone(&spec)), from_file: origin == Origin::File, critical_since, flaps };
+        self.insert_check(key.clone(), owned);
+        if let Some(target) = target_of(&spec) {
+            self.moved.insert(Arc::clone(&target));
+            self.aliases.insert((target, Arc::clone(&key)));
+        }
+        // Registering an unchanged check again must not make it run more often than its interval.
+        if !same_spec || matches!(spec.kind, Kind::Ttl(_)) {
+            effects.extend(self.runs.begin(now, &key, spec, None).map(Effect::Stop));
+        }
+        true
+    }
+
+    /// Puts a service or the node into maintenance; returns `false` if the service does not exist.
+    pub(super) fn put_maintenance(&mut self, now: Instant, service: &ServiceId, reason: &str) -> bool {
+        let row = match self.services.get(&service.folded()).map(|owned| &owned.row) {
+            None if service.is_empty() => maintenance::check(None, reason),
+            None => return false,
+            Some(row) => Check { service_id: row.id.clone(), ..maintenance::check(Some(row), reason) },
+        };
+        let row = self.labelled(row);
+        let owned =
+            OwnedCheck { spec: None, from_file: false, critical_since: Some(now), row, flaps: Flaps::default() };
+        self.insert_check(owned.row.id.folded(), owned);
+        true
+    }
+
+    fn insert_check(&mut self, key: Key, owned: OwnedCheck) {
+        let service = owned.row.service_id.folded();
+        let row = Arc::clone(&owned.row);
+        let credential = owned.credential();
+        let old = self.checks.insert(Arc::clone(&key), owned);
+        if let Some(old) = &old {
+            self.forget_alias(&key, old);
+        }
+        if old.as_ref().is_some_and(|old| old.row == row && old.credential() == credential) {
+            return;
+        }
+        if let Some(old) = old {
+            let former = old.row.service_id.folded();
+            self.by_service.remove(&(Arc::clone(&former), Arc::clone(&key)));
+            self.touch_checks_of(&former);
+        }
+        self.by_service.insert((Arc::clone(&service), key));
+        self.touch_checks_of(&service);
+    }
+
+    pub(super) fn remove_service(&mut self, key: &Key, effects: &mut Vec<Effect>) {
+        let checks: Vec<Key> = self.checks_of(key).cloned().collect();
+        checks.iter().for_each(|check| self.remove_check(check, effects));
+        if self.services.remove(key).is_some() {
+            self.touch_service(key);
+        }
+    }
+
+    pub(super) fn remove_check(&mut self, key: &Key, effects: &mut Vec<Effect>) {
+        let Some(old) = self.checks.remove(key) else { return };
+        self.forget_alias(key, &old);
+        self.flapping.remove(key);
+        effects.extend(self.runs.end(key).map(Effect::Stop));
+        let service = old.row.service_id.folded();
+        self.by_service.remove(&(Arc::clone(&service), Arc::clone(key)));
+        self.touch_checks_of(&service);
+    }
+
+    /// Checks repeat the name and tags of their service.
+    pub(super) fn relabel_checks(&mut self, service: &Key) {
+        let keys: Vec<Key> = self.checks_of(service).cloned().collect();
+        for key in keys {
+            let Some(old) = self.checks.get(&key).map(|check| Arc::clone(&check.row)) else { continue };
+            let row = self.labelled((*old).clone());
+            if row != old
+                && let Some(check) = self.checks.get_mut(&key)
+            {
+                check.row = row;
+                self.touch_checks_of(service);
+            }
+        }
+    }
+
+    /// Takes over the catalog's tags, for services with `EnableTagOverride`.
+    pub(super) fn adopt_tags(&mut self, key: &Key, tags: &[String]) {
+        let Some(owned) = self.services.get_mut(key).filter(|owned| owned.row.tags != tags) else { return };
+        owned.row = Arc::new(Service { tags: tags.to_vec(), ..(*owned.row).clone() });
+        self.touch_service(key);
+        self.relabel_checks(key);
+    }
+
+    /// The check with the node's name, and the name and tags of its service.
+    fn labelled(&self, check: Check) -> Arc<Check> {
+        let service = self.services.get(&check.service_id.folded()).map(|owned| &owned.row);
+        Arc::new(Check {
+            node: self.node.name.clone(),
+            service_id: service.map_or_else(ServiceId::default, |row| row.id.clone()),
+            service_name: service.map(|row| row.name.clone()).unwrap_or_default(),
+            service_tags: service.map(|row| row.tags.clone()).unwrap_or_default(),
+            ..check
+        })
+    }
+}

@@ -1,0 +1,43 @@
+//! The services and checks of this agent: kept on disk, and synced to the catalog.
+//!
+//! [`Local`] holds them, and applies each [`Change`]. [`checks`] schedules the checks and judges their results. After a
+//! change, the caller passes `Local` to [`Sync::local_changed`], which compares it with the catalog and returns
+//! [`SyncEffect`]s; their results go to [`Sync::fetched`] and [`Sync::pushed`]. Nothing here does I/O.
+
+mod admit;
+mod alias;
+mod change;
+pub mod checks;
+mod commit;
+mod credential;
+mod diff;
+mod effect;
+pub mod extension;
+mod heard;
+mod maintenance;
+#[cfg(feature = "malformed")]
+pub mod malformed;
+pub mod meta;
+mod record;
+mod remote;
+mod restore;
+mod retry;
+mod spec;
+mod state;
+mod sync;
+
+#[cfg(test)]
+mod state_tests;
+#[cfg(test)]
+mod sync_tests;
+
+pub use change::{Change, Refused};
+pub use credential::Credential;
+pub use effect::{Effect, Ticket, Write};
+pub use heard::Heard;
+pub use record::{BadRecord, RecordKey, RecordKind};
+pub use spec::ServiceSpec;
+pub use spec::tagged_addresses;
+pub use state::Key;
+pub use state::{Acceptance, ChecksById, Local, LocalOptions, Services};
+pub use sync::{Fetched, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket};

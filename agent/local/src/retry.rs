@@ -1,0 +1,83 @@
+//! When anti-entropy retries after a failure, and which failures it logs.
+
+use lictor_base::backoff::Backoff;
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Delay of the second retry. The first is immediate, since a fresh read usually explains the failure.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+/// How long a failure must last to be logged.
+const LOG_AFTER: Duration = Duration::from_secs(1);
+/// Interval between two log lines about the same failure.
+const LOG_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The retries of a full sync. All failures of one attempt count as one.
+#[derive(Debug, Default)]
+pub(super) struct Retries {
+    /// `None` until the first failure.
+    backoff: Option<Backoff>,
+    attempt_failed: bool,
+}
+
+impl Retries {
+    /// Records a failure. Returns the delay until the next attempt, unless that is already scheduled.
+    pub(super) fn fail(&mut self, max: Duration, rng: &mut Rng) -> Option<Duration> {
+        if std::mem::replace(&mut self.attempt_failed, true) {
+            return None;
+        }
+        let Some(backoff) = &mut self.backoff else {
+            self.backoff = Some(Backoff::new(BACKOFF_MIN, max));
+            return Some(Duration::ZERO);
+        };
+        backoff.set_max(max);
+        Some(backoff.delay(rng))
+    }
+
+    pub(super) const fn begin_attempt(&mut self) {
+        self.attempt_failed = false;
+    }
+
+    /// Resets the delay if the attempt had no failure.
+    pub(super) const fn end_attempt(&mut self) {
+        if !self.attempt_failed {
+            self.backoff = None;
+        }
+    }
+}
+
+/// Selects the failures that are worth a log line: those that persist.
+///
+/// A first failure often misleads. While the node is missing from the catalog, for example, a service is denied for
+/// lack of `node:write`, which its token must not be given.
+#[derive(Debug, Default)]
+pub(super) struct FailureLog {
+    /// When each message is next logged, for the failures since the last read of the catalog.
+    current: BTreeMap<String, Instant>,
+    /// The same for the read before it. Older failures have ended.
+    previous: BTreeMap<String, Instant>,
+}
+
+impl FailureLog {
+    /// Records a failure, and returns its message if it is to be logged now.
+    pub(super) fn record(&mut self, now: Instant, message: String) -> Option<String> {
+        let first = self.previous.remove(&message).unwrap_or(now + LOG_AFTER);
+        let due = self.current.entry(message.clone()).or_insert(first);
+        if now < *due {
+            return None;
+        }
+        *due = now + LOG_INTERVAL;
+        Some(message)
+    }
+
+    /// The catalog was read again, so every failed write is about to be retried.
+    pub(super) fn rotate(&mut self) {
+        self.previous = std::mem::take(&mut self.current);
+    }
+
+    /// All retries have been answered: failures that did not recur have ended.
+    pub(super) fn prune(&mut self) {
+        self.previous.clear();
+    }
+}

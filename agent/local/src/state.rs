@@ -1,0 +1,500 @@
+//! The authoritative state of this agent's services and checks. Sans-IO: what must be written, run or logged is
+//! returned as effects.
+//!
+//! A registration takes effect when it is on disk, not before: [`Local::apply`] checks it and returns the records with
+//! a ticket, [`Local::persisted`] applies it. Statuses take effect at once. They are stored on disk too, but only so
+//! that a restart does not look like a flap.
+//!
+//! Ids are compared regardless of case, as in the catalog: two registrations that are one to the catalog must not fight
+//! over its row.
+
+use super::admit::Admitted;
+use super::change::{Change, Refused};
+use super::effect::{Effect, Ticket, Write};
+use super::record::{Record, RecordKey, RecordKind, State};
+use crate::checks::{CheckSpec, Checks, Flaps, Judged, Kind, Outcome, Run, head};
+use lictor_base::time::Instant;
+use lictor_catalog::model::{CheckId, ServiceId, folded};
+use lictor_catalog::{Check, Node, Service, Status};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An id, folded for comparison.
+pub type Key = Arc<str>;
+
+/// This agent's services, as readers see them.
+pub type Services = Arc<BTreeMap<ServiceId, Arc<Service>>>;
+/// This agent's checks, as readers see them.
+pub type ChecksById = Arc<BTreeMap<CheckId, Arc<Check>>>;
+
+/// How often critical services are checked for removal.
+const REAP_EVERY: Duration = Duration::from_secs(30);
+/// Maximum number of changes that wait for the disk.
+const STAGED_MAX: usize = 4096;
+
+/// How fast past changes of a status are forgotten where `check_flap_half_life` does not say.
+const FLAP_HALF_LIFE: Duration = Duration::from_secs(60);
+/// The output of a check that is flapping. It does not change, so that the catalog is left in peace.
+const FLAPPING: &str =
+    "The status changes all the time (flapping). The check keeps its worst status of late until it is steady.";
+
+/// Configuration of local state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalOptions {
+    /// Whether there is a data directory; without one, changes take effect at once (`-dev`).
+    pub persist: bool,
+    /// `enable_script_checks`: allows scripts from the API and from files.
+    pub scripts: bool,
+    /// `enable_local_script_checks`: allows scripts from configuration files only.
+    pub local_scripts: bool,
+    /// `check_output_max_size`.
+    pub output_max: usize,
+    /// `discard_check_output`.
+    pub discard_output: bool,
+    /// `check_flap_half_life`: above zero, a check that is flapping keeps its worst status of late.
+    pub flap_half_life: Duration,
+    /// The Unix time of `Instant(0)` in ms, so that deadlines on disk have a meaning for the next process.
+    pub unix_ms_at_zero: u64,
+    /// Identifies this boot of the machine.
+    pub boot: String,
+}
+
+impl Default for LocalOptions {
+    fn default() -> Self {
+        Self {
+            persist: false,
+            scripts: false,
+            local_scripts: false,
+            output_max: 4096,
+            discard_output: false,
+            flap_half_life: Duration::ZERO,
+            unix_ms_at_zero: 0,
+            boot: String::new(),
+        }
+    }
+}
+
+/// The result of a change that was not refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acceptance {
+    /// The change is in effect.
+    Done,
+    /// The change takes effect when the writes of this ticket are on disk.
+    Waiting(Ticket),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct OwnedService {
+    pub(super) row: Arc<Service>,
+    pub(super) token: String,
+    /// Defined in a configuration file rather than through the API: not persisted.
+    pub(super) from_file: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct OwnedCheck {
+    pub(super) row: Arc<Check>,
+    /// `None` for a maintenance check, which is never run.
+    pub(super) spec: Option<Arc<CheckSpec>>,
+    pub(super) from_file: bool,
+    pub(super) critical_since: Option<Instant>,
+    pub(super) flaps: Flaps,
+}
+
+/// This agent's services and checks.
+#[derive(Debug)]
+pub struct Local {
+    pub(super) options: LocalOptions,
+    pub(super) node: Arc<Node>,
+    pub(super) services: BTreeMap<Key, OwnedService>,
+    pub(super) checks: BTreeMap<Key, OwnedCheck>,
+    /// The checks of each service, by their keys; checks of the node are under the empty key.
+    pub(super) by_service: BTreeSet<(Key, Key)>,
+    pub(super) runs: Checks,
+    pub(super) staged: BTreeMap<Ticket, Change>,
+    tickets: u64,
+    /// Services that changed, or whose checks did, since anti-entropy last looked; the empty key stands for the node's
+    /// own checks.
+    pub(super) touched: BTreeSet<Key>,
+    /// Alias checks, each after the service that it follows.
+    pub(super) aliases: BTreeSet<(Key, Key)>,
+    /// Services that changed, or whose checks did, since their aliases were updated.
+    pub(super) moved: BTreeSet<Key>,
+    /// Checks whose status keeps changing.
+    pub(super) flapping: BTreeSet<Key>,
+    changed: bool,
+    published: Published,
+    pub(super) reap_at: Option<Instant>,
+}
+
+/// The maps that readers have, reused until something in them changes.
+#[derive(Debug, Default)]
+struct Published {
+    services: Option<Services>,
+    checks: Option<ChecksById>,
+}
+
+impl Local {
+    #[must_use]
+    pub fn new(node: Arc<Node>, options: LocalOptions) -> Self {
+        Self {
+            options,
+            node,
+            services: BTreeMap::new(),
+            checks: BTreeMap::new(),
+            by_service: BTreeSet::new(),
+            runs: Checks::default(),
+            staged: BTreeMap::new(),
+            tickets: 0,
+            touched: BTreeSet::new(),
+            aliases: BTreeSet::new(),
+            moved: BTreeSet::new(),
+            flapping: BTreeSet::new(),
+            changed: false,
+            published: Published::default(),
+            reap_at: None,
+        }
+    }
+
+    /// Takes the node's registration and the limits of outputs from settings that were read again. Returns whether the
+    /// node has changed.
+    pub fn configure(&mut self, node: Node, options: LocalOptions) -> bool {
+        self.options = LocalOptions {
+            output_max: options.output_max,
+            discard_output: options.discard_output,
+            flap_half_life: options.flap_half_life,
+            ..std::mem::take(&mut self.options)
+        };
+        let changed = *self.node != node;
+        self.node = Arc::new(node);
+        changed
+    }
+
+    /// The service that a change concerns, asked before it is made; the empty key stands for the node.
+    pub fn service_of(&self, change: &Change) -> Key {
+        match change {
+            Change::RegisterService { spec, .. } => spec.service.id.folded(),
+            Change::DeregisterService(id) | Change::ServiceMaintenance(id, _) => id.folded(),
+            Change::RegisterCheck(spec) => spec.service_id.folded(),
+            Change::DeregisterCheck(id) | Change::UpdateCheck { id, .. } => {
+                self.checks.get(&id.folded()).map(|owned| owned.row.service_id.folded()).unwrap_or_default()
+            }
+            Change::NodeMaintenance(_) => Key::default(),
+        }
+    }
+
+    /// Checks a change, and either applies it or returns the records that must be on disk first.
+    ///
+    /// # Errors
+    /// [`Refused`]; nothing was changed.
+    pub fn apply(&mut self, now: Instant, change: Change, effects: &mut Vec<Effect>) -> Result<Acceptance, Refused> {
+        if let Change::UpdateCheck { id, status, output } = &change {
+            self.update(now, id, *status, output, effects)?;
+            self.settle(now, effects);
+            return Ok(Acceptance::Done);
+        }
+        let writes = match self.admit(&change)? {
+            Admitted::Nothing => return Ok(Acceptance::Done),
+            Admitted::Writes(writes) => writes,
+        };
+        if !self.options.persist || writes.is_empty() {
+            let done = self.commit(now, change, effects);
+            self.settle(now, effects);
+            return done.map(|()| Acceptance::Done);
+        }
+        if self.staged.len() >= STAGED_MAX {
+            return Err(Refused::Busy(STAGED_MAX));
+        }
+        self.tickets += 1;
+        let ticket = Ticket(self.tickets);
+        self.staged.insert(ticket, change);
+        effects.push(Effect::Persist { ticket: Some(ticket), writes });
+        Ok(Acceptance::Waiting(ticket))
+    }
+
+    /// The records of a ticket are on disk, or could not be written; the error names the path and the cause.
+    ///
+    /// # Errors
+    /// [`Refused`]: the change did not take effect.
+    pub fn persisted(
+        &mut self,
+        now: Instant,
+        ticket: Ticket,
+        result: Result<(), String>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Refused> {
+        let Some(change) = self.staged.remove(&ticket) else { return Ok(()) };
+        result.map_err(Refused::NotPersisted)?;
+        let done = self.commit(now, change, effects);
+        self.settle(now, effects);
+        done
+    }
+
+    /// A probe has ended.
+    pub fn outcome(&mut self, now: Instant, run: Run, outcome: &Outcome, effects: &mut Vec<Effect>) {
+        if let Some(Judged { key, status, output }) = self.runs.outcome(now, run, outcome) {
+            let output = if self.options.discard_output { String::new() } else { output };
+            let last = self.checks.get(&key).map(|check| check.row.status);
+            match (status, last) {
+                (Some(status), _) => {
+                    let (status, output) = self.damped(now, &key, status, output);
+                    self.set_status(now, &key, status, output, effects);
+                }
+                (None, Some(last)) => self.set_status(now, &key, last, output, effects),
+                (None, None) => {}
+            }
+        }
+        self.settle(now, effects);
+    }
+
+    /// Handles what is due: TTLs that expire, checks to run, critical services to remove.
+    pub fn timer(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        for key in self.runs.expire(now) {
+            self.flapping.remove(&key);
+            let last = self.checks.get(&key).map_or("", |check| &check.row.output);
+            let output = if self.options.discard_output { String::new() } else { crate::checks::ttl_expired(last) };
+            self.set_status(now, &key, Status::Critical, output, effects);
+        }
+        if self.reap_at.is_some_and(|at| at <= now) {
+            self.reap(now, effects);
+        }
+        self.settle(now, effects);
+    }
+
+    /// When [`Local::timer`] has something to do.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        self.runs.deadline().into_iter().chain(self.reap_at).min()
+    }
+
+    /// The services and checks as readers see them; the same maps until something in them changes.
+    pub fn view(&mut self) -> (Services, ChecksById) {
+        let (services, checks) = (&self.services, &self.checks);
+        let services = self.published.services.get_or_insert_with(|| {
+            Arc::new(services.values().map(|owned| (owned.row.id.clone(), Arc::clone(&owned.row))).collect())
+        });
+        let checks = self.published.checks.get_or_insert_with(|| {
+            Arc::new(checks.values().map(|owned| (owned.row.id.clone(), Arc::clone(&owned.row))).collect())
+        });
+        (Arc::clone(services), Arc::clone(checks))
+    }
+
+    /// This agent's node as the catalog should have it.
+    #[must_use]
+    pub const fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    pub(super) fn touch_service(&mut self, key: &Key) {
+        self.touch(key);
+        self.published.services = None;
+        self.changed = true;
+    }
+
+    pub(super) fn touch_checks_of(&mut self, service: &Key) {
+        self.touch(service);
+        self.published.checks = None;
+        self.changed = true;
+    }
+
+    fn touch(&mut self, service: &Key) {
+        self.touched.insert(Arc::clone(service));
+        if !self.aliases.is_empty() {
+            self.moved.insert(Arc::clone(service));
+        }
+    }
+
+    /// Starts the checks that may run, and reports if the view has changed.
+    pub fn settle(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        self.follow(now, effects);
+        for start in self.runs.start_due(now, self.options.output_max) {
+            let check = self.checks.get(&start.key).map_or_else(CheckId::default, |check| check.row.id.clone());
+            effects.push(Effect::Start { run: start.run, check, probe: start.probe });
+        }
+        if std::mem::take(&mut self.changed) {
+            effects.push(Effect::Changed);
+        }
+    }
+
+    /// Handles the report of a TTL check.
+    fn update(
+        &mut self,
+        now: Instant,
+        id: &CheckId,
+        status: Status,
+        output: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Refused> {
+        let key = id.folded();
+        let check = self.checks.get(&key).ok_or_else(|| Refused::UnknownCheck(id.to_string()))?;
+        let spec = check.spec.as_ref().filter(|spec| matches!(spec.kind, Kind::Ttl(_)));
+        let spec = spec.ok_or_else(|| Refused::NotTtl(id.to_string()))?;
+        let output = if self.options.discard_output {
+            String::new()
+        } else {
+            head(output, spec.output_max.min(self.options.output_max))
+        };
+        let before = check.row.status;
+        let (status, output) = self.damped(now, &key, status, output);
+        self.runs.beat(now, &key);
+        self.set_status(now, &key, status, output, effects);
+        if before == status {
+            // The status is the same, but the deadline has moved.
+            self.remember(&key, effects);
+        }
+        Ok(())
+    }
+
+    /// The status and output that a result leads to: a check that is flapping may keep the worst status of late.
+    fn damped(&mut self, now: Instant, key: &Key, status: Status, output: String) -> (Status, String) {
+        let Some(check) = self.checks.get_mut(key) else { return (status, output) };
+        let half_life = self.options.flap_half_life;
+        let counted = if half_life.is_zero() { FLAP_HALF_LIFE } else { half_life };
+        let Some(worst) = check.flaps.count(now, status, counted) else {
+            self.flapping.remove(key);
+            return (status, output);
+        };
+        self.flapping.insert(Arc::clone(key));
+        if half_life.is_zero() {
+            return (status, output);
+        }
+        // The time for which it has been critical without a break begins when it is steady again.
+        check.critical_since = check.critical_since.map(|_| now);
+        (worst, FLAPPING.to_owned())
+    }
+
+    /// Number of checks that are flapping.
+    #[must_use]
+    pub fn flapping(&self) -> usize {
+        self.flapping.len()
+    }
+
+    /// Whether a check is run from time to time.
+    pub fn is_run(&self, key: &Key) -> bool {
+        self.runs.is_run(key)
+    }
+
+    /// Sets the time of day.
+    pub const fn dated(&mut self, unix_ms_at_zero: u64) {
+        self.options.unix_ms_at_zero = unix_ms_at_zero;
+    }
+
+    /// The check that this run is of.
+    pub fn key_of(&self, run: Run) -> Option<Key> {
+        self.runs.key_of(run)
+    }
+
+    /// The service of a check; `None` when there is no such check.
+    pub fn service_of_check(&self, check: &Key) -> Option<Key> {
+        self.checks.get(check).map(|owned| owned.row.service_id.folded())
+    }
+
+    /// Makes a check due now.
+    ///
+    /// # Errors
+    /// [`Refused`] when it is unknown or never run.
+    pub fn hasten(&mut self, now: Instant, id: &CheckId, effects: &mut Vec<Effect>) -> Result<Key, Refused> {
+        let key = id.folded();
+        if !self.checks.contains_key(&key) {
+            return Err(Refused::UnknownCheck(id.to_string()));
+        }
+        if !self.runs.hasten(now, &key) {
+            return Err(Refused::NotRun(id.to_string()));
+        }
+        self.settle(now, effects);
+        Ok(key)
+    }
+
+    /// Sets the status of a check.
+    pub(super) fn set_status(
+        &mut self,
+        now: Instant,
+        key: &Key,
+        status: Status,
+        output: String,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(check) = self.checks.get_mut(key) else { return };
+        if check.row.status == status && check.row.output == output {
+            return;
+        }
+        let switched = check.row.status != status;
+        if switched {
+            check.critical_since = (status == Status::Critical).then_some(now);
+        }
+        check.row = Arc::new(Check { status, output, ..(*check.row).clone() });
+        let service = check.row.service_id.folded();
+        self.touch_checks_of(&service);
+        if switched {
+            self.remember(key, effects);
+        }
+    }
+
+    /// Stores the status of a check, so that a restart does not look like a flap.
+    fn remember(&self, key: &Key, effects: &mut Vec<Effect>) {
+        let Some(check) = self.checks.get(key).filter(|check| self.options.persist && check.spec.is_some()) else {
+            return;
+        };
+        let state = State {
+            id: check.row.id.to_string(),
+            status: check.row.status,
+            output: check.row.output.clone(),
+            expires_ms: self.runs.ttl_deadline(key).map(|at| self.unix_ms(at)),
+            boot: self.options.boot.clone(),
+        };
+        let ttl_ran_out =
+            matches!(&check.spec, Some(spec) if matches!(spec.kind, Kind::Ttl(_))) && state.expires_ms.is_none();
+        let record_key = RecordKey::new(RecordKind::CheckState, key);
+        let write = if ttl_ran_out {
+            Write::Remove(record_key)
+        } else {
+            Write::Put { key: record_key, content: Record::State(state).encode() }
+        };
+        effects.push(Effect::Persist { ticket: None, writes: vec![write] });
+    }
+
+    pub(super) fn unix_ms(&self, at: Instant) -> u64 {
+        self.options.unix_ms_at_zero.saturating_add(at.0 / 1_000_000)
+    }
+
+    /// Deregisters services with a check that has been critical for longer than its definition allows.
+    fn reap(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        let limit_of = |check: &OwnedCheck| {
+            check.spec.as_ref().filter(|spec| !spec.service_id.is_empty()).and_then(|spec| spec.deregister_after)
+        };
+        let limited = self.checks.values().any(|check| limit_of(check).is_some());
+        self.reap_at = limited.then(|| now + REAP_EVERY);
+        let lost: BTreeMap<Key, ServiceId> = self
+            .checks
+            .iter()
+            .filter(|(key, _)| !self.flapping.contains(*key))
+            .map(|(_, check)| check)
+            .filter(|check| {
+                let critical_for = check.critical_since.map(|since| now.since(since));
+                matches!((critical_for, limit_of(check)), (Some(span), Some(limit)) if span > limit)
+            })
+            .map(|check| (check.row.service_id.folded(), check.row.service_id.clone()))
+            .collect();
+        for (key, id) in lost {
+            let leaving = |change: &Change| matches!(change, Change::DeregisterService(id) if *folded(id) == *key);
+            if self.staged.values().any(leaving) {
+                continue;
+            }
+            effects.push(Effect::Warn(format!(
+                "service {id:?} was critical for longer than its deregister_critical_service_after: deregistering it"
+            )));
+            if let Err(refused) = self.apply(now, Change::DeregisterService(id), effects) {
+                effects.push(Effect::Warn(refused.to_string()));
+            }
+        }
+    }
+
+    pub(super) fn watch_for_reaping(&mut self, now: Instant) {
+        self.reap_at.get_or_insert(now + REAP_EVERY);
+    }
+
+    pub(super) fn take_touched(&mut self) -> BTreeSet<Key> {
+        std::mem::take(&mut self.touched)
+    }
+}

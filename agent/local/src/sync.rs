@@ -1,0 +1,632 @@
+//! Anti-entropy: makes the catalog's rows of this node match the agent's state. Sans-IO.
+//!
+//! It keeps a copy of what it believes the catalog to have. A full sync replaces the copy by a fresh read. Every local
+//! change and every full sync marks the services that may differ, and only differences are pushed. An agent without
+//! changes therefore reads from time to time and writes nothing.
+//!
+//! All changes of one service go into one push at a time, so that two pushes of the same row never overtake each other.
+//! At most [`IN_FLIGHT_MAX`] pushes are under way. Services wait until the catalog has the node, which their tokens
+//! may not create.
+//!
+//! Every failure has the same remedy: a full sync after a short backoff.
+
+use super::credential::Credential;
+use super::diff::ServiceDiff;
+use super::remote::{Remote, is_misplaced, same_check_but_output, same_node};
+use super::retry::{FailureLog, Retries};
+use super::state::{Key, Local};
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::command::{Command, Deregister, Register};
+use lictor_catalog::{Check, Coordinate, Node, NodeCoordinate, Refusal, Status, Store};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) const IN_FLIGHT_MAX: usize = 32;
+const FULL_EVERY: Duration = Duration::from_secs(60);
+/// Maximum backoff after a request that no leader answered; longer in large clusters.
+const FAILED_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// Maximum backoff after a refusal, which may last until an operator acts; longer in large clusters.
+const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
+const SERVER_UP_AFTER: Duration = Duration::from_secs(3);
+/// How long to wait for an answer before it counts as lost.
+const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+/// Maximum time until the catalog has the changed output of a check that fails; longer in large clusters.
+const REASON_WITHIN: Duration = Duration::from_secs(10);
+/// Size of a cluster up to which every member runs a full sync each minute.
+const SCALE_FROM: usize = 128;
+
+/// Maximum number of coordinates that all members together send per second (Consul's `SyncCoordinateRateTarget`).
+const COORDINATES_PER_SECOND: u64 = 64;
+
+/// Identifies a fetch or a push.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SyncTicket(pub u64);
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum SyncEffect {
+    /// Read all rows of this node from the leader and pass them to [`Sync::fetched`].
+    Fetch {
+        ticket: SyncTicket,
+        /// The fingerprint of the rows as they were last read, if that is still what is known.
+        known: Option<u64>,
+    },
+    /// Write this, and pass the answer to [`Sync::pushed`].
+    Push {
+        ticket: SyncTicket,
+        command: Command,
+        credential: Credential,
+    },
+    /// The catalog has a local change, after this time.
+    Told(Duration),
+    /// For the log.
+    Info(String),
+    Warn(String),
+}
+
+/// Why a fetch or a push failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SyncError {
+    /// The token is unknown or lacks a permission.
+    #[error("{0}")]
+    Denied(String),
+    /// The catalog differs from what was believed.
+    #[error("the catalog refused it: {0:?}")]
+    Refused(Refusal),
+    #[error("{0}; trying again soon")]
+    Failed(String),
+}
+
+/// How often anti-entropy writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SyncOptions {
+    /// `check_update_interval`: how long a changed output may wait if the status is the same; zero: not at all.
+    pub check_update_interval: Duration,
+    /// Minimum interval between two writes of the coordinate; longer in large clusters.
+    pub coordinate_interval: Duration,
+}
+
+impl Default for SyncOptions {
+    fn default() -> Self {
+        Self { check_update_interval: Duration::from_secs(300), coordinate_interval: Duration::from_secs(15) }
+    }
+}
+
+/// The subject of a push; there are never two pushes of one subject at a time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Unit {
+    Node,
+    /// A service and its checks; the empty key stands for the node's own checks.
+    Service(Key),
+    /// The node's network coordinate.
+    Place,
+}
+
+/// What a read of this node's rows has brought.
+#[derive(Debug)]
+pub enum Fetched {
+    /// They are those that the last read brought.
+    Unchanged,
+    Rows(Box<Store>),
+}
+
+#[derive(Debug)]
+struct Push {
+    unit: Unit,
+    command: Command,
+    credential: Credential,
+    since: Instant,
+    /// Sent before [`Sync::resync`]: its result may refer to an earlier token or catalog.
+    outdated: bool,
+}
+
+/// The state of anti-entropy.
+#[derive(Debug)]
+pub struct Sync {
+    options: SyncOptions,
+    members: usize,
+    /// What the catalog is believed to have; `None` until it was first read.
+    remote: Option<Remote>,
+    /// The fingerprint of the last read, as long as nothing was written since.
+    known: Option<u64>,
+    dirty: BTreeSet<Unit>,
+    /// Services with local changes that the catalog does not have yet, since when.
+    changed: BTreeMap<Key, Instant>,
+    pushes: BTreeMap<SyncTicket, Push>,
+    fetch: Option<(SyncTicket, Instant)>,
+    /// Writes that were applied while the fetch was under way, which may have missed them.
+    overlapping: Vec<Command>,
+    full_at: Option<Instant>,
+    leader_known: bool,
+    /// Outputs whose push is delayed.
+    waiting: Waiting,
+    /// Tokens that are not tried again for a unit until it changes or the catalog is read again.
+    denied: BTreeMap<Unit, Vec<Credential>>,
+    retries: Retries,
+    failures: FailureLog,
+    /// The node's coordinate, and when it is next compared with the catalog's.
+    place: Option<Coordinate>,
+    place_at: Option<Instant>,
+    tickets: u64,
+}
+
+/// Checks whose output differs from the catalog's, and when it is pushed.
+#[derive(Debug, Default)]
+struct Waiting {
+    until: BTreeMap<(Key, Key), Instant>,
+    order: BTreeSet<(Instant, (Key, Key))>,
+}
+
+impl Waiting {
+    fn remove(&mut self, at: &(Key, Key)) {
+        if let Some(until) = self.until.remove(at) {
+            self.order.remove(&(until, at.clone()));
+        }
+    }
+
+    fn insert(&mut self, at: (Key, Key), until: Instant) {
+        self.order.insert((until, at.clone()));
+        self.until.insert(at, until);
+    }
+}
+
+impl Sync {
+    #[must_use]
+    pub fn new(options: SyncOptions) -> Self {
+        Self {
+            options,
+            members: 1,
+            remote: None,
+            known: None,
+            dirty: BTreeSet::new(),
+            changed: BTreeMap::new(),
+            pushes: BTreeMap::new(),
+            fetch: None,
+            overlapping: Vec::new(),
+            full_at: None,
+            leader_known: false,
+            waiting: Waiting::default(),
+            denied: BTreeMap::new(),
+            retries: Retries::default(),
+            failures: FailureLog::default(),
+            place: None,
+            place_at: None,
+            tickets: 0,
+        }
+    }
+
+    /// The number of living members: the more there are, the less often each one runs a full sync.
+    pub const fn set_members(&mut self, members: usize) {
+        self.members = members;
+    }
+
+    pub const fn configure(&mut self, options: SyncOptions) {
+        self.options = options;
+    }
+
+    /// The node's own registration has changed.
+    pub fn node_changed(&mut self) {
+        self.dirty.insert(Unit::Node);
+    }
+
+    /// Begins a full sync at once: a token has changed, or the catalog may have lost rows of this node.
+    pub fn resync(&mut self, now: Instant) {
+        self.known = None;
+        self.fetch = None;
+        self.denied.remove(&Unit::Node);
+        self.retries = Retries::default();
+        self.pushes.values_mut().for_each(|push| push.outdated = true);
+        self.schedule_full(now);
+    }
+
+    fn schedule_full(&mut self, latest: Instant) {
+        self.full_at = Some(self.full_at.map_or(latest, |at| at.min(latest)));
+    }
+
+    /// There is a leader, perhaps a new one: an agent that has never synced does so at once.
+    pub fn leader_known(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
+        self.leader_known = true;
+        if self.remote.is_none() && self.fetch.is_none() {
+            self.full_at = Some(now);
+        }
+        self.turn(now, local, rng, effects);
+    }
+
+    /// A server appeared: what failed without one may work now.
+    pub fn server_appeared(&mut self, now: Instant, rng: &mut Rng) {
+        self.schedule_full(now + SERVER_UP_AFTER + rng.span(SERVER_UP_AFTER));
+    }
+
+    /// A change of this service was asked for at that time, and made now.
+    pub fn changed_since(&mut self, service: &Key, since: Instant) {
+        self.changed.entry(Arc::clone(service)).or_insert(since);
+    }
+
+    /// [`Local::view`] has changed.
+    pub fn local_changed(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
+        self.turn(now, local, rng, effects);
+    }
+
+    /// Updates the node's coordinate.
+    pub fn set_coordinate(&mut self, now: Instant, place: Coordinate) {
+        self.place = Some(place);
+        self.place_at.get_or_insert(now);
+    }
+
+    /// Interval between two writes of the coordinate, limited by [`COORDINATES_PER_SECOND`] for all members together.
+    fn place_interval(&self, rng: &mut Rng) -> Duration {
+        let fair = Duration::from_secs(self.members as u64 / COORDINATES_PER_SECOND);
+        let interval = self.options.coordinate_interval.max(fair);
+        interval + rng.span(interval)
+    }
+
+    /// Handles what is due.
+    pub fn timer(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
+        let late = |since: Instant| now.since(since) >= ANSWER_WITHIN;
+        if self.fetch.is_some_and(|(_, since)| late(since)) {
+            self.fetch = None;
+            self.retry(now, FAILED_BACKOFF_MAX, rng);
+        }
+        let lost: Vec<SyncTicket> =
+            self.pushes.iter().filter(|(_, push)| late(push.since)).map(|(ticket, _)| *ticket).collect();
+        for ticket in lost {
+            self.pushes.remove(&ticket);
+            self.retry(now, FAILED_BACKOFF_MAX, rng);
+        }
+        while self.waiting.order.first().is_some_and(|(until, _)| *until <= now) {
+            let (_, at) = self.waiting.order.pop_first().expect("its first entry was looked at just above");
+            if !local.checks.contains_key(&at.1) {
+                self.waiting.remove(&at);
+            }
+            self.dirty.insert(Unit::Service(at.0));
+        }
+        if self.place_at.is_some_and(|at| at <= now) {
+            self.place_at = Some(now + self.place_interval(rng));
+            self.dirty.insert(Unit::Place);
+        }
+        self.turn(now, local, rng, effects);
+    }
+
+    /// When [`Sync::timer`] has something to do.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        let full = self.full_at.filter(|_| self.leader_known && self.fetch.is_none());
+        let fetch = self.fetch.map(|(_, since)| since + ANSWER_WITHIN);
+        let push = self.pushes.values().map(|push| push.since + ANSWER_WITHIN).min();
+        let output = self.waiting.order.first().map(|(until, _)| *until);
+        [full, fetch, push, output, self.place_at].into_iter().flatten().min()
+    }
+
+    /// Takes the rows of this node, or the reason why they could not be read.
+    pub fn fetched(
+        &mut self,
+        now: Instant,
+        ticket: SyncTicket,
+        result: Result<Fetched, SyncError>,
+        local: &mut Local,
+        rng: &mut Rng,
+        effects: &mut Vec<SyncEffect>,
+    ) {
+        if self.fetch.is_none_or(|(awaited, _)| awaited != ticket) {
+            return;
+        }
+        self.fetch = None;
+        let overlapping = std::mem::take(&mut self.overlapping);
+        match result {
+            Ok(fetched) => {
+                let was_blind = self.remote.as_ref().is_some_and(|remote| self.is_blind(remote));
+                let remote = match fetched {
+                    Fetched::Rows(store) if was_blind && store.node(&local.node().name).is_none() => {
+                        self.remote.take().unwrap_or_default()
+                    }
+                    Fetched::Rows(store) => {
+                        self.known = store.fingerprint().filter(|_| overlapping.is_empty());
+                        let mut remote = Remote::read(&store, &local.node().name);
+                        overlapping.into_iter().for_each(|command| remote.apply(command));
+                        remote
+                    }
+                    Fetched::Unchanged => self.remote.take().unwrap_or_default(),
+                };
+                self.believe(remote, local);
+                self.denied.clear();
+                self.failures.rotate();
+                let every = FULL_EVERY * scale(self.members);
+                self.schedule_full(now + every + rng.span(every));
+            }
+            Err(error) => {
+                let message = format!("anti-entropy could not read the catalog: {error}");
+                effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
+                self.retry(now, FAILED_BACKOFF_MAX, rng);
+            }
+        }
+        self.turn(now, local, rng, effects);
+    }
+
+    /// Takes the result of a push.
+    pub fn pushed(
+        &mut self,
+        now: Instant,
+        ticket: SyncTicket,
+        result: Result<(), SyncError>,
+        local: &mut Local,
+        rng: &mut Rng,
+        effects: &mut Vec<SyncEffect>,
+    ) {
+        let Some(push) = self.pushes.remove(&ticket) else { return };
+        if push.outdated {
+            self.schedule_full(now);
+        }
+        match result {
+            Ok(()) => {
+                if push.unit == Unit::Node {
+                    // The coordinate can only be written once the node exists.
+                    self.dirty.insert(Unit::Place);
+                }
+                let changed = push.unit.key().and_then(|key| self.changed.remove(&key));
+                effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
+                self.dirty.insert(push.unit);
+                effects.extend(synced(&push.command).map(SyncEffect::Info));
+                self.believe_pushed(push.command);
+            }
+            Err(error) => {
+                let message = self.push_failed(now, push, &error, rng);
+                effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
+            }
+        }
+        self.turn(now, local, rng, effects);
+    }
+
+    /// Schedules the retry of a push, and returns the message for the log.
+    fn push_failed(&mut self, now: Instant, push: Push, error: &SyncError, rng: &mut Rng) -> String {
+        let Push { unit, credential, .. } = push;
+        let (backoff_max, message) = match error {
+            SyncError::Failed(_) => (FAILED_BACKOFF_MAX, format!("to the catalog: {error}")),
+            SyncError::Refused(_) => (REFUSED_BACKOFF_MAX, format!("{unit}: {error}")),
+            SyncError::Denied(_) => {
+                let message = format!("{unit}: {error}; the token is set by {}", credential.source());
+                // Another token may be able to write some of it.
+                self.denied.entry(unit.clone()).or_default().push(credential);
+                self.dirty.insert(unit);
+                (REFUSED_BACKOFF_MAX, message)
+            }
+        };
+        self.retry(now, backoff_max, rng);
+        format!("anti-entropy could not write {message}")
+    }
+
+    /// Whether a service and its checks (the empty key: the node's own checks) still have to be pushed. A push that was
+    /// refused or failed is not repeated before the next full sync, and does not count.
+    #[must_use]
+    pub fn owes(&self, service: &Key) -> bool {
+        let unit = Unit::Service(Arc::clone(service));
+        self.dirty.contains(&unit) || self.pushes.values().any(|push| push.unit == unit)
+    }
+
+    /// Whether the agent can neither write nor see its node, which may exist all the same. It then writes its services with
+    /// their own tokens, and trusts those writes instead of its empty reads.
+    fn is_blind(&self, remote: &Remote) -> bool {
+        remote.node.is_none() && self.denied.contains_key(&Unit::Node)
+    }
+
+    fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
+        if let Some(delay) = self.retries.fail(backoff_max * scale(self.members), rng) {
+            self.schedule_full(now + delay);
+        }
+    }
+
+    fn ticket(&mut self) -> SyncTicket {
+        self.tickets += 1;
+        SyncTicket(self.tickets)
+    }
+
+    /// A fresh read replaces the believed state, and everything is compared with it.
+    fn believe(&mut self, fresh: Remote, local: &mut Local) {
+        for (key, theirs) in &fresh.services {
+            if local.services.get(key).is_some_and(|owned| owned.row.enable_tag_override) {
+                local.adopt_tags(key, &theirs.tags);
+            }
+        }
+        let keys = local.services.keys().chain(fresh.services.keys()).cloned();
+        let of_checks = fresh.checks.keys().map(|(service, _)| Arc::clone(service));
+        self.dirty.extend(keys.chain(of_checks).chain([Key::from("")]).map(Unit::Service));
+        self.dirty.extend([Unit::Node, Unit::Place]);
+        self.remote = Some(fresh);
+    }
+
+    /// A push was applied, so the catalog has its content.
+    fn believe_pushed(&mut self, command: Command) {
+        // Coordinates are no part of the fingerprint.
+        if !matches!(command, Command::Coordinate(_)) {
+            self.known = None;
+        }
+        if let Command::Register(register) = &command {
+            for check in &register.checks {
+                self.waiting.remove(&(check.service_id.folded(), check.id.folded()));
+            }
+        }
+        if self.fetch.is_some() {
+            self.overlapping.push(command.clone());
+        }
+        if let Some(remote) = &mut self.remote {
+            remote.apply(command);
+        }
+    }
+
+    /// Collects local changes, begins a full sync if one is due, and pushes differences.
+    fn turn(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
+        for key in local.take_touched() {
+            self.changed.entry(Arc::clone(&key)).or_insert(now);
+            let unit = Unit::Service(key);
+            self.denied.remove(&unit);
+            self.dirty.insert(unit);
+        }
+        if self.leader_known && self.fetch.is_none() && self.full_at.is_some_and(|at| at <= now) {
+            let ticket = self.ticket();
+            self.fetch = Some((ticket, now));
+            self.full_at = None;
+            self.overlapping.clear();
+            self.retries.begin_attempt();
+            effects.push(SyncEffect::Fetch { ticket, known: self.known });
+        }
+        let Some(remote) = self.remote.take() else { return };
+        let busy: BTreeSet<Unit> = self.pushes.values().map(|push| push.unit.clone()).collect();
+        while self.pushes.len() < IN_FLIGHT_MAX {
+            if !remote.has_node(local.node()) && self.pushes.values().any(|push| push.unit == Unit::Node) {
+                break;
+            }
+            let Some(unit) = self.dirty.iter().find(|unit| !busy.contains(unit)).cloned() else { break };
+            self.dirty.remove(&unit);
+            let Some((command, credential)) = self.difference(now, &unit, local, &remote, rng) else {
+                if let Unit::Service(key) = &unit {
+                    self.changed.remove(key);
+                }
+                continue;
+            };
+            let ticket = self.ticket();
+            effects.push(SyncEffect::Push { ticket, command: command.clone(), credential: credential.clone() });
+            self.pushes.insert(ticket, Push { unit, command, credential, since: now, outdated: false });
+        }
+        self.remote = Some(remote);
+        if self.fetch.is_none() && self.pushes.is_empty() {
+            self.retries.end_attempt();
+            self.failures.prune();
+        }
+    }
+
+    /// The next write that brings the catalog closer to the local state of one unit, and whose token it needs; `None` if they
+    /// match, or if it has to wait for the next full sync.
+    fn difference(
+        &mut self,
+        now: Instant,
+        unit: &Unit,
+        local: &Local,
+        remote: &Remote,
+        rng: &mut Rng,
+    ) -> Option<(Command, Credential)> {
+        let node = local.node();
+        let command = match unit {
+            Unit::Node if remote.node.as_ref().is_some_and(|theirs| same_node(node, theirs)) => return None,
+            Unit::Node => {
+                let node = Node::clone(node);
+                Command::Register(Box::new(Register {
+                    node,
+                    skip_node_update: false,
+                    service: None,
+                    checks: Vec::new(),
+                }))
+            }
+            Unit::Place if !remote.has_node(node) => return None,
+            Unit::Service(_) if !remote.has_node(node) && !self.is_blind(remote) => return None,
+            Unit::Place => {
+                let coordinate = self.place.filter(|place| is_misplaced(place, remote.place.as_ref()))?;
+                Command::Coordinate(NodeCoordinate { node: node.name.clone(), coordinate })
+            }
+            Unit::Service(key) => {
+                let mut changed_checks = Vec::new();
+                for check in local.checks_of(key) {
+                    let ours = &local.checks[check];
+                    let theirs = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
+                    if self.differs(now, (key, check), &ours.row, theirs, rng) {
+                        changed_checks.push(ours);
+                    }
+                }
+                let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
+                return ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied }.next_write();
+            }
+        };
+        (!self.denied.contains_key(unit)).then_some((command, Credential::Agent))
+    }
+
+    /// Whether a check must be pushed now. If only its output has changed, that may wait.
+    fn differs(
+        &mut self,
+        now: Instant,
+        (service, check): (&Key, &Key),
+        ours: &Check,
+        theirs: Option<&Arc<Check>>,
+        rng: &mut Rng,
+    ) -> bool {
+        let at = (Arc::clone(service), Arc::clone(check));
+        let Some(theirs) = theirs.filter(|theirs| same_check_but_output(ours, theirs)) else {
+            return true;
+        };
+        if ours.output == theirs.output {
+            self.waiting.remove(&at);
+            return false;
+        }
+        let interval = self.options.check_update_interval;
+        match self.waiting.until.get(&at) {
+            Some(until) => *until <= now,
+            // The first one is what people look for after a registration.
+            None if interval.is_zero() || theirs.output.is_empty() => true,
+            None => {
+                let pause = interval / 2 + rng.span(interval);
+                let pause = match ours.status {
+                    Status::Passing => pause,
+                    // The reason of a failure is looked for.
+                    _ => pause.min(REASON_WITHIN * scale(self.members)),
+                };
+                self.waiting.insert(at, now + pause);
+                false
+            }
+        }
+    }
+}
+
+impl Unit {
+    fn key(&self) -> Option<Key> {
+        match self {
+            Self::Node | Self::Place => None,
+            Self::Service(key) => Some(Arc::clone(key)),
+        }
+    }
+}
+
+impl fmt::Display for Unit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node => f.write_str("the node"),
+            Self::Service(key) if key.is_empty() => f.write_str("the node's checks"),
+            Self::Service(key) => write!(f, "service {key:?}"),
+            Self::Place => f.write_str("the node's coordinate"),
+        }
+    }
+}
+
+/// The log line for a committed push. Scripts and tests wait for these lines, so they are Consul's.
+fn synced(command: &Command) -> Option<String> {
+    match command {
+        Command::Register(register) => Some(match (&register.service, &register.checks[..]) {
+            (Some(service), _) => format!("Synced service: service={}", service.id),
+            (None, [check, ..]) => format!("Synced check: check={}", check.id),
+            (None, []) => "Synced node info".to_owned(),
+        }),
+        Command::Deregister(Deregister::Service(_, id)) => Some(format!("Deregistered service: service={id}")),
+        Command::Deregister(Deregister::Check(_, id)) => Some(format!("Deregistered check: check={id}")),
+        _ => None,
+    }
+}
+
+/// 1 up to 128 members, then one more for each doubling, so that the servers' work per minute stays bounded (Consul's
+/// rule).
+fn scale(members: usize) -> u32 {
+    match members {
+        0..=SCALE_FROM => 1,
+        // The ceiling of log2(members / 128), plus one.
+        _ => (members - 1).ilog2() - SCALE_FROM.ilog2() + 2,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::scale;
+
+    #[test]
+    fn big_clusters_sync_more_rarely() {
+        for (members, factor) in [(1, 1), (128, 1), (129, 2), (256, 2), (257, 3), (512, 3), (513, 4), (8192, 7)] {
+            assert_eq!(scale(members), factor, "{members}");
+        }
+    }
+}

@@ -1,0 +1,491 @@
+//! Assembles an agent, in the order in which its parts need each other, and stops it.
+
+use super::probe::Prober;
+use super::reload::Live;
+use super::rpc::client::Client;
+use super::rpc::server;
+use super::tls::{self, Tls};
+use crate::background::acl;
+use crate::background::connect;
+use crate::background::enrol;
+use crate::background::{dependencies, follow};
+use crate::driver::core;
+use crate::driver::dispatch::Dispatcher;
+use crate::driver::handle::Handle;
+use crate::driver::hub::Hub;
+use crate::driver::world::World;
+use crate::http::server as http;
+use crate::net::dns::Rows;
+use crate::net::gossip::{self, Answers};
+use crate::net::sockets::Sockets;
+use crate::os::limits::OpenFiles;
+use crate::os::{clock, manager};
+use crate::storage::datadir::{self, DataDir};
+use crate::storage::disk::{self, Reopen};
+use crate::storage::files::Files;
+use crate::storage::records::Records;
+use crate::storage::tokens::Kept as KeptTokens;
+use crate::storage::{keyring, log_store as storage};
+use crate::telemetry::audit::Audit;
+use crate::telemetry::log::SetLevel;
+use crate::telemetry::monitor::Monitor;
+use crate::telemetry::{meter, statsd};
+use lictor_api::forward;
+use lictor_api::tasks::registration;
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::Node;
+use lictor_catalog::model::NodeName;
+use lictor_config::Resolved;
+use lictor_config::facts::Facts;
+use lictor_consensus::store::Storage;
+use lictor_consensus::{self as consensus, Algorithm};
+use lictor_core::agent::{self, Agent, Parts};
+use lictor_core::effect::{Ending, Job};
+use lictor_core::order::Reloaded;
+use lictor_core::owned::{Owned, Settings};
+use lictor_core::server::reconcile::VERSION_META;
+use lictor_core::server::role::{Role, RoleConfig};
+use lictor_core::view::CONSUL_LEVEL;
+use lictor_gossip::{Gossip, GossipConfig, Identity, Key};
+use lictor_local::{LocalOptions, SyncOptions};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender, channel, unbounded_channel};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use uuid::Uuid;
+
+/// How often an agent under `-dev` updates its network coordinate.
+const DEV_COORDINATE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Maximum number of waiting requests to read the configuration again.
+const RELOADS_MAX: usize = 16;
+
+/// A running agent.
+pub struct Running {
+    pub node_id: Uuid,
+    pub handle: Arc<Handle>,
+    pub endings: UnboundedReceiver<Ending>,
+    /// Requests to read the configuration again, with where the result goes.
+    pub reloads: Receiver<oneshot::Sender<Reloaded>>,
+    pub live: Live,
+    hub: Arc<Hub>,
+    tasks: JoinSet<()>,
+    threads: Vec<JoinHandle<()>>,
+    /// Keeps the directory locked.
+    data_dir: Option<DataDir>,
+}
+
+impl Running {
+    /// Forgets the members that the next start would join.
+    pub fn forget_peers(&self) {
+        if let Some(dir) = &self.data_dir
+            && let Err(error) = DataDir::keep_peers(dir.path(), &[])
+        {
+            tracing::warn!("members are not forgotten in {}: {error}", dir.path().display());
+        }
+    }
+
+    /// Stops at once: everything acknowledged is on the disk already.
+    pub async fn stop(mut self, code: ExitCode) -> ExitCode {
+        self.live.dispatcher.followed.parts().mark_unsaved();
+        tokio::task::block_in_place(|| follow::save(&self.live.dispatcher));
+        self.handle.mailbox.close();
+        self.hub.stop();
+        self.tasks.abort_all();
+        let threads = std::mem::take(&mut self.threads);
+        let joined = tokio::task::spawn_blocking(move || {
+            for thread in threads {
+                let _ = thread.join();
+            }
+        });
+        // The disk may be slow; nothing that is still queued for it was acknowledged.
+        let _ = tokio::time::timeout(super::STOP_TIMEOUT, joined).await;
+        code
+    }
+}
+
+/// The agent's identity, apart from its configuration.
+struct Own {
+    node_id: Uuid,
+    starts: u64,
+    rng: Rng,
+    data_dir: Option<DataDir>,
+}
+
+fn identify(config: &Resolved) -> Result<Own, String> {
+    let seed = datadir::random().map_err(|error| format!("the system gives no randomness: {error}"))?;
+    let rng = Rng::new(u64::from_le_bytes(seed));
+    match &config.data_dir {
+        Some(path) => {
+            let data_dir = DataDir::open(path, config.node_id).map_err(|error| error.to_string())?;
+            Ok(Own { node_id: data_dir.node_id, starts: data_dir.starts, rng, data_dir: Some(data_dir) })
+        }
+        None => {
+            let random = datadir::random_uuid().map_err(|error| format!("the system gives no randomness: {error}"))?;
+            Ok(Own { node_id: config.node_id.unwrap_or(random), starts: clock::unix_ms(), rng, data_dir: None })
+        }
+    }
+}
+
+/// Starts everything, or nothing.
+///
+/// # Errors
+/// A sentence that names the cause and the remedy.
+pub async fn start(config: &Resolved, (monitor, log_level): (Arc<Monitor>, SetLevel)) -> Result<Running, String> {
+    let programs = OpenFiles::raise();
+    let Own { node_id, starts, mut rng, data_dir } = identify(config)?;
+    let keys = keyring::load(config)?;
+    let facts = known(config, node_id, keys.first().cloned());
+    let tokens = kept_tokens(config, data_dir.as_ref())?;
+    let (tls, client) = trusted(config, &facts, tokens.as_ref()).await?;
+    let sockets = Sockets::bind(config).map_err(|error| error.to_string())?;
+    let (endings, ended) = unbounded_channel();
+
+    let log = if config.server { Some(storage::open(config, data_dir.as_ref(), node_id)?) } else { None };
+    let now = clock::now();
+    let (role, log) = match log {
+        Some((found, store, log)) => {
+            let role = Role::start(role_config(config, node_id), &found, store, rng.split(), now);
+            (Some(role.map_err(|error| error.to_string())?), Some(log))
+        }
+        None => (None, None),
+    };
+    let (records, kept) = open_records(data_dir.as_ref())?;
+    let owned = Owned::start(owned_settings(config, node_id), kept, rng.split(), now);
+    let gossip = gossip_value(config, keys, &facts, role.as_ref(), (starts, rng.split(), now))?;
+    let cluster = role.as_ref().and_then(Role::cluster);
+    let engine = role.as_ref().map(|role| role.tags().engine);
+    let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
+
+    // The first answers include the registrations kept on disk.
+    let handle = Arc::new(Handle::new(Arc::clone(&facts), Arc::new(agent.local_view())));
+    let hub = Hub::start(config.datacenter.clone(), Arc::clone(&handle)).map_err(|error| no_thread(&error))?;
+    client.introduce(|hello| hello.cluster = cluster);
+    engine.into_iter().for_each(|engine| client.sign(engine));
+    let (own, waiting, passing) = (Arc::clone(&handle), Arc::clone(&hub), Arc::clone(&client));
+    let (sender, reloads) = channel(RELOADS_MAX);
+    let written = (tokens, Audit::open(&config.audit)?);
+    let dispatcher = Arc::new(Dispatcher::new(own, waiting, passing, monitor, rng.split(), sender, written));
+    let live = Live::new(&dispatcher, config, log_level, tls)?;
+    let answers = Arc::new(Answers::default());
+    let mut threads = Vec::new();
+    let disk = match log {
+        Some(log) => {
+            let reopen = storage::reopening(data_dir.as_ref(), node_id, engine);
+            let (disk, thread) = start_disk(log, reopen, &handle, endings.clone())?;
+            threads.push(thread);
+            Some(disk)
+        }
+        None => None,
+    };
+    let packets = sockets.gossip_udp.try_clone().map_err(|error| format!("a socket cannot be shared: {error}"))?;
+    let remembered = data_dir.as_ref().map(DataDir::peers).unwrap_or_default();
+    let files = Files::start(records, Arc::clone(&handle));
+    let world = World {
+        handle: Arc::clone(&handle),
+        hub: Arc::clone(&hub),
+        client,
+        dispatcher: Arc::clone(&dispatcher),
+        packets,
+        answers: Arc::clone(&answers),
+        prober: Prober::new(programs, config.check_config.agent_tls.then(|| Arc::clone(&live.tls))),
+        disk,
+        files: files.map_err(|error| no_thread(&error))?,
+        endings: endings.clone(),
+        peers: Vec::new(),
+    };
+    let mut tasks = JoinSet::new();
+    tasks.spawn(meter::run(Arc::clone(&handle)));
+    tasks.spawn(statsd::run(Arc::clone(&handle)));
+    start_tasks(&mut tasks, config, &dispatcher, &live.tls);
+    serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
+    threads.push(start_core(agent, world, &handle, endings.clone())?);
+    tasks.spawn(manager::show_life(Arc::clone(&handle)));
+    join_cluster(&mut tasks, config, &dispatcher, remembered, endings);
+    Ok(Running { node_id, handle, endings: ended, reloads, live, hub, tasks, threads, data_dir })
+}
+
+type Kept = Vec<(String, Vec<u8>)>;
+
+/// The records of local state with their directory, and what they hold; none under `-dev`.
+fn open_records(data_dir: Option<&DataDir>) -> Result<(Option<(PathBuf, Records)>, Kept), String> {
+    let Some(dir) = data_dir else { return Ok((None, Vec::new())) };
+    let (records, kept) = Records::open(dir.records()).map_err(|error| error.to_string())?;
+    Ok((Some((dir.path().to_owned(), records)), kept))
+}
+
+/// The agent's certificates, and its way to servers. One that gets its certificate from them waits for it here.
+async fn trusted(
+    config: &Resolved,
+    facts: &Arc<Facts>,
+    kept: Option<&KeptTokens>,
+) -> Result<(Arc<Tls>, Arc<Client>), String> {
+    let tls = Arc::new(Tls::new(&config.tls).map_err(|error| error.to_string())?);
+    let client = Arc::new(Client::new(enrol::hello(config, facts.node_id), Arc::clone(&tls)));
+    if config.tls.auto_encrypt.take {
+        let mut tokens = config.acl.tokens.clone();
+        if let Some(kept) = kept {
+            kept.apply(&mut tokens);
+        }
+        enrol::certificate(&client, &tls, facts, &tokens).await;
+    }
+    Ok((tls, client))
+}
+
+/// What all parts know of the agent.
+fn known(config: &Resolved, node_id: Uuid, encrypt: Option<Key>) -> Arc<Facts> {
+    Arc::new(Facts::new(node_id, Resolved { encrypt, ..config.clone().without_definitions() }))
+}
+
+/// The agent's own tokens that were set over the API, if they outlive the process.
+fn kept_tokens(config: &Resolved, data_dir: Option<&DataDir>) -> Result<Option<KeptTokens>, String> {
+    let kept = data_dir.filter(|_| config.acl.enabled && config.acl.persist);
+    kept.map(|dir| KeptTokens::open(dir.path())).transpose()
+}
+
+/// Starts the thread that steps the agent.
+fn start_core(
+    agent: Agent,
+    world: World,
+    handle: &Arc<Handle>,
+    endings: UnboundedSender<Ending>,
+) -> Result<JoinHandle<()>, String> {
+    let (handle, runtime, guard) = (Arc::clone(handle), tokio::runtime::Handle::current(), Guard(endings));
+    let run = move || {
+        // After a panic here the listeners would serve stale data for ever.
+        let _guard = guard;
+        let _tasks_go_there = runtime.enter();
+        core::run(agent, &handle, world);
+    };
+    std::thread::Builder::new().name("agent".to_owned()).spawn(run).map_err(|error| no_thread(&error))
+}
+
+/// Ends the process when the thread that holds it panics.
+struct Guard(UnboundedSender<Ending>);
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let thread = std::thread::current().name().unwrap_or_default().to_owned();
+            let problem = format!("the {thread} thread stopped at a bug of lictor; its message is above: report it");
+            let _ = self.0.send(Ending::Fatal(problem));
+        }
+    }
+}
+
+fn no_thread(error: &std::io::Error) -> String {
+    format!("the system gives no thread: {error}")
+}
+
+fn role_config(config: &Resolved, me: Uuid) -> RoleConfig {
+    RoleConfig {
+        me,
+        datacenter: config.datacenter.clone(),
+        rpc: SocketAddr::new(config.addresses.advertise, config.ports.server),
+        expect: config.bootstrap_expect,
+        algorithm: config.raft.algorithm,
+        engine: Algorithm::make,
+        consensus: consensus::Config {
+            multiplier: config.raft.multiplier.unwrap_or(1),
+            trailing_entries: usize::try_from(config.raft.trailing_logs).unwrap_or(usize::MAX),
+            priority: config.raft.priority,
+            ..consensus::Config::default()
+        },
+        reap_after: config.reconnect_timeout,
+        autopilot: config.autopilot.clone(),
+        unix_ms_at_zero: clock::unix_ms_at_zero(),
+    }
+}
+
+/// The registration of this agent's own node.
+fn own_node(config: &Resolved, id: Uuid) -> Node {
+    let address = config.addresses.advertise.to_string();
+    let family = if config.addresses.advertise.is_ipv4() { "ipv4" } else { "ipv6" };
+    let mut tagged_addresses = BTreeMap::new();
+    for network in ["lan", "wan"] {
+        tagged_addresses.insert(network.to_owned(), address.clone());
+        tagged_addresses.insert(format!("{network}_{family}"), address.clone());
+    }
+    tagged_addresses.extend(config.tagged_addresses.clone());
+    let mut meta = config.node_meta.clone();
+    meta.insert("consul-network-segment".to_owned(), String::new());
+    meta.insert(VERSION_META.to_owned(), CONSUL_LEVEL.to_owned());
+    Node {
+        id: Some(id),
+        name: NodeName::from(config.node_name.as_str()),
+        address,
+        tagged_addresses,
+        meta,
+        ..Node::default()
+    }
+}
+
+/// The part of the configuration that this agent's services and checks follow.
+pub(super) fn owned_settings(config: &Resolved, me: Uuid) -> Settings {
+    Settings {
+        node: own_node(config, me),
+        local: LocalOptions {
+            persist: config.data_dir.is_some(),
+            scripts: config.check_config.enable_script_checks,
+            local_scripts: config.check_config.enable_local_script_checks,
+            output_max: config.check_config.check_output_max_size,
+            discard_output: config.check_config.discard_check_output,
+            flap_half_life: config.check_config.check_flap_half_life,
+            unix_ms_at_zero: clock::unix_ms_at_zero(),
+            boot: std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default(),
+        },
+        sync: SyncOptions {
+            check_update_interval: config.check_config.check_update_interval,
+            coordinate_interval: if config.dev {
+                DEV_COORDINATE_INTERVAL
+            } else {
+                SyncOptions::default().coordinate_interval
+            },
+        },
+        services: config.services.clone(),
+        checks: config.checks.clone(),
+    }
+}
+
+fn gossip_value(
+    config: &Resolved,
+    keys: Vec<Key>,
+    facts: &Facts,
+    role: Option<&Role>,
+    (starts, rng, now): (u64, Rng, Instant),
+) -> Result<Gossip, String> {
+    let nonce_seed = datadir::random().map_err(|error| format!("the system gives no randomness: {error}"))?;
+    let mut gossip = GossipConfig::lan(&config.datacenter, nonce_seed);
+    gossip.keys = keys;
+    gossip.reconnect_timeout = config.reconnect_timeout;
+    gossip.allowed.clone_from(&config.addresses.serf_lan_allowed);
+    gossip.coordinates = !config.disable_coordinates;
+    let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
+    let me = Identity { id: facts.node_id, counter: starts, address };
+    let name = facts.node_name.clone();
+    let gossip = Gossip::new(gossip, me, name, agent::own_tags(facts, role), rng, now);
+    let mut gossip = gossip.map_err(|bad| format!("encrypt: {bad}"))?;
+    gossip.allow_plaintext(config.gossip_plaintext());
+    Ok(gossip)
+}
+
+fn start_disk(
+    storage: Box<dyn Storage>,
+    reopen: Reopen,
+    handle: &Arc<Handle>,
+    endings: UnboundedSender<Ending>,
+) -> Result<(Sender<Job>, JoinHandle<()>), String> {
+    let fatal = move |problem| drop(endings.send(Ending::Fatal(problem)));
+    disk::start(storage, reopen, Arc::clone(handle), fatal).map_err(|error| no_thread(&error))
+}
+
+/// Starts the background tasks that this agent's configuration calls for.
+fn start_tasks(tasks: &mut JoinSet<()>, config: &Resolved, dispatcher: &Arc<Dispatcher>, tls: &Arc<Tls>) {
+    let host = Arc::clone(dispatcher);
+    tasks.spawn(async move { registration::run(&*host, &host.dependencies).await });
+    tasks.spawn(dependencies::run(Arc::clone(dispatcher)));
+    if !config.server {
+        follow::restore(dispatcher);
+        tasks.spawn(follow::run(Arc::clone(dispatcher)));
+    }
+    if config.certifies_agents() {
+        tasks.spawn(enrol::trust(Arc::clone(dispatcher), Arc::clone(tls)));
+    }
+    if config.tls.auto_encrypt.take {
+        tasks.spawn(enrol::renew(Arc::clone(dispatcher), Arc::clone(tls)));
+    }
+    if config.auto_config.introduction.is_some() {
+        tasks.spawn(enrol::follow_servers(Arc::clone(dispatcher)));
+    }
+    if config.server && config.acl.enabled {
+        tasks.spawn(acl::keep(Arc::clone(dispatcher)));
+    }
+    if config.server && config.connect {
+        let founding = connect::Founding { trust_domain: config.trust_domain, signing: config.signing.clone() };
+        tasks.spawn(connect::keep(Arc::clone(dispatcher), founding));
+    }
+}
+
+fn serve(
+    tasks: &mut JoinSet<()>,
+    sockets: Sockets,
+    live: &Live,
+    dispatcher: &Arc<Dispatcher>,
+    answers: &Arc<Answers>,
+) -> Result<(), String> {
+    let unusable = |error: std::io::Error| format!("a socket cannot be used: {error}");
+    let _ = dispatcher.handle.meter.tls.set(Arc::clone(&live.tls));
+    tasks.spawn(tls::remind(Arc::clone(&live.tls)));
+    let Sockets { http, http_unix, https, dns: dns_sockets, gossip_udp, gossip_tcp, rpc } = sockets;
+    let http = http.into_iter().map(|listener| (listener, None));
+    let https = https.into_iter().map(|listener| (listener, Some(Arc::clone(&live.tls))));
+    for (listener, tls) in http.chain(https) {
+        let listener = tokio::net::TcpListener::from_std(listener).map_err(unusable)?;
+        tasks.spawn(http::serve_tcp(listener, Arc::clone(dispatcher), Arc::clone(&live.connections), tls));
+    }
+    for listener in http_unix {
+        let listener = tokio::net::UnixListener::from_std(listener).map_err(unusable)?;
+        tasks.spawn(http::serve_unix(listener, Arc::clone(dispatcher)));
+    }
+    let rows = Arc::new(Rows::new(Arc::clone(dispatcher), Arc::clone(&live.staleness)));
+    let settings = Arc::clone(&live.dns);
+    let dns = Arc::new(lictor_dns::server::Server::new(move || settings.load_full(), rows));
+    for sockets in dns_sockets {
+        let (dns, tls) = (Arc::clone(&dns), Arc::clone(&live.tls));
+        tasks.spawn(async move {
+            let admit = move |stream| Arc::clone(&tls).admit_client(stream);
+            if let Err(error) = dns.serve(sockets, admit, std::future::pending()).await {
+                tracing::error!("DNS is not served any more: {error}");
+            }
+        });
+    }
+    let gossip_udp = tokio::net::UdpSocket::from_std(gossip_udp).map_err(unusable)?;
+    tasks.spawn(gossip::receive(gossip_udp, Arc::clone(&dispatcher.handle)));
+    let gossip_tcp = tokio::net::TcpListener::from_std(gossip_tcp).map_err(unusable)?;
+    tasks.spawn(gossip::serve(gossip_tcp, Arc::clone(&dispatcher.handle), Arc::clone(answers)));
+    if let Some(rpc) = rpc {
+        let rpc = tokio::net::TcpListener::from_std(rpc).map_err(unusable)?;
+        tasks.spawn(server::serve(rpc, Arc::clone(dispatcher), Arc::clone(&live.tls)));
+    }
+    Ok(())
+}
+
+/// Joins the cluster, through the configured addresses and through the members that were alive last time.
+fn join_cluster(
+    tasks: &mut JoinSet<()>,
+    config: &Resolved,
+    dispatcher: &Arc<Dispatcher>,
+    remembered: Vec<SocketAddr>,
+    endings: UnboundedSender<Ending>,
+) {
+    let (interval, tries) = (config.join.retry_interval, config.join.retry_max);
+    if !remembered.is_empty() {
+        let names: Vec<String> = remembered.iter().map(SocketAddr::to_string).collect();
+        let dispatcher = Arc::clone(dispatcher);
+        tasks.spawn(async move {
+            // All of them may be gone by now, which is no reason to stop.
+            if forward::join(&*dispatcher, &names, interval, 8).await.is_ok() {
+                manager::ready();
+            }
+        });
+    }
+    let names: Vec<String> = config.join.retry_join.iter().chain(&config.join.start_join).cloned().collect();
+    if names.is_empty() {
+        return manager::ready();
+    }
+    let dispatcher = Arc::clone(dispatcher);
+    tasks.spawn(async move {
+        match forward::join(&*dispatcher, &names, interval, tries).await {
+            Ok(()) => manager::ready(),
+            Err(problem) => drop(endings.send(Ending::Fatal(problem))),
+        }
+    });
+}

@@ -1,0 +1,12 @@
+//! Runs the reports of service dependencies (`tasks/dependencies.rs`).
+
+pub use lictor_api::tasks::dependencies::Dependencies;
+
+use crate::driver::dispatch::Dispatcher;
+use lictor_api::tasks;
+use std::sync::Arc;
+
+/// Tells the catalog what is new, as long as the agent runs.
+pub async fn run(dispatcher: Arc<Dispatcher>) {
+    tasks::dependencies::run(&*dispatcher, &dispatcher.dependencies).await;
+}

@@ -1,0 +1,46 @@
+//! Runs the subscription of the client cache (`tasks/subscription.rs`), and reads and writes its file.
+
+pub use lictor_api::forward::lookup::Followed;
+
+use crate::driver::dispatch::Dispatcher;
+use crate::os::clock;
+use crate::storage::datadir;
+use lictor_api::tasks::subscription;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Keeps the cache and its file up to date, for ever.
+pub async fn run(dispatcher: Arc<Dispatcher>) {
+    let save = || {
+        let dispatcher = Arc::clone(&dispatcher);
+        tokio::task::spawn_blocking(move || save(&dispatcher))
+    };
+    let (host, cache) = (&*dispatcher, &dispatcher.followed);
+    tokio::join!(subscription::run(host, cache), subscription::persist(host, cache, save));
+}
+
+fn path(dir: &Path) -> PathBuf {
+    dir.join("parts")
+}
+
+/// Takes what an earlier run has left. A file that is damaged costs only what is in it.
+pub fn restore(dispatcher: &Dispatcher) {
+    let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
+    let Ok(bytes) = std::fs::read(path(dir)) else { return };
+    let mut parts = dispatcher.followed.parts();
+    parts.heed(&dispatcher.speakers.secret_for_dns());
+    if parts.restore(&bytes, clock::now(), clock::unix_ms()).is_err() {
+        tracing::warn!("{} is damaged and ignored: the client cache starts empty", path(dir).display());
+    }
+}
+
+/// Writes what has changed, for the next run.
+pub fn save(dispatcher: &Dispatcher) {
+    let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
+    let changed = dispatcher.followed.parts().to_save(clock::now(), clock::unix_ms());
+    if let Some(changed) = changed
+        && let Err(error) = datadir::replace(&path(dir), &changed.encode())
+    {
+        tracing::warn!("{} is not written: {error}", path(dir).display());
+    }
+}

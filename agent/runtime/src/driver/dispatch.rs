@@ -1,0 +1,492 @@
+//! Calls in the running program: the threads, sockets and keys behind the [`Host`] that `forward` uses.
+
+mod backup;
+
+use crate::background::connect::leaves::Leaves;
+use crate::background::dependencies::Dependencies;
+use crate::background::follow::Followed;
+use crate::driver::handle::{Handle, time_until};
+use crate::driver::hub::Hub;
+use crate::http::quota::{self, AnonymousQuota, Exhausted, Permit};
+use crate::http::rates::{Over, Rates};
+use crate::http::watch::Streams;
+use crate::net::join;
+use crate::net::mdns::Neighbours;
+use crate::os::clock;
+use crate::os::machine;
+use crate::rpc::client::Client;
+use crate::storage::datadir;
+use crate::storage::tokens::Kept;
+use crate::telemetry::audit::{Audit, Line};
+use crate::telemetry::meter::Event;
+use crate::telemetry::monitor::Monitor;
+use crate::telemetry::throttle::throttled;
+use bytes::Bytes;
+use lictor_api::acl::{ANYONE, Speakers};
+use lictor_api::ca::authority;
+use lictor_api::call::{Act, Call, Certify, LeafRead, Method, Read, Reply, Subject, Survey};
+use lictor_api::forward::views::ClusterMember;
+use lictor_api::forward::{self, Attempt, By, Held, Host, Operation};
+use lictor_api::http::answer;
+use lictor_api::http::route::{Route, ServedBy};
+use lictor_api::http::{self, Context, autopilot, wire};
+use lictor_api::hub::{Found, Recent, Unheard};
+use lictor_api::rpc::views::IDENTIFY;
+use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::model::Secret;
+use lictor_catalog::{Command, Index, NodeCoordinate, Scope, Store};
+use lictor_config::facts::Facts;
+use lictor_config::{AgentToken, AgentTokens};
+use lictor_core::effect::{Answer, Pushed};
+use lictor_core::order::Reloaded;
+use lictor_core::unserved::Unserved;
+use lictor_core::view::{LocalView, View};
+use percent_encoding::percent_decode_str;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use uuid::Uuid;
+
+/// Where clients wait for the instances of a service.
+const WATCHED: [&str; 2] = ["/v1/health/service/", "/v1/catalog/service/"];
+
+/// Everything a call may need.
+#[derive(Debug)]
+pub struct Dispatcher {
+    pub handle: Arc<Handle>,
+    pub hub: Arc<Hub>,
+    pub client: Arc<Client>,
+    pub monitor: Arc<Monitor>,
+    pub streams: Arc<Streams>,
+    pub leaves: Leaves,
+    pub speakers: Speakers,
+    /// Where tokens go that are set over the API; `None` if they last only as long as the process.
+    tokens: Option<Mutex<Kept>>,
+    audit: Option<Audit>,
+    pub(crate) quota: AnonymousQuota,
+    pub(crate) verify_browser_host: bool,
+    pub rng: Mutex<Rng>,
+    /// Asks the process to read its configuration again.
+    reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
+    backups: Arc<Semaphore>,
+    hold: Duration,
+    recent: Recent,
+    pub rates: Rates,
+    neighbours: Neighbours,
+    /// The parts of the catalog that a client agent holds.
+    pub followed: Followed,
+    pub dependencies: Dependencies,
+}
+
+impl Dispatcher {
+    #[must_use]
+    pub fn new(
+        handle: Arc<Handle>,
+        hub: Arc<Hub>,
+        client: Arc<Client>,
+        monitor: Arc<Monitor>,
+        rng: Rng,
+        reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
+        (tokens, audit): (Option<Kept>, Option<Audit>),
+    ) -> Self {
+        let (streams, leaves, recent, neighbours, followed, dependencies) = Default::default();
+        let backups = Arc::new(Semaphore::new(backup::BACKUPS_MAX));
+        let rates = Rates::new(handle.facts.config.limits.rates, handle.facts.config.server);
+        let rng = Mutex::new(rng);
+        let facts = &handle.facts;
+        let hold = facts.config.rpc_hold_timeout;
+        let speakers = Speakers::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
+        if let Some(kept) = &tokens {
+            speakers.set_tokens(|tokens| kept.apply(tokens));
+        }
+        Self {
+            quota: AnonymousQuota::new(&facts.config.acl),
+            verify_browser_host: facts.config.verify_browser_host(),
+            handle,
+            hub,
+            client,
+            monitor,
+            streams,
+            leaves,
+            speakers,
+            tokens: tokens.map(Mutex::new),
+            audit,
+            rng,
+            reloads,
+            backups,
+            hold,
+            recent,
+            rates,
+            neighbours,
+            followed,
+            dependencies,
+        }
+    }
+
+    /// Notes that a client depends on a service.
+    pub fn depends(&self, client: IpAddr, service: &str) {
+        if self.handle.facts.config.ui.dependencies {
+            self.dependencies.ask(&self.handle.local.load(), client, service, clock::now());
+        }
+    }
+
+    /// Answers a call of a client, and writes the audit log.
+    pub async fn serve_client(&self, call: Call) -> Reply {
+        let line = self.audit_line(&call).await;
+        let reply = self.serve(call).await;
+        if let Some(line) = line {
+            line.finish(&reply);
+        }
+        reply
+    }
+
+    /// Begins the audit record of a request. This precedes the request, which may delete its own token.
+    pub(crate) async fn audit_line(&self, call: &Call) -> Option<Line<'_>> {
+        let audit = self.audit.as_ref()?;
+        let secret = self.speakers.secret_for(call.secret());
+        Some(audit.line(call, &forward::identify(self, &self.view(), &secret).await))
+    }
+
+    /// Charges a large or blocking request without a valid token to the quota, before its body is read.
+    pub(crate) async fn reserve(&self, call: &Call, body: usize) -> Result<Permit, Exhausted> {
+        let large = body > quota::SMALL_BODY;
+        if !self.quota.limits_memory() || !(large || call.params.has("index") || call.params.has("hash")) {
+            return Ok(None);
+        }
+        let secret = self.speakers.secret_for(call.secret());
+        // A blocking query with an invalid token is refused before it waits.
+        if quota::is_anonymous(&secret) || (large && forward::identify(self, &self.view(), &secret).await.is_err()) {
+            return self.quota.request(call, body);
+        }
+        Ok(None)
+    }
+
+    /// Charges a read with the permissions of the anonymous token to the quota, whichever agent it came through.
+    fn reserve_waiter(&self, read: &Read) -> Result<Permit, Unheard> {
+        if !self.quota.limits_memory() || !matches!(read.subject, Subject::Catalog(_)) {
+            return Ok(None);
+        }
+        match self.speakers.identify(self.view().store.acl(), "", clock::unix_ms()) {
+            Ok(anonymous) if anonymous.may == read.may => self.quota.waiter(read).map_err(Unheard::Full),
+            _ => Ok(None),
+        }
+    }
+
+    /// Answers a request that does not become a call.
+    pub fn refuse(&self, method: Method, path: &str, from: Option<IpAddr>, reply: Reply) -> Reply {
+        if let Some(audit) = &self.audit {
+            audit.refused(method, path, from, reply.status);
+        }
+        answer::finish(reply, &self.handle.facts)
+    }
+
+    /// Answers a call that came in over HTTP, or from this agent itself.
+    pub async fn serve(&self, call: Call) -> Reply {
+        let begun = clock::now();
+        let (reply, route) = forward::serve(self, &call).await;
+        if let Some(route) = route {
+            self.served(route, &call, &reply, clock::now().since(begun));
+        }
+        answer::finish(reply, &self.handle.facts)
+    }
+
+    /// Counts an answered call. Changes of what the agent owns are logged at debug level.
+    fn served(&self, route: &'static Route, call: &Call, reply: &Reply, took: Duration) {
+        self.handle.meter.served(route, took);
+        // A client that waits for what changes in a service depends on it; one that looks once may only be curious.
+        let found = reply.status == 200 && reply.body.len() > b"[]\n".len();
+        if let Some(client) = call.source.filter(|_| found && call.params.has("index"))
+            && let Some(service) = WATCHED.iter().find_map(|path| call.path.strip_prefix(path))
+            && let Ok(service) = percent_decode_str(service).decode_utf8()
+        {
+            self.depends(client, &service);
+        }
+        if !call.params.has("index") {
+            self.handle.meter.took(Event::HttpAnswer, took);
+        }
+        if route.served_by == ServedBy::Agent && call.method != Method::Get {
+            let (method, path, from) = (call.method.as_str(), call.path.as_str(), call.source);
+            let from = from.map_or_else(|| "a unix socket".to_owned(), |from| from.to_string());
+            if reply.status < 400 {
+                tracing::debug!(method, path, from, status = reply.status, latency = ?took, "request finished");
+            } else {
+                throttled!(debug, method, path, from, status = reply.status, latency = ?took, "request finished");
+            }
+        }
+    }
+
+    /// Has the process read its configuration again. The answer is lost only when the agent stops.
+    async fn reload(&self, report: bool) -> Answer {
+        let (sender, reloaded) = oneshot::channel();
+        match self.reloads.send(sender).await {
+            Ok(()) => reloaded.await.map_or(Answer::Unknown, |reloaded| Answer::Reloaded { reloaded, report }),
+            Err(_) => Answer::Unknown,
+        }
+    }
+
+    /// Applies a command through the leader, wherever it is. The command must be safe to repeat, as those of
+    /// anti-entropy are.
+    pub async fn submit(&self, command: Command, by: By<'_>) -> Pushed {
+        forward::submit(self, command, by, || {}).await
+    }
+
+    /// Gives the agent another token of its own. One that it writes to the catalog with counts at once.
+    async fn set_token(&self, which: AgentToken, secret: Secret, deadline: Instant) -> Answer {
+        if let Some(kept) = &self.tokens {
+            // A small file, which rarely changes.
+            let kept = tokio::task::block_in_place(|| {
+                kept.lock().unwrap_or_else(PoisonError::into_inner).keep(which, &secret)
+            });
+            if let Err(problem) = kept {
+                tracing::error!("{problem}");
+            }
+        }
+        self.speakers.set_tokens(|tokens| *which.of(tokens) = secret);
+        self.followed.want(|parts| parts.heed(&self.speakers.secret_for_dns()));
+        match which {
+            AgentToken::Default | AgentToken::Agent | AgentToken::Files => self.handle.act(Act::Resync, deadline).await,
+            _ => Answer::Done,
+        }
+    }
+
+    /// Takes the tokens of a configuration that was read again; those that are kept count more.
+    pub async fn configure_tokens(&self, new: AgentTokens, deadline: Instant) {
+        let old = self.speakers.tokens();
+        self.speakers.configure(new);
+        if let Some(kept) = &self.tokens {
+            let kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
+            self.speakers.set_tokens(|tokens| kept.apply(tokens));
+        }
+        self.followed.want(|parts| parts.heed(&self.speakers.secret_for_dns()));
+        let new = self.speakers.tokens();
+        if (old.agent, old.default, old.files) != (new.agent, new.default, new.files) {
+            self.handle.act(Act::Resync, deadline).await;
+        }
+    }
+
+    /// Where this agent's node is, from which distances are measured: few parts of the catalog have its row.
+    pub fn place(&self) -> Option<NodeCoordinate> {
+        forward::lookup::own_coordinate(self)
+    }
+
+    /// Counts a request to another server.
+    fn asked<T>(&self, answer: Result<T, Failed>) -> Result<T, Failed> {
+        self.handle.meter.count(Event::ClientRpc, 1);
+        if answer.is_err() {
+            self.handle.meter.count(Event::ClientRpcFailed, 1);
+        }
+        answer
+    }
+}
+
+impl ClusterMember for Dispatcher {
+    fn cluster(&self) -> Option<Uuid> {
+        self.client.hello().cluster
+    }
+}
+
+impl Host for Dispatcher {
+    fn facts(&self) -> &Facts {
+        &self.handle.facts
+    }
+
+    fn view(&self) -> Arc<View> {
+        self.handle.view.load_full()
+    }
+
+    fn local(&self) -> Arc<LocalView> {
+        self.handle.local.load_full()
+    }
+
+    fn now(&self) -> Instant {
+        clock::now()
+    }
+
+    fn unix_ms(&self) -> u64 {
+        clock::unix_ms()
+    }
+
+    fn speakers(&self) -> &Speakers {
+        &self.speakers
+    }
+
+    fn secret(&self) -> Uuid {
+        // The system has given randomness when the agent started.
+        datadir::random_uuid().expect("the system gives randomness")
+    }
+
+    fn reset_file(&self, last: Index) -> Option<Index> {
+        let path = self.handle.facts.config.data_dir.as_ref()?.join("acl-bootstrap-reset");
+        // A small file, which is rarely there.
+        tokio::task::block_in_place(|| {
+            let said = std::fs::read_to_string(&path).ok()?.trim().parse().ok().map(Index)?;
+            if said == last
+                && let Err(error) = std::fs::remove_file(&path)
+            {
+                tracing::error!("{} cannot be removed, and allows another first token: {error}", path.display());
+            }
+            Some(said)
+        })
+    }
+
+    async fn identify(&self, server: SocketAddr, secret: &str, timeout: Duration) -> Result<Told, Failed> {
+        self.asked(self.client.identify(server, secret, timeout).await)
+    }
+
+    fn rng(&self) -> Rng {
+        self.rng.lock().unwrap_or_else(PoisonError::into_inner).split()
+    }
+
+    fn hold(&self) -> Duration {
+        self.hold
+    }
+
+    fn over_rate(&self, operation: Operation) -> Option<Reply> {
+        let Over { limit, refusal } = self.rates.count(clock::now(), operation)?;
+        self.handle.meter.count(Event::RateLimited, 1);
+        if refusal.is_none() {
+            throttled!(debug, "a call is over {limit}, which is not enforced");
+        }
+        refusal
+    }
+
+    fn leadership(&self) -> u64 {
+        *self.handle.leadership.borrow()
+    }
+
+    async fn pause(&self, span: Duration, seen: u64) {
+        let mut leadership = self.handle.leadership.subscribe();
+        let _ = tokio::time::timeout(span, leadership.wait_for(|changes| *changes != seen)).await;
+    }
+
+    async fn write(&self, command: Command, deadline: Instant) -> Answer {
+        self.handle.write(command, deadline).await
+    }
+
+    async fn read_index(&self, deadline: Instant) -> Answer {
+        self.handle.read_index(deadline).await
+    }
+
+    async fn act(&self, act: Act, deadline: Instant) -> Answer {
+        let port = self.handle.facts.config.ports.serf_lan;
+        let addresses = match act {
+            Act::Join(names) => join::resolve(&names, port).await,
+            Act::JoinConfigured(names) => join::resolve_configured(&names, &self.handle.facts, &self.neighbours).await,
+            Act::Reload { report } => return self.reload(report).await,
+            Act::SetToken { which, secret } => return self.set_token(which, secret, deadline).await,
+            act => return self.handle.act(act, deadline).await,
+        };
+        match addresses {
+            Ok(addresses) => self.handle.join(addresses, deadline).await,
+            Err(problem) => Answer::Joined(Err(problem)),
+        }
+    }
+
+    async fn reach(&self, index: Index, deadline: Instant) -> bool {
+        let mut applied = self.handle.applied.subscribe();
+        tokio::time::timeout(time_until(deadline), applied.wait_for(|applied| *applied >= index.0)).await.is_ok()
+    }
+
+    fn find(&self, view: &Arc<View>, read: &Read) -> (Found, bool) {
+        self.handle.meter.count(Event::RpcQuery, 1);
+        self.recent.find(view, &self.handle.local.load(), read, &self.handle.facts.config.datacenter)
+    }
+
+    async fn wait(&self, read: &Read, until: Instant) -> Result<Found, Unheard> {
+        let follows = matches!(read.subject, Subject::Part { .. });
+        let heartbeat = follows && read.blocking.is_some_and(|blocking| blocking.wait.is_zero());
+        if !heartbeat {
+            self.handle.meter.count(Event::RpcQuery, 1);
+        }
+        let _permit = self.reserve_waiter(read)?;
+        let _counted = (!follows).then(|| self.handle.meter.blocks());
+        let found = self.hub.wait(read, until).await?;
+        let seen = read.blocking.is_some_and(|blocking| found.index <= blocking.min_index);
+        if seen && read.subject.index_rises() && clock::now() < until {
+            self.handle.meter.count(Event::HubEarly, 1);
+        }
+        Ok(found)
+    }
+
+    fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply> {
+        let Some(root) = view.store.authority() else { return Attempt::Unserved(Unserved::NotCaughtUp) };
+        let (Certify { service, key }, now) = (request, clock::unix_ms() / 1000);
+        let signed = authority::certify(root, &self.handle.facts.config.datacenter, service, key, now);
+        let reply = match signed {
+            Ok(certificate) => http::connect::signed(&certificate, view.applied, root.signing.leaf_life),
+            Err(error) => Reply::text(500, format!("no certificate can be signed for {service:?}: {error}")),
+        };
+        Attempt::Done(reply)
+    }
+
+    async fn survey(&self, survey: Survey, call: &Call, view: &View) -> Reply {
+        let local = self.handle.local.load_full();
+        let (facts, meter) = (&*self.handle.facts, &self.handle.meter);
+        let context =
+            Context { view, local: &local, facts, now: clock::now(), unix_ms: clock::unix_ms(), speaker: &ANYONE };
+        match survey {
+            Survey::Metrics { prometheus: true } => Reply::empty(200)
+                .with("content-type", "text/plain; version=0.0.4; charset=utf-8")
+                .body(wire::prometheus(&meter.total(&context), &self.handle.telemetry.load())),
+            Survey::Metrics { prometheus: false } => wire::reply(
+                &context,
+                call,
+                &wire::Metrics::of(&meter.interval(&context), &self.handle.telemetry.load()),
+            ),
+            Survey::Servers(report) => autopilot::report(&context, call, report),
+            Survey::Host => {
+                // Files of /proc are usually quick, but that is not guaranteed.
+                let host = tokio::task::spawn_blocking(machine::host).await;
+                wire::reply(&context, call, &host.unwrap_or_default())
+            }
+        }
+    }
+
+    fn leaf<'a>(&'a self, read: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
+        Box::pin(self.leaves.read(self, read))
+    }
+
+    async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {
+        /// Where clients change what DNS shows.
+        const SHOWN: [&str; 3] = ["/v1/catalog/", "/v1/query", "/v1/txn"];
+        let answered = self.asked(self.client.call(to, forwarded, waiting).await);
+        let Call { method, path, .. } = &forwarded.call;
+        if answered.is_ok() && *method != Method::Get && SHOWN.iter().any(|shown| path.starts_with(shown)) {
+            self.followed.parts().wrote(clock::now());
+        }
+        answered
+    }
+
+    async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
+        let response = self.asked(self.client.submit(to, submission).await)?;
+        self.followed.submitted(&submission.command, &response, clock::now());
+        Ok(response)
+    }
+
+    async fn request(
+        &self,
+        server: SocketAddr,
+        path: &'static str,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, Failed> {
+        let response = self.client.request(server, path, body, timeout).await;
+        if path == IDENTIFY && !matches!(response, Ok(None)) { self.asked(response) } else { response }
+    }
+
+    fn held(&self, scope: &Scope, late: bool) -> Option<Held> {
+        self.followed.held(self, scope, late)
+    }
+
+    fn want(&self, scope: Scope) {
+        self.followed.want(|parts| parts.want(scope, clock::now()));
+    }
+
+    async fn fetch(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
+        self.client.part(to, asked, timeout).await
+    }
+}

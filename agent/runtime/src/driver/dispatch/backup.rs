@@ -1,0 +1,120 @@
+//! Backups: saves the catalog as an archive, read from any server that may show it, and restores an archive step by
+//! step through the log. Both work on every agent; only bytes and commands travel between them.
+
+use super::Dispatcher;
+use crate::http::pieces::{self, Pieces};
+use crate::os::clock;
+use hyper::body::Incoming;
+use lictor_api::call::{Consistency, Reply};
+use lictor_api::forward::walk::{CALL_TIMEOUT, ask_each, budget_ms, deadline, elsewhere, repeat, trusted};
+use lictor_api::forward::{self, Attempt, Host as _, Operation};
+use lictor_api::http::answer::Freshness;
+use lictor_api::rpc::{AskedToSave, Failed, Saved};
+use lictor_base::time::Instant;
+use lictor_core::archive::{self, ARCHIVE_MAX, Backup};
+use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::sync::OwnedSemaphorePermit;
+
+/// Maximum number of backups that an agent saves or restores at the same time.
+pub(super) const BACKUPS_MAX: usize = 4;
+
+/// An archive that begins to come, or why a server refuses it.
+type Archived = Result<(Saved, Pieces), String>;
+
+impl Dispatcher {
+    /// The catalog as an archive.
+    ///
+    /// # Errors
+    /// The reply to the client, when no server gives the archive.
+    pub async fn save(&self, consistency: Consistency, token: &str) -> Result<(Saved, Pieces), Reply> {
+        let seat = self.seat().ok_or_else(crowded)?;
+        let (until, token) = (clock::now() + CALL_TIMEOUT, self.speakers.secret_for(token));
+        match repeat(self, 0, Operation::Read, || self.try_to_save((consistency, &token), 0, until)).await {
+            Ok(Some(Ok((saved, archive)))) => Ok((saved, archive.seated(seat))),
+            Ok(Some(Err(refused))) => Err(Reply::text(403, refused)),
+            // A lost read is repeated, so its outcome is never unknown.
+            Ok(None) => Err(forward::given_up(Unserved::Unreachable)),
+            Err(why) => Err(forward::given_up(why)),
+        }
+    }
+
+    /// Saves the catalog for another agent, on behalf of a client with this token.
+    ///
+    /// # Errors
+    /// [`Unserved`].
+    pub async fn save_forwarded(&self, asked: AskedToSave, token: &str) -> Result<Archived, Unserved> {
+        let AskedToSave { consistency, hops, budget_ms } = asked;
+        let seat = self.seat().ok_or(Unserved::Busy)?;
+        match self.try_to_save((consistency, token), hops, deadline(self, budget_ms)).await {
+            Attempt::Done(archived) => Ok(archived.map(|(saved, archive)| (saved, archive.seated(seat)))),
+            Attempt::Unserved(why) => Err(why),
+            Attempt::Lost => Err(Unserved::Unreachable),
+        }
+    }
+
+    fn seat(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.backups).try_acquire_owned().ok()
+    }
+
+    async fn try_to_save(
+        &self,
+        (consistency, token): (Consistency, &str),
+        hops: u8,
+        deadline: Instant,
+    ) -> Attempt<Archived> {
+        let view = self.view();
+        let servers = match elsewhere(self, forward::place_read(consistency, &view), hops) {
+            Ok(Some(servers)) => servers,
+            Ok(None) => {
+                return match trusted(self, view, consistency, deadline).await {
+                    // The agent that was called may know no tokens, or only what it was told of them a while ago.
+                    Ok(view) => Attempt::Done(forward::may_save(self, &view, token).map(|()| saved(view, consistency))),
+                    Err(why) => Attempt::Unserved(why),
+                };
+            }
+            Err(why) => return Attempt::Unserved(why),
+        };
+        let asked = AskedToSave { consistency, hops: hops + 1, budget_ms: budget_ms(self, deadline) };
+        let answered = ask_each(servers, Operation::Read, |server| self.save_at(server, asked, token));
+        answered.await.unwrap_or_else(|refused| Attempt::Done(Err(refused)))
+    }
+
+    async fn save_at(&self, server: SocketAddr, asked: AskedToSave, token: &str) -> Result<Attempt<Archived>, Failed> {
+        let answered = self.asked(self.client.save(server, &asked, token).await)?;
+        Ok(answered.map_or_else(Attempt::Unserved, |archived| Attempt::Done(Ok(archived))))
+    }
+
+    /// Replaces the catalog by the archive in a body, once all of it was found valid. `token`: that of the client.
+    pub async fn restore(&self, body: Incoming, token: &str) -> Reply {
+        let Some(_seat) = self.seat() else { return crowded() };
+        let read = pieces::read(body, ARCHIVE_MAX, archive::unpack).await;
+        let store = match read {
+            Ok(Ok(Backup { store, .. })) => store,
+            Ok(Err(unfit)) => return Reply::text(500, format!("{unfit}; nothing was changed")),
+            Err(lost) => return Reply::text(500, lost.to_string()),
+        };
+        match forward::restore::restore(self, &store, &self.speakers.secret_for(token)).await {
+            Ok(()) => {
+                tracing::info!(index = %store.index(), "a snapshot was restored");
+                Reply::empty(200)
+            }
+            Err(reply) => reply,
+        }
+    }
+}
+
+fn crowded() -> Reply {
+    let text = format!("{BACKUPS_MAX} snapshots are being saved or restored at this agent already; try again later");
+    Reply::text(429, text)
+}
+
+/// A view as an archive that is written while it is sent, with its index and age.
+fn saved(view: Arc<View>, consistency: Consistency) -> (Saved, Pieces) {
+    let freshness = Freshness::of(&view, clock::now());
+    let (known_leader, last_contact_ms) = (freshness.known_leader, freshness.age_ms(consistency));
+    let saved = Saved { index: view.applied, known_leader, last_contact_ms };
+    (saved, Pieces::written(move |writer| archive::pack(&view, writer)))
+}

@@ -1,0 +1,198 @@
+//! Carries out effects, in order. Nothing here decides anything, and nothing blocks but writing the keys of gossip. Its
+//! thread must be inside a tokio runtime, on which the tasks are spawned.
+
+use super::dispatch::Dispatcher;
+use super::handle::Handle;
+use super::hub::Hub;
+use super::mailbox::Lane;
+use crate::net::claims;
+use crate::net::gossip::{self, Answers};
+use crate::probe::Prober;
+use crate::rpc::client::Client;
+use crate::storage::files::Files;
+use crate::storage::keyring;
+use crate::telemetry::meter::Event as Figure;
+use lictor_api::forward::{self, By};
+use lictor_api::hub;
+use lictor_consensus::News;
+use lictor_consensus::bootstrap::Message as BootstrapMessage;
+use lictor_core::effect::{Effect, Ending, Job, ServerClaim};
+use lictor_core::event::Event;
+use lictor_core::view::{LocalView, View};
+use lictor_gossip::{Key, MemberStatus};
+use lictor_local::SyncTicket;
+use lictor_local::checks::Probe;
+use std::net::{SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// Everything that an agent's effects need.
+pub struct World {
+    pub handle: Arc<Handle>,
+    pub hub: Arc<Hub>,
+    pub client: Arc<Client>,
+    pub dispatcher: Arc<Dispatcher>,
+    pub packets: UdpSocket,
+    pub answers: Arc<Answers>,
+    pub prober: Prober,
+    /// Absent on client agents.
+    pub disk: Option<Sender<Job>>,
+    pub files: Files,
+    pub endings: UnboundedSender<Ending>,
+    pub peers: Vec<SocketAddr>,
+}
+
+impl World {
+    pub fn carry_out(&mut self, effect: Effect) {
+        match effect {
+            Effect::Packet { to, bytes } => {
+                // Gossip tolerates lost packets.
+                let _ = self.packets.send_to(&bytes, to);
+                self.handle.meter.count(Figure::UdpSent, bytes.len());
+            }
+            Effect::Dial { to, dial, body } => {
+                tokio::spawn(gossip::dial(to, dial, body, Arc::clone(&self.handle)));
+            }
+            Effect::GossipAnswer { ticket, body } => self.answers.give(ticket, body),
+            Effect::Envelope { to, address: None, .. } => {
+                let _ = self.handle.mailbox.push(Lane::Consensus, Event::Peer { peer: to, news: News::Unreachable });
+            }
+            Effect::Envelope { to, address: Some(address), envelope, state } => {
+                let (client, handle) = (Arc::clone(&self.client), Arc::clone(&self.handle));
+                match state {
+                    Some(store) => drop(tokio::spawn(client.state(handle, to, address, envelope, store))),
+                    None => client.envelope(&handle, to, address, envelope),
+                }
+            }
+            Effect::Bootstrap { address, message } => self.bootstrap(address, message),
+            Effect::ConfirmServer(claim) => self.confirm_server(claim),
+            Effect::Cluster(cluster) => self.client.introduce(|hello| hello.cluster = Some(cluster)),
+            Effect::Store(job) => {
+                if let Some(disk) = &self.disk {
+                    let _ = disk.send(job);
+                }
+            }
+            Effect::Retire(store) => drop(tokio::task::spawn_blocking(move || drop(store))),
+            Effect::Probe { run, probe: Probe::Alias { node, service, token } } => {
+                let dispatcher = Arc::clone(&self.dispatcher);
+                tokio::spawn(async move {
+                    let outcome = forward::aliased(&*dispatcher, (&node, &service), token).await;
+                    let _ = dispatcher.handle.mailbox.push(Lane::Probes, Event::Probed { run, outcome });
+                });
+            }
+            Effect::Probe { run, probe } => {
+                let handle = Arc::clone(&self.handle);
+                self.prober.start(run, probe, move |run, outcome| {
+                    let _ = handle.mailbox.push(Lane::Probes, Event::Probed { run, outcome });
+                });
+            }
+            Effect::StopProbe { run } => self.prober.stop(run),
+            Effect::KeepKeys(keys) => self.keep_keys(&keys),
+            Effect::Persist { ticket, writes } => self.files.persist(ticket, writes),
+            Effect::Publish { view, touched } => self.publish(view, touched),
+            Effect::PublishLocal(local) => self.publish_local(local),
+            Effect::Answer { ticket, answer } => self.handle.answer(ticket, answer),
+            Effect::Fetch { ticket, known } => self.fetch(ticket, known),
+            Effect::Push { ticket, command, credential } => {
+                let dispatcher = Arc::clone(&self.dispatcher);
+                tokio::spawn(async move {
+                    let tell = |event| {
+                        let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
+                    };
+                    let token = dispatcher.speakers.credential(&credential);
+                    let by = By::Token(&token);
+                    let result = forward::submit(&*dispatcher, command, by, || tell(Event::Held)).await;
+                    tell(Event::Pushed { ticket, result });
+                });
+            }
+            Effect::Told { after } => self.handle.meter.took(Figure::ToCatalog, after),
+            Effect::Exit(ending) => drop(self.endings.send(ending)),
+        }
+    }
+
+    fn bootstrap(&self, address: SocketAddr, message: BootstrapMessage) {
+        let client = Arc::clone(&self.client);
+        tokio::spawn(async move {
+            if let Err(failed) = client.bootstrap(address, &message).await {
+                tracing::debug!("a bootstrap message to {address} was lost: {failed:?}");
+            }
+        });
+    }
+
+    fn confirm_server(&self, claim: ServerClaim) {
+        tokio::spawn(claims::confirm(claim, Arc::clone(&self.client), Arc::clone(&self.handle)));
+    }
+
+    /// The hub first: a client that has seen the new view must find the hub at least as new.
+    fn publish(&self, view: Arc<View>, touched: lictor_catalog::Touched) {
+        let replaced = touched.all;
+        self.hub.published(Arc::clone(&view), touched);
+        let old = self.handle.view.swap(Arc::clone(&view));
+        if forward::other_leadership(&old, &view) {
+            self.handle.leadership.send_modify(|changes| *changes += 1);
+        }
+        if view.leading && !old.leading {
+            self.handle.meter.count(Figure::StateLeader, 1);
+        } else if !view.leading && view.leader.is_some() && view.leader != old.leader {
+            self.handle.meter.count(Figure::StateFollower, 1);
+        }
+        if old.applied != view.applied {
+            self.handle.applied.send_replace(view.applied.0);
+        }
+        if replaced {
+            // This may drop the last reference to the old catalog, which takes long.
+            drop(tokio::task::spawn_blocking(move || drop(old)));
+        }
+    }
+
+    fn publish_local(&mut self, local: Arc<LocalView>) {
+        let before = self.handle.local.load_full();
+        let other_members = !Arc::ptr_eq(&before.members, &local.members);
+        if other_members {
+            self.keep_peers(&local);
+        }
+        if hub::is_news_of_own(&before, &local) {
+            self.hub.told(Arc::clone(&local));
+        }
+        self.handle.show_local(&local);
+        if forward::other_servers(&before, &local, &self.handle.facts.config.datacenter) {
+            self.handle.leadership.send_modify(|changes| *changes += 1);
+        }
+    }
+
+    /// Shows and stores the keys of gossip, before the change is answered. If they cannot be written, the change counts until the
+    /// next start, and the log says so.
+    fn keep_keys(&self, keys: &[Key]) {
+        self.handle.gossip_key.store(keys.first().cloned().map(Arc::new));
+        let config = &self.handle.facts.config;
+        if let Some(dir) = config.data_dir.as_ref().filter(|_| !config.disable_keyring_file)
+            && let Err(error) = keyring::write(dir, keys)
+        {
+            tracing::error!("after a restart the old keys of gossip count: {} is not written: {error}", dir.display());
+        }
+    }
+
+    /// Stores the addresses of the members, for the next start.
+    fn keep_peers(&mut self, local: &LocalView) {
+        let me = self.handle.facts.node_id;
+        let others = local.members.iter().filter(|member| member.id != me && member.status == MemberStatus::Alive);
+        let mut peers: Vec<SocketAddr> = others.map(|member| member.address).collect();
+        peers.sort_unstable();
+        if peers != self.peers && !peers.is_empty() {
+            self.peers.clone_from(&peers);
+            self.files.keep_peers(peers);
+        }
+    }
+
+    fn fetch(&self, ticket: SyncTicket, known: Option<u64>) {
+        let dispatcher = Arc::clone(&self.dispatcher);
+        tokio::spawn(async move {
+            let tell = |event| {
+                let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
+            };
+            let rows = forward::own_rows(&*dispatcher, known, || tell(Event::Held)).await;
+            tell(Event::Fetched { ticket, rows });
+        });
+    }
+}

@@ -1,0 +1,47 @@
+//! Streams that end when their client may no longer have them.
+
+use crate::driver::dispatch::Dispatcher;
+use bytes::Bytes;
+use hyper::body::{Body, Frame};
+use lictor_api::call::Call;
+use lictor_api::forward;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+/// How often a stream asks whether its client may still have it.
+const ASK: Duration = Duration::from_secs(5);
+
+/// See the module documentation.
+pub struct Guarded<B> {
+    body: B,
+    refused: Pin<Box<dyn Future<Output = ()> + Send>>,
+}
+
+impl<B> Guarded<B> {
+    /// `call` is the one that opened the stream.
+    pub fn new(body: B, dispatcher: Arc<Dispatcher>, call: Box<Call>) -> Self {
+        let refused = async move {
+            loop {
+                tokio::time::sleep(ASK).await;
+                if !forward::admits(&*dispatcher, &call).await {
+                    return;
+                }
+            }
+        };
+        Self { body, refused: Box::pin(refused) }
+    }
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Body for Guarded<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        if self.refused.as_mut().poll(context).is_ready() {
+            return Poll::Ready(None);
+        }
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+}

@@ -1,0 +1,224 @@
+//! The web page: the files of `ui/`, which are part of the program, or those of a directory.
+//!
+//! All paths below that of the page lead to its one document, unless they name a file: the page itself reads its address.
+//! Addresses of Consul's page lead to the same things.
+
+use lictor_api::call::{Method, Reply};
+use lictor_config::{Resolved, UiConfig};
+use std::borrow::Cow;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::path::Path;
+
+const DOCUMENT: &str = "index.html";
+
+const FILES: &[(&str, &[u8])] = &[
+    (DOCUMENT, include_bytes!("../../../../ui/index.html")),
+    ("page.css", include_bytes!("../../../../ui/page.css")),
+    ("page.js", include_bytes!("../../../../ui/page.js")),
+    ("base.js", include_bytes!("../../../../ui/base.js")),
+    ("lists.js", include_bytes!("../../../../ui/lists.js")),
+    ("keys.js", include_bytes!("../../../../ui/keys.js")),
+    ("more.js", include_bytes!("../../../../ui/more.js")),
+];
+
+/// What the page may load and do: nothing but its own files and this agent's API.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
+                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+/// The views of the page, by the first part of their addresses.
+const VIEWS: [&str; 6] = ["services", "nodes", "keys", "changes", "cluster", "access"];
+
+/// Maximum size of a file in the directory, in bytes.
+const SIZE_MAX: u64 = 16 << 20;
+
+/// What the page must know before it has a token, as attributes of its document. Neither name can hold a quote.
+#[must_use]
+pub fn about(config: &Resolved) -> String {
+    let (datacenter, domain) = (&config.datacenter, config.dns_config.domain.trim_end_matches('.'));
+    let acl = if config.acl.enabled { "on" } else { "" };
+    format!(r#"data-dc="{datacenter}" data-domain="{domain}" data-acl="{acl}""#)
+}
+
+/// Answers a request for the page; `None` if it is for something else. `known`: the version that the browser has.
+pub async fn answer(config: &UiConfig, about: &str, method: Method, path: &str, known: &str) -> Option<Reply> {
+    let reads = matches!(method, Method::Get | Method::Head);
+    if !config.enabled || !reads {
+        return None;
+    }
+    let Some(rest) = path.strip_prefix(&config.path) else {
+        let leads_here = path == "/" || path == config.path.trim_end_matches('/');
+        return leads_here.then(|| Reply::empty(307).with("location", config.path.clone()));
+    };
+    let (name, content) = match &config.dir {
+        Some(dir) => from_dir(dir, rest).await?,
+        None => match translated(rest) {
+            Some(own) => return Some(Reply::empty(307).with("location", config.path.clone() + &own)),
+            None => built_in(rest),
+        },
+    };
+    let content = if name == DOCUMENT { filled(&content, &config.path, about) } else { content };
+    Some(shown(&name, &content, known))
+}
+
+/// What an address of Consul's page, which begins with a datacenter, is called here.
+fn translated(path: &str) -> Option<String> {
+    let (datacenter, path) = path.split_once('/')?;
+    let (view, rest) = path.split_once('/').unwrap_or((path, ""));
+    if VIEWS.contains(&datacenter) {
+        return None;
+    }
+    Some(match view {
+        "services" | "nodes" => {
+            let name = rest.split('/').next().unwrap_or_default();
+            if name.is_empty() { view.to_owned() } else { format!("{view}/{name}") }
+        }
+        "kv" => format!("keys/{}", rest.strip_suffix("/edit").unwrap_or(rest)),
+        "acls" | "auth-methods" => "access".to_owned(),
+        "overview" => "cluster".to_owned(),
+        "intentions" | "peers" | "routing-config" => String::new(),
+        _ => return None,
+    })
+}
+
+fn built_in(path: &str) -> (String, Cow<'static, [u8]>) {
+    let file = FILES.iter().find(|(name, _)| *name == path).unwrap_or(&FILES[0]);
+    (file.0.to_owned(), Cow::Borrowed(file.1))
+}
+
+/// A file of the directory, or its document.
+async fn from_dir(dir: &Path, path: &str) -> Option<(String, Cow<'static, [u8]>)> {
+    // Only plain names, so that nothing outside of the directory can be meant.
+    let plain = |name: &str| !name.is_empty() && !name.starts_with('.') && !name.contains(['%', '\\', ':', '\0']);
+    if path.split('/').all(plain)
+        && let Some(content) = read(&dir.join(path)).await
+    {
+        return Some((path.to_owned(), Cow::Owned(content)));
+    }
+    read(&dir.join(DOCUMENT)).await.map(|content| (DOCUMENT.to_owned(), Cow::Owned(content)))
+}
+
+async fn read(path: &Path) -> Option<Vec<u8>> {
+    let found = tokio::fs::metadata(path).await.ok()?;
+    if !found.is_file() || found.len() > SIZE_MAX {
+        return None;
+    }
+    tokio::fs::read(path).await.ok()
+}
+
+/// The document with the addresses of its files, and what it must know about the agent.
+fn filled(document: &[u8], path: &str, about: &str) -> Cow<'static, [u8]> {
+    let text = String::from_utf8_lossy(document).replace("data-agent", about);
+    Cow::Owned(text.replace("\"/ui/", &format!("\"{path}")).into_bytes())
+}
+
+fn shown(name: &str, content: &[u8], known: &str) -> Reply {
+    let kind = match name.rsplit_once('.').map_or("", |(_, ending)| ending) {
+        "html" => "text/html; charset=utf-8",
+        "css" => "text/css; charset=utf-8",
+        "js" => "text/javascript; charset=utf-8",
+        "json" => "application/json",
+        "svg" => "image/svg+xml",
+        "png" => "image/png",
+        "ico" => "image/x-icon",
+        "woff2" => "font/woff2",
+        _ => "application/octet-stream",
+    };
+    let mut hasher = DefaultHasher::new();
+    content.hash(&mut hasher);
+    let version = format!("\"{:016x}\"", hasher.finish());
+    let reply = if known == version { Reply::empty(304) } else { Reply::empty(200).body(content.to_vec()) };
+    reply
+        .with("content-type", kind)
+        .with("etag", version)
+        .with("cache-control", "no-cache")
+        .with("content-security-policy", POLICY)
+        .with("x-content-type-options", "nosniff")
+        .with("referrer-policy", "no-referrer")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config() -> UiConfig {
+        UiConfig { enabled: true, path: "/ui/".to_owned(), dir: None, dependencies: true }
+    }
+
+    async fn get(config: &UiConfig, path: &str) -> Option<(u16, String, String)> {
+        let reply = answer(config, "", Method::Get, path, "").await?;
+        let of = |name| reply.header(name).unwrap_or_default().to_owned();
+        let body = String::from_utf8(reply.body.to_vec()).expect("text");
+        Some((reply.status, of("content-type") + &of("location"), body))
+    }
+
+    #[tokio::test]
+    async fn every_address_below_the_page_leads_to_it() {
+        let document = get(&config(), "/ui/").await.expect("the page");
+        assert_eq!((document.0, document.1.as_str()), (200, "text/html; charset=utf-8"));
+        for path in ["/ui/services/web", "/ui/keys/a%2Fb", "/ui/../../etc/passwd", "/ui/keys/kv/a", "/ui/a/b"] {
+            assert_eq!(get(&config(), path).await, Some(document.clone()), "{path}");
+        }
+        assert_eq!(get(&config(), "/").await.map(|(status, to, _)| (status, to)), Some((307, "/ui/".to_owned())));
+        assert_eq!(get(&config(), "/ui").await.map(|(status, to, _)| (status, to)), Some((307, "/ui/".to_owned())));
+        assert_eq!(get(&config(), "/v1/kv/a").await, None);
+        assert_eq!(get(&UiConfig { enabled: false, ..config() }, "/ui/").await, None);
+        let script = get(&config(), "/ui/page.js").await.expect("a file");
+        assert!(script.1.starts_with("text/javascript"));
+    }
+
+    #[tokio::test]
+    async fn addresses_of_consuls_page_lead_to_the_same_things() {
+        for (theirs, ours) in [
+            ("dc1/services", "services"),
+            ("dc1/services/web/instances", "services/web"),
+            ("dc1/nodes/n1/health-checks", "nodes/n1"),
+            ("dc1/kv", "keys/"),
+            ("dc1/kv/config/web/workers/edit", "keys/config/web/workers"),
+            ("dc1/kv/config/web/", "keys/config/web/"),
+            ("dc1/acls/tokens/1", "access"),
+            ("dc1/intentions", ""),
+        ] {
+            let reply = answer(&config(), "", Method::Get, &format!("/ui/{theirs}"), "").await.expect("an answer");
+            let to = reply.header("location").map(str::to_owned);
+            assert_eq!((reply.status, to), (307, Some(format!("/ui/{ours}"))), "{theirs}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_browser_keeps_what_has_not_changed() {
+        let first = answer(&config(), "", Method::Get, "/ui/page.css", "").await.expect("a file");
+        let version = first.header("etag").expect("a version");
+        let again = answer(&config(), "", Method::Get, "/ui/page.css", version).await.expect("a file");
+        assert_eq!((again.status, again.body.len()), (304, 0));
+        assert_eq!(first.header("content-security-policy"), Some(POLICY));
+    }
+
+    #[tokio::test]
+    async fn a_moved_page_names_its_files_where_they_are() {
+        let moved = UiConfig { path: "/tools/lictor/".to_owned(), ..config() };
+        let (_, _, document) = get(&moved, "/tools/lictor/").await.expect("the page");
+        assert!(document.contains("\"/tools/lictor/page.js\"") && !document.contains("\"/ui/"), "{document}");
+    }
+
+    #[tokio::test]
+    async fn a_directory_shows_only_what_is_in_it() {
+        let dir = std::env::temp_dir().join(format!("lictor-page-{}", std::process::id()));
+        std::fs::create_dir_all(dir.join("ui")).expect("a directory");
+        for (name, text) in
+            [("secret", "secret"), ("ui/index.html", "mine"), ("ui/.hidden", "hidden"), ("ui/a.js", "a")]
+        {
+            std::fs::write(dir.join(name), text).expect("written");
+        }
+        let own = UiConfig { dir: Some(dir.join("ui")), ..config() };
+        for (path, text) in [
+            ("/ui/", "mine"),
+            ("/ui/a.js", "a"),
+            ("/ui/../secret", "mine"),
+            ("/ui/%2e%2e/secret", "mine"),
+            ("/ui/.hidden", "mine"),
+        ] {
+            assert_eq!(get(&own, path).await.map(|(.., body)| body).as_deref(), Some(text), "{path}");
+        }
+        std::fs::remove_dir_all(dir).expect("removed");
+    }
+}

@@ -1,0 +1,117 @@
+//! URLs as people type them: `curl 'http://…/v1/agent/services?filter=Service=="web"'` sends the quotes unescaped,
+//! which RFC 3986 forbids and Consul accepts. hyper refuses such a request before any handler sees it, so the
+//! characters are escaped on their way to hyper.
+
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// Maximum length of a request line that is escaped; longer ones stay as they are.
+const LINE_MAX: usize = 8 << 10;
+
+/// A connection with HTTP/1 requests.
+#[derive(Debug)]
+pub struct AsTyped<S> {
+    stream: S,
+    /// Whether the next bytes are the first line of a request. Anywhere else the length must not change.
+    line: bool,
+    /// Escaped bytes that were not read yet.
+    ahead: Vec<u8>,
+}
+
+impl<S> AsTyped<S> {
+    pub fn new(stream: S) -> Self {
+        Self { stream, line: true, ahead: Vec::new() }
+    }
+
+    fn hand_over(&mut self, buffer: &mut ReadBuf<'_>) {
+        let length = self.ahead.len().min(buffer.remaining());
+        buffer.put_slice(&self.ahead[..length]);
+        self.ahead.drain(..length);
+        if self.ahead.is_empty() {
+            self.ahead = Vec::new();
+        }
+    }
+}
+
+/// The same bytes with their first line escaped; `None` when there is nothing to escape.
+pub fn escaped(bytes: &[u8]) -> Option<Vec<u8>> {
+    let end = bytes.iter().position(|&byte| byte == b'\n')?;
+    let (line, rest) = bytes.split_at(end);
+    let foreign = |byte: &u8| matches!(byte, b'"' | b'<' | b'>');
+    if !line.trim_ascii_end().ends_with(b" HTTP/1.1") || !line.iter().any(foreign) {
+        return None;
+    }
+    let mut all = Vec::with_capacity(bytes.len() + 64);
+    for byte in line {
+        match byte {
+            b'"' => all.extend(b"%22"),
+            b'<' => all.extend(b"%3C"),
+            b'>' => all.extend(b"%3E"),
+            _ => all.push(*byte),
+        }
+    }
+    all.extend(rest);
+    Some(all)
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for AsTyped<S> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.ahead.is_empty() {
+            if !self.line {
+                return Pin::new(&mut self.stream).poll_read(cx, buffer);
+            }
+            // The reader's buffer may be shorter than a line.
+            let mut room = [MaybeUninit::uninit(); LINE_MAX];
+            let mut read = ReadBuf::uninit(&mut room);
+            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read))?;
+            self.line = false;
+            self.ahead = escaped(read.filled()).unwrap_or_else(|| read.filled().to_vec());
+        }
+        self.hand_over(buffer);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for AsTyped<S> {
+    /// After an answer comes the next request. Only a refusal can be sent while a part of a request's body is still to
+    /// come.
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.line |= bytes.starts_with(b"HTTP/1.1 2") || bytes.starts_with(b"HTTP/1.1 404");
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    #[tokio::test]
+    async fn only_first_lines_are_escaped() {
+        let (mut client, server) = tokio::io::duplex(1024);
+        let mut server = AsTyped::new(server);
+        let typed = b"GET /a?filter=A==\"b\" HTTP/1.1\r\nX: \"\r\n\r\n";
+        let read = b"GET /a?filter=A==%22b%22 HTTP/1.1\r\nX: \"\r\n\r\n";
+        for (answer, expected) in [("HTTP/1.1 200 OK", &read[..]), ("HTTP/1.1 400 Bad Request", read), ("", typed)] {
+            client.write_all(typed).await.unwrap();
+            // Read in pieces, because the escaped text is longer than the original.
+            let mut got = vec![0; expected.len()];
+            let (begin, end) = got.split_at_mut(7);
+            server.read_exact(begin).await.unwrap();
+            server.read_exact(end).await.unwrap();
+            assert_eq!(got, expected, "{}", String::from_utf8_lossy(&got));
+            server.write_all(answer.as_bytes()).await.unwrap();
+        }
+    }
+}

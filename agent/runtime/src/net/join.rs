@@ -1,0 +1,114 @@
+//! Resolves what is given to `join` and `retry_join` to addresses.
+
+use super::mdns::Neighbours;
+use crate::probe::Group;
+use lictor_config::facts::Facts;
+use std::net::{IpAddr, SocketAddr};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
+use tokio::process::Command;
+use tokio::time::timeout;
+
+/// Maximum number of addresses tried for one join.
+const ADDRESSES_MAX: usize = 64;
+/// Maximum time to resolve one name.
+const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
+
+/// Maximum time for a program to name the members.
+const PROGRAM_WITHIN: Duration = Duration::from_secs(10);
+/// Maximum number of bytes that are read of what it prints.
+const PROGRAM_OUTPUT_MAX: u64 = 64 * 1024;
+
+/// The names that a program prints, separated by blanks or commas.
+async fn told_by(command: &str) -> Result<Vec<String>, String> {
+    let mut words = command.split_whitespace();
+    let program = words.next().ok_or("exec= needs a program")?;
+    // Errors name only the program: its arguments may be credentials.
+    let mut started = Command::new(program);
+    started.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0).kill_on_drop(true);
+    for name in crate::os::manager::VARIABLES {
+        started.env_remove(name);
+    }
+    let mut child = started.spawn().map_err(|error| format!("{program:?} cannot be started: {error}"))?;
+    let group = Group::of(child.id());
+    let mut printed = Vec::new();
+    let ended = async {
+        if let Some(output) = child.stdout.take() {
+            output.take(PROGRAM_OUTPUT_MAX).read_to_end(&mut printed).await?;
+        }
+        child.wait().await
+    };
+    match timeout(PROGRAM_WITHIN, ended).await {
+        Ok(Ok(status)) if status.success() => group.release(),
+        Ok(Ok(status)) => return Err(format!("{program:?} failed: {status}")),
+        Ok(Err(error)) => return Err(format!("{program:?} cannot be read: {error}")),
+        Err(_late) => return Err(format!("{program:?} did not end within {PROGRAM_WITHIN:?}")),
+    }
+    let text = String::from_utf8_lossy(&printed);
+    let names: Vec<String> =
+        text.split([' ', '\t', '\r', '\n', ',']).filter(|name| !name.is_empty()).map(str::to_owned).collect();
+    if names.is_empty() { Err(format!("{program:?} names no members")) } else { Ok(names) }
+}
+
+/// As [`resolve`], with `exec=PROGRAM ARGUMENTS` and `provider=mdns` among the names. Only for those of the configuration:
+/// over HTTP, anyone could run programs.
+///
+/// # Errors
+/// As [`resolve`]; also when a program fails.
+pub async fn resolve_configured(
+    names: &[String],
+    facts: &Arc<Facts>,
+    neighbours: &Neighbours,
+) -> Result<Vec<SocketAddr>, String> {
+    let (mut known, mut problems) = (Vec::new(), Vec::new());
+    for name in names {
+        match name.strip_prefix("exec=") {
+            None if name.contains("provider=") => match neighbours.find(name, facts).await {
+                Ok(found) => known.extend(found.iter().map(SocketAddr::to_string)),
+                Err(problem) => problems.push(problem),
+            },
+            None => known.push(name.clone()),
+            Some(command) => match told_by(command).await {
+                Ok(told) => known.extend(told),
+                Err(problem) => problems.push(problem),
+            },
+        }
+    }
+    if known.is_empty() {
+        return Err(problems.join("; "));
+    }
+    problems.iter().for_each(|problem| tracing::warn!("joining without {problem}"));
+    resolve(&known, facts.config.ports.serf_lan).await
+}
+
+/// Turns `host`, `host:port`, `ip`, `ip:port` and `[v6]:port` into addresses.
+///
+/// # Errors
+/// A sentence that names every name that could not be resolved, when none could.
+pub async fn resolve(names: &[String], port: u16) -> Result<Vec<SocketAddr>, String> {
+    let mut found = Vec::new();
+    let mut problems = Vec::new();
+    for name in names {
+        let name = name.trim();
+        if let Ok(address) = name.parse::<SocketAddr>() {
+            found.push(address);
+        } else if let Ok(ip) = name.parse::<IpAddr>() {
+            found.push(SocketAddr::new(ip, port));
+        } else {
+            let with_port = if name.contains(':') { name.to_owned() } else { format!("{name}:{port}") };
+            let name = lictor_base::redact::join_entry(name);
+            match timeout(RESOLVE_WITHIN, tokio::net::lookup_host(&with_port)).await {
+                Ok(Ok(addresses)) => found.extend(addresses),
+                Ok(Err(error)) => problems.push(format!("{name:?} does not resolve: {error}")),
+                Err(_late) => {
+                    problems
+                        .push(format!("{name:?} does not resolve: no name server answered within {RESOLVE_WITHIN:?}"));
+                }
+            }
+        }
+    }
+    found.truncate(ADDRESSES_MAX);
+    if found.is_empty() { Err(problems.join("; ")) } else { Ok(found) }
+}

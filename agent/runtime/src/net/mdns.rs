@@ -1,0 +1,118 @@
+//! Finds members in the local network by multicast DNS (RFC 6762, 6763), and makes this agent findable.
+
+use lictor_base::time::parse_duration;
+use lictor_config::facts::Facts;
+use mdns_sd::{ServiceDaemon, ServiceEvent, ServiceInfo};
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// How agents are announced.
+const SERVICE: &str = "_lictor._tcp";
+/// How long answers are collected. Agents that start at the same time need a second to announce themselves.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The property by which agents tell their datacenter.
+const DATACENTER: &str = "datacenter";
+
+/// What to look for: `provider=mdns`, and any of `service=`, `domain=` and `timeout=`.
+#[derive(Debug, PartialEq, Eq)]
+struct Wanted {
+    service: String,
+    timeout: Duration,
+}
+
+impl Wanted {
+    fn read(entry: &str) -> Result<Self, String> {
+        let (mut service, mut domain, mut timeout) = (SERVICE, "local", TIMEOUT);
+        for word in entry.split_whitespace() {
+            match word.split_once('=') {
+                Some(("provider", "mdns")) => {}
+                Some(("service", name)) => service = name,
+                Some(("domain", name)) => domain = name.trim_matches('.'),
+                Some(("timeout", span)) => timeout = parse_duration(span).map_err(|bad| bad.to_string())?,
+                _ => {
+                    let (entry, name) =
+                        (lictor_base::redact::join_entry(entry), word.split('=').next().unwrap_or_default());
+                    return Err(format!("{entry:?}: {name:?} is not known; write service=, domain= or timeout="));
+                }
+            }
+        }
+        Ok(Self { service: format!("{service}.{domain}."), timeout })
+    }
+}
+
+/// The agents of the local network. Announces this one from the first search on.
+#[derive(Clone, Default)]
+pub struct Neighbours(Arc<OnceLock<ServiceDaemon>>);
+
+impl std::fmt::Debug for Neighbours {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Neighbours")
+    }
+}
+
+impl Neighbours {
+    /// The gossip addresses of the other agents in this datacenter that answer. The server that begins a cluster finds
+    /// itself, as it has none to join.
+    ///
+    /// # Errors
+    /// A sentence that says why there are none.
+    pub async fn find(&self, entry: &str, facts: &Arc<Facts>) -> Result<Vec<SocketAddr>, String> {
+        let (wanted, neighbours, facts) = (Wanted::read(entry)?, self.clone(), Arc::clone(facts));
+        let found = tokio::task::spawn_blocking(move || neighbours.search(&wanted, &facts)).await;
+        found.map_err(|broken| broken.to_string())?.map_err(|error| format!("{entry:?}: {error}"))
+    }
+
+    fn search(&self, wanted: &Wanted, facts: &Facts) -> Result<Vec<SocketAddr>, mdns_sd::Error> {
+        let daemon = match self.0.get() {
+            Some(daemon) => daemon,
+            None => {
+                let daemon = ServiceDaemon::new()?;
+                daemon.register(own(facts)?)?;
+                self.0.get_or_init(|| daemon)
+            }
+        };
+        let (mut found, events) = (Vec::new(), daemon.browse(&wanted.service)?);
+        let until = crate::os::clock::now() + wanted.timeout;
+        let own = SocketAddr::new(facts.config.addresses.advertise, facts.config.ports.serf_lan);
+        while let Ok(event) = events.recv_timeout(crate::driver::handle::time_until(until)) {
+            let ServiceEvent::ServiceResolved(agent) = event else { continue };
+            let elsewhere = agent.get_property_val_str(DATACENTER).is_some_and(|name| name != facts.config.datacenter);
+            if !elsewhere {
+                let addresses = agent.get_addresses().iter().map(|address| address.to_ip_addr());
+                found.extend(addresses.map(|address| SocketAddr::new(address, agent.get_port())));
+            }
+        }
+        daemon.stop_browse(&wanted.service)?;
+        if !facts.config.bootstrap {
+            found.retain(|address| *address != own);
+        }
+        match found.is_empty() {
+            true => {
+                Err(mdns_sd::Error::Msg("no other agent of this datacenter answers in the local network".to_owned()))
+            }
+            false => Ok(found),
+        }
+    }
+}
+
+fn own(facts: &Facts) -> Result<ServiceInfo, mdns_sd::Error> {
+    let host = format!("{}.local.", facts.node_id);
+    let properties = [(DATACENTER, facts.config.datacenter.as_str())];
+    let (address, port) = (facts.config.addresses.advertise, facts.config.ports.serf_lan);
+    ServiceInfo::new(&format!("{SERVICE}.local."), &facts.node_name, &host, address, port, &properties[..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_says_what_to_look_for() {
+        let wanted =
+            |service: &str, seconds| Ok(Wanted { service: service.to_owned(), timeout: Duration::from_secs(seconds) });
+        assert_eq!(Wanted::read("provider=mdns"), wanted("_lictor._tcp.local.", 5));
+        assert_eq!(Wanted::read("provider=mdns service=_a._tcp domain=x. timeout=2s"), wanted("_a._tcp.x.", 2));
+        assert!(Wanted::read("provider=mdns v6=true").expect_err("unknown").contains("\"v6\" is not known"));
+    }
+}

@@ -1,0 +1,8 @@
+//! Sockets for gossip and DNS, and the discovery of other agents.
+
+pub(crate) mod claims;
+pub mod dns;
+pub mod gossip;
+pub mod join;
+pub mod mdns;
+pub mod sockets;

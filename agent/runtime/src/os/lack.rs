@@ -1,0 +1,67 @@
+//! What the system denies the agent: open files, processes, threads, memory.
+
+use super::clock;
+use crate::telemetry::throttle::Throttle;
+use nix::errno::Errno;
+use std::error::Error;
+use std::io;
+
+/// The resource that the agent lacks according to an error, and the remedy. `None` when the error is of another kind.
+#[must_use]
+pub fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
+    let here = error.downcast_ref().and_then(io::Error::raw_os_error).and_then(|code| match Errno::from_raw(code) {
+        Errno::EMFILE => Some("open files: raise its limit (LimitNOFILE, ulimit -Hn)"),
+        Errno::ENFILE => Some("open files, of which the machine has no more: raise fs.file-max"),
+        Errno::EAGAIN => {
+            Some("processes or threads: raise its limit (TasksMax, ulimit -u), unless name servers hold them up")
+        }
+        Errno::ENOMEM | Errno::ENOBUFS => Some("memory"),
+        _ => None,
+    });
+    here.or_else(|| of(error.source()?))
+}
+
+/// Lets one log line per minute through, for events that may happen thousands of times.
+#[derive(Debug, Default)]
+pub struct Seldom(Throttle<1>);
+
+impl Seldom {
+    #[must_use]
+    pub const fn new() -> Self {
+        Self(Throttle::new())
+    }
+
+    pub fn lets(&self) -> bool {
+        self.0.admit(clock::now()).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_agent_lacks_is_told_from_what_others_do() {
+        for (code, lacks) in [
+            (Errno::EMFILE, Some("open files")),
+            (Errno::EAGAIN, Some("processes")),
+            (Errno::ENOMEM, Some("memory")),
+            (Errno::ECONNREFUSED, None),
+            (Errno::ENOENT, None),
+        ] {
+            #[derive(Debug, thiserror::Error)]
+            #[error("within")]
+            struct Outer(#[source] io::Error);
+            let error = Outer(io::Error::from_raw_os_error(code as i32));
+            let found = of(&error);
+            assert!(found.is_some() == lacks.is_some(), "{code}: {found:?}");
+            assert!(found.unwrap_or_default().starts_with(lacks.unwrap_or_default()), "{code}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn a_lack_is_told_once_in_a_while() {
+        let told = Seldom::new();
+        assert!(told.lets() && !told.lets());
+    }
+}

@@ -1,0 +1,7 @@
+//! The clock, the process's limits, and the service manager.
+
+pub mod clock;
+pub mod lack;
+pub mod limits;
+pub mod machine;
+pub mod manager;

@@ -1,0 +1,240 @@
+//! Executes probes: the only place where checks use sockets and processes. It does not judge the results.
+//!
+//! Every probe ends with an outcome, within its timeout and a short grace period, and keeps no more output than
+//! requested. A lack of resources in the agent itself is never reported as a failure of the checked service.
+
+mod certificates;
+mod docker;
+mod http;
+mod http2;
+#[cfg(feature = "malformed")]
+pub mod malformed;
+mod proxy;
+mod script;
+mod stream;
+
+use self::http::{Ask, Http};
+pub(super) use self::script::Group;
+use super::tls::Tls;
+use crate::os::clock;
+use crate::os::lack::{self, Seldom};
+use crate::os::limits::OpenFiles;
+use lictor_base::cause::cause;
+use lictor_base::time::format_duration;
+use lictor_local::checks::{Captured, Outcome, Probe, Run};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
+
+/// Maximum number of concurrent lookups of host names. Each blocks a thread until the system's resolver gives up, even
+/// after the check has timed out, and other tasks need threads too.
+const LOOKUPS_MAX: usize = 32;
+
+/// Executes probes. Clones share their state.
+#[derive(Clone, Debug)]
+pub struct Prober(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    http: Http,
+    lookups: Arc<Semaphore>,
+    /// The limits of open files for started programs, if they differ from the agent's.
+    programs: Option<OpenFiles>,
+    /// The agent's certificates, if checks use them.
+    agent_tls: Option<Arc<Tls>>,
+    running: Mutex<BTreeMap<Run, oneshot::Sender<()>>>,
+    told: Seldom,
+}
+
+impl Prober {
+    #[must_use]
+    pub fn new(programs: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
+        Self(Arc::new(Shared {
+            http: Http::new(),
+            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
+            programs,
+            agent_tls,
+            running: Mutex::default(),
+            told: Seldom::new(),
+        }))
+    }
+
+    /// Executes a probe in its own task and passes the outcome to `done`. The schedule that starts probes limits how
+    /// many run at once.
+    pub fn start(&self, run: Run, probe: Probe, done: impl FnOnce(Run, Outcome) + Send + 'static) {
+        let (stop, stopped) = oneshot::channel();
+        self.0.running.lock().unwrap_or_else(PoisonError::into_inner).insert(run, stop);
+        let mut under_way = UnderWay { shared: Arc::clone(&self.0), run, done: Some(done) };
+        tokio::spawn(async move {
+            let outcome = under_way.shared.execute(probe, stopped).await;
+            under_way.pass_on(outcome);
+        });
+    }
+
+    /// Cancels a run. Its outcome still arrives, soon.
+    pub fn stop(&self, run: Run) {
+        if let Some(stop) = self.0.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&run) {
+            let _already_over = stop.send(());
+        }
+    }
+}
+
+/// A run whose outcome is awaited.
+struct UnderWay<F: FnOnce(Run, Outcome)> {
+    shared: Arc<Shared>,
+    run: Run,
+    /// `None` once the outcome was passed on.
+    done: Option<F>,
+}
+
+impl<F: FnOnce(Run, Outcome)> UnderWay<F> {
+    fn pass_on(&mut self, outcome: Outcome) {
+        let Some(done) = self.done.take() else { return };
+        self.shared.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.run);
+        if let Outcome::Lacking(what) = &outcome
+            && self.shared.told.lets()
+        {
+            tracing::warn!("checks keep their status and are tried again: {what}");
+        }
+        done(self.run, outcome);
+    }
+}
+
+impl<F: FnOnce(Run, Outcome)> Drop for UnderWay<F> {
+    fn drop(&mut self) {
+        // A run can panic: tokio does when the system refuses the first thread for a lookup.
+        if std::thread::panicking() {
+            self.pass_on(Outcome::Lacking("the run broke off; the message of the panic says why".to_owned()));
+        }
+    }
+}
+
+impl Shared {
+    async fn execute(&self, probe: Probe, stopped: oneshot::Receiver<()>) -> Outcome {
+        match probe {
+            Probe::Script { args, timeout, output_max } => {
+                script::run(&args, timeout, output_max, stopped, self.programs).await
+            }
+            Probe::Tcp { address, tls, timeout } => {
+                let late = timed_out(&format!("dial tcp {address}"), timeout);
+                let connect = async {
+                    match self.dial(&address, tls.as_ref(), b"", timeout / 2).await {
+                        Ok(_) => Outcome::Connected,
+                        Err(outcome) => outcome,
+                    }
+                };
+                within(timeout, late, stopped, connect).await
+            }
+            Probe::Grpc { address, service, tls, timeout } => {
+                let late = timed_out(&format!("gRPC check {address}"), timeout);
+                within(timeout, late, stopped, self.ask_grpc(&address, &service, tls.as_ref(), timeout / 2)).await
+            }
+            Probe::Docker { container, args, timeout, output_max } => {
+                let late = Outcome::TimedOut { output: Captured::default() };
+                within(timeout, late, stopped, docker::run(&docker::socket(), &container, &args, output_max)).await
+            }
+            Probe::H2ping { address, tls, timeout } => {
+                let late = timed_out("HTTP2 ping failed", timeout);
+                within(timeout, late, stopped, self.ping_http2(&address, tls.as_ref(), timeout / 2)).await
+            }
+            // It needs no socket of its own: `World` looks into the catalog.
+            Probe::Alias { .. } => Outcome::Stopped,
+            // Most healthy UDP services do not answer, so silence until the timeout is a success.
+            Probe::Udp { address, timeout } => {
+                within(timeout, Outcome::Connected, stopped, self.ask_udp(&address, timeout / 2)).await
+            }
+            Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max } => {
+                let what = http::name(&method, &url);
+                let until = clock::now() + timeout;
+                let ask = Ask { url, method, headers, body, tls, follow_redirects, output_max, until };
+                within(timeout, timed_out(&what, timeout), stopped, self.ask_http(ask, timeout / 2)).await
+            }
+        }
+    }
+
+    async fn ask_udp(&self, address: &str, limit: Duration) -> Outcome {
+        let connect = async {
+            let peers = self.look_up(address, limit).await?;
+            let peer = *peers.first().ok_or_else(|| io::Error::other("no address found for the host"))?;
+            let any: SocketAddr = if peer.is_ipv4() { ([0; 4], 0).into() } else { ([0; 16], 0).into() };
+            let socket = tokio::net::UdpSocket::bind(any).await?;
+            socket.connect(peer).await?;
+            Ok((socket.local_addr()?, peer, socket))
+        };
+        let (local, peer, socket) = match connect.await {
+            Ok(connected) => connected,
+            Err(error) => return failed(&format!("dial udp {address}"), ": connect", &error as &io::Error),
+        };
+        let ask = async {
+            socket.send(&[]).await?;
+            socket.recv(&mut [0]).await
+        };
+        let refused = |error| failed(&format!("read udp {local}->{peer}"), ": read", &error as &io::Error);
+        ask.await.map_or_else(refused, |_| Outcome::Connected)
+    }
+
+    /// The addresses of `host:port`. The wait for a free thread is limited, so that it is not mistaken for a slow host.
+    async fn look_up(&self, address: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
+        let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "the address is not of the form host:port");
+        let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
+        let port: u16 = port.parse().map_err(|_not_a_number| invalid())?;
+        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        if let Ok(address) = host.parse::<IpAddr>() {
+            return Ok(vec![SocketAddr::new(address, port)]);
+        }
+        let Ok(Ok(place)) = timeout(limit, Arc::clone(&self.lookups).acquire_owned()).await else {
+            return Err(nix::errno::Errno::EAGAIN.into());
+        };
+        let found = tokio::task::spawn_blocking(move || {
+            let _until_it_is_over = place;
+            (host.as_str(), port).to_socket_addrs().map(Iterator::collect)
+        });
+        found.await.map_err(io::Error::other)?
+    }
+}
+
+/// The outcome of a probe that failed before there was an answer, in Go's words. Only the innermost cause is shown.
+/// `call` names the system call, and is added to `what` if the system reported the error.
+fn failed(what: &str, call: &str, error: &(dyn Error + 'static)) -> Outcome {
+    if let Some(lack) = lack::of(error) {
+        return Outcome::Lacking(format!("{what}: the agent lacks {lack}"));
+    }
+    Outcome::Failed(match refusal(error) {
+        Some(refused) => format!("{what}{call}: {}", cause(refused)),
+        None => format!("{what}: {}", bottom(error)),
+    })
+}
+
+fn bottom<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+    error.source().map_or(error, bottom)
+}
+
+/// The system's error, if the system reported it.
+fn refusal<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
+    bottom(error).downcast_ref().filter(|error: &&io::Error| error.raw_os_error().is_some())
+}
+
+fn timed_out(what: &str, limit: Duration) -> Outcome {
+    Outcome::Failed(format!("{what}: timed out after {}", format_duration(limit)))
+}
+
+/// The outcome of `ask`, or `late` when it takes too long.
+async fn within(
+    limit: Duration,
+    late: Outcome,
+    stopped: oneshot::Receiver<()>,
+    ask: impl Future<Output = Outcome>,
+) -> Outcome {
+    tokio::select! {
+        outcome = timeout(limit, ask) => outcome.unwrap_or(late),
+        Ok(()) = stopped => Outcome::Stopped,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,154 @@
+//! Scripts inside containers, by Docker's API on its socket.
+
+use super::failed;
+use http::{Method, Request, Response};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::{Body, Bytes, Incoming};
+use hyper_util::rt::TokioIo;
+use lictor_local::checks::{Captured, Outcome, Tail};
+use serde_json::{Value, json};
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use tokio::net::UnixStream;
+
+/// Maximum size of an answer about a program in bytes.
+const ANSWER_MAX: usize = 1 << 20;
+/// Length of the header before each part of an output: the stream, three zeros, and the length of the part.
+const HEADER: usize = 8;
+
+type Failed = Box<dyn Error + Send + Sync>;
+
+/// Where Docker listens: `DOCKER_HOST`, if that is a socket, or its default.
+pub(super) fn socket() -> PathBuf {
+    let host = std::env::var("DOCKER_HOST").unwrap_or_default();
+    host.strip_prefix("unix://").filter(|path| !path.is_empty()).unwrap_or("/var/run/docker.sock").into()
+}
+
+/// Runs a program in a container, to its end.
+pub(super) async fn run(socket: &Path, container: &str, args: &[String], output_max: usize) -> Outcome {
+    match exec(socket, container, args, output_max).await {
+        Ok((code, output)) => Outcome::Exited { code, output },
+        Err(error) => failed(&format!("Docker at {}", socket.display()), "", &*error),
+    }
+}
+
+async fn exec(
+    socket: &Path,
+    container: &str,
+    args: &[String],
+    output_max: usize,
+) -> Result<(Option<i32>, Captured), Failed> {
+    let command = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": args});
+    let made = ask(socket, Method::POST, &format!("/containers/{container}/exec"), &command).await?;
+    let made = answer(made).await?;
+    let id = made["Id"].as_str().ok_or("the answer names no program")?;
+    let started = ask(socket, Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
+    if !started.status().is_success() {
+        answer(started).await?;
+        return Err("the program was not started".into());
+    }
+    let output = read(started.into_body(), output_max).await?;
+    let ended = answer(ask(socket, Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
+    let code = ended["ExitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
+    Ok((code, output))
+}
+
+/// Sends a request on a connection of its own.
+async fn ask(socket: &Path, method: Method, path: &str, body: &Value) -> Result<Response<Incoming>, Failed> {
+    let stream = TokioIo::new(UnixStream::connect(socket).await?);
+    let (mut requests, connection) = hyper::client::conn::http1::handshake(stream).await?;
+    tokio::spawn(connection);
+    let request = Request::builder().method(method).uri(path).header("host", "docker");
+    let request = request.header("content-type", "application/json").body(Full::new(Bytes::from(body.to_string())))?;
+    Ok(requests.send_request(request).await?)
+}
+
+/// The JSON of an answer, or the message of a refusal.
+async fn answer(response: Response<Incoming>) -> Result<Value, Failed> {
+    let status = response.status();
+    let body = Limited::new(response.into_body(), ANSWER_MAX).collect().await?.to_bytes();
+    let value: Value = serde_json::from_slice(&body).unwrap_or_default();
+    if status.is_success() {
+        return Ok(value);
+    }
+    let message = value["message"].as_str().map_or_else(|| String::from_utf8_lossy(&body).into_owned(), str::to_owned);
+    Err(format!("{status}: {}", message.trim()).into())
+}
+
+/// The end of an output, without the headers of its parts.
+pub(super) async fn read(
+    mut body: impl Body<Data = Bytes, Error = hyper::Error> + Unpin,
+    output_max: usize,
+) -> Result<Captured, Failed> {
+    let (mut output, mut header, mut left) = (Tail::new(output_max), Vec::with_capacity(HEADER), 0);
+    while let Some(frame) = body.frame().await {
+        let Ok(data) = frame?.into_data() else { continue };
+        let mut data = &data[..];
+        while !data.is_empty() {
+            if left == 0 {
+                let (start, rest) = data.split_at(data.len().min(HEADER - header.len()));
+                header.extend_from_slice(start);
+                data = rest;
+                if let [_, 0, 0, 0, length @ ..] = &header[..]
+                    && let Ok(length) = <[u8; 4]>::try_from(length)
+                {
+                    left = u32::from_be_bytes(length) as usize;
+                    header.clear();
+                } else if header.len() == HEADER {
+                    return Err("the output is not in Docker's format".into());
+                }
+            } else {
+                let (part, rest) = data.split_at(data.len().min(left));
+                output.push(part);
+                left -= part.len();
+                data = rest;
+            }
+        }
+    }
+    Ok(output.finish())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hyper::service::service_fn;
+    use tokio::net::UnixListener;
+
+    /// A stand-in that has the container "web".
+    async fn docker(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, hyper::Error> {
+        let path = request.uri().path().to_owned();
+        let body = request.into_body().collect().await?.to_bytes();
+        let (status, body): (u16, Bytes) = match path.as_str() {
+            "/containers/web/exec" => {
+                let asked: Value = serde_json::from_slice(&body).unwrap();
+                assert_eq!(asked["Cmd"], json!(["check", "it"]));
+                (201, r#"{"Id": "e1"}"#.into())
+            }
+            "/exec/e1/start" => (200, b"\x01\0\0\0\0\0\0\x04slow\x02\0\0\0\0\0\0\x05 disk"[..].into()),
+            "/exec/e1/json" => (200, r#"{"ExitCode": 1, "Running": false}"#.into()),
+            _ => (404, r#"{"message": "No such container: gone"}"#.into()),
+        };
+        Ok(Response::builder().status(status).body(Full::new(body)).unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_program_in_a_container_is_run_to_its_end() {
+        let socket = std::env::temp_dir().join(format!("lictor-docker-{}.sock", std::process::id()));
+        let listener = UnixListener::bind(&socket).unwrap();
+        let server = tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let connection = hyper::server::conn::http1::Builder::new();
+                tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
+            }
+        });
+        let args = ["check".to_owned(), "it".to_owned()];
+        let output = Captured { tail: b"slow disk".to_vec(), total: 9 };
+        assert_eq!(run(&socket, "web", &args, 100).await, Outcome::Exited { code: Some(1), output });
+        let Outcome::Failed(why) = run(&socket, "gone", &args, 100).await else { panic!("no such container") };
+        assert!(why.ends_with(": 404 Not Found: No such container: gone"), "{why}");
+        server.abort();
+        std::fs::remove_file(&socket).unwrap();
+        let Outcome::Failed(why) = run(&socket, "web", &args, 100).await else { panic!("no Docker") };
+        assert!(why.starts_with("Docker at ") && why.ends_with(": no such file or directory"), "{why}");
+    }
+}

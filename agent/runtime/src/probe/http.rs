@@ -1,0 +1,238 @@
+//! HTTP checks. The result is the status, with the part of the body that arrives soon.
+
+use super::certificates::Machine;
+use super::proxy::Proxies;
+use super::{Shared, failed, refusal};
+use crate::os::clock;
+use crate::tls::Tls;
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::Request;
+use hyper_util::rt::TokioIo;
+use lictor_base::time::Instant;
+use lictor_local::checks::{Outcome, Tail, TlsOptions};
+use reqwest::header::{
+    ACCEPT, AUTHORIZATION, CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, LOCATION, USER_AGENT,
+};
+use reqwest::redirect::Policy;
+use reqwest::{Body, Client, ClientBuilder, Method, Proxy, Response, Url};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+const REDIRECTS_MAX: usize = 10;
+/// Maximum time for a body after the head has arrived: some bodies never end.
+const BODY_TIME: Duration = Duration::from_secs(2);
+/// Maximum number of bytes read of a body.
+const BODY_MAX: usize = 1 << 20;
+/// Time before the check's own timeout at which the body is given up.
+const SPARE: Duration = Duration::from_millis(10);
+
+/// An HTTP request to make.
+pub(super) struct Ask {
+    pub(super) url: String,
+    pub(super) method: String,
+    pub(super) headers: BTreeMap<String, Vec<String>>,
+    pub(super) body: String,
+    pub(super) tls: TlsOptions,
+    pub(super) follow_redirects: bool,
+    pub(super) output_max: usize,
+    /// When the check times out.
+    pub(super) until: Instant,
+}
+
+/// What a request has led to.
+enum Answered {
+    Done(Outcome),
+    Redirected(Url),
+}
+
+/// State shared by all requests.
+#[derive(Debug)]
+pub(super) struct Http {
+    /// For checks that trust what the machine trusts. It is made once, since it keeps that.
+    machine: rustls::ClientConfig,
+    proxies: Arc<Proxies>,
+}
+
+impl Http {
+    pub(super) fn new() -> Self {
+        Self { machine: Machine::client(false, b"http/1.1", None), proxies: Arc::new(Proxies::of_environment()) }
+    }
+
+    fn client(&self, ask: &Ask, agent: Option<&Tls>) -> ClientBuilder {
+        let redirects = if ask.follow_redirects { Policy::limited(REDIRECTS_MAX) } else { Policy::none() };
+        let client = Client::builder().redirect(redirects).pool_max_idle_per_host(0).referer(false);
+        match (agent, ask.tls.skip_verify) {
+            // Even one whose signatures cannot be read.
+            (None, true) => client.tls_danger_accept_invalid_certs(true),
+            (None, false) => client.tls_backend_preconfigured(self.machine.clone()),
+            (agent, anyone) => client.tls_backend_preconfigured(Machine::client(anyone, b"http/1.1", agent)),
+        }
+    }
+}
+
+impl Shared {
+    pub(super) async fn ask_http(&self, ask: Ask, limit: Duration) -> Outcome {
+        let mut what = name(&ask.method, &ask.url);
+        self.try_http(ask, limit, &mut what).await.unwrap_or_else(|error| failed(&what, ": connect", &*error))
+    }
+
+    /// Sends a request that needs neither TLS nor a proxy, as those of most checks, on a connection of its own. A client
+    /// for everything would cost more than the request.
+    async fn ask_plainly(
+        &self,
+        url: &Url,
+        method: Method,
+        mut headers: HeaderMap,
+        ask: &Ask,
+        limit: Duration,
+        what: &mut String,
+    ) -> Result<Answered, Box<dyn Error + Send + Sync>> {
+        let host = url.host_str().unwrap_or_default();
+        let peers = self.look_up(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
+        let connected = TcpStream::connect(&peers[..]).await;
+        if let (Err(_), Some(peer)) = (&connected, peers.first()) {
+            what.push_str(&format!(": dial tcp {peer}"));
+        }
+        let (mut requests, connection) = hyper::client::conn::http1::handshake(TokioIo::new(connected?)).await?;
+        headers.entry(HOST).or_insert(HeaderValue::from_str(&authority(url))?);
+        let mut request = Request::new(Full::new(Bytes::from(ask.body.clone())));
+        *request.method_mut() = method;
+        let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+        *request.uri_mut() = format!("{}{query}", url.path()).parse()?;
+        *request.headers_mut() = headers;
+        let answer = async {
+            let response: Response = requests.send_request(request).await?.map(Body::wrap).into();
+            Ok(match redirect(url, &response).filter(|_| ask.follow_redirects) {
+                Some(next) => Answered::Redirected(next),
+                None => Answered::Done(answered(response, ask).await),
+            })
+        };
+        // Polled in this task, since a task of its own would cost more than most requests.
+        let (mut answer, connection) = (pin!(answer), pin!(connection));
+        tokio::select! {
+            answer = &mut answer => return answer,
+            _over = connection => {}
+        }
+        answer.await
+    }
+
+    /// If connecting fails, `what` gets the address.
+    async fn try_http(
+        &self,
+        ask: Ask,
+        limit: Duration,
+        what: &mut String,
+    ) -> Result<Outcome, Box<dyn Error + Send + Sync>> {
+        let mut url = Url::parse(&ask.url)?;
+        let method = Method::from_bytes(ask.method.as_bytes())?;
+        let mut headers = headers(&ask.headers)?;
+        // A redirect of another method may change the method, which is left to the client below.
+        let followed = !ask.follow_redirects || method.is_safe();
+        let anonymous = url.username().is_empty() && url.password().is_none();
+        if followed && anonymous && url.scheme() == "http" && self.http.proxies.of(&url).is_none() {
+            let next = match self.ask_plainly(&url, method.clone(), headers.clone(), &ask, limit, what).await? {
+                Answered::Done(outcome) => return Ok(outcome),
+                Answered::Redirected(next) => next,
+            };
+            if authority(&next) != authority(&url) {
+                // These are meant for the first host alone.
+                for name in [AUTHORIZATION, COOKIE, HOST] {
+                    headers.remove(name);
+                }
+            }
+            url = next;
+        }
+        let mut client = self.http.client(&ask, self.agent_tls.as_deref());
+        let mut peer = None;
+        let server_name = Some(&ask.tls.server_name).filter(|name| url.scheme() == "https" && !name.is_empty());
+        if server_name.is_some() || self.http.proxies.of(&url).is_none() {
+            let host = url.host_str().unwrap_or_default().to_owned();
+            let port = url.port_or_known_default().unwrap_or_default();
+            let peers = self.look_up(&format!("{host}:{port}"), limit).await?;
+            peer = peers.first().copied();
+            if let Some(name) = server_name {
+                // The client takes the name to request and to verify from the URL. So the name replaces the host in the
+                // URL, is resolved to the address of that host, and the Host header stays unchanged.
+                headers.entry(HOST).or_insert(HeaderValue::from_str(&authority(&url))?);
+                url.set_host(Some(name))?;
+            }
+            client = client.resolve_to_addrs(url.host_str().unwrap_or_default(), &peers);
+        }
+        client = if server_name.is_some() {
+            // A proxy would resolve the name itself.
+            client.no_proxy()
+        } else {
+            let proxies = Arc::clone(&self.http.proxies);
+            client.proxy(Proxy::custom(move |url| proxies.of(url)))
+        };
+        let sent = client.build()?.request(method, url).headers(headers).body(ask.body.clone()).send().await;
+        if let (Err(error), Some(peer)) = (&sent, peer)
+            && error.is_connect()
+            && refusal(error).is_some()
+        {
+            what.push_str(&format!(": dial tcp {peer}"));
+        }
+        Ok(answered(sent?, &ask).await)
+    }
+}
+
+/// The outcome of an answer, with what soon comes of its body.
+async fn answered(mut response: Response, ask: &Ask) -> Outcome {
+    let code = response.status();
+    let reason = match response.extensions().get::<hyper::ext::ReasonPhrase>() {
+        Some(phrase) => String::from_utf8_lossy(phrase.as_bytes()).into_owned(),
+        None => code.canonical_reason().unwrap_or_default().to_owned(),
+    };
+    let mut body = Tail::new(ask.output_max);
+    let rest = async {
+        let mut size = 0;
+        while size < BODY_MAX
+            && let Ok(Some(chunk)) = response.chunk().await
+        {
+            size += chunk.len();
+            body.push(&chunk);
+        }
+    };
+    let _whole = timeout(ask.until.since(clock::now()).saturating_sub(SPARE).min(BODY_TIME), rest).await;
+    Outcome::Answered { code: code.as_u16(), reason, body: body.finish() }
+}
+
+/// Where a response redirects to.
+fn redirect(from: &Url, response: &Response) -> Option<Url> {
+    let to = response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?;
+    from.join(to.to_str().ok()?).ok()
+}
+
+/// The host of a URL, with its port if that is not the usual one.
+fn authority(url: &Url) -> String {
+    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    format!("{}{port}", url.host_str().unwrap_or_default())
+}
+
+/// The name of a request in error messages, as in Go: `Get "http://…"`.
+pub(super) fn name(method: &str, url: &str) -> String {
+    let (first, rest) = method.split_at_checked(1).unwrap_or((method, ""));
+    format!("{first}{} {:?}", rest.to_ascii_lowercase(), lictor_base::redact::url(url))
+}
+
+/// The check's own headers, with Consul's defaults. Connections are not reused.
+fn headers(given: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::new();
+    for (name, values) in given {
+        let key = HeaderName::from_bytes(name.as_bytes()).map_err(|error| format!("header {name:?}: {error}"))?;
+        for value in values {
+            let value = HeaderValue::from_str(value).map_err(|error| format!("header {name:?}: {error}"))?;
+            headers.append(&key, value);
+        }
+    }
+    headers.entry(USER_AGENT).or_insert(HeaderValue::from_static("Consul Health Check"));
+    headers.entry(ACCEPT).or_insert(HeaderValue::from_static("text/plain, text/*, */*"));
+    headers.insert(CONNECTION, HeaderValue::from_static("close"));
+    Ok(headers)
+}

@@ -1,0 +1,157 @@
+//! gRPC health checks and HTTP/2 pings.
+
+use super::{Shared, failed};
+use bytes::{BufMut as _, Bytes, BytesMut};
+use h2::{Ping, RecvStream};
+use http::{HeaderMap, Request};
+use lictor_local::checks::{Outcome, TlsOptions};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+/// Maximum size of an answer about a service's health in bytes.
+const ANSWER_MAX: usize = 4096;
+
+/// The states of `HealthCheckResponse`, by number.
+const STATES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
+const SERVING: u8 = 1;
+
+/// The codes of `grpc-status`.
+const CODES: [&str; 17] = [
+    "OK",
+    "Canceled",
+    "Unknown",
+    "InvalidArgument",
+    "DeadlineExceeded",
+    "NotFound",
+    "AlreadyExists",
+    "PermissionDenied",
+    "ResourceExhausted",
+    "FailedPrecondition",
+    "Aborted",
+    "OutOfRange",
+    "Unimplemented",
+    "Internal",
+    "Unavailable",
+    "DataLoss",
+    "Unauthenticated",
+];
+
+impl Shared {
+    pub(super) async fn ping_http2(&self, address: &str, tls: Option<&TlsOptions>, limit: Duration) -> Outcome {
+        let stream = match self.dial(address, tls, b"h2", limit).await {
+            Ok(stream) => stream,
+            Err(Outcome::Failed(why)) => return Outcome::Failed(format!("Failed to dial to {address}: {why}")),
+            Err(other) => return other,
+        };
+        let ping = async {
+            let (_requests, mut connection) = h2::client::handshake(stream).await?;
+            let mut pings = connection.ping_pong().expect("taken once");
+            let mut pong = std::pin::pin!(pings.ping(Ping::opaque()));
+            let ended = tokio::select! {
+                pong = &mut pong => return pong.map(drop),
+                ended = &mut connection => ended,
+            };
+            // The pong may have arrived together with the end of the connection.
+            match pong.poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(Ok(_)) => Ok(()),
+                _ => ended.and(Err(h2::Reason::NO_ERROR.into())),
+            }
+        };
+        ping.await.map_or_else(|error| failed("HTTP2 ping failed", "", &error), |()| Outcome::Connected)
+    }
+
+    pub(super) async fn ask_grpc(
+        &self,
+        address: &str,
+        service: &str,
+        tls: Option<&TlsOptions>,
+        limit: Duration,
+    ) -> Outcome {
+        let stream = match self.dial(address, tls, b"h2", limit).await {
+            Ok(stream) => stream,
+            Err(outcome) => return outcome,
+        };
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let request = Request::post(format!("{scheme}://{address}/grpc.health.v1.Health/Check"))
+            .header("content-type", "application/grpc")
+            .header("te", "trailers")
+            .body(());
+        let request = match request {
+            Ok(request) => request,
+            Err(error) => return failed("gRPC check", "", &error),
+        };
+        let ask = async {
+            let (requests, connection) = h2::client::handshake(stream).await?;
+            let answer = async {
+                let (response, mut body) = requests.ready().await?.send_request(request, false)?;
+                body.send_data(asked(service), true)?;
+                let (head, body) = response.await?.into_parts();
+                let (message, trailers) = read(body).await?;
+                Ok(judged(&head.headers, &message, &trailers))
+            };
+            tokio::select! {
+                answer = answer => answer,
+                ended = connection => Err(ended.err().unwrap_or_else(|| h2::Reason::NO_ERROR.into())),
+            }
+        };
+        ask.await.unwrap_or_else(|error: h2::Error| failed("gRPC check", "", &error))
+    }
+}
+
+/// A `HealthCheckRequest` as a message of gRPC.
+fn asked(service: &str) -> Bytes {
+    let mut request = BytesMut::new();
+    if !service.is_empty() {
+        request.put_u8(0x0a);
+        let mut length = service.len();
+        while length > 0x7f {
+            request.put_u8(length as u8 | 0x80);
+            length >>= 7;
+        }
+        request.put_u8(length as u8);
+        request.put_slice(service.as_bytes());
+    }
+    let mut message = BytesMut::with_capacity(request.len() + 5);
+    // Not compressed.
+    message.put_u8(0);
+    message.put_u32(u32::try_from(request.len()).unwrap_or(u32::MAX));
+    message.put(request);
+    message.freeze()
+}
+
+async fn read(mut body: RecvStream) -> Result<(Vec<u8>, HeaderMap), h2::Error> {
+    let mut message = Vec::new();
+    while message.len() < ANSWER_MAX
+        && let Some(chunk) = body.data().await
+    {
+        let chunk = chunk?;
+        body.flow_control().release_capacity(chunk.len())?;
+        message.extend_from_slice(&chunk);
+    }
+    let trailers = if message.len() < ANSWER_MAX { body.trailers().await? } else { None };
+    Ok((message, trailers.unwrap_or_default()))
+}
+
+/// What a reply says: its status is in the trailers, or, without a message, in the headers.
+pub(super) fn judged(headers: &HeaderMap, message: &[u8], trailers: &HeaderMap) -> Outcome {
+    let text = |name: &str| {
+        let value = trailers.get(name).or_else(|| headers.get(name))?;
+        Some(String::from_utf8_lossy(value.as_bytes()).into_owned())
+    };
+    let code = text("grpc-status");
+    if code.as_deref() != Some("0") {
+        let name = code.and_then(|code| CODES.get(code.parse::<usize>().ok()?)).copied().unwrap_or("Unknown");
+        let why = text("grpc-message").unwrap_or_default();
+        return Outcome::Failed(format!("rpc error: code = {name} desc = {why}"));
+    }
+    // After the five bytes of gRPC comes field 1, the state; its default is not sent.
+    let state = match message.get(5..) {
+        Some([0x08, state, ..]) => *state,
+        _ => 0,
+    };
+    if state == SERVING {
+        return Outcome::Connected;
+    }
+    let state = STATES.get(usize::from(state)).copied().unwrap_or("UNKNOWN");
+    Outcome::Failed(format!("gRPC application didn't report service healthy: {state}"))
+}

@@ -1,0 +1,32 @@
+//! Malformed responses to checks: see `lictor_agent::malformed`.
+
+use super::{docker, http2};
+use bytes::Bytes;
+use futures_util::{FutureExt as _, stream};
+use http::{HeaderMap, HeaderValue};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use lictor_base::malformed::Verdict;
+use lictor_local::checks::Outcome;
+
+/// Docker's multiplexed output. How it is cut into pieces makes no difference.
+pub fn docker_output(bytes: &[u8]) -> Verdict {
+    let [whole, pieces] = [usize::MAX, 3].map(|size| {
+        let frames = bytes.chunks(size).map(|piece| Ok(Frame::data(Bytes::copy_from_slice(piece))));
+        let output = docker::read(StreamBody::new(stream::iter(frames)), 64).now_or_never();
+        output.expect("all frames are ready").map_err(|error| error.to_string())
+    });
+    assert_eq!(whole, pieces);
+    whole.map(drop)
+}
+
+/// A gRPC `HealthCheckResponse`. Without a status it never passes.
+pub fn grpc_health(bytes: &[u8]) -> Verdict {
+    let (headers, mut trailers) = (HeaderMap::new(), HeaderMap::new());
+    assert!(matches!(http2::judged(&headers, bytes, &trailers), Outcome::Failed(_)));
+    trailers.insert("grpc-status", HeaderValue::from_static("0"));
+    match http2::judged(&headers, bytes, &trailers) {
+        Outcome::Failed(why) => Err(why),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,142 @@
+//! Script checks: a program in its own process group. After a program that ends in time, processes it started may go
+//! on. One that times out is killed with its whole group.
+
+use super::failed;
+use crate::os::limits::{OpenFiles, Refusal};
+use crate::os::manager;
+use lictor_local::checks::{Captured, Outcome, Tail};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::unix::pipe;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+/// How long output is still read after the program has ended, when a process it started keeps the pipe open.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// A process group that is killed when this value is dropped, unless it is released.
+pub(crate) struct Group(Option<Pid>);
+
+impl Group {
+    pub(crate) fn of(leader: Option<u32>) -> Self {
+        Self(leader.and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw))
+    }
+
+    pub(crate) fn release(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        if let Some(group) = self.0 {
+            // ESRCH: the whole group has ended already.
+            let _gone = killpg(group, Signal::SIGKILL);
+        }
+    }
+}
+
+/// Runs a program until it ends or times out.
+pub(super) async fn run(
+    args: &[String],
+    limit: Duration,
+    output_max: usize,
+    stopped: oneshot::Receiver<()>,
+    files: Option<OpenFiles>,
+) -> Outcome {
+    let Some((program, rest)) = args.split_first() else { return Outcome::Failed("no program is named".to_owned()) };
+    let not_started = |error: std::io::Error| failed(&format!("fork/exec {program}"), "", &error);
+    let (child, output, refusal) = match spawn(program, rest, files) {
+        Ok(started) => started,
+        Err(error) => return not_started(error),
+    };
+    let outcome = attend(child, output, limit, output_max, stopped).await;
+    let exited = matches!(outcome, Outcome::Exited { .. });
+    refusal.filter(|_| exited).and_then(Refusal::read).map_or(outcome, not_started)
+}
+
+type Started = (tokio::process::Child, pipe::Receiver, Option<Refusal>);
+
+/// Starts a program with its output and its errors in one pipe, in the order in which it writes them.
+fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::Result<Started> {
+    let (mut command, refusal) = match files {
+        Some(files) => files.start(program, args).map(|(command, refusal)| (command, Some(refusal)))?,
+        None => {
+            let mut command = std::process::Command::new(program);
+            command.args(args).stdin(Stdio::null());
+            (command, None)
+        }
+    };
+    for name in manager::VARIABLES {
+        command.env_remove(name);
+    }
+    let (reader, writer) = std::io::pipe()?;
+    let reader = pipe::Receiver::from_owned_fd(reader.into())?;
+    let child = tokio::process::Command::from(command)
+        .stdout(Stdio::from(writer.try_clone()?))
+        .stderr(Stdio::from(writer))
+        .process_group(0)
+        .kill_on_drop(true)
+        .spawn()?;
+    Ok((child, reader, refusal))
+}
+
+/// How a program ended.
+enum End {
+    Exited(Option<i32>),
+    Late,
+    Stopped,
+}
+
+async fn attend(
+    mut child: tokio::process::Child,
+    mut output: pipe::Receiver,
+    limit: Duration,
+    output_max: usize,
+    mut stopped: oneshot::Receiver<()>,
+) -> Outcome {
+    let group = Group::of(child.id());
+    let mut tail = Tail::new(output_max);
+    let mut buffer = vec![0; 8192];
+    let deadline = tokio::time::sleep(limit);
+    tokio::pin!(deadline);
+    let (mut open, mut stoppable) = (true, true);
+    let end = loop {
+        tokio::select! {
+            read = output.read(&mut buffer), if open => match read {
+                Ok(0) | Err(_) => open = false,
+                Ok(size) => tail.push(&buffer[..size]),
+            },
+            status = child.wait() => break End::Exited(status.ok().and_then(|status| status.code())),
+            () = &mut deadline => break End::Late,
+            call = &mut stopped, if stoppable => match call {
+                Ok(()) => break End::Stopped,
+                Err(_) => stoppable = false,
+            },
+        }
+    };
+    let exited = matches!(end, End::Exited(_));
+    if exited {
+        group.release()
+    } else {
+        drop(group)
+    }
+    let rest = async {
+        if !exited {
+            let _reaped = child.wait().await;
+        }
+        while let Ok(size @ 1..) = output.read(&mut buffer).await {
+            tail.push(&buffer[..size]);
+        }
+    };
+    let _complete = timeout(GRACE, rest).await;
+    let output: Captured = tail.finish();
+    match end {
+        End::Exited(code) => Outcome::Exited { code, output },
+        End::Late => Outcome::TimedOut { output },
+        End::Stopped => Outcome::Stopped,
+    }
+}

@@ -1,0 +1,381 @@
+use super::*;
+use lictor_local::checks::{Captured, TlsOptions};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpListener;
+
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// Runs a probe to its end, which must come in bounded time.
+async fn run(probe: Probe) -> Outcome {
+    let (done, outcome) = oneshot::channel();
+    Prober::new(None, None).start(Run(1), probe, move |_, outcome| done.send(outcome).expect("awaited just below"));
+    timeout(LIMIT * 2, outcome).await.expect("every probe ends").expect("every probe has an outcome")
+}
+
+fn http(url: String) -> Probe {
+    Probe::Http {
+        url,
+        method: "GET".into(),
+        headers: BTreeMap::new(),
+        body: String::new(),
+        tls: TlsOptions::default(),
+        follow_redirects: true,
+        timeout: LIMIT,
+        output_max: 8,
+    }
+}
+
+fn sh(text: &str, limit: Duration) -> Probe {
+    Probe::Script { args: vec!["/bin/sh".into(), "-c".into(), text.into()], timeout: limit, output_max: 4096 }
+}
+
+/// Answers each connection with the next of `answers`. Returns the server's address and the requests it received.
+async fn server(answers: Vec<String>) -> (SocketAddr, tokio::task::JoinHandle<Vec<String>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let task = tokio::spawn(async move {
+        let mut asked = Vec::new();
+        for answer in answers {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !request.windows(4).any(|end| end == b"\r\n\r\n") {
+                let mut part = [0; 1024];
+                let size = stream.read(&mut part).await.unwrap();
+                assert!(size > 0, "a whole request");
+                request.extend_from_slice(&part[..size]);
+            }
+            stream.write_all(answer.as_bytes()).await.unwrap();
+            asked.push(String::from_utf8_lossy(&request).to_lowercase());
+        }
+        asked
+    });
+    (address, task)
+}
+
+fn with_rustls() {
+    // Another test may have installed it already.
+    let _installed = rustls::crypto::ring::default_provider().install_default();
+}
+
+#[tokio::test]
+async fn http_sends_consuls_headers_and_keeps_the_end_of_the_body() {
+    with_rustls();
+    let answer = "HTTP/1.1 418 Short And Stout\r\ncontent-length: 12\r\n\r\nhello, world".to_owned();
+    let (address, task) = server(vec![answer]).await;
+    let outcome = run(http(format!("http://{address}/health"))).await;
+    let body = Captured { tail: b"o, world".to_vec(), total: 12 };
+    assert_eq!(outcome, Outcome::Answered { code: 418, reason: "Short And Stout".into(), body });
+    let asked = task.await.unwrap().remove(0);
+    for line in [
+        "get /health http/1.1\r\n",
+        "user-agent: consul health check\r\n",
+        "accept: text/plain, text/*, */*\r\n",
+        "connection: close\r\n",
+    ] {
+        assert!(asked.contains(line), "{line:?} in {asked}");
+    }
+}
+
+#[tokio::test]
+async fn http_follows_redirects_unless_told_otherwise() {
+    with_rustls();
+    let hop = || "HTTP/1.1 302 Found\r\nlocation: /next\r\ncontent-length: 0\r\nconnection: close\r\n\r\n".to_owned();
+    let end = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n".to_owned();
+    let (address, task) = server(vec![hop(), end]).await;
+    let outcome = run(http(format!("http://{address}/"))).await;
+    assert!(matches!(outcome, Outcome::Answered { code: 200, .. }), "{outcome:?}");
+    let asked = task.await.unwrap();
+    assert!(asked[0].starts_with("get / ") && asked[1].starts_with("get /next "), "{asked:?}");
+    let (address, _task) = server(vec![hop()]).await;
+    let Probe::Http { url, method, headers, body, tls, timeout, output_max, .. } = http(format!("http://{address}/"))
+    else {
+        unreachable!("built just above")
+    };
+    let probe = Probe::Http { url, method, headers, body, tls, follow_redirects: false, timeout, output_max };
+    let outcome = run(probe).await;
+    assert!(matches!(outcome, Outcome::Answered { code: 302, .. }), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn credentials_reach_their_host_and_no_other() {
+    with_rustls();
+    let end = || "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n".to_owned();
+    for (user, credentials) in [("u:pw", "dTpwdw=="), (":pw", "OnB3"), ("u", "dTo=")] {
+        let (address, task) = server(vec![end()]).await;
+        run(http(format!("http://{user}@{address}/"))).await;
+        let asked = task.await.unwrap().remove(0);
+        assert!(asked.contains(&format!("authorization: basic {credentials}").to_ascii_lowercase()), "{user}: {asked}");
+    }
+    let (elsewhere, task) = server(vec![end()]).await;
+    let hop = format!("HTTP/1.1 302 Found\r\nlocation: http://{elsewhere}/\r\nconnection: close\r\n\r\n");
+    let (address, first) = server(vec![hop]).await;
+    let mut probe = http(format!("http://{address}/"));
+    if let Probe::Http { headers, .. } = &mut probe {
+        headers.insert("Authorization".into(), vec!["Bearer secret".into()]);
+    }
+    assert!(matches!(run(probe).await, Outcome::Answered { code: 200, .. }));
+    assert!(first.await.unwrap().remove(0).contains("bearer secret"));
+    let asked = task.await.unwrap().remove(0);
+    assert!(!asked.contains("secret"), "{asked}");
+}
+
+#[tokio::test]
+async fn unreachable_targets_fail_with_the_cause() {
+    with_rustls();
+    let free = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    for (probe, start) in [
+        (http(format!("http://{free}/")), format!("Get \"http://{free}/\": dial tcp {free}: connect: ")),
+        (Probe::Tcp { address: free.to_string(), tls: None, timeout: LIMIT }, format!("dial tcp {free}: connect: ")),
+        (Probe::Udp { address: free.to_string(), timeout: LIMIT }, "read udp 127.0.0.1:".to_owned()),
+    ] {
+        let Outcome::Failed(text) = run(probe).await else { panic!("nothing listens there") };
+        assert!(text.starts_with(&start) && text.ends_with(": connection refused"), "{text}");
+    }
+    let Outcome::Failed(text) = run(http("no url".into())).await else { panic!("no url") };
+    assert!(text.starts_with("Get \"no url\": "), "{text}");
+}
+
+#[tokio::test]
+async fn a_server_that_never_answers_is_given_up() {
+    with_rustls();
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = silent.local_addr().unwrap();
+    assert_eq!(run(Probe::Tcp { address: address.to_string(), tls: None, timeout: LIMIT }).await, Outcome::Connected);
+    let Probe::Http { url, method, headers, body, tls, follow_redirects, output_max, .. } =
+        http(format!("http://{address}/"))
+    else {
+        unreachable!("built just above")
+    };
+    let timeout = Duration::from_millis(200);
+    let probe = Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max };
+    assert_eq!(run(probe).await, Outcome::Failed(format!("Get \"http://{address}/\": timed out after 200ms")));
+    let quiet = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let address = quiet.local_addr().unwrap().to_string();
+    assert_eq!(run(Probe::Udp { address, timeout }).await, Outcome::Connected);
+}
+
+#[tokio::test]
+async fn scripts_bring_their_code_and_their_output_in_order() {
+    let captured = |text: &str| Captured { tail: text.as_bytes().to_vec(), total: text.len() as u64 };
+    let outcome = run(sh("echo out; echo err >&2; echo out; exit 3", LIMIT)).await;
+    assert_eq!(outcome, Outcome::Exited { code: Some(3), output: captured("out\nerr\nout\n") });
+    let outcome = run(sh("kill -9 $$", LIMIT)).await;
+    assert_eq!(outcome, Outcome::Exited { code: None, output: captured("") });
+    let Outcome::Exited { output, .. } =
+        run(sh("i=0; while [ $i -lt 3000 ]; do echo line $i; i=$((i+1)); done", LIMIT)).await
+    else {
+        panic!("it ends")
+    };
+    assert!(output.tail.len() == 4096 && output.total > 20_000 && output.text().ends_with("line 2999\n"));
+    let Outcome::Failed(text) = run(Probe::Script { args: vec!["/none".into()], timeout: LIMIT, output_max: 1 }).await
+    else {
+        panic!("there is no such program")
+    };
+    assert_eq!(text, "fork/exec /none: no such file or directory");
+}
+
+/// Whether a process still runs: one that only waits to be reaped does not count.
+fn lives(pid: &str) -> bool {
+    std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_script_that_hangs_ends_with_all_that_it_started() {
+    let hangs = "for i in 1 2 3; do sleep 600 & echo $!; done; wait";
+    let Outcome::TimedOut { output } = run(sh(hangs, Duration::from_secs(3))).await else { panic!("it hangs") };
+    assert_eq!(output.text().lines().count(), 3);
+    for pid in output.text().lines() {
+        // A killed process is gone only after the kernel has scheduled it once more.
+        let gone = async {
+            while lives(pid) {
+                tokio::task::yield_now().await;
+            }
+        };
+        assert!(timeout(LIMIT, gone).await.is_ok(), "{pid} still runs");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_script_that_ends_may_leave_a_program_running() {
+    // The first keeps the output open, the second does not.
+    for start in ["sleep 600 & echo $!", "sleep 600 > /dev/null 2>&1 & echo $!"] {
+        let outcome = run(sh(start, LIMIT)).await;
+        let Outcome::Exited { code: Some(0), output } = outcome else { panic!("{outcome:?}") };
+        let text = output.text();
+        let pid = text.trim();
+        let left = nix::unistd::Pid::from_raw(pid.parse().expect("its id"));
+        // A killed process stays until the kernel has scheduled it once more. The signal's result shows whether it
+        // still ran.
+        let signalled = nix::sys::signal::kill(left, nix::sys::signal::Signal::SIGKILL);
+        assert!(signalled.is_ok(), "{start}: {pid} was gone");
+    }
+}
+
+#[tokio::test]
+async fn http_is_judged_by_its_status_while_the_body_goes_on() {
+    with_rustls();
+    // The response announces more bytes than it has, and the connection stays open.
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let server = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let read = stream.read(&mut [0; 1024]).await.unwrap();
+        assert!(read > 0, "a request");
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok").await.unwrap();
+        std::future::pending::<Outcome>().await
+    };
+    let Probe::Http { url, method, headers, body, tls, follow_redirects, output_max, .. } =
+        http(format!("http://{address}/"))
+    else {
+        unreachable!("built just above")
+    };
+    let timeout = Duration::from_millis(500);
+    let probe = Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max };
+    let outcome = tokio::select! {
+        outcome = run(probe) => outcome,
+        outcome = server => outcome,
+    };
+    let body = Captured { tail: b"ok".to_vec(), total: 2 };
+    assert_eq!(outcome, Outcome::Answered { code: 200, reason: "OK".into(), body });
+}
+
+#[tokio::test]
+async fn what_the_agent_lacks_is_no_fault_of_the_target() {
+    let lacks = io::Error::from(nix::errno::Errno::EMFILE);
+    let Outcome::Lacking(text) = failed("dial tcp a:1", ": connect", &lacks) else { panic!("the agent's own lack") };
+    assert!(text.starts_with("dial tcp a:1: the agent lacks open files"), "{text}");
+    let refused = io::Error::from(nix::errno::Errno::ECONNREFUSED);
+    assert!(matches!(failed("", "", &refused), Outcome::Failed(_)));
+}
+
+#[tokio::test]
+async fn names_wait_for_a_thread_but_not_for_ever() {
+    let Prober(shared) = Prober::new(None, None);
+    let all = shared.lookups.acquire_many(LOOKUPS_MAX as u32).await.expect("none is taken");
+    let short = Duration::from_millis(10);
+    let error = shared.look_up("localhost:1", short).await.expect_err("no thread is free");
+    assert!(lack::of(&error).is_some(), "{error}");
+    assert!(shared.look_up("127.0.0.1:1", short).await.is_ok(), "an address needs none");
+    drop(all);
+    let found = shared.look_up("localhost:1", LIMIT).await.expect("this machine has a name");
+    assert!(found.iter().all(|address| address.ip().is_loopback() && address.port() == 1));
+}
+
+#[tokio::test]
+async fn a_run_can_be_called_off() {
+    let prober = Prober::new(None, None);
+    let (done, outcome) = oneshot::channel();
+    prober.start(Run(7), sh("exec sleep 600", LIMIT * 10), move |run, outcome| {
+        done.send((run, outcome)).expect("awaited just below");
+    });
+    prober.stop(Run(7));
+    prober.stop(Run(7));
+    let ended = timeout(LIMIT, outcome).await.expect("soon").expect("an outcome");
+    assert_eq!(ended, (Run(7), Outcome::Stopped));
+}
+
+/// A server of gRPC's health service that has the service "up" and the service "down".
+async fn health_server<S: AsyncRead + AsyncWrite + Unpin>(stream: S) {
+    let Ok(mut connection) = h2::server::handshake(stream).await else { return };
+    while let Some(Ok((mut request, mut respond))) = connection.accept().await {
+        assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
+        let asked = request.body_mut().data().await.expect("a message").expect("a whole one");
+        let state = match &asked[5..] {
+            b"\x0a\x02up" => Some(1),
+            b"\x0a\x04down" => Some(2),
+            _ => None,
+        };
+        let reply = ::http::Response::builder().header("content-type", "application/grpc");
+        match state {
+            Some(state) => {
+                let mut body = respond.send_response(reply.body(()).unwrap(), false).unwrap();
+                body.send_data(vec![0, 0, 0, 0, 2, 8, state].into(), false).unwrap();
+                let status = ::http::HeaderMap::from_iter([("grpc-status".parse().unwrap(), "0".parse().unwrap())]);
+                body.send_trailers(status).unwrap();
+            }
+            None => {
+                let reply = reply.header("grpc-status", "5").header("grpc-message", "unknown service");
+                drop(respond.send_response(reply.body(()).unwrap(), true).unwrap());
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn grpc_and_http2_are_asked_with_and_without_tls() {
+    let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
+    let mut config = config.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap();
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+    for secure in [false, true] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let acceptor = acceptor.clone();
+        let server = tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                if !secure {
+                    health_server(stream).await;
+                } else if let Ok(stream) = acceptor.accept(stream).await {
+                    health_server(stream).await;
+                }
+            }
+        });
+        let trusting = TlsOptions { skip_verify: true, ..TlsOptions::default() };
+        let grpc = |service: &str, tls: Option<TlsOptions>| {
+            run(Probe::Grpc { address: address.clone(), service: service.to_owned(), tls, timeout: LIMIT })
+        };
+        let tls = secure.then_some(trusting);
+        assert_eq!(grpc("up", tls.clone()).await, Outcome::Connected);
+        let down = "gRPC application didn't report service healthy: NOT_SERVING";
+        assert_eq!(grpc("down", tls.clone()).await, Outcome::Failed(down.to_owned()));
+        let unknown = "rpc error: code = NotFound desc = unknown service";
+        assert_eq!(grpc("other", tls.clone()).await, Outcome::Failed(unknown.to_owned()));
+        let ping = |tls| run(Probe::H2ping { address: address.clone(), tls, timeout: LIMIT });
+        assert_eq!(ping(tls.clone()).await, Outcome::Connected);
+        let dial = |tls| run(Probe::Tcp { address: address.clone(), tls, timeout: LIMIT });
+        assert_eq!(dial(tls).await, Outcome::Connected);
+        if secure {
+            let Outcome::Failed(why) = ping(Some(TlsOptions::default())).await else { panic!("an unknown authority") };
+            assert!(why.starts_with(&format!("Failed to dial to {address}: dial tcp {address}: ")), "{why}");
+        }
+        server.abort();
+    }
+}
+
+#[tokio::test]
+async fn a_pong_that_arrives_with_goaway_counts() {
+    const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
+    const PING: &[u8] = &[0, 0, 8, 6, 0, 0, 0, 0, 0];
+    const PONG: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0];
+    const GOAWAY: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let server = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut received = Vec::new();
+        while !received.ends_with(PING) {
+            received.push(stream.read_u8().await.unwrap());
+        }
+        let payload = stream.read_u64().await.unwrap().to_be_bytes();
+        stream.write_all(&[SETTINGS, PONG, &payload, GOAWAY].concat()).await.unwrap();
+        stream.shutdown().await.unwrap();
+        stream
+    };
+    let (outcome, _stream) = tokio::join!(run(Probe::H2ping { address, tls: None, timeout: LIMIT }), server);
+    assert_eq!(outcome, Outcome::Connected);
+}
+
+#[tokio::test]
+async fn what_speaks_no_http2_fails() {
+    let (address, _server) = server(vec!["HTTP/1.1 400 Bad Request\r\n\r\n".to_owned(); 2]).await;
+    let address = address.to_string();
+    let ping = run(Probe::H2ping { address: address.clone(), tls: None, timeout: LIMIT }).await;
+    assert!(matches!(&ping, Outcome::Failed(why) if why.starts_with("HTTP2 ping failed: ")), "{ping:?}");
+    let grpc = run(Probe::Grpc { address, service: String::new(), tls: None, timeout: LIMIT }).await;
+    assert!(matches!(&grpc, Outcome::Failed(why) if why.starts_with("gRPC check: ")), "{grpc:?}");
+}

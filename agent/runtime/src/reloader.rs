@@ -1,0 +1,85 @@
+//! Notices changes of the configuration files, and of the certificate files that they name.
+
+use super::reload::{Configured, Live, fingerprint};
+use lictor_config::{Resolved, TlsConfig};
+use lictor_core::order::Reloaded;
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+/// A hash of the content of each TLS file, by its setting. Tools that renew a certificate may keep its time and size.
+type Digests = BTreeMap<String, u64>;
+
+/// The sources of the configuration, and the state of their files.
+pub(super) struct Reloader {
+    sources: Box<dyn Configured>,
+    paths: Vec<PathBuf>,
+    /// These three are as of the last reload, successful or not.
+    files: Vec<(PathBuf, Option<SystemTime>, u64)>,
+    tls: TlsConfig,
+    digests: Digests,
+    in_use: Digests,
+}
+
+impl Reloader {
+    pub(super) fn new(config: &Resolved, sources: Box<dyn Configured>) -> Self {
+        let (paths, digests) = (config.config_paths.clone(), digests(&config.tls));
+        Self { sources, files: fingerprint(&paths), paths, tls: config.tls.clone(), in_use: digests.clone(), digests }
+    }
+
+    /// Whether a file has changed since the last reload.
+    pub(super) fn is_outdated(&self) -> bool {
+        fingerprint(&self.paths) != self.files || digests(&self.tls) != self.digests
+    }
+
+    pub(super) async fn reload(&mut self, live: &Live) -> Reloaded {
+        let reloaded = live.reload(self).await;
+        // A failed reload applies nothing.
+        if !reloaded.applied.is_empty() {
+            self.in_use.clone_from(&self.digests);
+        }
+        reloaded
+    }
+}
+
+impl Configured for Reloader {
+    /// Also reports the settings whose files have new content.
+    fn read_again(&mut self) -> Result<(Resolved, Reloaded), Reloaded> {
+        self.files = fingerprint(&self.paths);
+        let result = self.sources.read_again();
+        if let Ok((config, _)) = &result {
+            self.tls.clone_from(&config.tls);
+        }
+        self.digests = digests(&self.tls);
+        let (config, mut reloaded) = result?;
+        for (setting, digest) in &self.digests {
+            if self.in_use.get(setting).is_some_and(|old| old != digest) && !reloaded.applied.contains(setting) {
+                reloaded.applied.push(setting.clone());
+            }
+        }
+        Ok((config, reloaded))
+    }
+
+    fn complete(&mut self, given: String) -> Result<Resolved, String> {
+        self.sources.complete(given)
+    }
+}
+
+fn digests(tls: &TlsConfig) -> Digests {
+    let mut digests = Digests::new();
+    for (block, listener) in [("https", &tls.https), ("internal_rpc", &tls.rpc)] {
+        let (certificate, key) = listener.own.clone().unzip();
+        let paths = [&listener.ca_file, &listener.ca_path, &certificate, &key];
+        for (setting, path) in ["ca_file", "ca_path", "cert_file", "key_file"].into_iter().zip(paths) {
+            let Some(path) = path else { continue };
+            let mut hasher = DefaultHasher::new();
+            // Reading a pipe would take its content from the agent.
+            for (file, ..) in fingerprint(std::slice::from_ref(path)).iter().filter(|(file, ..)| file.is_file()) {
+                std::fs::read(file).ok().hash(&mut hasher);
+            }
+            digests.insert(format!("tls.{block}.{setting}"), hasher.finish());
+        }
+    }
+    digests
+}

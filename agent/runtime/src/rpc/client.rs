@@ -1,0 +1,492 @@
+//! Requests of an agent to servers: calls on shared connections (`lines.rs`), and two long-lived streams of messages to
+//! each consensus peer. One of them carries log entries, so that heartbeats do not wait behind them.
+
+use super::lines::{CALLS_MAX, Class, Lines, Link};
+use super::{Frames, frame, whole};
+use crate::driver::handle::Handle;
+use crate::driver::mailbox::Lane;
+use crate::http::pieces::Pieces;
+use crate::tls::Tls;
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, Full, combinators::UnsyncBoxBody};
+use hyper::body::{Body, Frame, Incoming};
+use hyper::client::conn::http2::SendRequest;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use lictor_api::rpc::{
+    self, Answered, AskedCertificate, AskedPart, AskedSettings, AskedToSave, CALL_MAX, Failed, Forwarded, Hello, Paths,
+    Saved, Signature, Submission, Submitted, Told,
+};
+use lictor_catalog::Store;
+use lictor_consensus::bootstrap::Message as BootstrapMessage;
+use lictor_consensus::{EngineId, Envelope, News};
+use lictor_core::event::Event;
+use lictor_core::unserved::Unserved;
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::{Notify, mpsc};
+use uuid::Uuid;
+
+/// Maximum size of the answer to the first request on a connection, in bytes.
+const EARLY_MAX: usize = 64 << 10;
+/// Maximum size of a server's reason to refuse a request, in bytes.
+const REASON_MAX: usize = 4096;
+/// Maximum time for servers to make a certificate or settings for an agent, which they may have to write down first.
+const GIVING_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum time for a connection attempt; after it the server counts as unreachable.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How often the connection of a waiting call is probed, to notice a silent loss.
+const KEEP_ALIVE: Duration = Duration::from_secs(3);
+/// Maximum number and total size of messages queued for a slow peer; further ones are dropped, as a network would.
+const ENVELOPES_MAX: usize = 4096;
+const ENVELOPES_BYTES_MAX: usize = 128 << 20;
+/// Maximum number of queued chunks of a store.
+const CHUNKS_MAX: usize = 8;
+
+pub(super) type Payload = UnsyncBoxBody<Bytes, Infallible>;
+pub(super) type Sender = SendRequest<Payload>;
+
+/// A consensus peer, and whether the stream to it carries bulk ([`Envelope::is_bulk`]).
+type Way = (EngineId, bool);
+
+/// A request by its path. It is encoded when the server turns out to have that path.
+type Asked<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
+
+/// Queue of messages to one peer.
+#[derive(Debug)]
+struct Stream {
+    /// Distinguishes this stream from earlier and later ones to the same peer.
+    number: u64,
+    address: SocketAddr,
+    envelopes: mpsc::Sender<Part>,
+    /// Total number of bytes that were queued, and of those that have left the queue.
+    queued: usize,
+    left: Arc<AtomicUsize>,
+}
+
+impl Stream {
+    fn push(&mut self, envelope: Envelope) {
+        let queued = self.queued + envelope.size();
+        let fits = queued - self.left.load(Ordering::Relaxed) <= ENVELOPES_BYTES_MAX;
+        if fits && self.envelopes.try_send(Part::Envelope(envelope)).is_ok() {
+            self.queued = queued;
+        }
+    }
+}
+
+/// All connections of this agent to servers.
+#[derive(Debug)]
+pub struct Client {
+    hello: Mutex<Hello>,
+    tls: Arc<Tls>,
+    lines: Lines,
+    envelopes: Mutex<HashMap<Way, Stream>>,
+    streams: AtomicU64,
+    from: OnceLock<EngineId>,
+    /// A `/hello` has failed: this agent's certificate may no longer be accepted.
+    pub hello_failed: Notify,
+}
+
+impl Client {
+    #[must_use]
+    pub fn new(hello: Hello, tls: Arc<Tls>) -> Self {
+        Self {
+            hello: Mutex::new(hello),
+            tls,
+            lines: Lines::default(),
+            envelopes: Mutex::default(),
+            streams: AtomicU64::new(0),
+            from: OnceLock::new(),
+            hello_failed: Notify::new(),
+        }
+    }
+
+    /// Changes how this agent introduces itself.
+    pub fn introduce(&self, change: impl FnOnce(&mut Hello)) {
+        change(&mut self.hello.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    /// How this agent introduces itself.
+    #[must_use]
+    pub fn hello(&self) -> Hello {
+        self.hello.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets the engine that sends this agent's messages.
+    pub fn sign(&self, from: EngineId) {
+        let _ = self.from.set(from);
+    }
+
+    /// The engine of this server.
+    #[must_use]
+    pub fn engine(&self) -> Option<EngineId> {
+        self.from.get().copied()
+    }
+
+    /// Sender and receiver of a message: the address may belong to another engine by now, for example after the
+    /// server's data directory was emptied.
+    fn signature(&self, to: EngineId) -> Bytes {
+        rpc::encode(&Signature { from: self.engine().unwrap_or_default(), to })
+    }
+
+    pub(super) async fn connect(&self, to: SocketAddr) -> Result<Link, Failed> {
+        let mut sender = self.open(to, false).await?;
+        let hello = rpc::encode(&self.hello());
+        let answer = asked_early(&mut sender, request("/hello", full(hello)), CONNECT_TIMEOUT).await;
+        let answer = answer.inspect_err(|_why| self.hello_failed.notify_one())?;
+        Ok(Link { sender, paths: Arc::new(Paths::read(&answer)) })
+    }
+
+    /// Asks for a certificate, which an agent may do before it has one.
+    ///
+    /// # Errors
+    /// [`Failed`].
+    pub async fn certificate(&self, to: SocketAddr, asked: &AskedCertificate) -> Result<Bytes, Failed> {
+        asked_early(&mut self.open(to, true).await?, request("/certificate", full(rpc::encode(asked))), GIVING_TIMEOUT)
+            .await
+    }
+
+    /// Asks for the settings that an agent lacks.
+    ///
+    /// # Errors
+    /// [`Failed`].
+    pub async fn settings(&self, to: SocketAddr, asked: &AskedSettings) -> Result<String, Failed> {
+        self.settings_for(to, asked, None).await
+    }
+
+    /// As [`Client::settings`], for a machine that the servers recognize when it retries.
+    pub(crate) async fn settings_for(
+        &self,
+        to: SocketAddr,
+        asked: &AskedSettings,
+        machine: Option<Uuid>,
+    ) -> Result<String, Failed> {
+        let mut request = request("/settings", full(rpc::encode(asked)));
+        if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
+            request.headers_mut().insert(rpc::MACHINE, machine);
+        }
+        let answer = asked_early(&mut self.open(to, true).await?, request, GIVING_TIMEOUT).await?;
+        String::from_utf8(answer.into()).or(Err(Failed::Lost))
+    }
+
+    /// `unnamed`: without the agent's certificate.
+    async fn open(&self, to: SocketAddr, unnamed: bool) -> Result<Sender, Failed> {
+        let stream = match tokio::time::timeout(CONNECT_TIMEOUT, self.tls.connect(to, unnamed)).await {
+            Ok(Ok(Some(stream))) => stream,
+            Ok(Ok(None)) | Err(_) => return Err(Failed::NotSent),
+            Ok(Err(distrust)) => return Err(Failed::Refused(distrust)),
+        };
+        let handshake = hyper::client::conn::http2::Builder::new(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_while_idle(true)
+            // Many callers may give up at once; answers that still arrive for them are no fault of the server.
+            .max_concurrent_reset_streams(CALLS_MAX)
+            .max_local_error_reset_streams(None)
+            .handshake(TokioIo::new(stream))
+            .await;
+        let Ok((sender, connection)) = handshake else { return Err(Failed::NotSent) };
+        tokio::spawn(connection);
+        Ok(sender)
+    }
+
+    /// Sends a request and waits for the answer, at most `timeout`. Of several paths, the first that the server has is used.
+    async fn ask(
+        &self,
+        to: SocketAddr,
+        class: Class,
+        requests: &[Asked<'_>],
+        timeout: Duration,
+    ) -> Result<Bytes, Failed> {
+        // Held until the answer has arrived: its references count the calls on the connection.
+        let line = self.lines.line(to, class);
+        let Link { mut sender, paths: served } = line.get_or_init(|| self.connect(to)).await.clone()?;
+        let Some((path, body)) = requests.iter().find(|(path, _)| served.serve(path)) else {
+            let paths: Vec<_> = requests.iter().map(|(path, _)| *path).collect();
+            return Err(Failed::Refused(format!(
+                "the server at {to} is of an older release without {}: upgrade it",
+                paths.join(" or ")
+            )));
+        };
+        sender.ready().await.or(Err(Failed::NotSent))?;
+        let asked = async {
+            let response = post(&mut sender, path, full(body())).await.map_err(|error| {
+                // A request that was never sent is reported as cancelled.
+                if error.is_canceled() { Failed::NotSent } else { Failed::Lost }
+            })?;
+            if response.status() != StatusCode::OK {
+                return Err(refusal(response).await);
+            }
+            whole(response.into_body(), CALL_MAX).await.or(Err(Failed::Lost))
+        };
+        match tokio::time::timeout(timeout, asked).await {
+            Ok(answer) => answer,
+            Err(_) => Err(Failed::Lost),
+        }
+    }
+
+    /// Sends an encoded request; `None` if the server lacks the path.
+    pub(crate) async fn request(
+        &self,
+        to: SocketAddr,
+        path: &'static str,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, Failed> {
+        let line = self.lines.line(to, Class::Short);
+        if !line.get_or_init(|| self.connect(to)).await.clone()?.paths.serve(path) {
+            return Ok(None);
+        }
+        self.ask(to, Class::Short, &[(path, &|| body.clone())], timeout).await.map(Some)
+    }
+
+    /// Forwards a call.
+    ///
+    /// # Errors
+    /// [`Failed`].
+    pub async fn call(&self, to: SocketAddr, forwarded: &Forwarded, blocking: bool) -> Result<Answered, Failed> {
+        let class = if blocking { Class::Waiting } else { Class::Short };
+        let timeout = Duration::from_millis(forwarded.budget_ms);
+        let answer = self.ask(to, class, &[("/call", &|| rpc::encode(forwarded))], timeout).await?;
+        rpc::decode(&answer).or(Err(Failed::Lost))
+    }
+
+    /// Forwards a command.
+    ///
+    /// # Errors
+    /// [`Failed`].
+    pub async fn submit(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
+        let timeout = Duration::from_millis(submission.budget_ms);
+        let with_token = || rpc::encode(&(submission, &submission.token));
+        let requests: [Asked<'_>; 2] = [("/submit/2", &with_token), ("/submit", &|| rpc::encode(submission))];
+        let answer = self.ask(to, Class::Short, &requests, timeout).await?;
+        rpc::decode(&answer).or(Err(Failed::Lost))
+    }
+
+    /// Asks who has this token.
+    ///
+    /// # Errors
+    /// [`Failed`].
+    pub async fn identify(&self, to: SocketAddr, secret: &str, timeout: Duration) -> Result<Told, Failed> {
+        let answer = self.ask(to, Class::Short, &[("/identify", &|| rpc::encode(&secret))], timeout).await?;
+        rpc::decode(&answer).or(Err(Failed::Lost))
+    }
+
+    /// Requests a backup. It has its own connection: it takes long, and short calls must not wait for it.
+    ///
+    /// # Errors
+    /// [`Failed`].
+    pub async fn save(
+        &self,
+        to: SocketAddr,
+        asked: &AskedToSave,
+        token: &str,
+    ) -> Result<Result<(Saved, Pieces), Unserved>, Failed> {
+        let Link { mut sender, paths } = self.connect(to).await?;
+        let begun = async {
+            let (path, body) = if paths.serve("/save/2") {
+                ("/save/2", rpc::encode(&(asked, token)))
+            } else {
+                ("/save", rpc::encode(asked))
+            };
+            let response = post(&mut sender, path, full(body)).await.or(Err(Failed::Lost))?;
+            if response.status() != StatusCode::OK {
+                return Err(refusal(response).await);
+            }
+            let mut frames = Frames::new(response.into_body(), 4096);
+            let head = frames.next().await.ok().flatten().ok_or(Failed::Lost)?;
+            let head: Result<Saved, Unserved> = rpc::decode(&head).or(Err(Failed::Lost))?;
+            Ok(head.map(|saved| (saved, Pieces::relayed(frames))))
+        };
+        tokio::time::timeout(Duration::from_millis(asked.budget_ms), begun).await.unwrap_or(Err(Failed::Lost))
+    }
+
+    /// Fetches a part of the catalog; `None` if it is the one that is known by this fingerprint.
+    ///
+    /// # Errors
+    /// [`Failed`]; also when the part does not decode.
+    pub async fn part(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
+        let AskedPart { scope, known, token: _, current } = asked;
+        let changed = || rpc::encode(&(scope, known.unwrap_or_default()));
+        let whole = || rpc::encode(scope);
+        let with_token = || rpc::encode(asked);
+        let mut requests: Vec<Asked<'_>> = Vec::with_capacity(5);
+        requests.extend(current.then_some(("/part/current", &with_token as _)));
+        requests.push(("/part/3", &with_token));
+        requests.extend(known.is_some().then_some(("/part/changed", &changed as _)));
+        requests.extend([("/part/2", &whole as _), ("/part", &whole as _)]);
+        let answer = self.ask(to, Class::Short, &requests, timeout).await?;
+        rpc::read_part(&answer, *known)
+    }
+
+    /// Sends a bootstrap message. A lost one is made up for by the next.
+    pub async fn bootstrap(&self, to: SocketAddr, message: &BootstrapMessage) -> Result<(), Failed> {
+        self.ask(to, Class::Short, &[("/bootstrap", &|| message.encode())], CONNECT_TIMEOUT).await.map(drop)
+    }
+
+    /// Queues a message for a peer, or drops it when the peer is slow, as a network would.
+    pub fn envelope(self: &Arc<Self>, handle: &Arc<Handle>, to: EngineId, address: SocketAddr, envelope: Envelope) {
+        let way = (to, envelope.is_bulk());
+        let mut envelopes = self.envelopes.lock().unwrap_or_else(PoisonError::into_inner);
+        // A broken stream stays in the map during the pause before the next attempt: messages queued meanwhile are
+        // lost.
+        if let Some(stream) = envelopes.get_mut(&way).filter(|stream| stream.address == address) {
+            stream.push(envelope);
+            return;
+        }
+        let number = self.streams.fetch_add(1, Ordering::Relaxed);
+        let (sender, queue) = mpsc::channel(ENVELOPES_MAX);
+        let mut stream = Stream { number, address, envelopes: sender, queued: 0, left: Arc::default() };
+        let queue = Envelopes { first: Some(frame(&self.signature(to))), queue, left: Arc::clone(&stream.left) };
+        stream.push(envelope);
+        envelopes.insert(way, stream);
+        tokio::spawn(Arc::clone(self).carry(Arc::clone(handle), way, number, address, queue));
+    }
+
+    /// Sends messages to one peer until the stream breaks; the next message then opens a new one.
+    async fn carry(self: Arc<Self>, handle: Arc<Handle>, way: Way, number: u64, address: SocketAddr, queue: Envelopes) {
+        let peer = way.0;
+        let connected = self.connect(address).await;
+        if let Err(Failed::Refused(reason)) = &connected {
+            tracing::warn!("{address} refused the Raft connection: {reason}");
+        }
+        if let Ok(Link { mut sender, .. }) = connected {
+            let _ = handle.mailbox.push(Lane::Consensus, Event::Peer { peer, news: News::Reconnected });
+            let _ = post(&mut sender, "/letters", queue.boxed_unsync()).await;
+        }
+        // A pause before the next attempt, so that not every dropped message dials a dead address again.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        {
+            let mut envelopes = self.envelopes.lock().unwrap_or_else(PoisonError::into_inner);
+            // A stream to another address may have replaced this one, and must stay.
+            if envelopes.get(&way).is_some_and(|stream| stream.number == number) {
+                envelopes.remove(&way);
+            }
+        }
+        let _ = handle.mailbox.push(Lane::Consensus, Event::Peer { peer, news: News::Unreachable });
+    }
+
+    /// Sends a message together with a snapshot of the state, and reports the result.
+    pub async fn state(
+        self: Arc<Self>,
+        handle: Arc<Handle>,
+        to: EngineId,
+        address: SocketAddr,
+        envelope: Envelope,
+        store: Store,
+    ) {
+        let (chunks, queue) = mpsc::channel(CHUNKS_MAX);
+        // Encoding a large state takes long, so it runs neither on the agent's thread nor on the runtime's.
+        let encoder = tokio::task::spawn_blocking(move || {
+            for chunk in store.chunks() {
+                if chunks.blocking_send(Part::Chunk(chunk.into())).is_err() {
+                    return;
+                }
+            }
+        });
+        let sent = async {
+            let Link { mut sender, .. } = self.connect(address).await?;
+            let head = [frame(&self.signature(to)), frame(&envelope.encode())].concat();
+            let body = Envelopes { first: Some(head.into()), queue, left: Arc::default() }.boxed_unsync();
+            let response = post(&mut sender, "/state", body).await.or(Err(Failed::Lost))?;
+            if response.status() == StatusCode::OK { Ok(()) } else { Err(Failed::Lost) }
+        }
+        .await;
+        encoder.abort();
+        if let Err(failed) = &sent {
+            tracing::warn!(%to, %address, "a snapshot was not delivered: {failed:?}");
+        }
+        let news = if sent.is_ok() { News::SnapshotArrived } else { News::SnapshotLost };
+        // The engine sends nothing to that peer until it gets this event, so it must not be dropped.
+        while handle.mailbox.push(Lane::Consensus, Event::Peer { peer: to, news }).is_err() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
+
+/// The answer to the first request on a connection.
+async fn asked_early(sender: &mut Sender, request: Request<Payload>, timeout: Duration) -> Result<Bytes, Failed> {
+    let asked = tokio::time::timeout(timeout, sender.send_request(request)).await;
+    let Ok(Ok(response)) = asked else { return Err(Failed::NotSent) };
+    if response.status() != StatusCode::OK {
+        return Err(refusal(response).await);
+    }
+    whole(response.into_body(), EARLY_MAX).await.or(Err(Failed::Lost))
+}
+
+/// Why a server refuses a request.
+pub(super) async fn refusal(response: Response<Incoming>) -> Failed {
+    let reason = whole(response.into_body(), REASON_MAX).await.unwrap_or_default();
+    Failed::Refused(String::from_utf8_lossy(&reason).into_owned())
+}
+
+fn full(body: Bytes) -> Payload {
+    Full::new(body).boxed_unsync()
+}
+
+pub(super) async fn post(sender: &mut Sender, path: &'static str, body: Payload) -> hyper::Result<Response<Incoming>> {
+    sender.send_request(request(path, body)).await
+}
+
+fn request(path: &'static str, body: Payload) -> Request<Payload> {
+    let mut request = Request::new(body);
+    *request.method_mut() = http::Method::POST;
+    // HTTP/2 requires an authority, but its value does not matter here.
+    *request.uri_mut() = http::Uri::builder()
+        .scheme("http")
+        .authority("lictor")
+        .path_and_query(path)
+        .build()
+        .expect("the parts are constants");
+    request
+}
+
+/// An item of a queue. Messages are encoded when they leave it, which saves work on the agent's thread and copies in
+/// the queue.
+pub(super) enum Part {
+    Envelope(Envelope),
+    Chunk(Bytes),
+}
+
+/// A body that sends the items of a queue.
+pub(super) struct Envelopes {
+    pub(super) first: Option<Bytes>,
+    pub(super) queue: mpsc::Receiver<Part>,
+    /// Bytes that have left the queue.
+    pub(super) left: Arc<AtomicUsize>,
+}
+
+impl Body for Envelopes {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        if let Some(first) = self.first.take() {
+            return Poll::Ready(Some(Ok(Frame::data(first))));
+        }
+        self.queue.poll_recv(context).map(|part| {
+            let bytes = match part? {
+                Part::Envelope(envelope) => {
+                    self.left.fetch_add(envelope.size(), Ordering::Relaxed);
+                    frame(&envelope.encode())
+                }
+                Part::Chunk(bytes) => bytes,
+            };
+            Some(Ok(Frame::data(bytes)))
+        })
+    }
+}
+
+#[cfg(test)]
+#[path = "client_tests.rs"]
+mod tests;

@@ -1,0 +1,180 @@
+//! `/follow`, the subscription of releases without `/subscribe`: a stream of [`AskedToFollow`] to a server, and one of
+//! [`News`] back.
+
+use super::BadBody;
+use super::client::Client;
+use super::lines::Link;
+use super::subscription::{ClientEnd, ServerEnd, TIMEOUT};
+use crate::driver::dispatch::Dispatcher;
+use crate::http::pieces::Pieces;
+use bytes::Bytes;
+use hyper::body::Incoming;
+use lictor_api::forward::views::WATCHES_MAX;
+use lictor_api::forward::{self, Host as _, STALE};
+use lictor_api::rpc::views::{Content, Duplex, Request, Update};
+use lictor_api::rpc::{self, AskedToFollow, BEAT, Failed, News};
+use lictor_catalog::{Scope, Store};
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+pub(super) const PATH: &str = "/follow";
+
+/// What an agent hears from the server that it follows.
+pub struct Feed {
+    stream: ClientEnd,
+    /// How long ago nothing was missing at the server.
+    pub behind: Duration,
+}
+
+impl Client {
+    /// Begins to follow a server with this token.
+    ///
+    /// # Errors
+    /// [`Failed`]; refused by servers of earlier releases.
+    pub async fn follow(&self, to: SocketAddr, token: &str) -> Result<Feed, Failed> {
+        let link = self.connect(to).await?;
+        if !link.paths.serve(PATH) {
+            return Err(Failed::Refused(format!("the server at {to} is of an older release: upgrade it")));
+        }
+        Feed::open(link, token).await
+    }
+}
+
+impl Feed {
+    pub(super) async fn open(link: Link, token: &str) -> Result<Self, Failed> {
+        let mut stream = ClientEnd::open(link, PATH, token).await?;
+        match tokio::time::timeout(TIMEOUT, stream.read()).await {
+            Ok(Ok((News::Heard { ms }, _))) => Ok(Self { stream, behind: Duration::from_millis(ms) }),
+            _ => Err(Failed::Lost),
+        }
+    }
+
+    /// Has the server tell the next change of a part.
+    ///
+    /// # Errors
+    /// When the connection has ended.
+    pub async fn ask(&self, part: &AskedToFollow) -> Result<(), Failed> {
+        self.stream.write(&[part]).await
+    }
+
+    /// The next message, with the rows in it. May be dropped while it waits.
+    ///
+    /// # Errors
+    /// When the connection has ended, or the message does not decode.
+    pub async fn next(&mut self) -> Result<(News, Store), Failed> {
+        self.stream.read().await
+    }
+}
+
+/// Presents a [`Feed`] as a subscription, by matching its news to the requests that were sent.
+pub struct FeedAdapter {
+    feed: Feed,
+    /// The time of each open watch, and the fingerprint that it named.
+    watches: HashMap<Scope, (u64, Option<u64>)>,
+    heartbeat: Option<u64>,
+    /// Whether the feed's first message, which `Feed::open` has read, was passed on.
+    greeted: bool,
+}
+
+impl From<Feed> for FeedAdapter {
+    fn from(feed: Feed) -> Self {
+        Self { feed, watches: HashMap::new(), heartbeat: None, greeted: false }
+    }
+}
+
+impl FeedAdapter {
+    /// `None` for news that no open request waits for.
+    fn translate(&mut self, news: News, rows: &Store) -> Option<Update> {
+        let (request, index, content) = match news {
+            News::Heard { ms } => {
+                self.feed.behind = Duration::from_millis(ms);
+                (self.heartbeat.take()?, None, Content::Unchanged)
+            }
+            News::Changed { scope, whole, fingerprint } => {
+                // The server also responds to watches that were replaced.
+                self.watches.get(&scope).filter(|(_, known)| *known != Some(fingerprint))?;
+                (self.watches.remove(&scope)?.0, Some(rows.index()), Content::Rows { scope, whole, fingerprint })
+            }
+            News::Refused { scope } => (self.watches.remove(&scope)?.0, None, Content::Overloaded(scope)),
+            News::Unknown => (0, None, (self.feed.behind < STALE).then_some(Content::UnknownToken)?),
+        };
+        Some(Update::without_history(request, index, self.feed.behind, content))
+    }
+}
+
+impl Duplex<Vec<Request>, (Update, Store)> for FeedAdapter {
+    async fn send(&mut self, requests: Vec<Request>) -> Result<(), Failed> {
+        let mut views = Vec::new();
+        for request in requests {
+            match request {
+                Request::Heartbeat { sent } => self.heartbeat = Some(sent),
+                Request::Watch { sent, view, .. } => {
+                    self.watches.insert(view.scope.clone(), (sent, view.known.map(|(fingerprint, _)| fingerprint)));
+                    views.push(view);
+                }
+            }
+        }
+        if views.is_empty() { Ok(()) } else { self.feed.stream.write(&views).await }
+    }
+
+    async fn receive(&mut self) -> Result<(Update, Store), Failed> {
+        if !std::mem::replace(&mut self.greeted, true)
+            && let Some(request) = self.heartbeat.take()
+        {
+            return Ok((
+                Update::without_history(request, None, self.feed.behind, Content::Unchanged),
+                Store::default(),
+            ));
+        }
+        loop {
+            let (news, rows) = self.feed.next().await?;
+            if let Some(update) = self.translate(news, &rows) {
+                return Ok((update, rows));
+            }
+        }
+    }
+}
+
+/// Tells an agent what changes, for as long as it listens.
+pub(super) async fn feed(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<Pieces, BadBody> {
+    let (stream, token, response) = ServerEnd::accept(body).await?;
+    tokio::spawn(tell(stream, Arc::from(token), Arc::clone(dispatcher)));
+    Ok(response)
+}
+
+async fn tell(mut stream: impl Duplex<Bytes, AskedToFollow>, token: Arc<str>, dispatcher: Arc<Dispatcher>) {
+    let mut waits: JoinSet<Option<Bytes>> = JoinSet::new();
+    let mut beat = tokio::time::interval(BEAT);
+    loop {
+        let message = tokio::select! {
+            _ = beat.tick() => heard(&dispatcher),
+            Some(told) = waits.join_next() => match told {
+                Ok(Some(message)) => message,
+                Ok(None) | Err(_) => return,
+            },
+            part = stream.receive() => {
+                let Ok(part) = part else { return };
+                if waits.len() >= WATCHES_MAX {
+                    return;
+                }
+                let (dispatcher, token) = (Arc::clone(&dispatcher), Arc::clone(&token));
+                waits.spawn(async move { forward::changes(&*dispatcher, &part, &token).await });
+                continue;
+            }
+        };
+        if stream.send(message).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// How long ago nothing was missing here.
+fn heard(dispatcher: &Dispatcher) -> Bytes {
+    let view = dispatcher.view();
+    let ms = if view.caught_up { view.age(dispatcher.now()).as_millis() } else { u128::MAX };
+    let ms = u64::try_from(ms).unwrap_or(u64::MAX);
+    rpc::write_news(&News::Heard { ms }, &[])
+}

@@ -1,0 +1,307 @@
+//! The server port: accepts connections, greets, and passes requests to the agent.
+
+use super::{BadBody, Frames, follow, frame, subscription, whole};
+use crate::driver::dispatch::Dispatcher;
+use crate::driver::mailbox::Lane;
+use crate::http::pieces::Pieces;
+use crate::os::limits;
+use crate::telemetry::meter::Event as Figure;
+use crate::telemetry::throttle::throttled;
+use crate::tls::Tls;
+use crate::tls::session::CHECK_INTERVAL;
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use http_body_util::{Either, Full};
+use hyper::body::{Body as _, Incoming};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use lictor_api::forward::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
+use lictor_api::forward::{self, NotEnrolled, enrol};
+use lictor_api::rpc::{self, AskedSettings, ENVELOPE_MAX, Failed, MACHINE, Malformed, Paths, Saved, Signature};
+use lictor_catalog::store::Restore;
+use lictor_consensus::bootstrap::Message as BootstrapMessage;
+use lictor_consensus::{EngineId, Envelope};
+use lictor_core::event::Event;
+use lictor_core::unserved::Unserved;
+use serde::de::DeserializeOwned;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+/// Maximum number of connections; further ones wait in the kernel's queue.
+const CONNECTIONS_MAX: usize = 16_384;
+/// Maximum number of concurrent calls on one connection. HTTP/2 itself refuses further ones, which then surely had no
+/// effect.
+const STREAMS_MAX: u32 = 16_384;
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// Maximum time until a connection has passed the greeting.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of concurrent requests of a caller without a certificate, who can only enrol.
+const UNVERIFIED_STREAMS_MAX: u32 = 2;
+/// Maximum size of a request for a certificate or settings, in bytes. JWTs can have many claims.
+const ENROLMENT_MAX: usize = 32 << 10;
+/// Maximum size of the large requests that all client agents have in progress, in bytes.
+const BYTES_MAX: usize = 96 << 20;
+/// Maximum time until the body of a request is complete.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long before its certificate expires a connection stops taking requests, so that open ones can finish.
+const DRAIN: Duration = Duration::from_secs(60);
+
+/// What the requests of one connection share.
+struct Connection {
+    dispatcher: Arc<Dispatcher>,
+    caller: Caller,
+    /// What is left of [`BYTES_MAX`].
+    bytes: Arc<Semaphore>,
+}
+
+/// Serves the port until the task is dropped.
+pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
+    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let bytes = Arc::new(Semaphore::new(BYTES_MAX));
+    loop {
+        let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
+        let Ok((stream, _)) = listener.accept().await else {
+            // Out of file descriptors: wait until some connections have ended.
+            sleep(Duration::from_millis(50)).await;
+            continue;
+        };
+        if limits::is_reserved(&stream) {
+            continue;
+        }
+        dispatcher.handle.meter.count(Figure::RpcAccept, 1);
+        let (dispatcher, tls, bytes) = (Arc::clone(&dispatcher), Arc::clone(&tls), Arc::clone(&bytes));
+        tokio::spawn(async move {
+            connection(stream, dispatcher, &tls, bytes).await;
+            drop(place);
+        });
+    }
+}
+
+async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls, bytes: Arc<Semaphore>) {
+    let _ = stream.set_nodelay(true);
+    let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
+    let caller = Caller::new(session.peer(), session.encrypted);
+    let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
+    let connection = Arc::new(Connection { dispatcher, caller, bytes });
+    let service = service_fn({
+        let connection = Arc::clone(&connection);
+        move |request: Request<Incoming>| {
+            let connection = Arc::clone(&connection);
+            async move { Ok::<_, Infallible>(answer(request, &connection).await.unwrap_or_else(|why| refusal(&why))) }
+        }
+    });
+    let mut serving = pin!(
+        hyper::server::conn::http2::Builder::new(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE)
+            .max_concurrent_streams(streams_max)
+            // HTTP/2 treats many cancelled calls as an attack. Here the callers are agents, whose clients may all go
+            // away at once; connections without a valid greeting are closed soon.
+            .max_pending_accept_reset_streams(STREAMS_MAX as usize)
+            .max_local_error_reset_streams(None)
+            .serve_connection(TokioIo::new(stream), service)
+    );
+    let drained = async {
+        let open_for = session.remaining().checked_sub(DRAIN).unwrap_or(DRAIN);
+        if timeout(open_for, serving.as_mut()).await.is_err() {
+            serving.as_mut().graceful_shutdown();
+            let _ = serving.await;
+        }
+    };
+    tokio::select! {
+        () = drained => {}
+        () = session.ended(tls) => {}
+        () = connection.revoked() => {}
+        () = connection.silent() => {}
+    }
+}
+
+impl Connection {
+    /// Completes when the caller's certificate is revoked.
+    async fn revoked(&self) {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if self.caller.check_revocation(&*self.dispatcher).is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Completes if the caller has not greeted in time.
+    async fn silent(&self) {
+        sleep(GREETING_TIMEOUT).await;
+        if self.caller.hello().is_some() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Reads a body, which counts towards [`BYTES_MAX`] while the permit lives. `None`: there is no room for it.
+    async fn read(&self, body: Incoming, max: usize) -> Result<Option<(Bytes, SemaphorePermit<'_>)>, BadBody> {
+        let declared = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
+        let length = declared.unwrap_or(max).min(max);
+        // Servers forward what they have counted, and callers without a certificate must not take the agents' room.
+        let counts = length > MESSAGE_MAX && matches!(self.caller.peer, Peer::Agent(_) | Peer::Client);
+        let permits = if counts { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
+        let Ok(permit) = self.bytes.try_acquire_many(permits) else { return Ok(None) };
+        Ok(Some((timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(BadBody::Broken))??, permit)))
+    }
+
+    async fn message<T: DeserializeOwned>(&self, body: Incoming, max: usize) -> Result<T, PortError> {
+        let (body, _permit) = self.read(body, max).await?.ok_or(Unserved::Busy)?;
+        Ok(rpc::decode_request(&body)?)
+    }
+
+    async fn unary(&self, request: Unary, body: Incoming) -> Result<Bytes, PortError> {
+        let Some((body, _permit)) = self.read(body, request.body_max()).await? else { return request.busy() };
+        // Idle agents poll their registration, which would drown the metric.
+        if request != Unary::Registration {
+            self.dispatcher.handle.meter.count(Figure::RpcRequest, 1);
+        }
+        port::serve(&*self.dispatcher, &self.caller, request, body).await
+    }
+}
+
+type Answer = Response<Either<Full<Bytes>, Pieces>>;
+
+fn reply(status: StatusCode, body: impl Into<Bytes>) -> Answer {
+    let mut response = Response::new(Either::Left(Full::new(body.into())));
+    *response.status_mut() = status;
+    response
+}
+
+async fn answer(request: Request<Incoming>, connection: &Connection) -> Result<Answer, PortError> {
+    let Connection { dispatcher, caller, .. } = connection;
+    let endpoint = port::admit(&**dispatcher, caller, request.uri().path())?;
+    let machine = request.headers().get(MACHINE).and_then(|id| Uuid::try_parse_ascii(id.as_bytes()).ok());
+    let body = request.into_body();
+    Ok(match endpoint {
+        Endpoint::Certificate => {
+            given(forward::certificate(&**dispatcher, &connection.message(body, ENROLMENT_MAX).await?))
+        }
+        Endpoint::Settings => {
+            Box::pin(settings(connection.message(body, ENROLMENT_MAX).await?, machine, dispatcher)).await
+        }
+        Endpoint::Hello => {
+            let greeted = caller.greet(&dispatcher.client.hello(), connection.message(body, MESSAGE_MAX).await?);
+            greeted.inspect_err(|refusal| throttled!(warn, "refused an RPC connection: {refusal}"))?;
+            reply(StatusCode::OK, Paths::of_this_release())
+        }
+        Endpoint::Unary(request) => reply(StatusCode::OK, connection.unary(request, body).await?),
+        Endpoint::Follow => Response::new(Either::Right(follow::feed(body, dispatcher).await?)),
+        Endpoint::Subscribe => Response::new(Either::Right(subscription::serve(body, dispatcher).await?)),
+        Endpoint::Save { token } => save(body, token, dispatcher).await?,
+        Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
+        Endpoint::State => state(body, dispatcher, caller).await?,
+        Endpoint::Bootstrap => bootstrap(body, dispatcher).await?,
+    })
+}
+
+impl From<BadBody> for PortError {
+    fn from(_: BadBody) -> Self {
+        Malformed.into()
+    }
+}
+
+fn refusal(why: &PortError) -> Answer {
+    let status = match why {
+        PortError::Path(_) => StatusCode::NOT_FOUND,
+        PortError::Malformed(_) => StatusCode::BAD_REQUEST,
+        PortError::Unserved(_) => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::FORBIDDEN,
+    };
+    reply(status, why.to_string())
+}
+
+/// What an agent gets that is new, or why not.
+fn given<T: Into<Bytes>>(given: Result<T, NotEnrolled>) -> Answer {
+    match given {
+        Ok(given) => reply(StatusCode::OK, given),
+        Err(NotEnrolled::Unserved(why)) => reply(StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+        Err(why) => reply(StatusCode::FORBIDDEN, why.to_string()),
+    }
+}
+
+/// Settings come from the leader, which may be another server.
+async fn settings(asked: AskedSettings, machine: Option<Uuid>, dispatcher: &Dispatcher) -> Answer {
+    let key = dispatcher.handle.gossip_key.load_full();
+    let settings = enrol::settings_for(dispatcher, &asked, machine, key.as_deref()).await;
+    let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);
+    match (settings, leader) {
+        (Err(NotEnrolled::Unserved(Unserved::NoLeader)), Some(leader)) if !asked.passed => {
+            match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..asked }, machine).await {
+                Ok(settings) => reply(StatusCode::OK, settings),
+                Err(Failed::Refused(why)) => reply(StatusCode::FORBIDDEN, why),
+                Err(Failed::NotSent | Failed::Lost) => given::<Bytes>(Err(Unserved::NoLeader.into())),
+            }
+        }
+        (settings, _) => given(settings),
+    }
+}
+
+async fn save(body: Incoming, token: bool, dispatcher: &Dispatcher) -> Result<Answer, PortError> {
+    let (asked, token) = port::with_token(&whole(body, MESSAGE_MAX).await?, token)?;
+    let head = |head: &Result<Saved, Unserved>| frame(&rpc::encode(head));
+    Ok(match dispatcher.save_forwarded(asked, &token).await {
+        Ok(Ok((saved, archive))) => Response::new(Either::Right(archive.after(head(&Ok(saved))))),
+        Ok(Err(refused)) => reply(StatusCode::FORBIDDEN, refused),
+        Err(why) => reply(StatusCode::OK, head(&Err(why))),
+    })
+}
+
+/// The first frame names the sending and the receiving engine. Messages for another engine are refused: the sender
+/// knows this address, but means the server that had it before.
+async fn sender(frames: &mut Frames<Incoming>, dispatcher: &Dispatcher) -> Result<EngineId, BadBody> {
+    let signature: Signature = rpc::decode(&frames.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
+    if Some(signature.to) == dispatcher.client.engine() { Ok(signature.from) } else { Err(BadBody::Broken) }
+}
+
+async fn envelopes(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<Answer, BadBody> {
+    let mut frames = Frames::new(body, ENVELOPE_MAX);
+    let from = sender(&mut frames, dispatcher).await?;
+    // A sender without a cluster has nothing to send. Once it joins one, it greets again.
+    let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BadBody::Broken)?);
+    while let Some(bytes) = frames.next().await? {
+        let envelope = Envelope::decode(&bytes).or(Err(BadBody::Broken))?;
+        // A full lane drops the message: Raft repeats what matters.
+        let _ =
+            dispatcher.handle.mailbox.push(Lane::Consensus, Event::Envelope { from, cluster, envelope, state: None });
+    }
+    Ok(reply(StatusCode::OK, Bytes::new()))
+}
+
+async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Result<Answer, BadBody> {
+    let mut frames = Frames::new(body, ENVELOPE_MAX);
+    let from = sender(&mut frames, dispatcher).await?;
+    // As above: a sender without a cluster has nothing to send.
+    let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BadBody::Broken)?);
+    let envelope = Envelope::decode(&frames.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
+    let mut restore = Restore::new();
+    while let Some(chunk) = frames.rest().await? {
+        if let Err(damaged) = restore.feed(&chunk) {
+            throttled!(warn, "a state sent by a peer is damaged: {damaged}");
+            return Err(BadBody::Broken);
+        }
+    }
+    let store = restore.finish().or(Err(BadBody::Broken))?;
+    match dispatcher
+        .handle
+        .mailbox
+        .push(Lane::Consensus, Event::Envelope { from, cluster, envelope, state: Some(Box::new(store)) })
+    {
+        Ok(()) => Ok(reply(StatusCode::OK, Bytes::new())),
+        Err(_) => Ok(reply(StatusCode::TOO_MANY_REQUESTS, Unserved::Busy.to_string())),
+    }
+}
+
+async fn bootstrap(body: Incoming, dispatcher: &Dispatcher) -> Result<Answer, BadBody> {
+    let message = BootstrapMessage::decode(&whole(body, 1 << 20).await?).ok_or(BadBody::Broken)?;
+    let _ = dispatcher.handle.mailbox.push(Lane::Consensus, Event::Bootstrap { message });
+    Ok(reply(StatusCode::OK, Bytes::new()))
+}

@@ -1,0 +1,133 @@
+//! The transport of subscriptions: one HTTP/2 request on its own connection, with a stream of frames in each direction.
+//! The client's first frame is its token.
+
+use super::client::{Envelopes, Part, post, refusal};
+use super::follow::{self, Feed, FeedAdapter};
+use super::lines::Link;
+use super::{BadBody, Frames, frame};
+use crate::driver::dispatch::Dispatcher;
+use crate::http::pieces::{Piece, Pieces};
+use bytes::Bytes;
+use http::StatusCode;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use lictor_api::forward::views;
+use lictor_api::rpc::views::{Duplex, Request, SUBSCRIBE, Update};
+use lictor_api::rpc::{self, CALL_MAX, Failed};
+use lictor_api::tasks::subscription::Subscriber;
+use lictor_catalog::Store;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc::{self, Sender};
+
+/// Maximum size of a client's frame, in bytes: a token, or a name.
+const REQUEST_MAX: usize = 1100;
+/// Maximum number of queued frames in each direction.
+const QUEUE: usize = 16;
+/// Maximum time until a server accepts the stream or a frame.
+pub(super) const TIMEOUT: Duration = Duration::from_millis(1500);
+
+pub struct ClientEnd {
+    requests: Sender<Part>,
+    responses: Frames<Incoming>,
+    /// Keeps the connection open.
+    _link: Link,
+}
+
+impl ClientEnd {
+    pub(super) async fn open(mut link: Link, path: &'static str, token: &str) -> Result<Self, Failed> {
+        let (requests, queue) = mpsc::channel(QUEUE);
+        let body = Envelopes { first: Some(frame(&rpc::encode(&token))), queue, left: Arc::default() };
+        let accepted = async {
+            let response = post(&mut link.sender, path, body.boxed_unsync()).await.or(Err(Failed::Lost))?;
+            if response.status() == StatusCode::OK { Ok(response.into_body()) } else { Err(refusal(response).await) }
+        };
+        let body = tokio::time::timeout(TIMEOUT, accepted).await.unwrap_or(Err(Failed::Lost))?;
+        Ok(Self { requests, responses: Frames::new(body, CALL_MAX), _link: link })
+    }
+
+    /// Sends messages in one chunk: HTTP/2 treats thousands of unread small frames as an attack.
+    pub(super) async fn write(&self, messages: &[impl Serialize + Sync]) -> Result<(), Failed> {
+        let chunk = messages.iter().flat_map(|message| frame(&rpc::encode(message))).collect();
+        self.requests.send_timeout(Part::Chunk(chunk), TIMEOUT).await.or(Err(Failed::Lost))
+    }
+
+    pub(super) async fn read<T: DeserializeOwned>(&mut self) -> Result<(T, Store), Failed> {
+        let message = self.responses.next().await.ok().flatten().ok_or(Failed::Lost)?;
+        rpc::decode_with_rows(&message).or(Err(Failed::Lost))
+    }
+}
+
+/// A subscription over the newest path that its server has.
+pub enum Stream {
+    Subscribe(ClientEnd),
+    Follow(FeedAdapter),
+}
+
+impl Duplex<Vec<Request>, (Update, Store)> for Stream {
+    async fn send(&mut self, requests: Vec<Request>) -> Result<(), Failed> {
+        match self {
+            Self::Subscribe(stream) => stream.write(&requests).await,
+            Self::Follow(feed) => feed.send(requests).await,
+        }
+    }
+
+    async fn receive(&mut self) -> Result<(Update, Store), Failed> {
+        match self {
+            Self::Subscribe(stream) => stream.read().await,
+            Self::Follow(feed) => feed.receive().await,
+        }
+    }
+}
+
+impl Subscriber for Dispatcher {
+    type Stream = Stream;
+
+    async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
+        let link = self.client.connect(server).await?;
+        Ok(if link.paths.serve(SUBSCRIBE) {
+            Some(Stream::Subscribe(ClientEnd::open(link, SUBSCRIBE, token).await?))
+        } else if link.paths.serve(follow::PATH) {
+            Some(Stream::Follow(Feed::open(link, token).await?.into()))
+        } else {
+            None
+        })
+    }
+}
+
+pub(super) struct ServerEnd {
+    requests: Frames<Incoming>,
+    responses: Sender<Piece>,
+}
+
+impl ServerEnd {
+    /// Returns the stream, the client's token, and the body of the response.
+    pub(super) async fn accept(body: Incoming) -> Result<(Self, String, Pieces), BadBody> {
+        let mut requests = Frames::new(body, REQUEST_MAX);
+        let token = rpc::decode(&requests.next().await?.ok_or(BadBody::Broken)?).or(Err(BadBody::Broken))?;
+        let (responses, queue) = mpsc::channel(QUEUE);
+        Ok((Self { requests, responses }, token, Pieces::fed(queue)))
+    }
+}
+
+impl<T: DeserializeOwned> Duplex<Bytes, T> for ServerEnd {
+    async fn send(&mut self, message: Bytes) -> Result<(), Failed> {
+        self.responses.send(Ok(Some(frame(&message)))).await.or(Err(Failed::Lost))
+    }
+
+    async fn receive(&mut self) -> Result<T, Failed> {
+        rpc::decode(&self.requests.next().await.ok().flatten().ok_or(Failed::Lost)?).or(Err(Failed::Lost))
+    }
+}
+
+/// Serves a subscription in a task of its own, and returns the body of the response.
+pub(super) async fn serve(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<Pieces, BadBody> {
+    let (stream, token, response) = ServerEnd::accept(body).await?;
+    let dispatcher = Arc::clone(dispatcher);
+    // Cooperative scheduling would suspend watches that are ready, and let a heartbeat overtake them.
+    tokio::spawn(tokio::task::unconstrained(async move { views::subscription(&*dispatcher, &token, stream).await }));
+    Ok(response)
+}

@@ -1,0 +1,109 @@
+//! The gossip keys in the data directory. Keys that `lictor keyring` has changed take precedence over `encrypt`. That is
+//! saved too, so that gossip stays encrypted without it, but in a file of its own, so that a wrong key can be corrected.
+//!
+//! The format is Consul's: a JSON list of keys in base64, the primary key first.
+
+use super::datadir::replace;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use lictor_config::Resolved;
+use lictor_gossip::Key;
+use std::io;
+use std::path::{Path, PathBuf};
+
+fn file(data_dir: &Path) -> PathBuf {
+    data_dir.join("serf/local.keyring")
+}
+
+/// The keys that an agent starts with.
+pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, String> {
+    let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
+    let Some(dir) = &config.data_dir else { return Ok(configured) };
+    let copy = dir.join("serf/configured.keyring");
+    if config.disable_keyring_file {
+        for path in [file(dir), copy].iter().filter(|path| path.exists()) {
+            let effect = if configured.is_empty() { "gossip is not encrypted" } else { "only encrypt applies" };
+            tracing::warn!("the keys in {} are ignored because of disable_keyring_file: {effect}", path.display());
+        }
+        return Ok(configured);
+    }
+    let changed = read(dir)?;
+    if !changed.is_empty() {
+        if configured.iter().any(|key| !changed.contains(key)) {
+            tracing::warn!(
+                "encrypt is passed over: the keys were changed with `lictor keyring`, and those in serf/local.keyring of the data \
+                 directory count"
+            );
+        }
+        return Ok(changed);
+    }
+    let saved = read_file(&copy)?;
+    if configured.is_empty() && !saved.is_empty() {
+        tracing::info!("encrypt is not set: gossip stays encrypted with the key in {}", copy.display());
+        return Ok(saved);
+    }
+    if saved != configured {
+        if !saved.is_empty() {
+            tracing::warn!("encrypt has changed: it replaces the gossip key in {}", copy.display());
+        }
+        if let Err(error) = write_file(&copy, &configured) {
+            tracing::error!("cannot write {}: {error}; keep encrypt in the configuration", copy.display());
+        }
+    }
+    Ok(configured)
+}
+
+/// The kept keys; none if they were never changed.
+///
+/// # Errors
+/// Which file cannot be used, and what to do.
+pub fn read(data_dir: &Path) -> Result<Vec<Key>, String> {
+    read_file(&file(data_dir))
+}
+
+fn read_file(path: &Path) -> Result<Vec<Key>, String> {
+    let unusable = |why: &str| format!("{}: {why}; mend it, or remove it so that `encrypt` counts", path.display());
+    let text = match std::fs::read(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(unusable(&error.to_string())),
+    };
+    // The errors themselves may show what they found.
+    let keys: Vec<String> =
+        serde_json::from_slice(&text).map_err(|_secret| unusable("it is no list of keys in JSON"))?;
+    let key = |text: &String| Key::from(STANDARD.decode(text).ok()?).checked().ok();
+    keys.iter().map(key).collect::<Option<_>>().ok_or_else(|| unusable("a key is not 16, 24 or 32 bytes in base64"))
+}
+
+/// Keeps these keys for the next start.
+///
+/// # Errors
+/// When the file cannot be written; the old one stays.
+pub fn write(data_dir: &Path, keys: &[Key]) -> io::Result<()> {
+    write_file(&file(data_dir), keys)
+}
+
+fn write_file(path: &Path, keys: &[Key]) -> io::Result<()> {
+    let keys: Vec<String> = keys.iter().map(|key| STANDARD.encode(key.reveal())).collect();
+    replace(path, &serde_json::to_vec(&keys)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn keys_are_kept_for_the_agent_alone() {
+        let dir = std::env::temp_dir().join(format!("lictor-keyring-{}", std::process::id()));
+        let keys = [Key::from(vec![1; 16]), Key::from(vec![2; 32])];
+        assert_eq!(read(&dir), Ok(Vec::new()));
+        write(&dir, &keys).expect("written");
+        assert_eq!(read(&dir).as_deref(), Ok(keys.as_slice()));
+        assert_eq!(std::fs::metadata(file(&dir)).expect("there").permissions().mode() & 0o777, 0o600);
+        std::fs::write(file(&dir), "[\"c2VjcmV0\" 7").expect("written");
+        let refused = read(&dir).expect_err("damaged");
+        assert!(refused.contains("local.keyring") && !refused.contains("c2VjcmV0"), "{refused}");
+        std::fs::remove_dir_all(&dir).expect("cleaned");
+    }
+}

@@ -1,0 +1,9 @@
+//! The data directory, and the threads that write to it.
+
+pub mod datadir;
+pub mod disk;
+pub mod files;
+pub mod keyring;
+pub(crate) mod log_store;
+pub mod records;
+pub mod tokens;

@@ -1,0 +1,95 @@
+//! The agent's own tokens, as they were set over the API: kept in the data directory if `acl.enable_token_persistence` says
+//! so. They count more than those of the configuration.
+//!
+//! The file is Consul's: `{"default": "…", "agent": "…"}`.
+
+use super::datadir::replace;
+use lictor_catalog::model::Secret;
+use lictor_config::{AgentToken, AgentTokens};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// The tokens by their names in the API.
+const FILE: &str = "acl-tokens.json";
+
+/// Where tokens are kept, and those that are.
+#[derive(Debug)]
+pub struct Kept {
+    path: PathBuf,
+    tokens: BTreeMap<String, String>,
+}
+
+impl Kept {
+    /// Reads the tokens in this data directory.
+    ///
+    /// # Errors
+    /// Which file cannot be used, why, and what to do.
+    pub fn open(data_dir: &Path) -> Result<Self, String> {
+        let path = data_dir.join(FILE);
+        let unusable = |why: String| {
+            format!("{}: {why}; mend it, or remove it and set the tokens again: set-agent-token", path.display())
+        };
+        let tokens = match std::fs::read(&path) {
+            Ok(text) => serde_json::from_slice(&text).map_err(|error| {
+                // Not the error itself: it may show what it found.
+                unusable(format!("line {} is no list of tokens in JSON", error.line()))
+            })?,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => BTreeMap::new(),
+            Err(error) => return Err(unusable(error.to_string())),
+        };
+        Ok(Self { path, tokens })
+    }
+
+    /// Puts the kept tokens in place of those of the configuration.
+    pub fn apply(&self, tokens: &mut AgentTokens) {
+        for (which, name) in AgentToken::ALL {
+            if let Some(kept) = self.tokens.get(name) {
+                *which.of(tokens) = Secret::from(kept.clone());
+            }
+        }
+    }
+
+    /// Keeps a token; an empty one is kept no longer.
+    ///
+    /// # Errors
+    /// Which file could not be written, and why.
+    pub fn keep(&mut self, which: AgentToken, secret: &Secret) -> Result<(), String> {
+        let Some((_, name)) = AgentToken::ALL.into_iter().find(|(token, _)| *token == which) else { return Ok(()) };
+        if secret.reveal().is_empty() {
+            self.tokens.remove(name);
+        } else {
+            self.tokens.insert(name.to_owned(), secret.reveal().to_owned());
+        }
+        let text = serde_json::to_vec(&self.tokens).map_err(|error| error.to_string())?;
+        replace(&self.path, &text).map_err(|error| {
+            format!("the token counts, but not after a restart: {} cannot be written: {error}", self.path.display())
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn tokens_outlive_the_process_for_its_user_alone() {
+        let dir = std::env::temp_dir().join(format!("lictor-tokens-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).expect("a folder for tests");
+        let secret = |text: &str| Secret::from(text.to_owned());
+        let mut kept = Kept::open(&dir).expect("none yet");
+        kept.keep(AgentToken::Default, &secret("a")).expect("written");
+        kept.keep(AgentToken::Dns, &secret("b")).expect("written");
+        kept.keep(AgentToken::Dns, &secret("")).expect("written");
+        let path = dir.join(FILE);
+        assert_eq!(std::fs::read_to_string(&path).expect("there"), r#"{"default":"a"}"#);
+        assert_eq!(std::fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
+        let mut tokens = AgentTokens { default: secret("old"), agent: secret("own"), ..AgentTokens::default() };
+        Kept::open(&dir).expect("readable").apply(&mut tokens);
+        assert_eq!((tokens.default.reveal(), tokens.agent.reveal()), ("a", "own"));
+        std::fs::write(&path, "{\"default\": \"tell-nobody\" \"agent\"}").expect("written");
+        let refused = Kept::open(&dir).map(drop).expect_err("damaged");
+        assert!(refused.contains("acl-tokens.json: line 1 ") && !refused.contains("tell-nobody"), "{refused}");
+        std::fs::remove_dir_all(&dir).expect("cleaned");
+    }
+}

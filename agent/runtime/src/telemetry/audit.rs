@@ -1,0 +1,106 @@
+//! The audit log: a line of JSON for each request of a client, with who made it and how it ended. It holds no secret: tokens
+//! are named by their accessors, and parameters and bodies are left out.
+
+use super::log;
+use super::log_file::LogFile;
+use super::throttle::throttled;
+use crate::os::clock;
+use lictor_api::acl::{Speaker, Stranger, Who};
+use lictor_api::call::{Call, Method, Reply};
+use lictor_api::http::acl::MISSING_RULE;
+use lictor_api::http::wire::rfc3339;
+use lictor_base::escape;
+use lictor_config::AuditFile;
+use serde::Serialize;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The files of the audit log.
+#[derive(Debug)]
+pub struct Audit(Vec<Mutex<LogFile>>);
+
+/// The line of one request. It is written when the value is dropped: also if the client has gone before the answer.
+#[derive(Serialize)]
+pub struct Line<'a> {
+    #[serde(skip)]
+    audit: &'a Audit,
+    time: String,
+    /// The accessor of the client's token, or another word for the client.
+    client: String,
+    method: &'static str,
+    path: String,
+    /// The client's address; `None` for a unix socket.
+    from: Option<IpAddr>,
+    /// `None` if the client has gone before.
+    pub status: Option<u16>,
+    allowed: Option<bool>,
+    /// The client is logging in, or its token is invalid or unread. Any failure is then a denial: Consul's status for
+    /// some of these is 500.
+    #[serde(skip)]
+    unauthenticated: bool,
+}
+
+impl Line<'_> {
+    /// Records the response that the client gets.
+    pub(crate) fn finish(mut self, reply: &Reply) {
+        self.status = Some(reply.status);
+        self.allowed = reply.header(MISSING_RULE).map(|_| false);
+    }
+}
+
+impl Drop for Line<'_> {
+    fn drop(&mut self) {
+        let denied = |status| matches!(status, 401 | 403) || (self.unauthenticated && status >= 400);
+        self.allowed = self.allowed.or_else(|| self.status.map(|status| !denied(status)));
+        let text = serde_json::to_string(&*self).expect("a value with text for keys, in memory");
+        let text = escape::line(&text) + "\n";
+        for file in &self.audit.0 {
+            if let Err(error) = file.lock().unwrap_or_else(PoisonError::into_inner).append(text.as_bytes()) {
+                throttled!(error, "a line of the audit log is lost: {error}");
+            }
+        }
+    }
+}
+
+impl Audit {
+    /// Begins new files.
+    ///
+    /// # Errors
+    /// Which file cannot be written: an agent that cannot keep its audit log does not start.
+    pub fn open(files: &[AuditFile]) -> Result<Option<Self>, String> {
+        let open = |file: &AuditFile| {
+            LogFile::open(&file.path, &file.rotation)
+                .map(Mutex::new)
+                .map_err(|error| format!("audit.sink: {} cannot be written: {error}", file.path.display()))
+        };
+        let files = files.iter().map(open).collect::<Result<Vec<_>, _>>()?;
+        Ok((!files.is_empty()).then_some(Self(files)))
+    }
+
+    /// Writes the line of a request that was refused before its token was looked at.
+    pub fn refused(&self, method: Method, path: &str, from: Option<IpAddr>, status: u16) {
+        self.begin("not identified".to_owned(), method, path, from).status = Some(status);
+    }
+
+    /// Begins the line of a request.
+    pub fn line(&self, call: &Call, client: &Result<Arc<Speaker>, Stranger>) -> Line<'_> {
+        let unauthenticated = client.is_err() || call.path == "/v1/acl/login";
+        let client = match client {
+            Ok(speaker) => match &speaker.who {
+                Who::Anyone => "anyone".to_owned(),
+                Who::Anonymous => "anonymous".to_owned(),
+                Who::Token(accessor) => accessor.to_string(),
+                Who::Recovery(node) => format!("agent-recovery:{node}"),
+            },
+            Err(_) => "unknown token".to_owned(),
+        };
+        let mut line = self.begin(client, call.method, &call.path, call.source);
+        line.unauthenticated = unauthenticated;
+        line
+    }
+
+    fn begin(&self, client: String, method: Method, path: &str, from: Option<IpAddr>) -> Line<'_> {
+        let (time, method, path) = (rfc3339(clock::unix_ms()), method.as_str(), log::truncated(path.to_owned()));
+        Line { audit: self, time, client, method, path, from, status: None, allowed: None, unauthenticated: true }
+    }
+}

@@ -1,0 +1,147 @@
+//! The log as a series of files, `name-<time>.log`. A new one begins at each start, and when the current one is full or
+//! old enough.
+
+use crate::os::clock;
+use lictor_base::time::Instant;
+use lictor_config::Rotation;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+/// A log file that rotates.
+#[derive(Debug)]
+pub struct LogFile {
+    folder: PathBuf,
+    /// The parts of a file's name before and after the time.
+    start: String,
+    ending: String,
+    rotation: Rotation,
+    file: File,
+    bytes: u64,
+    since: Instant,
+}
+
+impl LogFile {
+    /// Opens the file that `log_file` names. In a folder the files are called `consul`, as scripts expect.
+    ///
+    /// # Errors
+    /// When it cannot be created.
+    pub fn open(path: &Path, rotation: &Rotation) -> io::Result<Self> {
+        let path = &std::path::absolute(path)?;
+        let (folder, name) = match (path.parent(), path.file_name()) {
+            (Some(folder), Some(name)) if !path.is_dir() => (folder.to_owned(), Path::new(name)),
+            _ => (path.clone(), Path::new("consul.log")),
+        };
+        let start = format!("{}-", name.file_stem().unwrap_or_default().display());
+        let ending = format!(".{}", name.extension().unwrap_or_else(|| "log".as_ref()).display());
+        let log = Self {
+            file: begin(&folder, &start, &ending)?,
+            folder,
+            start,
+            ending,
+            rotation: *rotation,
+            bytes: 0,
+            since: clock::now(),
+        };
+        log.forget_old();
+        Ok(log)
+    }
+
+    /// Writes a line, to a new file if this one is over.
+    ///
+    /// # Errors
+    /// When the disk does not take it.
+    pub fn append(&mut self, line: &[u8]) -> io::Result<()> {
+        if self.is_over() {
+            // A failed attempt is repeated only after another full file's worth of lines, not for each line.
+            (self.bytes, self.since) = (0, clock::now());
+            if let Ok(file) = begin(&self.folder, &self.start, &self.ending) {
+                self.file = file;
+                self.forget_old();
+            }
+        }
+        self.bytes += line.len() as u64;
+        self.file.write_all(line)
+    }
+
+    fn is_over(&self) -> bool {
+        let Rotation { bytes, span, old_files: _ } = self.rotation;
+        (bytes > 0 && self.bytes >= bytes) || (!span.is_zero() && clock::now().since(self.since) >= span)
+    }
+
+    fn forget_old(&self) {
+        let Some(old_max) = self.rotation.old_files else { return };
+        let Ok(entries) = fs::read_dir(&self.folder) else { return };
+        let is_log = |name: &str| {
+            let time = name.strip_prefix(&self.start).and_then(|rest| rest.strip_suffix(&self.ending));
+            time.is_some_and(|time| !time.is_empty() && time.bytes().all(|byte| byte.is_ascii_digit()))
+        };
+        let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+        let mut logs: Vec<String> = names.filter(|name| is_log(name)).collect();
+        logs.sort_unstable();
+        let old = logs.len().saturating_sub(old_max.saturating_add(1));
+        for name in &logs[..old] {
+            let _ = fs::remove_file(self.folder.join(name));
+        }
+    }
+}
+
+/// Creates a file named by the time in nanoseconds, as Consul does.
+fn begin(folder: &Path, start: &str, ending: &str) -> io::Result<File> {
+    let path = folder.join(format!("{start}{}000000{ending}", clock::unix_ms()));
+    OpenOptions::new().create(true).append(true).mode(0o640).open(path)
+}
+
+/// Never fails: a line that the disk does not take is on standard output.
+impl Write for LogFile {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let _ = self.append(line);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A folder for one test.
+    struct Folder(PathBuf);
+
+    impl Folder {
+        fn texts(&self) -> Vec<String> {
+            let entries = fs::read_dir(&self.0).expect("a folder").map(|entry| entry.expect("an entry").path());
+            let mut paths: Vec<PathBuf> = entries.collect();
+            paths.sort();
+            paths.iter().map(|path| fs::read_to_string(path).expect("a text")).collect()
+        }
+    }
+
+    impl Drop for Folder {
+        fn drop(&mut self) {
+            let _ = fs::remove_dir_all(&self.0);
+        }
+    }
+
+    #[test]
+    fn a_full_file_is_followed_by_another_and_old_ones_go() {
+        let folder = Folder(std::env::temp_dir().join(format!("lictor-log-{}", std::process::id())));
+        fs::create_dir_all(&folder.0).expect("a folder");
+        fs::write(folder.0.join("a-1.log"), "old").expect("a file");
+        fs::write(folder.0.join("a-b.log"), "another's").expect("a file");
+        let mut rotation = Rotation { bytes: 4, ..Rotation::default() };
+        let path = folder.0.join("a.log");
+        let mut log = LogFile::open(&path, &rotation).expect("a log");
+        log.write_all(b"one\n").expect("never fails");
+        assert_eq!(folder.texts(), ["old", "one\n", "another's"]);
+        rotation.old_files = Some(0);
+        let mut log = LogFile::open(&path, &rotation).expect("a log");
+        log.write_all(b"two\n").expect("never fails");
+        assert!(!folder.texts().contains(&"old".to_owned()));
+        assert!(LogFile::open(&folder.0.join("none/a.log"), &rotation).is_err());
+    }
+}

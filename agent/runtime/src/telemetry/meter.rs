@@ -1,0 +1,563 @@
+//! Counts events where they happen, in atomics without a lock, and reports them in intervals of ten seconds.
+//!
+//! Every metric is named in `EVENTS`, `rows` or `Meter::gauges`. What the agent counts itself arrives as [`Counts`].
+
+use super::clients::Clients;
+use super::recorder::{Buckets, Recorder};
+use crate::os::{clock, machine};
+use crate::tls::Tls;
+use lictor_api::http::Context;
+use lictor_api::http::autopilot::Tally;
+use lictor_api::http::route::Route;
+use lictor_api::http::routes::ROUTES;
+use lictor_api::http::usage::Usage;
+use lictor_base::metrics::{Counts, INTERVAL, Report, Row, Sample};
+use lictor_core::view::{CONSUL_LEVEL, View};
+use lictor_gossip::MemberStatus;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+/// Events that the runtime counts or times; the agent's core has its own [`Counts`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A key was written or deleted by this server, the leader: ms until the answer. The next ones likewise.
+    KvApply,
+    TxnApply,
+    CatalogRegister,
+    CatalogDeregister,
+    /// A session was created or destroyed.
+    SessionApply,
+    SessionRenew,
+    /// A prepared query was created, changed or deleted.
+    PreparedApply,
+    /// Any proposal: ms from the proposal to its answer.
+    CommitTime,
+    /// A quorum was asked for a read index: ms until the answer.
+    ConsistentRead,
+    /// The leader wrote a transaction to its log store: ms. `StoreLogs` is the same on other servers.
+    DispatchLog,
+    StoreLogs,
+    /// Time since the leader last heard from another server, sampled for each server: ms.
+    LastContact,
+    /// The beginning of the log was replaced by a snapshot of the state: ms from the first step to the last.
+    Compaction,
+    /// A DNS message was answered: ms from its arrival.
+    DomainQuery,
+    /// A DNS message was answered from a state in which something may be missing since 5 s or more.
+    StaleDomainQuery,
+    /// A proposal was made.
+    RaftApply,
+    /// This server became leader, or began to follow one.
+    StateLeader,
+    StateFollower,
+    /// A read of the catalog was answered from this agent's own view.
+    RpcQuery,
+    /// A call or command of another agent was accepted.
+    RpcRequest,
+    RpcAccept,
+    /// A call or command was passed to another server; `ClientRpcFailed` counts those that failed.
+    ClientRpc,
+    ClientRpcFailed,
+    /// Bytes of gossip's packets and requests.
+    UdpSent,
+    UdpReceived,
+    TcpSent,
+    TcpConnect,
+    TcpAccept,
+    /// The agent's thread took more than 5 ms for one turn.
+    SlowTurn,
+    /// The hub evaluated or encoded an answer for a group of equal waiting reads, or answered one of them.
+    HubEvaluation,
+    HubEncode,
+    HubAnswer,
+    /// A waiting read was answered early without a change. Only a restored snapshot may cause that.
+    HubEarly,
+    /// A call was over a limit of `limits`.
+    RateLimited,
+    /// A call of the HTTP API that did not wait for a change was answered: ms.
+    HttpAnswer,
+    /// A service or check of this agent has changed: ms until the catalog, and with it DNS, had it.
+    ToCatalog,
+    /// The catalog has changed: ms until waiting reads and streams were answered.
+    ToWatchers,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Counter,
+    /// The values are times, which Consul lists among the samples.
+    Timer,
+}
+
+/// Every event, in the order of the enum, with the name of its metric.
+const EVENTS: [(Event, Kind, &str); 37] = [
+    (Event::KvApply, Kind::Timer, "kvs.apply"),
+    (Event::TxnApply, Kind::Timer, "txn.apply"),
+    (Event::CatalogRegister, Kind::Timer, "catalog.register"),
+    (Event::CatalogDeregister, Kind::Timer, "catalog.deregister"),
+    (Event::SessionApply, Kind::Timer, "session.apply"),
+    (Event::SessionRenew, Kind::Timer, "session.renew"),
+    (Event::PreparedApply, Kind::Timer, "prepared-query.apply"),
+    (Event::CommitTime, Kind::Timer, "raft.commitTime"),
+    (Event::ConsistentRead, Kind::Timer, "rpc.consistentRead"),
+    (Event::DispatchLog, Kind::Timer, "raft.leader.dispatchLog"),
+    (Event::StoreLogs, Kind::Timer, "raft.rpc.appendEntries.storeLogs"),
+    (Event::LastContact, Kind::Timer, "raft.leader.lastContact"),
+    (Event::Compaction, Kind::Timer, "raft.snapshot.persist"),
+    (Event::DomainQuery, Kind::Timer, "dns.domain_query"),
+    (Event::StaleDomainQuery, Kind::Counter, "dns.stale_queries"),
+    (Event::RaftApply, Kind::Counter, "raft.apply"),
+    (Event::StateLeader, Kind::Counter, "raft.state.leader"),
+    (Event::StateFollower, Kind::Counter, "raft.state.follower"),
+    (Event::RpcQuery, Kind::Counter, "rpc.query"),
+    (Event::RpcRequest, Kind::Counter, "rpc.request"),
+    (Event::RpcAccept, Kind::Counter, "rpc.accept_conn"),
+    (Event::ClientRpc, Kind::Counter, "client.rpc"),
+    (Event::ClientRpcFailed, Kind::Counter, "client.rpc.failed"),
+    (Event::UdpSent, Kind::Counter, "memberlist.udp.sent"),
+    (Event::UdpReceived, Kind::Counter, "memberlist.udp.received"),
+    (Event::TcpSent, Kind::Counter, "memberlist.tcp.sent"),
+    (Event::TcpConnect, Kind::Counter, "memberlist.tcp.connect"),
+    (Event::TcpAccept, Kind::Counter, "memberlist.tcp.accept"),
+    (Event::SlowTurn, Kind::Counter, "lictor.turn.slow"),
+    (Event::HubEvaluation, Kind::Counter, "lictor.hub.evaluations"),
+    (Event::HubEncode, Kind::Counter, "lictor.hub.encodes"),
+    (Event::HubAnswer, Kind::Counter, "lictor.hub.answers"),
+    (Event::HubEarly, Kind::Counter, "lictor.hub.early"),
+    (Event::RateLimited, Kind::Counter, "rpc.rate_limit.exceeded"),
+    (Event::HttpAnswer, Kind::Timer, "lictor.http.answer"),
+    (Event::ToCatalog, Kind::Timer, "lictor.propagation.catalog"),
+    (Event::ToWatchers, Kind::Timer, "lictor.propagation.watch"),
+];
+
+/// Events whose durations are also shown as histograms.
+const HISTOGRAMS: [(Event, &str); 5] = [
+    (Event::HttpAnswer, "lictor.http.seconds"),
+    (Event::DomainQuery, "lictor.dns.seconds"),
+    (Event::CommitTime, "lictor.commit.seconds"),
+    (Event::ToCatalog, "lictor.propagation.catalog.seconds"),
+    (Event::ToWatchers, "lictor.propagation.watch.seconds"),
+];
+
+/// Queries that Consul counts separately from `api.http`, by service.
+const QUERIES: [(&str, &str); 4] = [
+    ("/v1/catalog/service/{service}", "catalog.service.query"),
+    ("/v1/catalog/connect/{service}", "catalog.connect.query"),
+    ("/v1/health/service/{service}", "health.service.query"),
+    ("/v1/health/connect/{service}", "health.connect.query"),
+];
+
+/// All samples: first those of routes, then those of events.
+type Figures = Vec<Sample>;
+
+#[derive(Debug, Default)]
+struct Kept {
+    begun_ms: u64,
+    /// The current interval, as far as it was taken from the recorders.
+    current: Figures,
+    /// The last complete interval.
+    last: Option<(u64, Figures, Counts)>,
+    total: Figures,
+    /// The agent's counters when the interval began.
+    counts: Counts,
+    /// What was not sent yet to statsd, and the agent's counters when the last was.
+    unsent: Figures,
+    sent: Counts,
+}
+
+/// Collects all metrics of an agent.
+#[derive(Debug)]
+pub struct Meter {
+    recorders: Box<[Recorder]>,
+    histograms: [Buckets; HISTOGRAMS.len()],
+    counts: Mutex<Counts>,
+    blocking: AtomicUsize,
+    /// Who asks DNS.
+    pub clients: Clients,
+    kept: Mutex<Kept>,
+    /// The agent's certificates, once they are read.
+    pub tls: OnceLock<Arc<Tls>>,
+}
+
+impl Default for Meter {
+    fn default() -> Self {
+        let places = ROUTES.len() + EVENTS.len();
+        let none = || vec![Sample::default(); places];
+        Self {
+            recorders: (0..places).map(|_| Recorder::default()).collect(),
+            histograms: Default::default(),
+            counts: Mutex::default(),
+            blocking: AtomicUsize::new(0),
+            clients: Clients::default(),
+            kept: Mutex::new(Kept {
+                begun_ms: clock::unix_ms(),
+                current: none(),
+                total: none(),
+                unsent: none(),
+                ..Kept::default()
+            }),
+            tls: OnceLock::new(),
+        }
+    }
+}
+
+/// Counts a waiting read as long as this value lives.
+#[derive(Debug)]
+pub struct Blocked<'a>(&'a AtomicUsize);
+
+impl Drop for Blocked<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+fn ms(span: Duration) -> f64 {
+    span.as_secs_f64() * 1e3
+}
+
+impl Meter {
+    /// Records one event of this size.
+    pub fn count(&self, event: Event, size: usize) {
+        self.recorders[ROUTES.len() + event as usize].add(1, size as f64);
+    }
+
+    /// Records `times` events.
+    pub fn count_each(&self, event: Event, times: u64) {
+        self.recorders[ROUTES.len() + event as usize].add(times, 1.0);
+    }
+
+    /// Records one event of this duration.
+    pub fn took(&self, event: Event, span: Duration) {
+        self.took_each(event, 1, span);
+    }
+
+    /// Records `times` events of this duration each.
+    pub fn took_each(&self, event: Event, times: usize, span: Duration) {
+        self.recorders[ROUTES.len() + event as usize].add(times as u64, ms(span));
+        if let Some(place) = HISTOGRAMS.iter().position(|(shown, _)| *shown == event) {
+            self.histograms[place].add(times as u64, span);
+        }
+    }
+
+    /// Records an answered call of the HTTP API.
+    pub fn served(&self, route: &'static Route, span: Duration) {
+        if let Some(place) = ROUTES.iter().position(|known| std::ptr::eq(known, route)) {
+            self.recorders[place].add(1, ms(span));
+        }
+    }
+
+    /// Counts a read that begins to wait.
+    pub fn blocks(&self) -> Blocked<'_> {
+        self.blocking.fetch_add(1, Relaxed);
+        Blocked(&self.blocking)
+    }
+
+    /// Stores the agent's own counters.
+    pub fn counted(&self, counts: Counts) {
+        *self.counts.lock().unwrap_or_else(PoisonError::into_inner) = counts;
+    }
+
+    fn counts(&self) -> Counts {
+        *self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Kept> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Moves what the recorders hold into the current interval and the total.
+    fn gather(&self, kept: &mut Kept) {
+        for (place, recorder) in self.recorders.iter().enumerate() {
+            let seen = recorder.take();
+            kept.current[place].merge(&seen);
+            kept.total[place].merge(&seen);
+            kept.unsent[place].merge(&seen);
+        }
+    }
+
+    /// On the leader: records the time since it heard from each other server.
+    fn heard(&self, view: &View) {
+        let others = view.servers.iter().filter(|server| view.leading && !server.leader);
+        let spans = others.filter_map(|server| server.health?.last_contact);
+        spans.for_each(|span| self.took(Event::LastContact, span));
+    }
+
+    /// Ends the current interval.
+    pub fn turn(&self, now_ms: u64) {
+        self.clients.turn();
+        let counts = self.counts();
+        let mut kept = self.kept();
+        self.gather(&mut kept);
+        let figures = std::mem::replace(&mut kept.current, vec![Sample::default(); self.recorders.len()]);
+        let before = std::mem::replace(&mut kept.counts, counts);
+        let begun_ms = std::mem::replace(&mut kept.begun_ms, now_ms);
+        kept.last = Some((begun_ms, figures, since(counts, before)));
+    }
+
+    /// When the last complete interval began, in ms since 1970.
+    pub fn complete(&self) -> Option<u64> {
+        self.kept().last.as_ref().map(|(begun_ms, ..)| *begun_ms)
+    }
+
+    /// The last complete interval, or the current one while it is the first. Gauges have their present values.
+    pub fn interval(&self, context: &Context<'_>) -> Report {
+        let counts = self.counts();
+        let mut kept = self.kept();
+        self.gather(&mut kept);
+        let report = match &kept.last {
+            Some((begun_ms, figures, counts)) => rows(*begun_ms, figures, *counts),
+            None => rows(kept.begun_ms, &kept.current, since(counts, kept.counts)),
+        };
+        drop(kept);
+        Report { gauges: self.gauges(context), ..report }
+    }
+
+    /// Everything since the last call, for a server that adds it up.
+    pub fn unsent(&self, context: &Context<'_>) -> Report {
+        let counts = self.counts();
+        let mut kept = self.kept();
+        self.gather(&mut kept);
+        let figures = std::mem::replace(&mut kept.unsent, vec![Sample::default(); self.recorders.len()]);
+        let before = std::mem::replace(&mut kept.sent, counts);
+        drop(kept);
+        Report { gauges: self.gauges(context), ..rows(0, &figures, since(counts, before)) }
+    }
+
+    /// Number of requests of clients and agents since the start.
+    pub fn requests(&self) -> u64 {
+        let mut kept = self.kept();
+        self.gather(&mut kept);
+        let (routes, events) = kept.total.split_at(ROUTES.len());
+        let asked = [Event::DomainQuery, Event::RpcRequest].map(|event| &events[event as usize]);
+        routes.iter().chain(asked).map(|sample| sample.count).sum()
+    }
+
+    /// Everything since the start.
+    pub fn total(&self, context: &Context<'_>) -> Report {
+        let counts = self.counts();
+        let mut kept = self.kept();
+        self.gather(&mut kept);
+        let report = rows(kept.begun_ms, &kept.total, counts);
+        drop(kept);
+        let histograms = HISTOGRAMS.iter().zip(&self.histograms).map(|((_, name), kept)| Row::new(name, kept.read()));
+        Report { gauges: self.gauges(context), histograms: histograms.collect(), ..report }
+    }
+
+    fn gauges(&self, context: &Context<'_>) -> Vec<Row<f64>> {
+        let Context { view, local, facts, now: _, unix_ms: _, speaker: _ } = context;
+        let datacenter = |row: Row<f64>| row.with("datacenter", facts.config.datacenter.as_str());
+        let alive = |role: &str| {
+            let of = |member: &&lictor_gossip::Member| member.tags.get("role").is_some_and(|known| known == role);
+            local.members.iter().filter(|member| member.status == MemberStatus::Alive).filter(of).count()
+        };
+        let mut gauges = vec![
+            Row::new("version", 1.0).with("version", CONSUL_LEVEL).with("pre_release", ""),
+            Row::new("memberlist.health.score", f64::from(self.counts().health_score)),
+            Row::new("lictor.checks.flapping", self.counts().flapping as f64),
+            Row::new("rpc.queries_blocking", self.blocking.load(Relaxed) as f64),
+            datacenter(Row::new("members.servers", alive("consul") as f64)),
+            datacenter(Row::new("members.clients", alive("node") as f64)),
+        ];
+        let busiest = self.clients.busiest().into_iter();
+        gauges
+            .extend(busiest.map(|(client, asked)| {
+                Row::new("lictor.dns.clients", asked as f64).with("client", client.to_string())
+            }));
+        let expires_in = self.tls.get().and_then(|tls| tls.expires_in());
+        gauges.extend(expires_in.map(|seconds| Row::new("agent.tls.cert.expiry", seconds as f64)));
+        if let Some(memory) = machine::own_memory() {
+            gauges.push(Row::new("runtime.alloc_bytes", memory.heap as f64));
+            gauges.push(Row::new("runtime.sys_bytes", memory.resident as f64));
+        }
+        if facts.config.server && view.leading {
+            let Tally { healthy, failure_tolerance } = Tally::of(&view.servers);
+            gauges.push(Row::new("autopilot.healthy", f64::from(u8::from(healthy))));
+            gauges.push(Row::new("autopilot.failure_tolerance", failure_tolerance as f64));
+        }
+        if facts.config.server {
+            let usage = Usage::from(&view.store);
+            let of_mesh = usage.connect_service_instances.by_kind().into_iter();
+            gauges.extend(
+                of_mesh.map(|(kind, count)| {
+                    datacenter(Row::new("state.connect_instances", count as f64)).with("kind", kind)
+                }),
+            );
+            let billable = usage.billable_service_instances as f64;
+            gauges.push(datacenter(Row::new("state.billable_service_instances", billable)));
+            let sizes = view.store.sizes();
+            let own = view.servers.iter().find(|server| server.id == facts.node_id);
+            gauges.extend([
+                Row::new("server.isLeader", f64::from(u8::from(view.leading))),
+                Row::new("raft.peers", view.servers.len() as f64),
+                Row::new("raft.applied_index", view.applied.0 as f64),
+                datacenter(Row::new("state.nodes", sizes.nodes as f64)),
+                datacenter(Row::new("state.services", sizes.services as f64)),
+                datacenter(Row::new("state.service_instances", sizes.instances as f64)),
+                datacenter(Row::new("state.kv_entries", sizes.keys as f64)),
+                // Only the leader expires sessions, so only it reports their number, as in Consul.
+                Row::new("session_ttl.active", if view.leading { sizes.mortal_sessions as f64 } else { 0.0 }),
+                datacenter(Row::new("lictor.state.checks", sizes.checks as f64)),
+                datacenter(Row::new("lictor.state.sessions", sizes.sessions as f64)),
+                datacenter(Row::new("lictor.state.prepared_queries", sizes.prepared as f64)),
+            ]);
+            gauges.extend(own.map(|own| Row::new("raft.last_index", own.last_index.0 as f64)));
+        }
+        gauges
+    }
+}
+
+/// The difference between two sets of counters. What is no counter keeps its present value.
+const fn since(now: Counts, before: Counts) -> Counts {
+    Counts {
+        joined: now.joined - before.joined,
+        left: now.left - before.left,
+        failed: now.failed - before.failed,
+        updated: now.updated - before.updated,
+        packets_refused: now.packets_refused - before.packets_refused,
+        packets_malformed: now.packets_malformed - before.packets_malformed,
+        requests_refused: now.requests_refused - before.requests_refused,
+        dials_dropped: now.dials_dropped - before.dials_dropped,
+        health_score: now.health_score,
+        flapping: now.flapping,
+    }
+}
+
+/// Everything but the gauges. Routes without calls are left out.
+fn rows(begun_ms: u64, figures: &[Sample], counts: Counts) -> Report {
+    let (routes, events) = figures.split_at(ROUTES.len());
+    let mut samples: Vec<Row<Sample>> = ROUTES
+        .iter()
+        .zip(routes)
+        .filter(|(_, sample)| sample.count > 0)
+        .map(|(route, sample)| {
+            Row::new("api.http", *sample).with("method", route.method.as_str()).with("path", path(route))
+        })
+        .collect();
+    let Counts {
+        joined,
+        left,
+        failed,
+        updated,
+        packets_refused,
+        packets_malformed,
+        requests_refused,
+        dials_dropped,
+        health_score: _,
+        flapping: _,
+    } = counts;
+    let mut counters: Vec<Row<Sample>> = [
+        ("serf.member.join", joined),
+        ("serf.member.left", left),
+        ("serf.member.failed", failed),
+        ("serf.member.update", updated),
+        ("lictor.gossip.packets_refused", packets_refused),
+        ("lictor.gossip.packets_malformed", packets_malformed),
+        ("lictor.gossip.requests_refused", requests_refused),
+        ("lictor.gossip.dials_dropped", dials_dropped),
+    ]
+    .map(|(name, count)| Row::new(name, Sample::ones(count)))
+    .into();
+    for (template, name) in QUERIES {
+        let asked = ROUTES.iter().zip(routes).filter(|(route, _)| route.pattern.template() == template);
+        counters.push(Row::new(name, Sample::ones(asked.map(|(_, sample)| sample.count).sum())));
+    }
+    for ((_, kind, name), sample) in EVENTS.iter().zip(events) {
+        let rows = if *kind == Kind::Timer { &mut samples } else { &mut counters };
+        rows.push(Row::new(name, *sample));
+    }
+    Report { begun_ms, counters, samples, ..Report::default() }
+}
+
+/// `/v1/kv/{key}` is `v1.kv._`, as Consul labels it.
+fn path(route: &Route) -> String {
+    route.pattern.path("_").trim_start_matches('/').replace('/', ".")
+}
+
+/// Records the other servers' contact times each second, and ends an interval whenever the wall clock passes a multiple
+/// of ten seconds, until the task is dropped.
+pub async fn run(handle: Arc<crate::driver::handle::Handle>) {
+    const SECOND: u64 = 1000;
+    let length = u64::try_from(INTERVAL.as_millis()).unwrap_or(u64::MAX);
+    let mut current = clock::unix_ms() / length;
+    loop {
+        tokio::time::sleep(Duration::from_millis(SECOND - clock::unix_ms() % SECOND)).await;
+        handle.meter.heard(&handle.view.load());
+        let next = clock::unix_ms() / length;
+        if std::mem::replace(&mut current, next) != next {
+            handle.meter.turn(next * length);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lictor_api::acl::ANYONE;
+    use lictor_base::time::Instant;
+    use lictor_core::view::LocalView;
+
+    fn find<'a>(rows: &'a [Row<Sample>], name: &str) -> &'a Row<Sample> {
+        rows.iter().find(|row| row.name == name).expect("a row of that name")
+    }
+
+    #[test]
+    fn events_have_places_of_their_own() {
+        for (place, (event, _, name)) in EVENTS.iter().enumerate() {
+            assert_eq!(*event as usize, place, "{event:?}");
+            assert_eq!(EVENTS.iter().filter(|(_, _, other)| other == name).count(), 1, "{name}");
+        }
+    }
+
+    #[test]
+    fn an_interval_ends_and_the_total_goes_on() {
+        let meter = Meter::default();
+        let (view, local, facts) = (View::default(), LocalView::default(), crate::test_facts());
+        let context =
+            &Context { view: &view, local: &local, facts: &facts, now: Instant(0), unix_ms: 0, speaker: &ANYONE };
+        let kv = ROUTES.iter().find(|route| route.pattern.template() == "/v1/kv/{key}").expect("a route");
+        meter.served(kv, Duration::from_millis(2));
+        meter.served(kv, Duration::from_millis(4));
+        meter.count(Event::UdpSent, 100);
+        meter.counted(Counts { joined: 2, ..Counts::default() });
+        let first = meter.interval(context);
+        let row = &first.samples[0];
+        assert_eq!((row.name, row.value.count, row.value.sum, row.value.max), ("api.http", 2, 6.0, 4.0));
+        assert_eq!(row.labels, [("method", "GET".to_owned()), ("path", "v1.kv._".to_owned())]);
+        assert_eq!(find(&first.counters, "memberlist.udp.sent").value.sum, 100.0);
+        assert_eq!(meter.interval(context).samples[0], *row, "reading changes nothing");
+
+        meter.turn(10_000);
+        meter.count(Event::UdpSent, 50);
+        let last = meter.interval(context);
+        assert_eq!(find(&last.counters, "memberlist.udp.sent").value.sum, 100.0, "the complete interval");
+        meter.counted(Counts { joined: 3, ..Counts::default() });
+        meter.turn(20_000);
+        let last = meter.interval(context);
+        assert_eq!((last.begun_ms, find(&last.counters, "memberlist.udp.sent").value.sum), (10_000, 50.0));
+        assert_eq!(find(&last.counters, "serf.member.join").value.count, 1);
+        assert_eq!(last.samples.iter().filter(|row| row.name == "api.http").count(), 0);
+        let total = meter.total(context);
+        assert_eq!(
+            find(&total.counters, "memberlist.udp.sent").value,
+            Sample { count: 2, sum: 150.0, squares: 12_500.0, min: 50.0, max: 100.0 }
+        );
+        assert_eq!(find(&total.counters, "serf.member.join").value.count, 3);
+    }
+
+    #[test]
+    fn waiting_reads_are_a_gauge() {
+        let meter = Meter::default();
+        let (view, local, facts) = (View::default(), LocalView::default(), crate::test_facts());
+        let context =
+            &Context { view: &view, local: &local, facts: &facts, now: Instant(0), unix_ms: 0, speaker: &ANYONE };
+        let waiting = || {
+            let gauges = meter.gauges(context);
+            gauges.iter().find(|row| row.name == "rpc.queries_blocking").map(|row| row.value)
+        };
+        let blocked = meter.blocks();
+        assert_eq!(waiting(), Some(1.0));
+        drop(blocked);
+        assert_eq!(waiting(), Some(0.0));
+    }
+}

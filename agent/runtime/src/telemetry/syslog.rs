@@ -1,0 +1,180 @@
+//! The log for the machine's syslog, over its local socket.
+//!
+//! A syslog that does not read must not stop the agent. Lines are dropped then, and their number is reported later.
+
+use super::log;
+use lictor_config::{LogLevel, Syslog};
+use socket2::{Domain, SockAddr, Socket, Type};
+use std::io::{self, Write as _};
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use tracing::{Event, Subscriber};
+use tracing_subscriber::Layer;
+use tracing_subscriber::layer::Context;
+
+/// Where a machine's syslog listens.
+pub const SOCKET: &str = "/dev/log";
+
+/// Sends each line as a message of its own.
+#[derive(Debug)]
+pub struct Sender {
+    socket: UnixDatagram,
+    path: PathBuf,
+    facility: u8,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    stream: Option<Stream>,
+    /// Lines lost since the last report.
+    dropped: u64,
+}
+
+/// A connection to a syslog that listens on a stream socket.
+#[derive(Debug)]
+struct Stream {
+    socket: Socket,
+    /// The end of the last message, if the socket had no room for it.
+    unsent: Vec<u8>,
+}
+
+impl Stream {
+    fn connect(path: &Path) -> io::Result<Self> {
+        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
+        socket.connect(&SockAddr::unix(path)?)?;
+        Ok(Self { socket, unsent: Vec::new() })
+    }
+
+    fn send(&mut self, message: &str) -> io::Result<()> {
+        while !self.unsent.is_empty() {
+            let sent = self.socket.write(&self.unsent)?;
+            self.unsent.drain(..sent);
+        }
+        // A newline ends the message.
+        let mut frame = (message.replace('\n', " ") + "\n").into_bytes();
+        let sent = self.socket.write(&frame)?;
+        self.unsent = frame.split_off(sent);
+        Ok(())
+    }
+}
+
+fn needs_stream(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(nix::errno::Errno::EPROTOTYPE as i32)
+}
+
+impl Sender {
+    /// # Errors
+    /// When there can be no socket.
+    pub fn new(path: &Path, Syslog { facility }: Syslog) -> io::Result<Self> {
+        let socket = UnixDatagram::unbound()?;
+        socket.set_nonblocking(true)?;
+        Ok(Self { socket, path: path.to_owned(), facility, state: Mutex::default() })
+    }
+
+    /// Whether something listens at the path.
+    ///
+    /// # Errors
+    /// When nothing does.
+    pub fn test(&self) -> io::Result<()> {
+        match UnixDatagram::unbound()?.connect(&self.path) {
+            Err(error) if needs_stream(&error) => Ok(()),
+            result => result,
+        }
+    }
+
+    fn send(&self, level: LogLevel, line: &str) {
+        let State { stream, dropped } = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if *dropped > 0 {
+            let report = format!("[WARN]  agent: log lines dropped while syslog was slow or absent: {dropped}");
+            if self.deliver(stream, &self.message(LogLevel::Warn, &report)).is_ok() {
+                *dropped = 0;
+            }
+        }
+        let (_time, line) = line.split_once(' ').unwrap_or_default();
+        *dropped += u64::from(self.deliver(stream, &self.message(level, line)).is_err());
+    }
+
+    fn deliver(&self, stream: &mut Option<Stream>, message: &str) -> io::Result<()> {
+        if let Some(connection) = stream {
+            match connection.send(message) {
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => *stream = None,
+                result => return result,
+            }
+        }
+        // The path is looked up each time, since syslog may have been started again.
+        match self.socket.send_to(message.as_bytes(), &self.path) {
+            Err(error) if needs_stream(&error) => stream.insert(Stream::connect(&self.path)?).send(message),
+            result => result.map(drop),
+        }
+    }
+
+    /// A message as in RFC 3164, without the time: syslog adds its own.
+    fn message(&self, level: LogLevel, line: &str) -> String {
+        let severity = match level {
+            LogLevel::Trace | LogLevel::Debug => 7,
+            LogLevel::Info => 6,
+            LogLevel::Warn => 4,
+            LogLevel::Error => 3,
+        };
+        format!("<{}>lictor[{}]: {}", self.facility * 8 + severity, std::process::id(), line.trim_end())
+    }
+}
+
+impl<S: Subscriber> Layer<S> for Sender {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        self.send(log::level(event), &log::line(event, false));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{BufRead as _, BufReader};
+    use std::os::unix::net::UnixListener;
+
+    #[test]
+    fn a_line_is_a_message_of_its_level_and_facility() {
+        let path = std::env::temp_dir().join(format!("lictor-syslog-{}", std::process::id()));
+        let _ = std::fs::remove_file(&path);
+        let facility = Syslog::named("LOCAL3").expect("a facility");
+        let sender = Sender::new(&path, facility).expect("a socket");
+        assert!(sender.test().is_err(), "nothing listens");
+        sender.send(LogLevel::Warn, "2026-01-01T00:00:00Z [WARN]  agent: lost\n");
+        let syslog = UnixDatagram::bind(&path).expect("a free path");
+        assert!(sender.test().is_ok());
+        sender.send(LogLevel::Warn, "2026-01-01T00:00:00Z [WARN]  agent: low disk\n");
+        let mut buffer = [0; 200];
+        let length = syslog.recv(&mut buffer).expect("a report");
+        assert!(buffer[..length].ends_with(b"slow or absent: 1"));
+        let length = syslog.recv(&mut buffer).expect("a message");
+        let text = std::str::from_utf8(&buffer[..length]).expect("text");
+        assert_eq!(text, format!("<156>lictor[{}]: [WARN]  agent: low disk", std::process::id()));
+        std::fs::remove_file(&path).expect("it is there");
+    }
+
+    #[test]
+    fn a_stream_socket_works_after_it_was_full_or_closed() {
+        let path = std::env::temp_dir().join(format!("lictor-syslog-stream-{}", std::process::id()));
+        let syslog = UnixListener::bind(&path).unwrap();
+        let sender = Sender::new(&path, Syslog::named("LOCAL3").unwrap()).unwrap();
+        sender.test().unwrap();
+        let mut sent = 0;
+        while sender.state.lock().unwrap().dropped == 0 {
+            sender.send(LogLevel::Info, "time two\nlines\n");
+            sent += 1;
+        }
+        let accept = || BufReader::new(syslog.accept().unwrap().0).lines().map(Result::unwrap);
+        let mut lines = accept();
+        assert!(lines.by_ref().take(sent - 1).all(|line| line.ends_with(": two lines")));
+        sender.send(LogLevel::Info, "time next\n");
+        assert!(lines.next().unwrap().ends_with("slow or absent: 1"));
+        assert!(lines.next().unwrap().ends_with(": next"));
+        sender.state.lock().unwrap().stream.as_ref().unwrap().socket.shutdown(std::net::Shutdown::Both).unwrap();
+        sender.send(LogLevel::Info, "time again\n");
+        assert!(accept().next().unwrap().ends_with(": again"));
+        std::fs::remove_file(&path).unwrap();
+    }
+}

@@ -1,0 +1,267 @@
+//! What TLS is made of, and what is made of it for each kind of port.
+
+use super::files::{Found, Own, TlsError};
+use super::verifier::{Shown, Trust, Verifier};
+use lictor_api::ca::identity::Identity;
+use lictor_api::forward::port::Peer;
+use lictor_config::{TlsConfig, TlsFace};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::SingleCertAndKey;
+use rustls::version::{TLS12, TLS13};
+use rustls::{CipherSuite, ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+pub(super) type ClientVerifier = Arc<dyn ClientCertVerifier>;
+
+/// What there is of TLS at the moment.
+pub(super) struct Faces {
+    /// `None` without a certificate.
+    pub(super) https: Option<TlsAcceptor>,
+    pub(super) rpc: Option<TlsAcceptor>,
+    /// `None`: without TLS.
+    pub(super) to_servers: Option<ToServers>,
+    /// `None` without `verify_incoming`.
+    pub(super) https_clients: Option<ClientVerifier>,
+    pub(super) rpc_clients: Option<ClientVerifier>,
+    /// The name that a certificate must have to be a server's; `None` if any will do.
+    pub(super) server_name: Option<ServerName<'static>>,
+    /// When the first of the agent's certificates expires, in seconds since 1970.
+    pub(super) ends: Option<u64>,
+}
+
+/// How far the other end of a connection is trusted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Trusted {
+    /// What is said cannot be read on its way.
+    pub is_secret: bool,
+    /// It may speak for agents.
+    pub as_agent: bool,
+    /// It may take part in consensus.
+    pub as_server: bool,
+}
+
+impl Faces {
+    /// Who is at the other end of the server port, by the certificate that the handshake has verified.
+    pub(super) fn peer(&self, certificate: Option<&CertificateDer<'_>>) -> Peer {
+        if self.rpc_clients.is_none() {
+            return Peer::Server;
+        }
+        let Some(certificate) = certificate else { return Peer::Unverified };
+        let has_name = |name| {
+            ParsedCertificate::try_from(certificate).and_then(|parsed| verify_server_name(&parsed, name)).is_ok()
+        };
+        // The cluster's own CA signs any name that a client agent asks for.
+        match Identity::of(certificate) {
+            Identity::Agent(agent) => Peer::Agent(agent),
+            Identity::Service => Peer::Unverified,
+            Identity::External if self.server_name.as_ref().is_none_or(has_name) => Peer::Server,
+            Identity::External => Peer::Client,
+        }
+    }
+}
+
+/// How servers are reached.
+pub(super) struct ToServers {
+    /// With the agent's certificate, if it has one.
+    pub(super) named: TlsConnector,
+    /// For enrolment: without a certificate, and always verified.
+    pub(super) unnamed: TlsConnector,
+    /// Whether a server without TLS is left alone.
+    pub(super) required: bool,
+}
+
+/// The settings, the files that they name, and what came from servers.
+#[derive(Clone)]
+pub(super) struct Parts {
+    config: TlsConfig,
+    https: Found,
+    rpc: Found,
+    /// The cluster's own authority, where it signs for agents.
+    pub(super) root: Option<CertificateDer<'static>>,
+    /// The certificate that servers gave to this agent.
+    pub(super) given: Option<Own>,
+}
+
+impl Parts {
+    pub(super) fn read(config: &TlsConfig) -> Result<Self, TlsError> {
+        if let Some(lacking) = &config.incomplete {
+            return Err(TlsError::Incomplete(lacking.clone()));
+        }
+        let provider = ring::default_provider();
+        let (https, rpc) = (Found::read(&config.https, &provider)?, Found::read(&config.rpc, &provider)?);
+        Ok(Self { config: config.clone(), https, rpc, root: None, given: None })
+    }
+
+    /// The certificates that the agent shows.
+    fn shown(&self) -> impl Iterator<Item = &Own> {
+        [&self.https, &self.rpc].into_iter().filter_map(|found| self.own(found))
+    }
+
+    fn own<'a>(&'a self, found: &'a Found) -> Option<&'a Own> {
+        found.own.as_ref().or(self.given.as_ref())
+    }
+
+    /// The authorities that servers are verified by, and the certificate that they are shown.
+    pub(super) fn as_client(&self) -> (Vec<CertificateDer<'static>>, Option<Arc<SingleCertAndKey>>) {
+        let own = self.own(&self.rpc).map(|own| Arc::new(SingleCertAndKey::from(Arc::clone(&own.key))));
+        (self.rpc.authorities.clone(), own)
+    }
+
+    /// The certificates that others do not accept at this time.
+    pub(super) fn invalid(&self, unix_s: u64) -> impl Iterator<Item = TlsError> {
+        self.shown().filter_map(move |own| own.invalid(unix_s))
+    }
+
+    /// The certificates in files that are about to expire.
+    pub(super) fn waning(&self, unix_s: u64) -> Vec<TlsError> {
+        let files = [&self.https, &self.rpc].into_iter().filter_map(|found| found.own.as_ref());
+        let mut waning: Vec<TlsError> = files.filter_map(|own| own.waning(unix_s)).collect();
+        // Both are often the same file.
+        waning.dedup_by_key(|one| one.to_string());
+        waning
+    }
+
+    /// Only the certificates that are not among the old ones.
+    pub(super) fn without(&self, old: &Self) -> Self {
+        let mut new = self.clone();
+        for found in [&mut new.https, &mut new.rpc] {
+            found.own.take_if(|own| old.shown().any(|old| old.key.cert == own.key.cert));
+        }
+        new
+    }
+
+    pub(super) fn faces(&self) -> Result<Faces, TlsError> {
+        let server_name = self.config.server_name.clone().and_then(|name| ServerName::try_from(name).ok());
+        let https_clients = client_verifier(&self.config.https, &self.https.authorities, false)?;
+        // An agent without a certificate is told so, or asks for one.
+        let rpc_clients = client_verifier(&self.config.rpc, self.rpc.authorities.iter().chain(&self.root), true)?;
+        Ok(Faces {
+            https: self.https(https_clients.clone())?,
+            rpc: self.rpc(rpc_clients.clone())?,
+            to_servers: self.to_servers(server_name.as_ref())?,
+            https_clients,
+            rpc_clients,
+            server_name,
+            ends: self.shown().map(|own| own.not_after).min(),
+        })
+    }
+
+    fn https(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {
+        let Some(own) = self.own(&self.https) else { return Ok(None) };
+        let mut server = server(&self.config.https, own, clients)?;
+        // The last one is DNS (RFC 7858), which has a port of its own.
+        server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"dot".to_vec()];
+        Ok(Some(TlsAcceptor::from(Arc::new(server))))
+    }
+
+    fn rpc(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {
+        let Some(own) = self.own(&self.rpc) else { return Ok(None) };
+        Ok(Some(TlsAcceptor::from(Arc::new(server(&self.config.rpc, own, clients)?))))
+    }
+
+    fn to_servers(&self, server_name: Option<&ServerName<'static>>) -> Result<Option<ToServers>, TlsError> {
+        let (face, required) = (&self.config.rpc, self.config.verify_outgoing || self.config.auto_encrypt.take);
+        if !face.has_authorities() && !self.config.auto_encrypt.take {
+            return Ok(None);
+        }
+        let provider = Arc::new(provider(face));
+        let authorities = roots(face, &self.rpc.authorities)?;
+        let client = |verified| {
+            let trust = match verified {
+                true => Servers::Of { authorities: Arc::clone(&authorities), name: server_name.cloned() },
+                false => Servers::Any,
+            };
+            let verifier = Arc::new(Verifier { trust, provider: Arc::clone(&provider) });
+            let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
+            let builder = builder.with_protocol_versions(&versions(face)).map_err(unusable(face))?;
+            Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
+        };
+        let unnamed = TlsConnector::from(Arc::new(client(true)?.with_no_client_auth()));
+        let named = TlsConnector::from(Arc::new(match self.as_client().1 {
+            Some(own) => client(required)?.with_client_cert_resolver(own),
+            None => client(required)?.with_no_client_auth(),
+        }));
+        Ok(Some(ToServers { named, unnamed, required }))
+    }
+}
+
+/// For `map_err`: an error of TLS, with the file that is most likely its cause.
+fn unusable(face: &TlsFace) -> impl FnOnce(Error) -> TlsError {
+    let own = face.own.as_ref().map(|(certificate, _)| certificate);
+    let path = face.ca_file.as_ref().or(face.ca_path.as_ref()).or(own).cloned().unwrap_or_else(|| PathBuf::from("tls"));
+    |source| TlsError::Unusable { path, source }
+}
+
+/// `optional`: whether a client without a certificate completes the handshake.
+fn client_verifier<'a>(
+    face: &TlsFace,
+    authorities: impl IntoIterator<Item = &'a CertificateDer<'static>>,
+    optional: bool,
+) -> Result<Option<ClientVerifier>, TlsError> {
+    if !face.verify_incoming {
+        return Ok(None);
+    }
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots(face, authorities)?, Arc::new(provider(face)));
+    let verifier = if optional { verifier.allow_unauthenticated() } else { verifier };
+    verifier.build().map(Some).map_err(|error| unusable(face)(Error::General(error.to_string())))
+}
+
+fn server(face: &TlsFace, own: &Own, clients: Option<ClientVerifier>) -> Result<ServerConfig, TlsError> {
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider(face))).with_protocol_versions(&versions(face));
+    let builder = builder.map_err(unusable(face))?;
+    let builder = match clients {
+        Some(clients) => builder.with_client_cert_verifier(clients),
+        None => builder.with_no_client_auth(),
+    };
+    Ok(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key)))))
+}
+
+fn roots<'a>(
+    face: &TlsFace,
+    authorities: impl IntoIterator<Item = &'a CertificateDer<'static>>,
+) -> Result<Arc<RootCertStore>, TlsError> {
+    let mut roots = RootCertStore::empty();
+    authorities.into_iter().try_for_each(|authority| roots.add(authority.clone())).map_err(unusable(face))?;
+    Ok(Arc::new(roots))
+}
+
+fn versions(face: &TlsFace) -> Vec<&'static SupportedProtocolVersion> {
+    if face.newest_only { vec![&TLS13] } else { vec![&TLS12, &TLS13] }
+}
+
+/// The cipher suites that are allowed. Those of TLS 1.3 always are.
+fn provider(face: &TlsFace) -> CryptoProvider {
+    let mut provider = ring::default_provider();
+    let is_allowed = |suite: CipherSuite| suite.as_str().is_some_and(|name| face.ciphers.iter().any(|one| one == name));
+    if !face.ciphers.is_empty() {
+        provider.cipher_suites.retain(|suite| suite.tls13().is_some() || is_allowed(suite.suite()));
+    }
+    provider
+}
+
+/// Which servers an agent trusts.
+#[derive(Debug)]
+enum Servers {
+    Any,
+    /// Those with a certificate of these authorities, for this name if one is given.
+    Of {
+        authorities: Arc<RootCertStore>,
+        name: Option<ServerName<'static>>,
+    },
+}
+
+impl Trust for Servers {
+    fn judge(&self, shown: &Shown<'_>, provider: &CryptoProvider) -> Result<(), Error> {
+        let Self::Of { authorities, name } = self else { return Ok(()) };
+        let parsed = ParsedCertificate::try_from(shown.certificate)?;
+        let algorithms = provider.signature_verification_algorithms.all;
+        verify_server_cert_signed_by_trust_anchor(&parsed, authorities, shown.intermediates, shown.now, algorithms)?;
+        name.as_ref().map_or(Ok(()), |name| verify_server_name(&parsed, name))
+    }
+}

@@ -1,0 +1,77 @@
+//! Keeps a connection from outliving the certificate that opened it.
+
+use super::Tls;
+use super::faces::{ClientVerifier, Faces};
+use crate::os::clock;
+use lictor_api::ca::identity;
+use lictor_api::forward::port::Peer;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often an open connection is checked against the clock and the trusted CAs.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Port {
+    Https,
+    Rpc,
+}
+
+/// The result of a handshake.
+pub(crate) struct Session {
+    port: Port,
+    pub(crate) encrypted: bool,
+    /// The client's certificates; empty if it sent none.
+    chain: Vec<CertificateDer<'static>>,
+    /// Unix time in ms.
+    expires_ms: u64,
+    /// The configuration that accepted them.
+    faces: Arc<Faces>,
+}
+
+impl Session {
+    pub(super) fn new(port: Port, faces: Arc<Faces>, tls: Option<&rustls::ServerConnection>) -> Self {
+        let chain = tls.and_then(|tls| tls.peer_certificates()).unwrap_or_default().to_vec();
+        let expires_ms = chain.first().map_or(u64::MAX, |leaf| identity::expiry(leaf).saturating_mul(1000));
+        Self { port, encrypted: tls.is_some(), chain, expires_ms, faces }
+    }
+
+    pub(crate) fn peer(&self) -> Peer {
+        self.faces.peer(self.chain.first())
+    }
+
+    /// Time until the client's certificate expires.
+    pub(crate) fn remaining(&self) -> Duration {
+        Duration::from_millis(self.expires_ms.saturating_sub(clock::unix_ms()))
+    }
+
+    /// Completes when the certificate has expired, or a new configuration would not accept it as the same peer.
+    pub(crate) async fn ended(&self, tls: &Tls) {
+        let mut checked = Arc::clone(&self.faces);
+        while !self.remaining().is_zero() {
+            tokio::time::sleep(self.remaining().min(CHECK_INTERVAL)).await;
+            let current = tls.faces.load_full();
+            if !Arc::ptr_eq(&current, &checked) && !self.is_accepted_by(&current) {
+                return;
+            }
+            checked = current;
+        }
+    }
+
+    fn is_accepted_by(&self, faces: &Faces) -> bool {
+        let verifies = |verifier: &ClientVerifier| match self.chain.split_first() {
+            Some((leaf, intermediates)) => {
+                let now = UnixTime::since_unix_epoch(Duration::from_millis(clock::unix_ms()));
+                verifier.verify_client_cert(leaf, intermediates, now).is_ok()
+            }
+            None => !verifier.client_auth_mandatory(),
+        };
+        match self.port {
+            Port::Https => faces.https_clients.as_ref().is_none_or(verifies),
+            Port::Rpc => {
+                faces.rpc_clients.as_ref().is_none_or(verifies) && faces.peer(self.chain.first()) == self.peer()
+            }
+        }
+    }
+}

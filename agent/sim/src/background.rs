@@ -1,0 +1,80 @@
+//! Starts the background tasks of a process, as `runtime/src/assemble.rs` does.
+
+use super::host::{Desk, lock};
+use super::task::{End, Origin};
+use super::tls;
+use super::world::World;
+use futures_util::FutureExt as _;
+use futures_util::future::join;
+use lictor_api::call::Act;
+use lictor_api::forward::Host as _;
+use lictor_api::tasks::{acl, ca, dependencies, enrol, registration, subscription};
+use lictor_catalog::model::Authority;
+use lictor_core::agent::LEAVE_TIMEOUT;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+
+impl World {
+    pub(super) fn start_tasks(&mut self, node: usize) {
+        let Some(facts) = self.process(node).map(|process| Arc::clone(&process.facts)) else { return };
+        let config = &facts.config;
+        self.spawn_own(node, async |desk| registration::run(&*desk, &desk.dependencies).await);
+        self.spawn_own(node, async |desk| dependencies::run(&*desk, &desk.dependencies).await);
+        if !config.server {
+            let file = Arc::clone(&self.nodes[node].cache_file);
+            self.spawn_own(node, async move |desk| {
+                desk.cache.parts().heed(&desk.speakers().secret_for_dns());
+                if let Some(bytes) = &*lock(&file) {
+                    desk.cache.parts().restore(bytes, desk.now(), desk.unix_ms()).expect("the agent's own file");
+                }
+                let persist = subscription::persist(&*desk, &desk.cache, || async { save_cache(&desk, &file) });
+                join(subscription::run(&*desk, &desk.cache), persist).await;
+            });
+        }
+        if config.certifies_agents() {
+            self.spawn_own(node, async |desk| {
+                let trust = |root: &Authority| {
+                    lock(&desk.tls).trusted = root.id.clone();
+                    Ok::<_, Infallible>(())
+                };
+                ca::trust_root(&*desk, trust).await;
+            });
+        }
+        if config.tls.auto_encrypt.take {
+            self.spawn_own(node, async |desk| enrol::renew(&*desk, &*desk).await);
+        }
+        if config.server && config.acl.enabled {
+            self.spawn_own(node, async |desk| acl::run(&*desk).await);
+        }
+        if config.server && config.connect {
+            self.spawn_own(node, async |desk| {
+                ca::ensure_root(&*desk, || Ok::<_, Infallible>(tls::root(desk.secret()))).await
+            });
+        }
+    }
+
+    /// Makes an agent leave as SIGTERM does, which needs no token.
+    pub(super) fn terminate(&mut self, node: usize) {
+        self.spawn_own(node, async |desk| desk.act(Act::Leave, desk.now() + LEAVE_TIMEOUT).await);
+    }
+
+    /// Does what an agent does before it stops in an orderly way.
+    pub(super) fn stop_tasks(&mut self, node: usize) {
+        let file = Arc::clone(&self.nodes[node].cache_file);
+        self.spawn_own(node, async move |desk| {
+            desk.cache.parts().mark_unsaved();
+            save_cache(&desk, &file);
+        });
+    }
+
+    /// Starts a task whose output is not needed.
+    pub(super) fn spawn_own<F: Future + Send + 'static>(&mut self, node: usize, task: impl FnOnce(Arc<Desk>) -> F) {
+        self.spawn(node, Origin::Own, |desk| task(desk).map(|_| End::Nothing));
+    }
+}
+
+fn save_cache(desk: &Desk, file: &Mutex<Option<Vec<u8>>>) {
+    if let Some(snapshot) = desk.cache.parts().to_save(desk.now(), desk.unix_ms()) {
+        *lock(file) = Some(snapshot.encode());
+    }
+}

@@ -1,0 +1,70 @@
+//! Gossip in which incarnations never rise: each is replaced by zero on the way, and refutations are lost. In the
+//! simulator packets and bodies are not encrypted, and have an envelope of a fixed length.
+
+use bytes::Bytes;
+use foca::{Member, Message};
+use lictor_gossip::identity::Swim;
+use lictor_gossip::seal::HEADER;
+use lictor_gossip::wire::{self, Ask, Numbered, Reply, Sync};
+
+/// The changed packet; `None` when it is lost.
+pub(super) fn packet(bytes: Bytes) -> Option<Bytes> {
+    match doctored(&bytes) {
+        Some(Doctored::Lost) => None,
+        Some(Doctored::Written(written)) => Some(written),
+        None => Some(bytes),
+    }
+}
+
+enum Doctored {
+    Lost,
+    Written(Bytes),
+}
+
+fn doctored(bytes: &[u8]) -> Option<Doctored> {
+    let (envelope, payload) = bytes.split_at_checked(HEADER)?;
+    let (length, rest) = payload.split_first_chunk::<2>()?;
+    let (swim, items) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
+    let mut swim = Swim::read(swim).ok()?;
+    // If a member's refutations were delivered but ignored, each would cause a new suspicion, and so ever more
+    // messages.
+    if swim.header.src_incarnation > 0 && swim.header.message == Message::Gossip {
+        return Some(Doctored::Lost);
+    }
+    swim.header.src_incarnation = 0;
+    for member in &mut swim.updates {
+        *member = Member::new(*member.id(), 0, member.state());
+    }
+    let swim = swim.write().ok()?;
+    let length = u16::try_from(swim.len()).ok()?.to_be_bytes();
+    Some(Doctored::Written([envelope, &length, &swim, items].concat().into()))
+}
+
+/// A changed request or answer.
+pub(super) fn body(bytes: &[u8]) -> Option<Bytes> {
+    let (envelope, payload) = bytes.split_at_checked(HEADER)?;
+    // The second byte of the envelope distinguishes them; one is never read as the other.
+    let payload = if envelope[1] == 1 {
+        let mut numbered = wire::read::<Numbered<Ask>>(payload)?;
+        match &mut numbered.content {
+            Ask::Join { sync, .. } | Ask::Sync { sync, .. } | Ask::Heir { sync, .. } => flatten(sync),
+            Ask::Ping { .. } | Ask::Keys { .. } => {}
+        }
+        wire::write(&numbered)
+    } else {
+        let mut numbered = wire::read::<Numbered<Reply>>(payload)?;
+        match &mut numbered.content {
+            Reply::State(sync) => flatten(sync),
+            Reply::Pong { incarnation, .. } => *incarnation = 0,
+            Reply::Wait | Reply::Refused(_) | Reply::Keys(_) => {}
+        }
+        wire::write(&numbered)
+    };
+    Some([envelope, &payload].concat().into())
+}
+
+fn flatten(sync: &mut Sync) {
+    for row in &mut sync.rows {
+        row.incarnation = 0;
+    }
+}

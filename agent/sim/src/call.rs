@@ -1,0 +1,80 @@
+//! The hub's thread: messages reach it in order, after a short delay (`runtime/src/driver/hub.rs`).
+
+use super::bug;
+use super::host::Given;
+use super::world::{Happening, MS, World};
+use lictor_api::hub::{Found, Full, Unheard, WaitId, Waiter};
+use lictor_catalog::Touched;
+use lictor_core::view::{LocalView, View};
+use std::sync::Arc;
+
+/// A message to the hub.
+pub(super) enum Message {
+    Wait(Waiter),
+    Cancel(WaitId),
+    Published(Arc<View>, Touched),
+    Told(Arc<LocalView>),
+}
+
+impl World {
+    pub(super) fn tell_hub(&mut self, node: usize, message: Message) {
+        if matches!(message, Message::Published(..)) {
+            self.publications += 1;
+            if !bug::heard(self.setup.bug, self.publications) {
+                return;
+            }
+        }
+        let wait = self.rng.below(MS / 2);
+        let now = self.now;
+        let Some(process) = self.running(node) else { return };
+        process.hub_free_at = process.hub_free_at.max(now + wait);
+        let when = process.hub_free_at;
+        self.at(when, node, Happening::Hub(message));
+    }
+
+    pub(super) fn hub(&mut self, node: usize, message: Message) {
+        let now = self.nodes[node].local_now(self.now);
+        let Some(process) = self.running(node) else { return };
+        let mut answers = Vec::new();
+        let mut refused = None;
+        match message {
+            Message::Wait(waiter) => {
+                let id = waiter.id;
+                if let Err(Full) = process.hub.wait(waiter, &mut answers) {
+                    refused = Some(id);
+                }
+            }
+            Message::Cancel(id) => process.hub.cancel(id),
+            Message::Published(view, touched) => process.hub.published(view, &touched, &mut answers),
+            Message::Told(local) => process.hub.told(local, &mut answers),
+        }
+        process.hub.timer(now, &mut answers);
+        if let Some(id) = refused {
+            self.give(node, id, Given::Found(Err(Unheard::Full(Full))));
+        }
+        self.hub_answers(node, answers);
+    }
+
+    pub(super) fn hub_timer(&mut self, node: usize) {
+        let now = self.nodes[node].local_now(self.now);
+        let Some(process) = self.running(node) else { return };
+        process.hub_timer = None;
+        let mut answers = Vec::new();
+        process.hub.timer(now, &mut answers);
+        self.hub_answers(node, answers);
+    }
+
+    fn hub_answers(&mut self, node: usize, answers: Vec<(u64, Found)>) {
+        for (id, found) in answers {
+            self.trace.mix(&[self.now, node as u64, 200, id, found.index.0]);
+            self.give(node, id, Given::Found(Ok(found)));
+        }
+        let clock = self.nodes[node].clock;
+        let Some(process) = self.running(node) else { return };
+        let due = process.hub.deadline().map(|deadline| clock.when(deadline));
+        if let Some(due) = due.filter(|due| process.hub_timer.is_none_or(|set| set > *due)) {
+            process.hub_timer = Some(due);
+            self.at(due, node, Happening::HubTimer);
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! The discovery workload of a run, and what its invariants are checked against.
+//!
+//! At a fixed interval, during faults and after them, clients look up services and use temporary tokens. Every state of
+//! the catalog that any server publishes is kept as the truth.
+
+use super::client::call;
+use super::dns::{self, Instances};
+use super::production::Token;
+use super::task::{End, Origin};
+use super::world::{MS, World};
+use crate::Node;
+use lictor_api::call::{Call, Method};
+use lictor_api::forward;
+use lictor_api::forward::lookup::Staleness;
+use lictor_base::rng::Rng;
+use lictor_catalog::{Index, Store};
+use lictor_gossip::MemberStatus;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The services that agents register, each with its number of checks.
+pub(super) const SERVICES: [(&str, usize); 3] = [("web", 1), ("extra", 0), ("db", 2)];
+const INTERVAL: u64 = 50 * MS;
+const TEMPORARY_TOKENS: usize = 3;
+
+/// A request of the workload.
+#[derive(Debug)]
+pub(super) struct Probe {
+    pub(super) node: usize,
+    /// The process that got it.
+    pub(super) life: u64,
+    pub(super) begun: u64,
+    pub(super) ended: Option<(u64, ProbeResult)>,
+    /// The agent's conditions when it ended.
+    pub(super) conditions: Conditions,
+}
+
+#[derive(Debug)]
+pub(super) enum ProbeResult {
+    Lookup { service: &'static str, max_age: Duration, instances: Option<Instances> },
+    Token { token: Token, target: &'static str, status: u16 },
+}
+
+/// Since when an agent has been in good conditions without interruption.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Conditions {
+    /// It can send requests to a leader.
+    pub(super) reaches_leader: Option<u64>,
+    /// There is a leader and no fault or restore, and gossip has converged between that agent and the servers.
+    pub(super) faultless: Option<u64>,
+}
+
+/// The longest time for which a local service was missing from the catalog without a fault.
+#[derive(Debug, Default)]
+pub(super) struct Absence {
+    pub(super) node: usize,
+    pub(super) service: String,
+    pub(super) since: u64,
+    pub(super) duration: u64,
+}
+
+pub(super) struct Discovery {
+    /// Each published catalog, and when it was first published.
+    pub(super) states: BTreeMap<Index, (u64, Store)>,
+    pub(super) probes: Vec<Probe>,
+    pub(super) longest_absence: Absence,
+    absent_since: BTreeMap<(usize, String), u64>,
+    conditions: BTreeMap<(usize, u64), Conditions>,
+    last_restore: Option<u64>,
+    /// When the workload runs next; `None` until it is started.
+    next_tick: Option<u64>,
+    rng: Rng,
+}
+
+impl Discovery {
+    pub(super) fn new(seed: u64) -> Self {
+        let (states, probes, longest_absence, absent_since, conditions) = Default::default();
+        let rng = Rng::new(seed ^ 0xd15c_0e41);
+        Self { states, probes, longest_absence, absent_since, conditions, last_restore: None, next_tick: None, rng }
+    }
+
+    pub(super) fn published(&mut self, now: u64, store: &Store) {
+        if self.next_tick.is_some() {
+            self.states.entry(store.index()).or_insert_with(|| (now, store.clone()));
+        }
+    }
+
+    pub(super) fn has_restored(&self) -> bool {
+        self.states.last_key_value().is_some_and(|(_, (_, store))| store.last_restore().is_some())
+    }
+
+    /// What `read` returns for the catalog over time, in order.
+    pub(super) fn timeline<T: PartialEq>(&self, read: impl Fn(&Store) -> T) -> Vec<Period<T>> {
+        let (mut periods, mut replaced): (Vec<Period<T>>, _) = (Vec::new(), u64::MAX);
+        for (published, store) in self.states.values().rev() {
+            let (value, from) = (read(store), replaced.min(*published));
+            match periods.last_mut().filter(|later| later.value == value) {
+                Some(later) => later.from = from,
+                None => periods.push(Period { value, from, until: replaced }),
+            }
+            replaced = from;
+        }
+        periods.reverse();
+        periods
+    }
+
+    fn draw(&mut self, bound: usize) -> usize {
+        usize::try_from(self.rng.below(bound as u64)).unwrap_or(0)
+    }
+}
+
+/// A value, and the time for which it was the newest.
+pub(super) struct Period<T> {
+    pub(super) value: T,
+    pub(super) from: u64,
+    pub(super) until: u64,
+}
+
+impl World {
+    pub(super) fn start_discovery(&mut self) {
+        self.discovery.next_tick = Some(self.now);
+        for process in self.nodes.iter().filter(|node| node.server).filter_map(|node| node.process.as_ref()) {
+            self.discovery.published(self.now, &process.view.store);
+        }
+    }
+
+    /// Runs one step of the workload, if it is due.
+    pub(super) fn tick_discovery(&mut self) {
+        if self.discovery.next_tick.is_none_or(|due| self.now < due) {
+            return;
+        }
+        self.discovery.next_tick = Some(self.now + INTERVAL);
+        self.observe_conditions();
+        self.observe_absences();
+        let client = self.setup.servers + self.discovery.draw(self.setup.clients);
+        let (service, _) = SERVICES[self.discovery.draw(SERVICES.len())];
+        self.probe_dns(client, service);
+        if self.production {
+            let node = self.discovery.draw(self.nodes.len());
+            let token = Token::Temporary(self.discovery.draw(TEMPORARY_TOKENS));
+            match self.discovery.draw(80) {
+                0 => self.administer(node, call(Method::Put, "/v1/acl/token", &token.definition(json!({})))),
+                1 => self.administer(node, call(Method::Delete, &format!("/v1/acl/token/{}", token.accessor()), "")),
+                2..40 => self.probe_token(node, token, "/v1/agent/checks"),
+                _ => self.probe_token(node, token, "/v1/catalog/services?stale"),
+            }
+        }
+    }
+
+    fn is_awake(&self, node: &Node) -> bool {
+        node.process.is_some() && node.paused_until <= self.now
+    }
+
+    fn administer(&mut self, node: usize, request: Call) {
+        if self.is_awake(&self.nodes[node]) {
+            let request = Call { token: Token::Management.secret(), ..request };
+            self.spawn_own(node, async move |desk| forward::serve(&*desk, &request).await);
+        }
+    }
+
+    fn begin_probe(&mut self, node: usize) -> Option<usize> {
+        let life = self.nodes.get(node).filter(|node| self.is_awake(node))?.life;
+        self.discovery.probes.push(Probe {
+            node,
+            life,
+            begun: self.now,
+            ended: None,
+            conditions: Conditions::default(),
+        });
+        Some(self.discovery.probes.len() - 1)
+    }
+
+    fn probe_dns(&mut self, node: usize, service: &'static str) {
+        let Some(config) = self.process(node).map(|process| &process.facts.config).filter(|config| !config.server)
+        else {
+            return;
+        };
+        let max_age = Staleness::of(&config.dns_config).max_age();
+        let Some(number) = self.begin_probe(node) else { return };
+        self.spawn(node, Origin::Own, async move |desk| {
+            End::Probe(number, ProbeResult::Lookup { service, max_age, instances: dns::look_up(desk, service).await })
+        });
+    }
+
+    fn probe_token(&mut self, node: usize, token: Token, target: &'static str) {
+        let Some(number) = self.begin_probe(node) else { return };
+        let request = Call { token: token.secret(), ..call(Method::Get, target, "") };
+        self.spawn(node, Origin::Own, async move |desk| {
+            End::Probe(
+                number,
+                ProbeResult::Token { token, target, status: forward::serve(&*desk, &request).await.0.status },
+            )
+        });
+    }
+
+    pub(super) fn probe_ended(&mut self, number: usize, result: ProbeResult) {
+        // A fault may have begun since the last step.
+        if self.discovery.probes[number].begun < self.now {
+            self.observe_conditions();
+        }
+        let probe = &mut self.discovery.probes[number];
+        probe.ended = Some((self.now, result));
+        probe.conditions = self.discovery.conditions.get(&(probe.node, probe.life)).copied().unwrap_or_default();
+    }
+
+    /// Whether gossip at `node` shows `other` alive, under its current name and address.
+    fn sees(&self, node: usize, other: usize) -> bool {
+        let other = &self.nodes[other];
+        let member =
+            self.process(node).and_then(|process| process.local.members.iter().find(|member| member.id == other.id));
+        member.is_some_and(|member| {
+            member.status == MemberStatus::Alive && member.address.ip() == other.ip && *member.name == *other.name
+        })
+    }
+
+    /// Updates the conditions of all agents.
+    fn observe_conditions(&mut self) {
+        let leader = self.leader().filter(|leader| {
+            let node = &self.nodes[*leader];
+            let leased =
+                self.process(*leader).is_some_and(|process| process.view.age(node.local_now(self.now)).is_zero());
+            leased && self.is_awake(node) && self.net.loss == 0
+        });
+        let before = std::mem::take(&mut self.discovery.conditions);
+        let Some(leader) = leader else { return };
+        let restore = self.process(leader).and_then(|process| process.view.store.last_restore());
+        let restored = std::mem::replace(&mut self.discovery.last_restore, restore) != restore;
+        let sound =
+            |node: &Node| !node.wanted || (self.is_awake(node) && !node.disk.is_full() && node.disk.slowness() == 0);
+        let calm = !restored && self.net.cut.is_empty() && self.net.delay.1 <= MS && self.nodes.iter().all(sound);
+        let agents = self.nodes.iter().enumerate().filter(|(_, node)| node.wanted && self.is_awake(node));
+        let conditions = agents.map(|(at, node)| {
+            let before = before.get(&(at, node.life)).copied().unwrap_or_default();
+            let since = |holds: bool, since: Option<u64>| holds.then(|| since.unwrap_or(self.now));
+            // A server reaches the leader through consensus, of which it must be a member.
+            let member = !node.server || self.process(at).is_some_and(|process| process.view.leader.is_some());
+            let connected =
+                member && self.net.reaches(at, leader) && self.net.reaches(leader, at) && self.sees(at, leader);
+            let reaches_leader = since(connected && self.trusts(leader, at), before.reaches_leader);
+            // Installing a snapshot takes seconds here, as on a slow disk.
+            let installing = node.server && self.process(at).is_some_and(|process| !process.view.caught_up);
+            let faultless = since(connected && calm && !installing && self.sees(leader, at), before.faultless);
+            ((at, node.life), Conditions { reaches_leader, faultless })
+        });
+        self.discovery.conditions = conditions.collect();
+    }
+
+    fn observe_absences(&mut self) {
+        let discovery = &mut self.discovery;
+        let before = std::mem::take(&mut discovery.absent_since);
+        let Some((_, (_, catalog))) = discovery.states.last_key_value() else { return };
+        for (&(node, _), _) in discovery.conditions.iter().filter(|(_, conditions)| conditions.faultless.is_some()) {
+            let Node { name, process: Some(process), .. } = &self.nodes[node] else { continue };
+            for service in process.local.services.keys().filter(|id| catalog.service(name, id).is_none()) {
+                let key = (node, service.to_string());
+                let since = before.get(&key).copied().unwrap_or(self.now);
+                let duration = self.now - since;
+                if duration > discovery.longest_absence.duration {
+                    discovery.longest_absence = Absence { node, service: service.to_string(), since, duration };
+                }
+                discovery.absent_since.insert(key, since);
+            }
+        }
+    }
+}

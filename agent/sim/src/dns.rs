@@ -1,0 +1,72 @@
+//! SRV queries at a client agent: the real DNS code and client cache, without the socket.
+
+use super::host::Desk;
+use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
+use hickory_proto::rr::{Name, RData, Record, RecordType};
+use lictor_api::forward::Host as _;
+use lictor_api::forward::lookup::Staleness;
+use lictor_catalog::{Scope, Status, Store, query};
+use lictor_dns::message::{self, Asker, Needs, Outcome, Transport};
+use lictor_dns::{Settings, Source, Unavailable};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The node and port of each healthy instance.
+pub(super) type Instances = BTreeSet<(String, u16)>;
+
+struct CacheSource {
+    desk: Arc<Desk>,
+    max_age: Duration,
+}
+
+impl Source for CacheSource {
+    type Held = Arc<Store>;
+
+    fn load(&self, scope: &Scope) -> Result<Option<Arc<Store>>, Unavailable> {
+        Ok(self.desk.cache.cached(&*self.desk, scope, self.max_age).map(|held| held.store))
+    }
+
+    async fn fetch(&self, scope: Scope) -> Result<Arc<Store>, Unavailable> {
+        self.desk.cache.fetch(&*self.desk, &scope, self.max_age).await.map(|held| held.store).ok_or(Unavailable)
+    }
+
+    fn now_unix(&self) -> u32 {
+        u32::try_from(self.desk.unix_ms() / 1000).unwrap_or(u32::MAX)
+    }
+
+    fn looked_up(&self, client: IpAddr, service: &str) {
+        self.desk.dependencies.ask(&self.desk.local(), client, service, self.desk.now());
+    }
+}
+
+/// Looks up a service; `None` for SERVFAIL.
+pub(super) async fn look_up(desk: Arc<Desk>, service: &str) -> Option<Instances> {
+    let name = Name::from_ascii(format!("{service}.service.consul.")).expect("a valid name");
+    let mut request = Message::new(1, MessageType::Query, OpCode::Query);
+    request.add_query(Query::query(name, RecordType::SRV));
+    let request = request.to_vec().expect("a valid query");
+    let source = CacheSource { max_age: Staleness::of(&desk.facts().config.dns_config).max_age(), desk };
+    let client = Asker { address: Some(Ipv4Addr::LOCALHOST.into()), ..Transport::Tcp.into() };
+    let (settings, mut response) = (Settings::default(), Vec::new());
+    let outcome = message::respond(&request, client, &settings, &source, &mut |_| 0, &mut response);
+    if let Outcome::Waits(mut question, Needs::Part(scope)) = outcome {
+        let resolved =
+            message::resolve(&mut question, scope, &settings, &source, async {}, &mut |_| 0, &mut response).await;
+        resolved.expect("no recursors are configured");
+    }
+    let response = Message::from_vec(&response).expect("the agent's own response");
+    let instance = |record: &Record| match &record.data {
+        RData::SRV(srv) => Some((String::from_utf8_lossy(srv.target.iter().next()?).into_owned(), srv.port)),
+        _ => None,
+    };
+    (response.metadata.response_code != ResponseCode::ServFail)
+        .then(|| response.answers.iter().filter_map(instance).collect())
+}
+
+/// What a look-up in this catalog must return.
+pub(super) fn expected(store: &Store, service: &str) -> Instances {
+    let healthy = query::instances(store, service).filter(|instance| instance.status() <= Status::Warning);
+    healthy.map(|instance| (instance.node.name.to_string(), instance.service.port)).collect()
+}

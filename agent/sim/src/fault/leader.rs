@@ -1,0 +1,70 @@
+//! Faults of the leader in an otherwise healthy cluster, each with the requests that would expose a wrong reaction.
+
+use crate::{MS, Mode, SECOND, Sight, Storm, World};
+use lictor_api::call::Method;
+
+/// The highest `raft_multiplier` in a simulation: Consul's default.
+pub(super) const MULTIPLIER_MAX: u32 = 5;
+
+/// Repairs network and disks. Returns the leader and a follower if the cluster is healthy then.
+fn repair(storm: &mut Storm) -> Option<(usize, usize)> {
+    storm.mend();
+    // A server does not vote for one election timeout after its start.
+    let slowest = storm.wanted().map(|(_, node)| node.consensus.multiplier).max()?;
+    storm.healthy().then(|| storm.world.run(u64::from(slowest) * 600 * MS))?;
+    let leader = storm.world.leader()?;
+    // Uses up the sync failures that earlier faults have armed. It also gives the key an index of its own.
+    put(&mut storm.world, leader, "watched");
+    storm.world.run(SECOND / 2);
+    let mut followers = storm.machines(true);
+    followers.retain(|server| *server != leader);
+    let follower = storm.draw(&followers)?;
+    let status = storm.world.process(leader)?.agent.role()?.replica()?.status();
+    let level = status.leading && status.progress.values().all(|index| *index >= status.committed);
+    (level && followers.len() >= 2 && storm.healthy()).then_some((leader, follower))
+}
+
+fn put(world: &mut World, node: usize, key: &str) -> usize {
+    world.put(node, key, &format!("v{}", world.history.len()))
+}
+
+/// Fills the leader's disk under a write and a blocking query at each server. See `invariant/failover.rs`.
+pub(super) fn full_disk(storm: &mut Storm) -> bool {
+    let Some((leader, follower)) = repair(storm) else { return false };
+    storm.note(format!("all is repaired, then the disk of leader {leader} is full"));
+    let servers = storm.machines(true);
+    let world = &mut storm.world;
+    let (first, index) = (world.history.len(), world.process(leader).map_or(1, |process| process.view.applied.0));
+    for server in servers {
+        world.wait(server, "watched", index, 60_000);
+    }
+    world.nodes[leader].disk.fill(true);
+    put(world, follower, "probe");
+    world.run(SECOND);
+    let last = put(world, follower, "watched");
+    world.see(leader, Sight::LeaderDiskFull { operations: first..=last });
+    world.run_until(4 * SECOND, |world| world.history[first..].iter().all(|op| op.ended.is_some()));
+    true
+}
+
+/// Makes a server with a high `raft_multiplier` the leader, cuts it off, and reads there what the others overwrite.
+pub(super) fn isolate_slow(storm: &mut Storm) -> bool {
+    let Some((leader, slow)) = repair(storm) else { return false };
+    storm.note(format!("all is repaired, then server {slow} restarts with a high multiplier, leads and is cut off"));
+    let mut others = storm.machines(true);
+    others.retain(|server| *server != slow);
+    let world = &mut storm.world;
+    world.crash(slow, false);
+    world.nodes[slow].consensus.multiplier = MULTIPLIER_MAX;
+    world.start(slow);
+    world.run_until(3 * SECOND, |world| world.process(slow).is_some_and(|process| process.view.caught_up));
+    let transfer = format!("/v1/operator/raft/transfer-leader?id={}", world.nodes[slow].id);
+    world.call(leader, Method::Post, &transfer, "");
+    world.run(SECOND / 2);
+    world.net.partition(&[&[slow], &others]);
+    world.run_until(2 * SECOND, |world| world.leader() != Some(slow));
+    put(world, world.leader().unwrap_or(leader), "leased");
+    world.run(100 * MS);
+    world.get(slow, "leased", Mode::Default);
+    true
+}

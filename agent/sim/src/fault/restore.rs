@@ -1,0 +1,47 @@
+//! An operator restores a backup.
+
+use crate::production::Token;
+use crate::{Storm, tls};
+use lictor_api::acl::digest;
+use lictor_api::forward;
+use lictor_catalog::model::AclPolicy;
+use lictor_catalog::{AclCommand, AclRow, Command, Entry, Index, Store};
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// Restores an earlier state of this cluster, or a backup of another one.
+pub(super) fn restore(storm: &mut Storm) -> bool {
+    // A restore suspends the invariants about keys and locks, so most runs have none.
+    let Some(node) = storm.running(true).filter(|_| storm.seed % 7 >= 5) else { return false };
+    let position = storm.below(storm.world.discovery.states.len());
+    let Some((_, earlier)) = storm.world.discovery.states.values().nth(position) else { return false };
+    let mut backup = earlier.without_staging();
+    if storm.rng.below(2) == 0 {
+        backup = of_another_cluster(&backup, storm.rng.uuid());
+        storm.note(format!("server {node} restores a backup of another cluster"));
+    } else {
+        storm.note(format!("server {node} restores the state at index {}", backup.index()));
+    }
+    let token = Token::Management.secret();
+    storm.world.spawn_own(node, async move |desk| forward::restore::restore(&*desk, &backup, &token).await);
+    true
+}
+
+/// A catalog with another CA and no nodes. Of the tokens in `model`, it lacks those that the servers are configured with.
+fn of_another_cluster(model: &Store, trust_domain: Uuid) -> Store {
+    let configured = Token::CONFIGURED.map(|token| digest(&token.secret()));
+    let policies =
+        model.acl().policies().filter(|policy| policy.id != AclPolicy::MANAGEMENT && policy.name != "servers");
+    let tokens = model.acl().tokens().filter(|token| !configured.contains(&token.digest));
+    let rows = policies.map(Arc::clone).map(AclRow::Policy).chain(tokens.map(Arc::clone).map(AclRow::Token));
+    let basics = [
+        Command::FeatureLevel(model.feature_level()),
+        Command::Authority(Box::new(tls::root(trust_domain))),
+        Command::Acl(AclCommand::Found { anonymous: digest("anonymous"), now_ms: 0 }),
+    ];
+    let mut store = Store::default();
+    for (index, command) in (1..).zip(basics.into_iter().chain(rows.map(AclCommand::Create).map(Command::Acl))) {
+        store.apply(Index(index), &Entry { time_ms: 0, id: 0, command });
+    }
+    store
+}

@@ -1,0 +1,127 @@
+//! The operations of clients with their results, and the observations of nodes: the data that the invariants check.
+
+use lictor_api::call::Reply;
+use lictor_catalog::Index;
+use uuid::Uuid;
+
+/// The requested consistency of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Default,
+    Consistent,
+    Stale,
+}
+
+/// The request of a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Put {
+        key: String,
+        value: String,
+    },
+    Cas {
+        key: String,
+        value: String,
+        index: u64,
+    },
+    Delete {
+        key: String,
+    },
+    Get {
+        key: String,
+        mode: Mode,
+    },
+    /// A blocking read: answered when the key's index is above `index`, or after `wait_ms`.
+    Wait {
+        key: String,
+        index: u64,
+        wait_ms: u64,
+    },
+    /// Creates a session.
+    Open,
+    Renew {
+        session: Uuid,
+    },
+    /// Destroys a session.
+    Close {
+        session: Uuid,
+    },
+    Lock {
+        key: String,
+        value: String,
+        session: Uuid,
+    },
+    Unlock {
+        key: String,
+        value: String,
+        session: Uuid,
+    },
+    /// Asks for the sequencer of a lock.
+    Sequencer {
+        key: String,
+    },
+    /// Writes if this sequencer is still valid.
+    Fenced {
+        key: String,
+        value: String,
+        sequencer: String,
+    },
+    Other,
+}
+
+/// The result of an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ended {
+    /// A write was applied (`true`), or refused (`false`): a compare-and-set did not match, a lock was not acquired, or
+    /// a sequencer was stale.
+    Acked(bool),
+    /// The session's id or the sequencer that was requested.
+    Given(String),
+    /// A read's value, its `ModifyIndex` and the answer's index.
+    Found { value: Option<String>, modified: u64, index: u64 },
+    /// It certainly did not happen.
+    Failed(String),
+    /// It may have happened.
+    Unknown,
+    /// Any other answer.
+    Replied,
+}
+
+/// One operation of a client.
+#[derive(Clone, Debug)]
+pub struct Op {
+    pub node: usize,
+    pub kind: Kind,
+    /// The world's time, in ns.
+    pub begun: u64,
+    pub ended: Option<(u64, Ended)>,
+    pub reply: Option<Reply>,
+}
+
+/// An observation of a node.
+#[derive(Clone, Debug)]
+pub struct Seen {
+    pub at: u64,
+    pub node: usize,
+    pub sight: Sight,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Sight {
+    /// It was elected, whether or not it then led.
+    Elected { epoch: u64 },
+    /// It leads, and has applied everything agreed before.
+    Leads { epoch: u64 },
+    /// Its state at an index.
+    State { applied: Index, hash: u64 },
+    /// It belongs to this cluster.
+    Cluster(Uuid),
+    /// It showed a lower index than before.
+    WentBack { from: Index, to: Index },
+    /// Its disk filled while it led a healthy cluster, as the first of these operations began.
+    LeaderDiskFull { operations: std::ops::RangeInclusive<usize> },
+    /// It stopped by itself.
+    Ended(String),
+    /// It could not start.
+    Dead(String),
+}

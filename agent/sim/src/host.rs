@@ -1,0 +1,333 @@
+//! The simulated environment of a call: the [`Host`] that `forward` uses.
+//!
+//! While a task is polled, its requests are collected here. The world carries them out (`sim/src/task.rs`), puts the
+//! results here, and polls again.
+
+use super::node::{DATACENTER, Process};
+use super::rpc::Request;
+use super::stream::Outbox;
+use super::tls::Tls;
+use bytes::Bytes;
+use lictor_api::acl::Speakers;
+use lictor_api::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
+use lictor_api::forward::lookup::Followed;
+use lictor_api::forward::views::ClusterMember;
+use lictor_api::forward::{Attempt, Held, Host, Operation};
+use lictor_api::hub::{Found, Recent, Unheard};
+use lictor_api::rpc::{self, Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use lictor_api::tasks::dependencies::Dependencies;
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::{Command, Index, Scope, Store};
+use lictor_config::facts::Facts;
+use lictor_core::effect::Answer;
+use lictor_core::event::Event;
+use lictor_core::view::{LocalView, View};
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Maximum time for which a call is held while there is no leader: the default of `rpc_hold_timeout`.
+const HOLD: Duration = Duration::from_secs(7);
+
+/// A request of a task.
+pub(super) enum Ask {
+    Write(Command, Instant),
+    ReadIndex(Instant),
+    Act(Act, Instant),
+    Reach(Index, Instant),
+    Wait(Read, Instant),
+    Remote { to: SocketAddr, request: Request, timeout: Duration },
+    Pause(Duration),
+}
+
+/// The result of a request.
+pub(super) enum Given {
+    Answer(Answer),
+    Reached(bool),
+    Found(Result<Found, Unheard>),
+    Remote(Result<Bytes, Failed>),
+    Paused,
+}
+
+/// The simulated host of one process.
+pub(super) struct Desk {
+    facts: Arc<Facts>,
+    speakers: Speakers,
+    recent: Recent,
+    pub(super) cache: Followed,
+    pub(super) dependencies: Dependencies,
+    pub(super) tls: Mutex<Tls>,
+    pub(super) outbox: Outbox,
+    state: Mutex<State>,
+}
+
+/// The process as its tasks see it during one poll, and their requests.
+struct State {
+    now: Instant,
+    unix_ms: u64,
+    cluster: Option<Uuid>,
+    view: Arc<View>,
+    local: Arc<LocalView>,
+    leadership: u64,
+    rng: Rng,
+    asked: Vec<(u64, Ask)>,
+    told: Vec<Event>,
+    given: BTreeMap<u64, Given>,
+    wakers: BTreeMap<u64, Waker>,
+    numbers: u64,
+}
+
+impl Desk {
+    pub(super) fn new(facts: Arc<Facts>, rng: Rng) -> Self {
+        let state = State {
+            now: Instant::default(),
+            unix_ms: 0,
+            cluster: None,
+            view: Arc::default(),
+            local: Arc::default(),
+            leadership: 0,
+            rng,
+            asked: Vec::new(),
+            told: Vec::new(),
+            given: BTreeMap::new(),
+            wakers: BTreeMap::new(),
+            numbers: 0,
+        };
+        let speakers = Speakers::new(&facts.config.acl, DATACENTER, &facts.node_name);
+        let (recent, cache, dependencies, tls, outbox) = Default::default();
+        Self { facts, speakers, recent, cache, dependencies, tls, outbox, state: Mutex::new(state) }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    /// A number that is unique in this process.
+    pub(super) fn number(&self) -> u64 {
+        let mut state = self.state();
+        state.numbers += 1;
+        state.numbers
+    }
+
+    /// Updates what tasks see of the process.
+    pub(super) fn show(&self, now: Instant, unix_ms: u64, process: &Process) {
+        let mut state = self.state();
+        (state.now, state.unix_ms, state.cluster) = (now, unix_ms, process.hello.cluster);
+        (state.view, state.local) = (Arc::clone(&process.view), Arc::clone(&process.local));
+    }
+
+    /// Called when the leader, its readiness or the known servers have changed.
+    pub(super) fn leadership_changed(&self) {
+        self.state().leadership += 1;
+    }
+
+    pub(super) fn give(&self, id: u64, given: Given) {
+        let mut state = self.state();
+        state.given.insert(id, given);
+        state.wakers.remove(&id).into_iter().for_each(Waker::wake);
+    }
+
+    /// Sends an event to the agent while its task continues.
+    pub(super) fn tell(&self, event: Event) {
+        self.state().told.push(event);
+    }
+
+    /// Takes the events that were sent since the last call.
+    pub(super) fn told(&self) -> Vec<Event> {
+        std::mem::take(&mut self.state().told)
+    }
+
+    /// Takes the requests that were made since the last call.
+    pub(super) fn asked(&self) -> Vec<(u64, Ask)> {
+        std::mem::take(&mut self.state().asked)
+    }
+
+    async fn ask(&self, ask: Ask) -> Given {
+        let id = self.number();
+        self.state().asked.push((id, ask));
+        std::future::poll_fn(|context| {
+            let mut state = self.state();
+            if let Some(given) = state.given.remove(&id) {
+                return Poll::Ready(given);
+            }
+            state.wakers.insert(id, context.waker().clone());
+            Poll::Pending
+        })
+        .await
+    }
+
+    async fn agent(&self, ask: Ask) -> Answer {
+        match self.ask(ask).await {
+            Given::Answer(answer) => answer,
+            _ => Answer::Unknown,
+        }
+    }
+
+    pub(super) async fn remote(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
+        match self.ask(Ask::Remote { to, request, timeout }).await {
+            Given::Remote(answer) => answer,
+            _ => Err(Failed::Lost),
+        }
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl ClusterMember for Desk {
+    fn cluster(&self) -> Option<Uuid> {
+        self.state().cluster
+    }
+}
+
+pub(super) fn decoded<T: DeserializeOwned>(answer: &Bytes) -> Result<T, Failed> {
+    rpc::decode(answer).or(Err(Failed::Lost))
+}
+
+impl Host for Desk {
+    fn facts(&self) -> &Facts {
+        &self.facts
+    }
+
+    fn view(&self) -> Arc<View> {
+        Arc::clone(&self.state().view)
+    }
+
+    fn local(&self) -> Arc<LocalView> {
+        Arc::clone(&self.state().local)
+    }
+
+    fn now(&self) -> Instant {
+        self.state().now
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.state().unix_ms
+    }
+
+    fn speakers(&self) -> &Speakers {
+        &self.speakers
+    }
+
+    fn secret(&self) -> Uuid {
+        self.state().rng.uuid()
+    }
+
+    fn reset_file(&self, _: Index) -> Option<Index> {
+        None
+    }
+
+    async fn identify(&self, _: SocketAddr, _: &str, _: Duration) -> Result<Told, Failed> {
+        // Only servers of earlier releases get this request.
+        Err(Failed::NotSent)
+    }
+
+    fn rng(&self) -> Rng {
+        self.state().rng.split()
+    }
+
+    fn hold(&self) -> Duration {
+        HOLD
+    }
+
+    fn over_rate(&self, _: Operation) -> Option<Reply> {
+        None
+    }
+
+    fn leadership(&self) -> u64 {
+        self.state().leadership
+    }
+
+    async fn pause(&self, span: Duration, seen: u64) {
+        if self.leadership() == seen {
+            self.ask(Ask::Pause(span)).await;
+        }
+    }
+
+    async fn write(&self, command: Command, deadline: Instant) -> Answer {
+        self.agent(Ask::Write(command, deadline)).await
+    }
+
+    async fn read_index(&self, deadline: Instant) -> Answer {
+        self.agent(Ask::ReadIndex(deadline)).await
+    }
+
+    async fn act(&self, act: Act, deadline: Instant) -> Answer {
+        self.agent(Ask::Act(act, deadline)).await
+    }
+
+    async fn reach(&self, index: Index, deadline: Instant) -> bool {
+        self.view().applied >= index || matches!(self.ask(Ask::Reach(index, deadline)).await, Given::Reached(true))
+    }
+
+    fn find(&self, view: &Arc<View>, read: &Read) -> (Found, bool) {
+        self.recent.find(view, &self.local(), read, DATACENTER)
+    }
+
+    async fn wait(&self, read: &Read, until: Instant) -> Result<Found, Unheard> {
+        match self.ask(Ask::Wait(read.clone(), until)).await {
+            Given::Found(found) => found,
+            _ => Err(Unheard::Stopped),
+        }
+    }
+
+    async fn survey(&self, _: Survey, _: &Call, _: &View) -> Reply {
+        absent()
+    }
+
+    fn leaf<'a>(&'a self, _: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
+        Box::pin(std::future::ready(absent()))
+    }
+
+    fn certify(&self, _: &Certify, _: &View) -> Attempt<Reply> {
+        Attempt::Done(absent())
+    }
+
+    async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, _: bool) -> Result<Answered, Failed> {
+        let timeout = Duration::from_millis(forwarded.budget_ms);
+        decoded(&self.remote(to, Request::Unary { path: "/call", body: rpc::encode(forwarded) }, timeout).await?)
+    }
+
+    async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
+        let timeout = Duration::from_millis(submission.budget_ms);
+        let request = Request::Unary { path: "/submit/2", body: rpc::encode(&(submission, &submission.token)) };
+        let response = decoded(&self.remote(to, request, timeout).await?)?;
+        self.cache.submitted(&submission.command, &response, self.now());
+        Ok(response)
+    }
+
+    async fn request(
+        &self,
+        to: SocketAddr,
+        path: &'static str,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, Failed> {
+        self.remote(to, Request::Unary { path, body }, timeout).await.map(Some)
+    }
+
+    fn held(&self, scope: &Scope, late: bool) -> Option<Held> {
+        self.cache.held(self, scope, late)
+    }
+
+    fn want(&self, scope: Scope) {
+        self.cache.want(|parts| parts.want(scope, self.now()));
+    }
+
+    async fn fetch(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
+        let path = if asked.current { "/part/current" } else { "/part/3" };
+        let chunks = self.remote(to, Request::Unary { path, body: rpc::encode(asked) }, timeout).await?;
+        rpc::read_part(&chunks, asked.known)
+    }
+}
+
+fn absent() -> Reply {
+    Reply::text(501, "a simulated agent stands on no machine and draws no keys")
+}

@@ -1,0 +1,60 @@
+//! Each DNS answer of a client agent is a state that the catalog had. The answers of one process never go back in time,
+//! never exceed `max_stale`, and become current once faults end.
+
+use crate::discovery::{Period, Probe, ProbeResult, SERVICES};
+use crate::dns::{self, Instances};
+use crate::task::nanos;
+use crate::{SECOND, Storm};
+use std::collections::BTreeMap;
+
+/// How long a server may follow a deposed leader, as in [`super::stale`], and a leader with a slow disk may trail its
+/// followers with a write that is not acknowledged yet.
+const ALLOWANCE: u64 = 2 * SECOND;
+/// The time without faults after which every query must succeed, with an answer of at most [`CURRENT`] age.
+const CONVERGED_AFTER: u64 = 8 * SECOND;
+const CURRENT: u64 = SECOND / 2;
+
+pub(super) fn check(storm: &Storm) -> Result<(), String> {
+    let discovery = &storm.world.discovery;
+    for (name, _) in SERVICES {
+        let timeline = discovery.timeline(|store| dns::expected(store, name));
+        // For each process: when its answers were given, and the earliest period that each can be of.
+        let mut given: BTreeMap<(usize, u64), Vec<(u64, usize)>> = BTreeMap::new();
+        for probe in &discovery.probes {
+            let Some((ended, ProbeResult::Lookup { service, max_age, instances })) = &probe.ended else { continue };
+            let converged = probe.conditions.faultless.is_some_and(|since| since + CONVERGED_AFTER <= probe.begun);
+            let instances = match instances {
+                _ if *service != name => continue,
+                Some(instances) => instances,
+                None if converged => return Err(format!("SERVFAIL without a fault: {probe:?}")),
+                None => continue,
+            };
+            let max_age = if converged { CURRENT } else { nanos(*max_age).saturating_add(ALLOWANCE) };
+            let given = given.entry((probe.node, probe.life)).or_default();
+            let earlier = given.iter().filter(|(ended, _)| *ended <= probe.begun).map(|(_, period)| *period).max();
+            let known = &timeline[..timeline.partition_point(|period| period.from <= *ended)];
+            let period = locate(known, instances, probe, earlier.unwrap_or(0), max_age);
+            given.push((*ended, period.map_err(|problem| format!("an answer {problem}: {probe:?}"))?));
+        }
+    }
+    Ok(())
+}
+
+/// The first period from `earliest` on that explains an answer.
+fn locate(
+    timeline: &[Period<Instances>],
+    answer: &Instances,
+    probe: &Probe,
+    earliest: usize,
+    max_age: u64,
+) -> Result<usize, &'static str> {
+    let mut problem = "was never true";
+    for (position, period) in timeline.iter().enumerate().filter(|(_, period)| period.value == *answer) {
+        problem = match () {
+            () if position < earliest => "goes back in time",
+            () if period.until.saturating_add(max_age) < probe.begun => "is too old",
+            () => return Ok(position),
+        };
+    }
+    Err(problem)
+}

@@ -1,0 +1,15 @@
+//! There is one cluster: all servers that ever took part report the same cluster id.
+
+use crate::{Sight, Storm};
+
+pub(super) fn check(storm: &Storm) -> Result<(), String> {
+    let mut first = None;
+    for seen in &storm.world.seen {
+        let Sight::Cluster(cluster) = seen.sight else { continue };
+        let (node, known) = *first.get_or_insert((seen.node, cluster));
+        if known != cluster {
+            return Err(format!("node {node} is of the cluster {known}, node {} of {cluster}", seen.node));
+        }
+    }
+    if first.is_some() { Ok(()) } else { Err("no cluster was ever made".to_owned()) }
+}

@@ -1,0 +1,18 @@
+//! A node that dies in a healthy cluster becomes critical within the bound, which covers SWIM's detection and one write
+//! of the leader. That it passes again when it is back is checked by [`super::catalog`].
+
+use crate::{MS, SECOND, Storm};
+
+/// Maximum time for detection, the longest suspicion in a cluster of this size, and the leader's write.
+const BOUND: u64 = 20 * SECOND;
+
+pub(super) fn check(storm: &Storm) -> Result<(), String> {
+    let Some(death) = storm.death else { return Ok(()) };
+    match death.critical {
+        Some(at) if at - death.died <= BOUND => Ok(()),
+        Some(at) => {
+            Err(format!("node {} was dead for {} ms before it was critical", death.node, (at - death.died) / MS))
+        }
+        None => Err(format!("node {} is dead and not critical", death.node)),
+    }
+}

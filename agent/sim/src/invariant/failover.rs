@@ -1,0 +1,23 @@
+//! Within 5 s after the leader's disk fills in a healthy cluster, the pending write has a response, a new write
+//! succeeds, and blocking queries return it.
+
+use crate::{Ended, Kind, Op, SECOND, Sight, Storm};
+
+const BOUND: u64 = 5 * SECOND;
+
+pub(super) fn check(storm: &Storm) -> Result<(), String> {
+    for seen in &storm.world.seen {
+        let Sight::LeaderDiskFull { operations } = &seen.sight else { continue };
+        let operations = &storm.world.history[operations.clone()];
+        let [first, .., Op { kind: Kind::Put { value: written, .. }, .. }] = operations else { continue };
+        let served = |op: &&Op| match (&op.kind, op.ended.as_ref().filter(|(at, _)| *at <= first.begun + BOUND)) {
+            (Kind::Wait { .. }, Some((_, Ended::Found { value, .. }))) => value.as_ref() == Some(written),
+            (Kind::Put { value, .. }, Some((_, ended))) => value != written || *ended == Ended::Acked(true),
+            _ => false,
+        };
+        if let Some(op) = operations.iter().rev().find(|op| !served(op)) {
+            return Err(format!("not served within 5 s after the disk of leader {} filled: {op:?}", seen.node));
+        }
+    }
+    Ok(())
+}

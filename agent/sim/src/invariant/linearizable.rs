@@ -1,0 +1,71 @@
+//! Keys are linearizable: default and consistent reads, writes, deletions and compare-and-sets have one order (Herlihy
+//! & Wing 1990), including the reads after the calm.
+
+use crate::linear::{self, Action, Operation};
+use crate::{Ended, Kind, Mode, Op, Storm};
+use lictor_catalog::{Command, KvCommand};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The value that each `ModifyIndex` of a key stood for, according to reads.
+type Known<'a> = BTreeMap<(&'a str, u64), &'a str>;
+
+pub(super) fn check(storm: &Storm) -> Result<(), String> {
+    let history = &storm.world.history;
+    let known: Known<'_> = history.iter().filter_map(read).collect();
+    let agreed: BTreeSet<_> = storm.world.logs.commands.iter().filter_map(|entry| value(&entry.command)).collect();
+    // Each write with an unknown outcome doubles the search. Leaving one out only makes the check stricter.
+    let is_lost = |operation: &Operation| match &operation.action {
+        Action::Put(value) | Action::Cas { value, .. } => {
+            operation.ended.is_none() && !agreed.contains(value.as_bytes())
+        }
+        _ => false,
+    };
+    let operations = history.iter().enumerate().filter_map(|(at, op)| Some((at, operation(op, &known)?)));
+    let (places, operations): (Vec<usize>, Vec<Operation>) =
+        operations.filter(|(_, operation)| !is_lost(operation)).unzip();
+    linear::check(&operations).map_err(|violation| {
+        let first = places.first().copied().unwrap_or_default();
+        format!("{violation}\n(operations that say nothing are left out; the first is number {first})")
+    })
+}
+
+fn value(command: &Command) -> Option<&[u8]> {
+    match command {
+        Command::Kv(KvCommand::Set { value, .. } | KvCommand::Cas { value, .. }) => Some(value),
+        _ => None,
+    }
+}
+
+fn read(op: &Op) -> Option<((&str, u64), &str)> {
+    let (Kind::Get { key, .. } | Kind::Wait { key, .. }) = &op.kind else { return None };
+    match &op.ended {
+        Some((_, Ended::Found { value: Some(value), modified, .. })) => Some(((key, *modified), value)),
+        _ => None,
+    }
+}
+
+/// `None` if the operation gives no information, or certainly did not happen.
+fn operation(op: &Op, known: &Known<'_>) -> Option<Operation> {
+    let ended = op.ended.as_ref().map(|(at, end)| (*at, end));
+    let acked = match ended {
+        Some((_, Ended::Failed(_))) => return None,
+        Some((_, Ended::Acked(matched))) => Some(*matched),
+        _ => None,
+    };
+    let (key, action) = match (&op.kind, ended) {
+        (Kind::Put { key, value }, _) => (key, Action::Put(value.clone())),
+        (Kind::Delete { key }, _) => (key, Action::Delete),
+        (Kind::Cas { key, value, index }, _) => {
+            let held = known.get(&(key.as_str(), *index)).map(|value| (*value).to_owned());
+            // An index that was never read stands for a value that no operation wrote.
+            let expect = if *index == 0 { None } else { held.or_else(|| Some(format!("at index {index}"))) };
+            (key, Action::Cas { expect, value: value.clone(), matched: acked })
+        }
+        (Kind::Get { key, mode: Mode::Default | Mode::Consistent }, Some((_, Ended::Found { value, .. }))) => {
+            (key, Action::Read(value.clone()))
+        }
+        _ => return None,
+    };
+    let certain = ended.filter(|(_, end)| **end != Ended::Unknown).map(|(at, _)| at);
+    Some(Operation { key: key.clone(), begun: op.begun, ended: certain, action })
+}

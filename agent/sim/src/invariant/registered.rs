@@ -1,0 +1,16 @@
+//! Once faults end, every local service is in the catalog within 5 s.
+
+use crate::discovery::Absence;
+use crate::{MS, SECOND, Storm};
+
+pub(super) fn check(storm: &Storm) -> Result<(), String> {
+    let Absence { node, service, since, duration } = &storm.world.discovery.longest_absence;
+    if *duration <= 5 * SECOND {
+        return Ok(());
+    }
+    Err(format!(
+        "without a fault, {service} of node {node} was missing for {} ms from {} ms on",
+        duration / MS,
+        since / MS
+    ))
+}

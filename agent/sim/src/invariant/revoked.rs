@@ -1,0 +1,34 @@
+//! A token that was deleted, or removed by a restore, is refused after its TTL by every agent that reaches a leader. One
+//! that has existed for that long is accepted.
+
+use crate::discovery::ProbeResult;
+use crate::production::TOKEN_TTL;
+use crate::task::nanos;
+use crate::{MS, Storm};
+use std::collections::BTreeMap;
+
+/// Covers clock drift, and the interval at which conditions are observed.
+const ALLOWANCE: u64 = 200 * MS;
+
+pub(super) fn check(storm: &Storm) -> Result<(), String> {
+    let (discovery, mut timelines) = (&storm.world.discovery, BTreeMap::new());
+    for probe in &discovery.probes {
+        let Some((ended, ProbeResult::Token { token, target, status })) = &probe.ended else { continue };
+        let accessor = token.accessor();
+        let timeline = timelines
+            .entry(accessor)
+            .or_insert_with(|| discovery.timeline(|store| store.acl().token(accessor).is_some()));
+        let cached_at = probe.begun.saturating_sub(nanos(TOKEN_TTL) + ALLOWANCE);
+        let Some(exists) = timeline.iter().find(|period| period.from <= cached_at && *ended < period.until) else {
+            continue;
+        };
+        let held = |since: Option<u64>| since.is_some_and(|since| since <= cached_at);
+        if !exists.value && *status == 200 && held(probe.conditions.reaches_leader) {
+            return Err(format!("{target} accepts a token that is gone since {} ms: {probe:?}", exists.from / MS));
+        }
+        if exists.value && *status == 403 && held(probe.conditions.faultless) {
+            return Err(format!("{target} refuses a token that exists since {} ms: {probe:?}", exists.from / MS));
+        }
+    }
+    Ok(())
+}

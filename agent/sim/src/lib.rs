@@ -1,0 +1,52 @@
+//! The simulator: a whole cluster as one value, in one thread, determined by one seed.
+//!
+//! Every node runs the real agent, hub, log store, handlers and background tasks. Simulated is only what lies outside of
+//! them: the network, the disk's bytes, the clocks, randomness, cryptography, and the checked endpoints. Calls take the same path as in the
+//! program, through [`lictor_api::forward`], polled by hand. The rest of the environment of the agent (`runtime/`) is
+//! replicated here, with the same order of events.
+//!
+//! The simulator makes none of the agent's decisions, and uses only its own clock and RNG. Two runs of one seed
+//! therefore have the same trace, and the tests check that.
+//!
+//! A [`World`] is the cluster, which a test can drive by hand. A [`Storm`] runs one through the faults of a seed, and
+//! [`invariant`] then checks its history.
+
+mod background;
+mod bug;
+mod call;
+mod client;
+mod clock;
+mod discovery;
+mod disk;
+mod dns;
+mod effects;
+mod fault;
+mod history;
+mod host;
+mod invariant;
+pub mod linear;
+mod locks;
+mod logs;
+mod net;
+mod node;
+mod production;
+mod rpc;
+mod storm;
+mod stream;
+mod task;
+mod tls;
+mod trace;
+mod world;
+
+pub use bug::Bug;
+pub use client::call;
+pub use clock::Clock;
+pub use disk::{ByteDisk, Mounted};
+pub use fault::names as fault_names;
+pub use history::{Ended, Kind, Mode, Op, Seen, Sight};
+pub use invariant::{INVARIANTS, Invariant, broken};
+pub use logs::{Agreed, Election, Logs, Position};
+pub use net::{Endpoint, Net};
+pub use node::{Node, Process};
+pub use storm::{Death, Plan, Storm};
+pub use world::{MS, SECOND, Setup, World};

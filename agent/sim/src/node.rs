@@ -1,0 +1,282 @@
+//! A machine with its clock, its disk and its files, and the process that may run on it.
+
+use super::bug::{self, Bug};
+use super::clock::Clock;
+use super::disk::ByteDisk;
+use super::host::Desk;
+use super::logs::Logs;
+use super::production;
+use super::task::{Asked, Task, Woken};
+use lictor_api::hub::Hub;
+use lictor_api::rpc::{Hello, VERSION};
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::store::Restore;
+use lictor_catalog::{Autopilot, Node as CatalogNode, Store};
+use lictor_config::facts::Facts;
+use lictor_config::{self as config, Resolved};
+use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage};
+use lictor_consensus::{self as consensus, Algorithm, EngineId};
+use lictor_core::agent::{self, Agent, Parts};
+use lictor_core::effect::{Job, Ticket};
+use lictor_core::event::Event;
+use lictor_core::event::{LANES, Lane};
+use lictor_core::owned::{Owned, Settings};
+use lictor_core::server::reconcile::VERSION_META;
+use lictor_core::server::role::{Role, RoleConfig};
+use lictor_core::view::{CONSUL_LEVEL, LocalView, View};
+use lictor_gossip::{Gossip, GossipConfig, Identity};
+use lictor_local::{LocalOptions, SyncOptions};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::{Arc, LazyLock, Mutex};
+use std::time::Duration;
+use uuid::Uuid;
+
+/// The ports of gossip and of the internal RPC, the same on all nodes.
+pub(super) const GOSSIP_PORT: u16 = 8301;
+pub(super) const RPC_PORT: u16 = 8300;
+pub(super) const DATACENTER: &str = "dc1";
+/// The wall clock at the world's time 0, in ms.
+const EPOCH_MS: u64 = 1_700_000_000_000;
+/// As `runtime/src/assemble.rs`.
+const STORE_CACHE: usize = 1 << 20;
+const REAP_AFTER: Duration = Duration::from_secs(72 * 3600);
+
+/// What all nodes have in common; reading it takes longer than starting a node.
+static CONFIG: LazyLock<Resolved> =
+    LazyLock::new(|| config::of("data_dir = \"/\" bind_addr = \"127.0.0.1\" connect { enabled = false }"));
+
+/// The wall clock of all machines at this time of the world.
+pub(super) const fn unix_ms(global: u64) -> u64 {
+    EPOCH_MS + global / 1_000_000
+}
+
+/// A simulated machine.
+pub struct Node {
+    pub name: String,
+    /// Its earlier names.
+    pub formerly: Vec<String>,
+    pub id: Uuid,
+    pub ip: IpAddr,
+    pub server: bool,
+    pub expect: u32,
+    pub algorithm: Algorithm,
+    pub consensus: consensus::Config,
+    pub session_ttl_exact: bool,
+    pub disk: ByteDisk,
+    /// Stored records of local state, by name.
+    pub records: BTreeMap<String, Vec<u8>>,
+    pub starts: u64,
+    /// Members that the last process stored.
+    pub peers: Vec<SocketAddr>,
+    pub clock: Clock,
+    /// Rises with each start and end, so that events for an earlier process do not reach a later one.
+    pub life: u64,
+    /// Until this time the process is paused: it does nothing, but loses nothing.
+    pub paused_until: u64,
+    /// Whether its operator wants it to run.
+    pub wanted: bool,
+    pub process: Option<Process>,
+    pub(super) bug: Option<Bug>,
+    pub(super) cache_file: Arc<Mutex<Option<Vec<u8>>>>,
+}
+
+/// A process with all its volatile state.
+pub struct Process {
+    pub agent: Agent,
+    pub hub: Hub,
+    pub view: Arc<View>,
+    pub local: Arc<LocalView>,
+    pub facts: Arc<Facts>,
+    pub engine: Option<EngineId>,
+    pub(super) hello: Hello,
+    pub(super) storage: Option<Box<dyn Storage>>,
+    pub(super) jobs: VecDeque<Job>,
+    /// The jobs of the current transaction.
+    pub(super) writing: Vec<Job>,
+    pub(super) inbox: [VecDeque<Event>; LANES],
+    pub(super) turn_at: Option<u64>,
+    /// Dials of other nodes that gossip has not answered yet: node, life and number.
+    pub(super) dials: BTreeMap<Ticket, (usize, u64, u64)>,
+    pub(super) desk: Arc<Desk>,
+    pub(super) tasks: BTreeMap<u64, Task>,
+    pub(super) woken: Woken,
+    /// The requests that tasks wait for.
+    pub(super) asks: BTreeMap<u64, Asked>,
+    /// When the hub can take the next message; it gets them in order.
+    pub(super) hub_free_at: u64,
+    pub(super) hub_timer: Option<u64>,
+    pub(super) files_free_at: u64,
+    pub(super) unreachable: BTreeSet<EngineId>,
+}
+
+impl Process {
+    pub(super) fn push(&mut self, lane: Lane, event: Event) {
+        self.inbox[lane as usize].push_back(event);
+    }
+}
+
+impl Node {
+    #[must_use]
+    pub fn gossip_address(&self) -> SocketAddr {
+        SocketAddr::new(self.ip, GOSSIP_PORT)
+    }
+
+    #[must_use]
+    pub fn rpc_address(&self) -> SocketAddr {
+        SocketAddr::new(self.ip, RPC_PORT)
+    }
+
+    /// Opens the log store on this node's disk.
+    pub(super) fn open_log(&self, fresh: u64) -> Result<(LogStore, Recovered), String> {
+        let fresh = bug::fresh_engine(self.bug, self.id, fresh);
+        let identity = StoreIdentity { fresh: EngineId(fresh.max(1)), node: self.id };
+        let made = self.disk.is_empty();
+        let opened = LogStore::open(self.disk.mount(), Path::new(&self.name), identity, STORE_CACHE);
+        if made && opened.is_err() {
+            // The program creates the store under a temporary name, so an incomplete one is not found
+            // (`runtime/src/assemble.rs`).
+            self.disk.wipe();
+        }
+        opened.map_err(|error| error.to_string())
+    }
+
+    /// Assembles a process, in the order of `runtime/src/assemble.rs`.
+    pub(super) fn start(
+        &mut self,
+        facts: Facts,
+        global: u64,
+        mut rng: Rng,
+        logs: &mut Logs,
+        at: usize,
+    ) -> Result<(), String> {
+        let now = self.clock.at(global);
+        self.starts = (self.starts + 1).max(unix_ms(global));
+        let facts = Arc::new(facts);
+        let (role, storage) = if self.server {
+            let (found, store, log) = self.recover(rng.number())?;
+            logs.recovered(at, found.snapshot.as_ref().map(|snapshot| snapshot.index.0), &found.log);
+            let role = Role::start(self.role_config(), &found, store, rng.split(), now);
+            (Some(role.map_err(|error| error.to_string())?), Some(bug::storage(self.bug, log)))
+        } else {
+            (None, None)
+        };
+        let node = self.catalog_node();
+        let records = self.records.iter().map(|(name, content)| (name.clone(), content.clone())).collect();
+        let owned = Owned::start(self.owned_settings(node.clone(), &facts.config), records, rng.split(), now);
+        let mut seed = [0; 12];
+        seed[..8].copy_from_slice(&rng.number().to_le_bytes());
+        let me = Identity { id: self.id, counter: self.starts, address: self.gossip_address() };
+        let tags = agent::own_tags(&facts, role.as_ref());
+        let config = GossipConfig::lan(DATACENTER, seed);
+        let gossip = Gossip::new(config, me, facts.node_name.clone(), tags, rng.split(), now)
+            .map_err(|error| error.to_string())?;
+        let hello = Hello {
+            version: VERSION,
+            datacenter: DATACENTER.to_owned(),
+            cluster: role.as_ref().and_then(Role::cluster),
+            node: self.id,
+            name: self.name.clone(),
+        };
+        let engine = role.as_ref().map(|role| role.tags().engine);
+        let agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
+        let view = Arc::new(View::default());
+        let desk = Arc::new(Desk::new(Arc::clone(&facts), rng));
+        let process = Process {
+            agent,
+            hub: Hub::new(DATACENTER.to_owned(), Arc::clone(&view)),
+            view,
+            local: Arc::new(LocalView { node: Arc::new(node), ..LocalView::default() }),
+            facts,
+            engine,
+            hello,
+            storage,
+            jobs: VecDeque::new(),
+            writing: Vec::new(),
+            inbox: Default::default(),
+            turn_at: None,
+            dials: BTreeMap::new(),
+            desk,
+            tasks: BTreeMap::new(),
+            woken: Woken::default(),
+            asks: BTreeMap::new(),
+            hub_free_at: 0,
+            hub_timer: None,
+            files_free_at: 0,
+            unreachable: BTreeSet::new(),
+        };
+        self.life += 1;
+        self.process = Some(process);
+        Ok(())
+    }
+
+    fn recover(&self, fresh: u64) -> Result<(Recovered, Store, LogStore), String> {
+        let (log, found) = self.open_log(fresh)?;
+        let mut restore = Restore::new();
+        let mut empty = true;
+        for chunk in log.chunks().map_err(|error| error.to_string())? {
+            empty = false;
+            let chunk = chunk.map_err(|error| error.to_string())?;
+            restore.feed(&chunk).map_err(|error| error.to_string())?;
+        }
+        let store = if empty { Store::default() } else { restore.finish().map_err(|error| error.to_string())? };
+        Ok((found, store, log))
+    }
+
+    pub(super) fn facts(&self, number: usize, production: bool) -> Facts {
+        let common = if production { production::config(number, self.server) } else { CONFIG.clone() };
+        let mut config = Resolved { node_name: self.name.clone(), server: self.server, ..common };
+        match number % 4 {
+            0 => config.dns_config.max_stale = Duration::from_secs(3),
+            2 => config.dns_config.allow_stale = false,
+            _ => {}
+        }
+        config.addresses.advertise = self.ip;
+        config.http_config.session_ttl_exact = self.session_ttl_exact;
+        Facts::new(self.id, config)
+    }
+
+    fn role_config(&self) -> RoleConfig {
+        RoleConfig {
+            me: self.id,
+            datacenter: DATACENTER.to_owned(),
+            rpc: self.rpc_address(),
+            expect: self.expect,
+            algorithm: self.algorithm,
+            engine: bug::engine(self.bug),
+            consensus: self.consensus.clone(),
+            reap_after: REAP_AFTER,
+            autopilot: Autopilot::default(),
+            unix_ms_at_zero: 0,
+        }
+    }
+
+    fn catalog_node(&self) -> CatalogNode {
+        let address = self.ip.to_string();
+        CatalogNode {
+            id: Some(self.id),
+            name: self.name.as_str().into(),
+            tagged_addresses: BTreeMap::from([("lan".to_owned(), address.clone())]),
+            meta: BTreeMap::from([(VERSION_META.to_owned(), CONSUL_LEVEL.to_owned())]),
+            address,
+            ..CatalogNode::default()
+        }
+    }
+
+    fn owned_settings(&self, node: CatalogNode, config: &Resolved) -> Settings {
+        let local = LocalOptions {
+            persist: true,
+            unix_ms_at_zero: EPOCH_MS.saturating_sub(self.clock.start / 1_000_000),
+            boot: "one".to_owned(),
+            ..LocalOptions::default()
+        };
+        Settings { node, local, sync: SyncOptions::default(), services: config.services.clone(), checks: Vec::new() }
+    }
+
+    /// The time on this node's clock.
+    pub(super) fn local_now(&self, global: u64) -> Instant {
+        self.clock.at(global)
+    }
+}

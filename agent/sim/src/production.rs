@@ -1,0 +1,132 @@
+//! A production cluster as `lictor secure init` makes it: default deny, certificates from the servers, and a narrow token
+//! for each node and service.
+
+use super::discovery::SERVICES;
+use super::world::{SECOND, Setup, World};
+use lictor_api::call::Method;
+use lictor_catalog::model::Secret;
+use lictor_config::{self as config, DownPolicy, Resolved};
+use serde_json::{Value, json};
+use std::sync::LazyLock;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// `acl.token_ttl`: short enough to pass many times in a run.
+pub(super) const TOKEN_TTL: Duration = Duration::from_secs(3);
+
+/// The tokens of a simulated cluster.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Token {
+    Management,
+    Servers,
+    Dns,
+    /// Expires after a minute.
+    Expiring,
+    /// Of the client agent with this number.
+    Agent(usize),
+    /// Of the service at this position in [`SERVICES`].
+    Service(usize),
+    /// Created and deleted during the run.
+    Temporary(usize),
+}
+
+impl Token {
+    /// Those that the servers' configuration names.
+    pub(super) const CONFIGURED: [Self; 3] = [Self::Management, Self::Servers, Self::Dns];
+
+    pub(super) fn of_service(name: &str) -> Self {
+        Self::Service(SERVICES.iter().position(|(service, _)| *service == name).expect("a simulated service"))
+    }
+
+    const fn number(self) -> u64 {
+        match self {
+            Self::Management => 1,
+            Self::Servers => 2,
+            Self::Dns => 3,
+            Self::Expiring => 4,
+            Self::Agent(node) => 0x1000 + node as u64,
+            Self::Service(service) => 0x2000 + service as u64,
+            Self::Temporary(number) => 0x3000 + number as u64,
+        }
+    }
+
+    pub(super) fn secret(self) -> String {
+        Uuid::from_u64_pair(1 << 60, self.number()).to_string()
+    }
+
+    pub(super) const fn accessor(self) -> Uuid {
+        Uuid::from_u64_pair(2 << 60, self.number())
+    }
+
+    /// The body of a request that creates it with these fields.
+    pub(super) fn definition(self, mut fields: Value) -> String {
+        (fields["SecretID"], fields["AccessorID"]) = (self.secret().into(), self.accessor().to_string().into());
+        fields.to_string()
+    }
+}
+
+/// What all nodes have in common, with a service that is defined in a file.
+static CONFIG: LazyLock<Resolved> = LazyLock::new(|| {
+    let (dns, db, ttl) = (Token::Dns.secret(), Token::of_service("db").secret(), TOKEN_TTL.as_secs());
+    config::of(&format!(
+        r#"data_dir = "/" bind_addr = "127.0.0.1" connect {{ enabled = true }}
+        acl {{ enabled = true default_policy = "deny" token_ttl = "{ttl}s" tokens {{ dns = "{dns}" }} }}
+        service {{
+          name = "db" port = 5432 token = "{db}"
+          checks = [{{ ttl = "1h", status = "passing" }}, {{ ttl = "1h", status = "passing" }}]
+        }}"#
+    ))
+});
+
+/// The configuration of the node with this number.
+pub(super) fn config(node: usize, server: bool) -> Resolved {
+    let mut config = CONFIG.clone();
+    (config.tls.auto_encrypt.give, config.tls.auto_encrypt.take) = (server, !server);
+    config.tls.rpc.verify_incoming = server;
+    config.acl.tokens.agent = Secret::from(if server { Token::Servers } else { Token::Agent(node) }.secret());
+    if server {
+        (config.acl.initial_management, config.acl.create_tokens) = (Secret::from(Token::Management.secret()), true);
+    } else if node.is_multiple_of(5) {
+        config.acl.down = DownPolicy::Deny;
+    }
+    config
+}
+
+impl World {
+    /// A running production cluster, with the tokens of all its nodes and services.
+    pub(super) fn production(setup: Setup) -> Self {
+        let clients = setup.servers..setup.servers + setup.clients;
+        let mut world = Self::new(setup);
+        world.production = true;
+        (0..world.nodes.len()).for_each(|node| world.start(node));
+        world.create("token", &Token::Expiring.definition(json!({"ExpirationTTL": "1m"})));
+        for (name, _) in SERVICES {
+            world.create(
+                "token",
+                &Token::of_service(name).definition(json!({"ServiceIdentities": [{"ServiceName": name}]})),
+            );
+        }
+        for node in clients {
+            let name = world.nodes[node].name.clone();
+            // The prefix covers the names that the fault `rename` gives it.
+            let rules =
+                format!(r#"node "{name}" {{ policy = "write" }} node_prefix "node-{node}-" {{ policy = "write" }}"#);
+            world.create("policy", &json!({"Name": name, "Rules": rules}).to_string());
+            world.create("token", &Token::Agent(node).definition(json!({"Policies": [{"Name": name}]})));
+        }
+        world
+    }
+
+    /// Creates an ACL object, as soon as the cluster has its management token.
+    fn create(&mut self, kind: &str, body: &str) {
+        let mut response = None;
+        for _ in 0..100 {
+            response = self.answer(0, Method::Put, &format!("/v1/acl/{kind}"), body, 10 * SECOND);
+            if response.as_ref().is_some_and(|response| response.status == 200) {
+                return;
+            }
+            self.run(SECOND / 4);
+        }
+        panic!("a new cluster does not create the {kind} {body}: {response:?}");
+    }
+}

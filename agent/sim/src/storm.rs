@@ -1,0 +1,367 @@
+//! A storm: random faults while clients work, then a calm, in which the cluster must recover.
+
+use super::bug::Bug;
+use super::fault::FAULTS;
+use super::history::{Ended, Kind, Mode, Seen, Sight};
+use super::invariant;
+use super::node::Node;
+use super::world::{MS, SECOND, Setup, World};
+use lictor_api::call::Method;
+use lictor_base::rng::Rng;
+use lictor_catalog::Status;
+use lictor_catalog::model::SERF_HEALTH;
+use lictor_consensus::{Algorithm, Config};
+use lictor_gossip::MemberStatus;
+use std::collections::BTreeMap;
+
+const KEYS: u64 = 12;
+/// Longest and shortest duration of the calm, in ns. It ends when everything has recovered.
+const CALM_MAX: u64 = 180 * SECOND;
+const CALM: u64 = 35 * SECOND;
+/// Maximum time until a fault restarts what it stopped, in ns.
+const STARTED_BY: u64 = 10 * SECOND;
+/// Maximum size of the log. It is small, so that servers that lag behind are sent a snapshot.
+const LOG_BYTES_MAX: usize = 8 << 10;
+/// Maximum time to install a snapshot, in ns: as long as for a large one on a busy disk.
+const INSTALL_TIME: u64 = 5 * SECOND;
+
+/// The parameters of a storm.
+#[derive(Clone, Copy, Debug)]
+pub struct Plan {
+    pub algorithm: Algorithm,
+    pub seed: u64,
+    pub servers: usize,
+    pub clients: usize,
+    /// How long faults are injected, in ns.
+    pub rage: u64,
+    /// A known bug to inject into every node.
+    pub bug: Option<Bug>,
+}
+
+impl Plan {
+    /// The plan of a seed. Every tenth has 5 servers and 20 client agents, the others are smaller.
+    #[must_use]
+    pub fn of(algorithm: Algorithm, seed: u64) -> Self {
+        let mut rng = Rng::new(seed ^ 0x0091_a27e);
+        let (servers, clients) = match seed % 10 {
+            0 => (5, 20),
+            _ => ([3, 3, 3, 4, 5][usize::try_from(rng.below(5)).unwrap_or(0)], 1 + rng.below(5)),
+        };
+        Self { algorithm, seed, servers, clients: usize::try_from(clients).unwrap_or(1), rage: 40 * SECOND, bug: None }
+    }
+
+    /// Runs the whole storm.
+    #[must_use]
+    pub fn run(self) -> Storm {
+        let setup = Setup::new(self.algorithm, self.seed, self.servers, self.clients);
+        let session_ttl_exact = self.seed.is_multiple_of(2);
+        // With half of the seeds, servers that lag behind are sent a snapshot at once.
+        let trailing_entries = if self.seed.is_multiple_of(2) { 0 } else { Config::default().trailing_entries };
+        let consensus = Config { log_bytes_max: LOG_BYTES_MAX, trailing_entries, ..setup.consensus };
+        let setup = Setup { bug: self.bug, consensus, session_ttl_exact, ..setup };
+        // Four seeds of seven, a period that is independent of the other choices here.
+        let mut world = if self.seed % 7 >= 3 { World::production(setup) } else { World::started(setup) };
+        world.supervised = true;
+        world.install_time = if self.seed.is_multiple_of(3) { 0 } else { INSTALL_TIME };
+        let mut storm = Storm::new(self.seed, world, Vec::new());
+        storm.world.run_until(30 * SECOND, |world| world.leader().is_some());
+        if storm.world.production {
+            // Client agents get their certificates.
+            storm.world.run(2 * SECOND);
+        }
+        storm.world.start_discovery();
+        for node in 0..self.servers + self.clients {
+            storm.register(node);
+        }
+        storm.world.run(2 * SECOND);
+        storm.rage(self.rage);
+        storm.calm_down();
+        storm
+    }
+}
+
+/// The death of one node in a healthy cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Death {
+    pub node: usize,
+    pub died: u64,
+    /// When the leader's catalog first showed it as critical.
+    pub critical: Option<u64>,
+}
+
+/// A log store that was damaged while its server was down.
+pub(super) struct Rot {
+    pub(super) node: usize,
+    pub(super) since: u64,
+    /// When the operator emptied it, if that was necessary.
+    pub(super) emptied: Option<u64>,
+}
+
+/// A storm that has run, with its final state.
+pub struct Storm {
+    pub seed: u64,
+    pub world: World,
+    /// All faults, in words.
+    pub plan: Vec<String>,
+    /// Number of faults of each kind.
+    pub faults: BTreeMap<&'static str, u64>,
+    /// When the calm began, in ns.
+    pub calm: u64,
+    pub death: Option<Death>,
+    pub(super) rng: Rng,
+    /// RNG of the clients that lock keys. It is separate, so that the other clients and the faults do not depend on
+    /// them.
+    pub(super) lockers: Rng,
+    pub(super) rotten: Vec<Rot>,
+    /// Members that the operator forced to leave, and when last.
+    sent_away: BTreeMap<String, u64>,
+    /// Number of machines that moved to another address.
+    pub(super) moves: u8,
+}
+
+impl Storm {
+    fn new(seed: u64, world: World, plan: Vec<String>) -> Self {
+        let (rng, lockers) = (Rng::new(seed ^ 0x5707_3a11), Rng::new(seed ^ 0x10c4_e125));
+        let (faults, sent_away) = (BTreeMap::new(), BTreeMap::new());
+        Self { seed, world, plan, faults, calm: 0, death: None, rng, lockers, rotten: Vec::new(), sent_away, moves: 0 }
+    }
+
+    /// A storm from a prepared `world`, whose faults are described in `plan` and are over now.
+    #[must_use]
+    pub fn over(seed: u64, world: World, plan: Vec<String>, calm: u64) -> Self {
+        let mut storm = Self::new(seed, world, plan);
+        storm.clear_up();
+        storm.world.run(calm);
+        storm
+    }
+
+    /// The machines whose operators want them to run.
+    pub fn wanted(&self) -> impl Iterator<Item = (usize, &Node)> {
+        self.world.nodes.iter().enumerate().filter(|(_, node)| node.wanted)
+    }
+
+    /// Whether an observation was made on a server with a damaged log store.
+    #[must_use]
+    pub fn damaged(&self, seen: &Seen) -> bool {
+        let when = |rot: &Rot| rot.since <= seen.at && rot.emptied.is_none_or(|emptied| seen.at <= emptied);
+        self.rotten.iter().any(|rot| rot.node == seen.node && when(rot))
+    }
+
+    pub(super) fn note(&mut self, words: String) {
+        self.world.trace.text(&words);
+        self.plan.push(format!("{:>8.3} s  {words}", self.world.now as f64 / SECOND as f64));
+    }
+
+    pub(super) fn below(&mut self, bound: usize) -> usize {
+        usize::try_from(self.rng.below(bound as u64)).unwrap_or(0)
+    }
+
+    /// Registers a service with a passing check on a node.
+    fn register(&mut self, node: usize) {
+        let body = format!(r#"{{"Name":"web","ID":"web-{node}","Port":80,"Check":{{"TTL":"1h","Status":"passing"}}}}"#);
+        self.world.put_as("web", node, "/v1/agent/service/register", &body);
+    }
+
+    fn rage(&mut self, span: u64) {
+        let end = self.world.now + span;
+        let mut next_fault = self.world.now + self.rng.below(2 * SECOND);
+        while self.world.now < end {
+            self.operate();
+            if self.lockers.below(3) == 0 {
+                self.work_on_locks();
+            }
+            if self.world.now >= next_fault {
+                self.fault();
+                next_fault = self.world.now + SECOND + self.rng.below(4 * SECOND);
+            }
+            self.tend();
+            let pause = 5 * MS + self.rng.below(60 * MS);
+            self.world.run(pause);
+        }
+    }
+
+    fn fault(&mut self) {
+        let mut drawn = self.rng.below(FAULTS.iter().map(|fault| fault.weight).sum());
+        for fault in FAULTS {
+            if drawn < fault.weight {
+                let done = (fault.strike)(self);
+                let name = if done { fault.name } else { "heal" };
+                if !done {
+                    self.note("the network heals and disks have room".to_owned());
+                    self.mend();
+                }
+                *self.faults.entry(name).or_default() += 1;
+                return;
+            }
+            drawn -= fault.weight;
+        }
+    }
+
+    /// Does one random operation of a client, through any node.
+    fn operate(&mut self) {
+        let node = self.below(self.world.nodes.len());
+        let key = format!("key-{}", self.rng.below(KEYS));
+        let value = format!("v{}", self.world.history.len());
+        match self.rng.below(24) {
+            0..7 => self.world.put(node, &key, &value),
+            7 => self.world.delete(node, &key),
+            8..11 => {
+                let index = self.learnt(&key);
+                self.world.cas(node, &key, &value, index)
+            }
+            11..15 => self.world.get(node, &key, Mode::Default),
+            15 | 16 => self.world.get(node, &key, Mode::Consistent),
+            17 | 18 => self.world.get(node, &key, Mode::Stale),
+            19 | 20 => self.work_on_services(node),
+            _ => {
+                let seen = self.world.process(node).map_or(1, |process| process.view.store.index().0.max(1));
+                self.world.wait(node, &key, seen, 1_000 + self.rng.below(120_000))
+            }
+        };
+    }
+
+    /// The `ModifyIndex` in the last answer about this key; 0 if there was none, or no value.
+    fn learnt(&self, key: &str) -> u64 {
+        let mut answers = self.world.history.iter().rev().take(200).filter_map(|op| match (&op.kind, &op.ended) {
+            (Kind::Get { key: theirs, .. }, Some((_, Ended::Found { modified, .. }))) if theirs == key => {
+                Some(*modified)
+            }
+            _ => None,
+        });
+        answers.next().unwrap_or(0)
+    }
+
+    pub(super) fn work_on_services(&mut self, node: usize) -> usize {
+        let extra = self.rng.below(3);
+        let (target, body) = match self.rng.below(6) {
+            0 | 1 => {
+                let port = 1_000 + self.rng.below(9_000);
+                let body = format!(r#"{{"Name":"extra","ID":"extra-{extra}","Port":{port}}}"#);
+                ("/v1/agent/service/register".to_owned(), body)
+            }
+            2 => (format!("/v1/agent/service/deregister/extra-{extra}"), String::new()),
+            3 => (format!("/v1/agent/check/pass/service:web-{node}"), String::new()),
+            4 => (format!("/v1/agent/check/warn/service:web-{node}"), String::new()),
+            _ => (format!("/v1/agent/check/fail/service:web-{node}"), String::new()),
+        };
+        self.world.put_as(if target.contains("/check/") { "web" } else { "extra" }, node, &target, &body)
+    }
+
+    /// Empties the log store of a server that refuses to run with the damage, as an operator would.
+    fn tend(&mut self) {
+        let refuses = |rot: &Rot| {
+            let dead = |seen: &Seen| match &seen.sight {
+                Sight::Dead(_) => true,
+                // Not after other errors: emptying it after a failed sync would lose one log too many.
+                Sight::Ended(why) => why.contains("lost records that were synced"),
+                _ => false,
+            };
+            let dead = |seen: &Seen| seen.node == rot.node && seen.at >= rot.since && dead(seen);
+            rot.emptied.is_none()
+                && self.world.nodes[rot.node].process.is_none()
+                && self.world.seen.iter().rev().take(64).any(dead)
+        };
+        let Some(place) = self.rotten.iter().position(refuses) else { return };
+        let node = self.rotten[place].node;
+        self.rotten[place].emptied = Some(self.world.now);
+        self.note(format!("server {node} does not go on with what rotted: it is emptied"));
+        self.world.wipe_log(node);
+        *self.faults.entry("rot-refused").or_default() += 1;
+    }
+
+    pub(super) fn mend(&mut self) {
+        self.world.net.heal();
+        for node in &self.world.nodes {
+            node.disk.fill(false);
+            node.disk.slow_down(0);
+        }
+    }
+
+    fn clear_up(&mut self) {
+        self.note("calm".to_owned());
+        self.mend();
+        self.calm = self.world.now;
+        for node in 0..self.world.nodes.len() {
+            self.world.nodes[node].paused_until = 0;
+            self.world.start_later(node, SECOND);
+        }
+    }
+
+    fn calm_down(&mut self) {
+        self.clear_up();
+        self.world.run(5 * SECOND);
+        if self.settle(CALM_MAX) {
+            self.lose_one();
+            self.settle(CALM_MAX);
+        }
+        let rest = (self.calm + CALM).saturating_sub(self.world.now);
+        self.world.run(rest);
+        self.look_again();
+    }
+
+    /// Forces members to leave that are gone for good, as an operator would.
+    fn send_away(&mut self) {
+        let Some(leader) = self.world.leader() else { return };
+        let gone: Vec<String> = self.world.process(leader).map_or_else(Vec::new, |process| {
+            let unwanted = |name: &str| self.world.nodes.iter().any(|node| !node.wanted && node.name == name);
+            let lately = |name: &str| self.sent_away.get(name).is_some_and(|at| self.world.now < at + 10 * SECOND);
+            let dead = process.local.members.iter().filter(|member| member.status == MemberStatus::Dead);
+            dead.map(|member| member.name.to_string()).filter(|name| unwanted(name) && !lately(name)).collect()
+        });
+        for name in gone {
+            self.note(format!("{name} is sent away"));
+            self.world.call(leader, Method::Put, &format!("/v1/agent/force-leave/{name}"), "");
+            self.sent_away.insert(name, self.world.now);
+        }
+    }
+
+    /// Waits until the cluster has reached the state that the calm must bring.
+    fn settle(&mut self, most: u64) -> bool {
+        let end = self.world.now + most;
+        while !invariant::settled(self) {
+            if self.world.now >= end {
+                return false;
+            }
+            self.tend();
+            self.send_away();
+            self.world.run(SECOND / 2);
+        }
+        true
+    }
+
+    /// Lets one node of the healthy cluster die, and brings it back.
+    fn lose_one(&mut self) {
+        // Wait until all restarts scheduled by the last faults are done, so that none of them restarts the node.
+        self.world.run_to(self.calm + STARTED_BY);
+        let leader = self.world.leader();
+        let mortal: Vec<usize> = self.wanted().map(|(at, _)| at).filter(|at| Some(*at) != leader).collect();
+        let node = mortal[self.below(mortal.len())];
+        self.note(format!("node {node} dies in the calm"));
+        self.world.crash(node, true);
+        let died = self.world.now;
+        let name = self.world.nodes[node].name.clone();
+        let critical = |world: &World| {
+            let process = world.leader().and_then(|leader| world.process(leader));
+            let health =
+                process.and_then(|process| process.view.store.check(&name, SERF_HEALTH).map(|check| check.status));
+            health == Some(Status::Critical)
+        };
+        let told = self.world.run_until(60 * SECOND, critical);
+        self.death = Some(Death { node, died, critical: told.then_some(self.world.now) });
+        self.world.start(node);
+    }
+
+    /// Reads every key once more, on two nodes.
+    fn look_again(&mut self) {
+        for number in 0..KEYS {
+            let wanted: Vec<usize> = self.wanted().map(|(at, _)| at).collect();
+            let (first, second) = (wanted[self.below(wanted.len())], wanted[self.below(wanted.len())]);
+            let key = format!("key-{number}");
+            self.world.get(first, &key, Mode::Consistent);
+            self.world.get(second, &key, Mode::Default);
+        }
+        let over = |world: &World| world.history.iter().rev().take(64).all(|op| op.ended.is_some());
+        self.world.run_until(20 * SECOND, over);
+        self.settle(30 * SECOND);
+    }
+}

@@ -1,0 +1,131 @@
+//! The streams of subscriptions (`runtime/src/rpc/subscription.rs`): ordered, delayed, and held up by partitions as TCP is.
+
+use super::host::{Desk, decoded, lock};
+use super::rpc::{CONNECT_TIMEOUT, RESEND, Request};
+use super::world::{Happening, World};
+use bytes::Bytes;
+use lictor_api::rpc::views::{self, Duplex, Update};
+use lictor_api::rpc::{self, Failed};
+use lictor_api::tasks::subscription::Subscriber;
+use lictor_catalog::Store;
+use std::collections::VecDeque;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+/// One direction of a stream. An error is its end.
+#[derive(Default)]
+pub(super) struct Queue {
+    frames: VecDeque<Result<Bytes, Failed>>,
+    /// How many of them have reached the receiver.
+    arrived: usize,
+    receiver: Option<Waker>,
+}
+
+pub(super) type Pipe = Arc<Mutex<Queue>>;
+
+/// One entry for each frame that a process has written, until the world sends it.
+pub(super) type Outbox = Arc<Mutex<Vec<(IpAddr, Pipe)>>>;
+
+#[derive(Clone, Default)]
+pub(super) struct Pipes {
+    requests: Pipe,
+    responses: Pipe,
+}
+
+impl Pipes {
+    /// The server's end.
+    pub(super) fn accept(self, desk: &Desk, client: IpAddr) -> StreamEnd {
+        StreamEnd { peer: client, outbox: Arc::clone(&desk.outbox), outgoing: self.responses, incoming: self.requests }
+    }
+}
+
+pub(super) struct StreamEnd {
+    peer: IpAddr,
+    outbox: Outbox,
+    outgoing: Pipe,
+    incoming: Pipe,
+}
+
+impl StreamEnd {
+    fn write(&self, frame: Result<Bytes, Failed>) {
+        lock(&self.outgoing).frames.push_back(frame);
+        lock(&self.outbox).push((self.peer, Arc::clone(&self.outgoing)));
+    }
+
+    async fn read(&self) -> Result<Bytes, Failed> {
+        std::future::poll_fn(|context| {
+            let mut queue = lock(&self.incoming);
+            if queue.arrived == 0 {
+                queue.receiver = Some(context.waker().clone());
+                return Poll::Pending;
+            }
+            queue.arrived -= 1;
+            Poll::Ready(queue.frames.pop_front().unwrap_or(Err(Failed::Lost)))
+        })
+        .await
+    }
+}
+
+impl Drop for StreamEnd {
+    fn drop(&mut self) {
+        self.write(Err(Failed::Lost));
+    }
+}
+
+impl Duplex<Vec<views::Request>, (Update, Store)> for StreamEnd {
+    async fn send(&mut self, requests: Vec<views::Request>) -> Result<(), Failed> {
+        requests.iter().for_each(|request| self.write(Ok(rpc::encode(request))));
+        Ok(())
+    }
+
+    async fn receive(&mut self) -> Result<(Update, Store), Failed> {
+        rpc::decode_with_rows(&self.read().await?).or(Err(Failed::Lost))
+    }
+}
+
+impl Duplex<Bytes, views::Request> for StreamEnd {
+    async fn send(&mut self, response: Bytes) -> Result<(), Failed> {
+        self.write(Ok(response));
+        Ok(())
+    }
+
+    async fn receive(&mut self) -> Result<views::Request, Failed> {
+        decoded(&self.read().await?)
+    }
+}
+
+impl Subscriber for Desk {
+    type Stream = StreamEnd;
+
+    async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<StreamEnd>, Failed> {
+        let pipes = Pipes::default();
+        let request = Request::Subscribe { token: token.to_owned(), pipes: pipes.clone() };
+        let outbox = Arc::clone(&self.outbox);
+        let stream = StreamEnd { peer: server.ip(), outbox, outgoing: pipes.requests, incoming: pipes.responses };
+        self.remote(server, request, Duration::from_nanos(CONNECT_TIMEOUT)).await?;
+        Ok(Some(stream))
+    }
+}
+
+impl World {
+    pub(super) fn send_frames(&mut self, from: usize, outbox: &Outbox) {
+        for (peer, pipe) in std::mem::take(&mut *lock(outbox)) {
+            if let Some(to) = self.owner(peer) {
+                let delay = self.net.way(&mut self.rng);
+                self.at(self.now + delay, to, Happening::Frame { from, pipe });
+            }
+        }
+    }
+
+    /// Delivers the oldest frame in flight, so that the order holds whatever the delays are.
+    pub(super) fn frame(&mut self, node: usize, from: usize, pipe: Pipe) {
+        if !self.net.reaches(from, node) || self.net.lost(&mut self.rng) {
+            return self.at(self.now + RESEND, node, Happening::Frame { from, pipe });
+        }
+        lock(&pipe).arrived += 1;
+        lock(&pipe).receiver.take().into_iter().for_each(Waker::wake);
+        self.poll_woken(node);
+    }
+}

@@ -1,0 +1,111 @@
+//! Certificates without cryptography, which would not be deterministic: one names its root and its expiry.
+
+use super::host::{Desk, decoded, lock};
+use super::node::unix_ms;
+use super::rpc::{CONNECT_TIMEOUT, Request};
+use super::world::World;
+use bytes::Bytes;
+use lictor_api::ca::identity::AgentIdentity;
+use lictor_api::forward::port::{Caller, Peer};
+use lictor_api::forward::{Host as _, NotEnrolled, enrol};
+use lictor_api::rpc::{self, AskedCertificate, Failed, Hello, VERSION};
+use lictor_api::tasks::enrol::AgentCertificate;
+use lictor_catalog::model::Authority;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Short, so that every run renews certificates.
+const LIFE_MS: u64 = 45_000;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Certificate {
+    root: Bytes,
+    expires_ms: u64,
+    identity: AgentIdentity,
+}
+
+/// The TLS state of a process.
+#[derive(Default)]
+pub(super) struct Tls {
+    /// The id of the root that a server trusts.
+    pub(super) trusted: Bytes,
+    certificate: Certificate,
+    rejected: bool,
+    renewal: Option<Waker>,
+}
+
+pub(super) fn root(trust_domain: Uuid) -> Authority {
+    Authority { trust_domain, id: Bytes::copy_from_slice(trust_domain.as_bytes()), ..Authority::default() }
+}
+
+pub(super) fn sign(server: &Desk, request: &AskedCertificate) -> Result<Bytes, NotEnrolled> {
+    let (root, identity) = enrol::issuer(server, request)?;
+    Ok(rpc::encode(&Certificate { root: root.id.clone(), identity, expires_ms: server.unix_ms() + LIFE_MS }))
+}
+
+impl AgentCertificate for Desk {
+    async fn request(&self, server: SocketAddr, request: AskedCertificate) -> Result<(), Failed> {
+        let response =
+            self.remote(server, Request::Certificate(request), Duration::from_nanos(CONNECT_TIMEOUT)).await?;
+        lock(&self.tls).certificate = decoded(&response)?;
+        Ok(())
+    }
+
+    fn validity(&self) -> Duration {
+        Duration::from_millis(lock(&self.tls).certificate.expires_ms.saturating_sub(self.unix_ms()))
+    }
+
+    async fn rejected(&self) {
+        std::future::poll_fn(|context| {
+            let mut tls = lock(&self.tls);
+            tls.renewal = Some(context.waker().clone());
+            if std::mem::take(&mut tls.rejected) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+}
+
+impl World {
+    /// An agent as the server port sees it. Every other client agent counts as having a shared certificate.
+    pub(super) fn caller(&self, agent: usize) -> Caller {
+        let process = self.process(agent);
+        let peer = match process.filter(|process| process.facts.config.tls.auto_encrypt.take) {
+            Some(_) if agent.is_multiple_of(2) => Peer::Client,
+            Some(process) => Peer::Agent(lock(&process.desk.tls).certificate.identity.clone()),
+            None => Peer::Server,
+        };
+        // A request can arrive after its sender has crashed.
+        let name = self.nodes[agent].name.clone();
+        let crashed = Hello { version: VERSION, datacenter: String::new(), cluster: None, node: Uuid::nil(), name };
+        let hello = process.map_or(&crashed, |process| &process.hello);
+        let caller = Caller::new(peer, true);
+        // If this fails, so does the request.
+        let _ = caller.greet(hello, hello.clone());
+        caller
+    }
+
+    /// Whether a server would accept the certificate of an agent.
+    pub(super) fn trusts(&self, server: usize, agent: usize) -> bool {
+        let (Some(server), Some(agent)) = (self.process(server), self.process(agent)) else { return true };
+        if !agent.facts.config.tls.auto_encrypt.take {
+            return true;
+        }
+        let trusted = lock(&server.desk.tls).trusted.clone();
+        let Certificate { root, expires_ms, .. } = &lock(&agent.desk.tls).certificate;
+        *root == trusted && unix_ms(self.now) < *expires_ms
+    }
+
+    /// Checks an agent's certificate, and tells it of a rejection. Each request counts as a new connection.
+    pub(super) fn handshake(&mut self, agent: usize, server: usize) -> bool {
+        let trusted = self.trusts(server, agent);
+        if let Some(process) = self.process(agent).filter(|_| !trusted) {
+            let mut tls = lock(&process.desk.tls);
+            tls.rejected = true;
+            tls.renewal.take().into_iter().for_each(Waker::wake);
+        }
+        trusted
+    }
+}

@@ -1,0 +1,568 @@
+//! The world: its time, the queue of events, and the turns of every node.
+
+use super::bug::{self, Bug};
+use super::call::Message;
+use super::clock::Clock;
+use super::discovery::Discovery;
+use super::disk::ByteDisk;
+use super::history::{Op, Seen, Sight};
+use super::logs::Logs;
+use super::net::Net;
+use super::node::{Node, Process};
+use super::rpc::{Asker, Request};
+use super::stream::Pipe;
+use super::task::Origin;
+use super::trace::Trace;
+use bytes::Bytes;
+use lictor_api::call::Method;
+use lictor_api::rpc::Failed;
+use lictor_base::rng::Rng;
+use lictor_consensus::{self as consensus, Algorithm};
+use lictor_core::agent::TURN_INTERVAL_MAX;
+use lictor_core::effect::Effect;
+use lictor_core::event::Event;
+use lictor_core::event::Lane;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+pub const MS: u64 = 1_000_000;
+pub const SECOND: u64 = 1_000 * MS;
+
+/// The parameters of a world.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    pub seed: u64,
+    pub servers: usize,
+    pub clients: usize,
+    pub algorithm: Algorithm,
+    /// Configuration of each server's engine.
+    pub consensus: consensus::Config,
+    /// Maximum error of the clocks' rates, in parts per billion.
+    pub drift: u64,
+    /// States are hashed whenever the index is a multiple of this.
+    pub hash_every: u64,
+    /// Whether sessions end after their TTL. Otherwise they may live twice as long.
+    pub session_ttl_exact: bool,
+    /// A known bug to inject into every node.
+    pub bug: Option<Bug>,
+}
+
+impl Setup {
+    #[must_use]
+    pub fn new(algorithm: Algorithm, seed: u64, servers: usize, clients: usize) -> Self {
+        Self {
+            seed,
+            servers,
+            clients,
+            algorithm,
+            consensus: consensus::Config { log_bytes_max: 1 << 20, ..consensus::Config::default() },
+            drift: 5_000_000,
+            hash_every: 4,
+            session_ttl_exact: false,
+            bug: None,
+        }
+    }
+}
+
+/// An event in the simulated world, for one node.
+pub(super) enum Happening {
+    Take(Lane, Box<Event>),
+    /// The agent's thread checks its mailbox and its clock.
+    Turn,
+    /// The disk finishes its transaction, or tries again.
+    Disk,
+    /// Records of local state reach the disk.
+    Files(Option<lictor_local::Ticket>, Vec<lictor_local::Write>),
+    Hub(Message),
+    HubTimer,
+    Asked {
+        asker: Asker,
+        request: Request,
+    },
+    Answered {
+        id: u64,
+        answer: Result<Bytes, Failed>,
+    },
+    /// An answer that was delayed by a partition.
+    Respond {
+        asker: Asker,
+        response: Result<Bytes, Failed>,
+    },
+    /// The agent that sent the request no longer waits.
+    Abandoned(Asker),
+    /// Checks whether the connection of a call is still alive.
+    KeepAlive {
+        id: u64,
+        /// Whether the previous ping met a partition.
+        unanswered: bool,
+    },
+    /// TCP repeats a request that a partition has held up.
+    Resend {
+        id: u64,
+        request: Request,
+    },
+    /// The time for a task's request is over.
+    Due {
+        id: u64,
+    },
+    Dialled {
+        from: usize,
+        life: u64,
+        dial: u64,
+        body: Bytes,
+    },
+    /// A frame of a stream arrives.
+    Frame {
+        from: usize,
+        pipe: Pipe,
+    },
+    /// An unreachable peer may be tried again.
+    Rest(consensus::EngineId),
+    /// Starts a process if none is running then.
+    Start,
+}
+
+/// A whole simulated cluster.
+pub struct World {
+    pub now: u64,
+    pub nodes: Vec<Node>,
+    pub net: Net,
+    pub rng: Rng,
+    pub trace: Trace,
+    pub history: Vec<Op>,
+    pub seen: Vec<Seen>,
+    pub logs: Logs,
+    /// Whether an agent that stops by itself is restarted.
+    pub supervised: bool,
+    /// Shortest and longest duration of a sync, in ns.
+    pub sync_time: (u64, u64),
+    /// Maximum time to install a state sent by the leader, in ns.
+    pub install_time: u64,
+    pub(super) setup: Setup,
+    /// Whether ACLs and certificates are in use.
+    pub(super) production: bool,
+    pub(super) discovery: Discovery,
+    seq: u64,
+    queue: BTreeMap<(u64, u64), (usize, u64, Happening)>,
+    pub(super) leaders_seen: BTreeSet<(usize, u64, u64)>,
+    /// Number of published views.
+    pub(super) publications: u64,
+}
+
+impl World {
+    /// A cluster whose machines are all off.
+    #[must_use]
+    pub fn new(setup: Setup) -> Self {
+        let mut rng = Rng::new(setup.seed);
+        let mut nodes = Vec::new();
+        for at in 0..setup.servers + setup.clients {
+            let server = at < setup.servers;
+            let expect = if server { setup.servers } else { 0 };
+            nodes.push(machine(&setup, at, server, expect, &mut rng));
+        }
+        Self {
+            now: 0,
+            nodes,
+            net: Net::default(),
+            rng,
+            trace: Trace::default(),
+            history: Vec::new(),
+            seen: Vec::new(),
+            logs: Logs::default(),
+            supervised: false,
+            sync_time: (MS / 2, 4 * MS),
+            install_time: 0,
+            production: false,
+            discovery: Discovery::new(setup.seed),
+            setup,
+            seq: 0,
+            queue: BTreeMap::new(),
+            leaders_seen: BTreeSet::new(),
+            publications: 0,
+        }
+    }
+
+    /// A cluster whose machines have just been started.
+    #[must_use]
+    pub fn started(setup: Setup) -> Self {
+        let mut world = Self::new(setup);
+        for node in 0..world.nodes.len() {
+            world.start(node);
+        }
+        world
+    }
+
+    pub(super) fn at(&mut self, when: u64, node: usize, what: Happening) {
+        let life = self.nodes[node].life;
+        self.seq += 1;
+        self.queue.insert((when.max(self.now), self.seq), (node, life, what));
+    }
+
+    /// Schedules an event for any process that runs on the node then.
+    pub(super) fn at_any(&mut self, when: u64, node: usize, what: Happening) {
+        self.seq += 1;
+        self.queue.insert((when.max(self.now), self.seq), (node, 0, what));
+    }
+
+    /// Schedules an event for one process only.
+    pub(super) fn at_life(&mut self, when: u64, node: usize, life: u64, what: Happening) {
+        self.seq += 1;
+        self.queue.insert((when.max(self.now), self.seq), (node, life, what));
+    }
+
+    pub(super) fn see(&mut self, node: usize, sight: Sight) {
+        self.seen.push(Seen { at: self.now, node, sight });
+    }
+
+    /// The node that has this address now.
+    pub(super) fn owner(&self, ip: IpAddr) -> Option<usize> {
+        self.nodes.iter().position(|node| node.ip == ip)
+    }
+
+    pub(super) fn running(&mut self, node: usize) -> Option<&mut Process> {
+        self.nodes[node].process.as_mut()
+    }
+
+    /// Runs until this time, in ns.
+    pub fn run_to(&mut self, until: u64) {
+        while let Some(entry) = self.queue.first_entry() {
+            let (when, _) = *entry.key();
+            if when > until {
+                break;
+            }
+            let (node, life, what) = entry.remove();
+            self.now = self.now.max(when);
+            let at = &self.nodes[node];
+            if life != 0 && at.life != life {
+                continue;
+            }
+            if at.paused_until > self.now {
+                let resume = at.paused_until;
+                self.at_life(resume, node, life, what);
+                continue;
+            }
+            self.happen(node, what);
+            self.tick_discovery();
+        }
+        self.now = self.now.max(until);
+    }
+
+    pub fn run(&mut self, span: u64) {
+        self.run_to(self.now + span);
+    }
+
+    /// Runs in steps of 10 ms until the condition holds, at most `most` ns. Returns whether it holds.
+    pub fn run_until(&mut self, most: u64, mut so: impl FnMut(&Self) -> bool) -> bool {
+        let end = self.now + most;
+        while !so(self) {
+            if self.now >= end {
+                return false;
+            }
+            self.run(10 * MS);
+        }
+        true
+    }
+
+    fn happen(&mut self, node: usize, what: Happening) {
+        self.trace.mix(&[self.now, node as u64, what.number()]);
+        match what {
+            Happening::Start => {
+                if self.nodes[node].process.is_none() && self.nodes[node].wanted {
+                    self.start(node);
+                }
+            }
+            what if self.nodes[node].process.is_none() => self.nobody(node, what),
+            Happening::Take(lane, event) => self.take(node, lane, *event),
+            Happening::Turn => self.turn(node),
+            Happening::Disk => self.disk_done(node),
+            Happening::Files(ticket, writes) => self.files_done(node, ticket, writes),
+            Happening::Hub(message) => self.hub(node, message),
+            Happening::HubTimer => self.hub_timer(node),
+            Happening::Asked { asker, request } => self.asked(node, asker, request),
+            Happening::Answered { id, answer } => self.answered(node, id, answer),
+            Happening::Respond { asker, response } => self.respond(node, asker, response),
+            Happening::KeepAlive { id, unanswered } => self.keep_alive(node, id, unanswered),
+            Happening::Resend { id, request } => self.resend(node, id, request),
+            Happening::Abandoned(asker) => self.abandon(node, Origin::Remote(asker)),
+            Happening::Due { id } => self.due(node, id),
+            Happening::Dialled { from, life, dial, body } => self.dialled(node, (from, life, dial), body),
+            Happening::Frame { from, pipe } => self.frame(node, from, pipe),
+            Happening::Rest(peer) => self.rested(node, peer),
+        }
+    }
+
+    /// Passes an event to the agent, whose turn follows shortly.
+    pub(super) fn take(&mut self, node: usize, lane: Lane, event: Event) {
+        let wait = self.rng.below(MS / 10);
+        let when = self.now + wait;
+        let Some(process) = self.running(node) else { return };
+        process.push(lane, event);
+        if process.turn_at.is_none_or(|turn| turn > when) {
+            process.turn_at = Some(when);
+            self.at(when, node, Happening::Turn);
+        }
+    }
+
+    /// Runs one turn of the agent's thread.
+    fn turn(&mut self, node: usize) {
+        let now = self.nodes[node].local_now(self.now);
+        let due = self.now;
+        let Some(process) = self.running(node) else { return };
+        // An earlier turn replaced this one, which stayed in the queue.
+        if process.turn_at.is_none_or(|turn| turn > due) {
+            return;
+        }
+        process.turn_at = None;
+        let _named = tracing::info_span!("turn", node, ms = due / MS).entered();
+        let mut effects = Vec::new();
+        for lane in 0..process.inbox.len() {
+            while let Some(event) = process.inbox[lane].pop_front() {
+                process.agent.step(now, event, &mut effects);
+            }
+        }
+        process.agent.finish(now, &mut effects);
+        for effect in effects {
+            if self.nodes[node].process.is_none() {
+                return;
+            }
+            self.carry_out(node, effect);
+        }
+        self.look_for_a_leader(node);
+        self.next_turn(node);
+    }
+
+    fn next_turn(&mut self, node: usize) {
+        let now = self.nodes[node].local_now(self.now);
+        let clock = self.nodes[node].clock;
+        let least = self.now + 1;
+        let Some(process) = self.running(node) else { return };
+        let deadline = process.agent.deadline().unwrap_or(now + TURN_INTERVAL_MAX).min(now + TURN_INTERVAL_MAX);
+        let when = clock.when(deadline).max(least);
+        if process.turn_at.is_none_or(|turn| turn > when) {
+            process.turn_at = Some(when);
+            self.at(when, node, Happening::Turn);
+        }
+    }
+
+    /// Starts a machine.
+    pub fn start(&mut self, node: usize) {
+        let rng = self.rng.split();
+        let now = self.now;
+        if self.nodes[node].process.is_some() {
+            return;
+        }
+        self.trace.mix(&[now, node as u64, 100]);
+        let facts = self.nodes[node].facts(node, self.production);
+        if let Err(problem) = self.nodes[node].start(facts, now, rng, &mut self.logs, node) {
+            self.trace.text(&problem);
+            self.see(node, Sight::Dead(problem));
+            if self.supervised {
+                self.start_later(node, 2 * SECOND);
+            }
+            return;
+        }
+        if let Some(cluster) = self.nodes[node].process.as_ref().and_then(|process| process.hello.cluster) {
+            self.see(node, Sight::Cluster(cluster));
+        }
+        self.next_turn(node);
+        self.start_tasks(node);
+        let (remembered, named) = (self.nodes[node].peers.clone(), self.named(node));
+        self.join_through(node, &remembered, 8);
+        self.join_through(node, &named, 0);
+    }
+
+    /// Kills a process. With `power`, a random part of the unsynced data is lost.
+    pub fn crash(&mut self, node: usize, power: bool) {
+        self.trace.mix(&[self.now, node as u64, 101, u64::from(power)]);
+        let mut process = self.nodes[node].process.take();
+        if let Some(process) = &mut process {
+            self.break_calls(node, process);
+            if power && !process.writing.is_empty() {
+                // The power fails in the middle of a transaction.
+                self.nodes[node].disk.doom(self.rng.below(24));
+                let _ = super::effects::write(process);
+            }
+            self.nodes[node].life += 1;
+            if !power {
+                self.nodes[node].disk.kill();
+            }
+        }
+        if power {
+            let mut rng = self.rng.split();
+            self.nodes[node].disk.crash(&mut rng);
+        }
+        let outbox = process.as_ref().filter(|_| !power).map(|process| Arc::clone(&process.desk.outbox));
+        // Dropped only now: a log store that is closed normally writes and syncs once more.
+        drop(process);
+        // The kernel closes the streams of a killed process.
+        outbox.iter().for_each(|outbox| self.send_frames(node, outbox));
+        self.nodes[node].paused_until = 0;
+    }
+
+    /// Starts a machine again after a while.
+    pub fn start_later(&mut self, node: usize, wait: u64) {
+        self.at_any(self.now + wait, node, Happening::Start);
+    }
+
+    /// Empties the log of a dead server; its identity and registrations stay.
+    pub fn wipe_log(&mut self, node: usize) {
+        self.nodes[node].disk.wipe();
+    }
+
+    /// Empties the whole directory of a dead machine: it comes back as another node with the same name.
+    pub fn wipe(&mut self, node: usize) {
+        let id = self.rng.uuid();
+        let node = &mut self.nodes[node];
+        node.disk.wipe();
+        node.records.clear();
+        node.peers.clear();
+        node.cache_file = Arc::default();
+        (node.id, node.starts) = (id, 0);
+    }
+
+    /// Renames a dead machine. Its directory stays, as with a container that has a volume.
+    pub fn rename(&mut self, node: usize, name: &str) {
+        let node = &mut self.nodes[node];
+        node.formerly.push(std::mem::replace(&mut node.name, name.to_owned()));
+    }
+
+    /// Adds a machine, which joins the existing cluster.
+    pub fn add(&mut self, server: bool) -> usize {
+        let at = self.nodes.len();
+        let node = machine(&self.setup, at, server, 0, &mut self.rng);
+        self.nodes.push(node);
+        self.start(at);
+        at
+    }
+
+    /// Asks an agent to leave; it is not started again.
+    pub fn leave(&mut self, node: usize) {
+        self.nodes[node].wanted = false;
+        self.call(node, Method::Put, "/v1/agent/leave", "");
+    }
+
+    /// The current addresses of the servers that ought to run, as an operator would list them.
+    fn named(&self, node: usize) -> Vec<SocketAddr> {
+        let others = self.nodes.iter().enumerate().filter(|(at, other)| *at != node && other.server && other.wanted);
+        others.map(|(_, other)| other.gossip_address()).collect()
+    }
+
+    /// Moves a dead machine to another address.
+    pub fn move_to(&mut self, node: usize, ip: IpAddr) {
+        self.nodes[node].ip = ip;
+    }
+
+    /// Stops a process for a while, as SIGSTOP does.
+    pub fn pause(&mut self, node: usize, span: u64) {
+        self.trace.mix(&[self.now, node as u64, 102, span]);
+        self.nodes[node].paused_until = self.now + span;
+    }
+
+    /// The process of a node, if it is running.
+    #[must_use]
+    pub fn process(&self, node: usize) -> Option<&Process> {
+        self.nodes[node].process.as_ref()
+    }
+
+    /// The server that considers itself the ready leader of the newest epoch.
+    #[must_use]
+    pub fn leader(&self) -> Option<usize> {
+        let leading = self.nodes.iter().enumerate().filter_map(|(at, node)| {
+            let view = &node.process.as_ref()?.view;
+            view.leading.then_some((view.epoch, at))
+        });
+        leading.max().map(|(_, at)| at)
+    }
+
+    pub(super) fn ended(&mut self, node: usize, why: String) {
+        self.see(node, Sight::Ended(why));
+        self.stop_tasks(node);
+        self.crash(node, false);
+        if self.supervised {
+            self.start_later(node, 2 * SECOND);
+        }
+    }
+}
+
+fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng) -> Node {
+    let whole = 2 * setup.drift + 1;
+    let drift = i64::try_from(rng.below(whole)).unwrap_or(0) - i64::try_from(setup.drift).unwrap_or(0);
+    Node {
+        name: if server { format!("server-{at}") } else { format!("client-{at}") },
+        formerly: Vec::new(),
+        id: rng.uuid(),
+        ip: ip(at),
+        server,
+        expect: u32::try_from(expect).unwrap_or(0),
+        algorithm: setup.algorithm,
+        consensus: setup.consensus.clone(),
+        session_ttl_exact: setup.session_ttl_exact,
+        disk: ByteDisk::default(),
+        records: BTreeMap::new(),
+        starts: 0,
+        peers: Vec::new(),
+        clock: Clock { start: SECOND + rng.below(3_600 * SECOND), drift: bug::drift(setup.bug, drift) },
+        life: 0,
+        paused_until: 0,
+        wanted: true,
+        process: None,
+        bug: setup.bug,
+        cache_file: Arc::default(),
+    }
+}
+
+/// The initial address of the machine with this number.
+fn ip(at: usize) -> IpAddr {
+    IpAddr::V4(Ipv4Addr::new(10, 0, 0, u8::try_from(at + 1).unwrap_or(u8::MAX)))
+}
+
+impl Happening {
+    const fn number(&self) -> u64 {
+        match self {
+            Self::Take(..) => 1,
+            Self::Turn => 2,
+            Self::Disk => 3,
+            Self::Files(..) => 4,
+            Self::Hub(_) => 5,
+            Self::HubTimer => 6,
+            Self::Asked { .. } => 7,
+            Self::Answered { .. } => 8,
+            Self::KeepAlive { .. } => 9,
+            Self::Due { .. } => 10,
+            Self::Abandoned(_) => 11,
+            Self::Dialled { .. } => 12,
+            Self::Rest(_) => 16,
+            Self::Start => 17,
+            Self::Respond { .. } => 18,
+            Self::Frame { .. } => 19,
+            Self::Resend { .. } => 20,
+        }
+    }
+}
+
+/// The number of an effect's kind, for the trace.
+pub(super) const fn kind(effect: &Effect) -> u64 {
+    match effect {
+        Effect::Packet { .. } => 1,
+        Effect::Dial { .. } => 2,
+        Effect::GossipAnswer { .. } => 3,
+        Effect::Envelope { .. } => 4,
+        Effect::Bootstrap { .. } => 5,
+        Effect::Cluster(_) => 6,
+        Effect::Store(_) => 7,
+        Effect::Probe { .. } => 8,
+        Effect::StopProbe { .. } => 9,
+        Effect::Persist { .. } => 10,
+        Effect::Publish { .. } => 11,
+        Effect::PublishLocal(_) => 12,
+        Effect::Answer { .. } => 13,
+        Effect::Fetch { .. } => 14,
+        Effect::Push { .. } => 15,
+        Effect::Exit(_) => 16,
+        Effect::Retire(_) => 17,
+        Effect::Told { .. } => 18,
+        Effect::KeepKeys(_) => 19,
+        Effect::ConfirmServer(_) => 20,
+    }
+}
