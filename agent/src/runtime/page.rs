@@ -11,14 +11,45 @@ use std::path::Path;
 
 const DOCUMENT: &str = "index.html";
 
-const FILES: &[(&str, &[u8])] = &[
-    (DOCUMENT, include_bytes!("../../../ui/index.html")),
-    ("page.css", include_bytes!("../../../ui/page.css")),
-    ("page.js", include_bytes!("../../../ui/page.js")),
-    ("base.js", include_bytes!("../../../ui/base.js")),
-    ("lists.js", include_bytes!("../../../ui/lists.js")),
-    ("keys.js", include_bytes!("../../../ui/keys.js")),
-    ("more.js", include_bytes!("../../../ui/more.js")),
+/// Pairs each name with the content of that file. The crate links to `ui/`, so that its package includes the files.
+macro_rules! embed {
+    ($($name:literal),* $(,)?) => {
+        &[$(($name, include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/ui/", $name)))),*]
+    };
+}
+
+/// Every file of `ui/`. The document comes first, because it is the fallback for unknown paths.
+const FILES: &[(&str, &[u8])] = embed![
+    "index.html",
+    "api/client.js",
+    "api/kv.js",
+    "api/queries.js",
+    "api/types.js",
+    "api/watch.js",
+    "components/change-list.js",
+    "components/controls.js",
+    "components/elements.js",
+    "components/frame.js",
+    "components/health.js",
+    "components/key-editor.js",
+    "components/latency-map.js",
+    "components/status.js",
+    "dom.js",
+    "format.js",
+    "page.css",
+    "page.js",
+    "router.js",
+    "store.js",
+    "views/access.js",
+    "views/changes.js",
+    "views/cluster.js",
+    "views/find.js",
+    "views/keys.js",
+    "views/node.js",
+    "views/nodes.js",
+    "views/now.js",
+    "views/service.js",
+    "views/services.js",
 ];
 
 /// What the page may load and do: nothing but its own files and this agent's API.
@@ -181,6 +212,14 @@ mod tests {
             let reply = answer(&config(), "", Method::Get, &format!("/ui/{theirs}"), "").await.expect("an answer");
             let to = reply.header("location").map(str::to_owned);
             assert_eq!((reply.status, to), (307, Some(format!("/ui/{ours}"))), "{theirs}");
+        }
+    }
+
+    #[tokio::test]
+    async fn every_embedded_file_is_served_under_its_name() {
+        for (name, content) in &FILES[1..] {
+            let (status, _, body) = get(&config(), &format!("/ui/{name}")).await.expect("a file");
+            assert_eq!((status, body.as_bytes()), (200, *content), "{name}");
         }
     }
 

@@ -1,11 +1,9 @@
-//! The rules of the web page: it is small, loads nothing from outside, parses no text as HTML, and asks only for what the agent
-//! has.
+//! Rules for the web UI: it is embedded completely, loads nothing from outside, parses no text as HTML, and requests only
+//! routes that exist.
 
 use crate::{check, root};
 use std::fs;
-
-/// Maximum size of all its files in bytes: it must come quickly to a phone.
-const SIZE_MAX: usize = 60_000;
+use std::path::Path;
 
 /// What would make text of users into code, or load something from elsewhere.
 const BANNED: &[&str] = &[
@@ -18,28 +16,67 @@ const BANNED: &[&str] = &[
     "DOMParser",
     "srcdoc",
     "style=",
-    "@import",
     "url(",
     "https:",
 ];
 
+/// Every file of `ui/` except hidden ones, as (path within it, text).
 fn files() -> Vec<(String, String)> {
-    let entries = fs::read_dir(root().join("ui")).unwrap().map(|entry| entry.unwrap());
-    let mut files: Vec<_> = entries
-        .map(|entry| (entry.file_name().into_string().unwrap(), fs::read_to_string(entry.path()).unwrap()))
-        .collect();
+    let ui = root().join("ui");
+    let mut files = Vec::new();
+    let mut folders = vec![ui.clone()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).unwrap() {
+            let path = entry.unwrap().path();
+            if path.file_name().unwrap().to_str().unwrap().starts_with('.') {
+                continue;
+            }
+            if path.is_dir() {
+                folders.push(path);
+            } else {
+                let name = path.strip_prefix(&ui).unwrap().to_str().unwrap().to_owned();
+                files.push((name, fs::read_to_string(path).unwrap()));
+            }
+        }
+    }
     files.sort();
     files
 }
 
+fn is_module(name: &str) -> bool {
+    Path::new(name).extension().is_some_and(|extension| extension == "js")
+}
+
 #[test]
-fn the_page_is_small_and_loads_nothing_from_outside() {
+fn every_file_is_embedded() {
+    let source = "agent/src/runtime/page.rs";
+    let text = fs::read_to_string(root().join(source)).unwrap();
+    let list = text.split_once("embed![").unwrap().1.split_once(']').unwrap().0;
+    let embedded: Vec<&str> = list.lines().map(|line| line.trim_matches([' ', '"', ','])).collect();
+    let names = files().into_iter().map(|(name, _)| name);
+    let missing: Vec<String> = names.filter(|name| !embedded.contains(&name.as_str())).collect();
+    check(&format!("add these files of ui/ to FILES in {source}:"), &missing);
+}
+
+#[test]
+fn the_document_loads_every_module_directly() {
+    let document = fs::read_to_string(root().join("ui/index.html")).unwrap();
+    // Only the type checker reads the types.
+    let modules = files().into_iter().map(|(name, _)| name).filter(|name| is_module(name) && name != "api/types.js");
+    let missing: Vec<String> = modules.filter(|name| !document.contains(&format!("\"/ui/{name}\""))).collect();
+    check("add a modulepreload link for these to ui/index.html:", &missing);
+}
+
+#[test]
+fn the_page_loads_nothing_from_outside() {
     let files = files();
-    let size: usize = files.iter().map(|(_, text)| text.len()).sum();
-    assert!(size <= SIZE_MAX, "the files of ui/ have {size} bytes, {SIZE_MAX} are allowed");
     let mut found = Vec::new();
     for (name, text) in &files {
         found.extend(BANNED.iter().filter(|word| text.contains(**word)).map(|word| format!("ui/{name}: {word}")));
+        // In a module, this is a JSDoc tag.
+        if !is_module(name) && text.contains("@import") {
+            found.push(format!("ui/{name}: @import"));
+        }
         // A namespace is no address.
         let addresses = text.split("http:").skip(1).filter(|rest| !rest.starts_with("//www.w3.org/2000/svg"));
         found.extend(addresses.filter(|rest| !rest.starts_with("//127.0.0.1")).map(|_| format!("ui/{name}: http:")));

@@ -289,10 +289,19 @@ async fn the_page_reads_fields_that_the_api_has_and_no_other_page_writes() {
     let agent = cluster.agent(1, "atlas", &["-server", "-bootstrap-expect=1", "-ui"]);
     cluster.leader(std::slice::from_ref(&agent)).await;
     let document = cluster.get(&agent, "/v1/openapi.json").await.unwrap().1;
-    let field = regex_lite::Regex::new(r"[\w)\]?]\.([A-Z]\w+)").unwrap();
-    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../ui")).unwrap() {
-        for found in field.captures_iter(&std::fs::read_to_string(file.unwrap().path()).unwrap()) {
-            assert!(document.contains(&format!("\"{}\":", &found[1])), "no answer has the field {}", &found[1]);
+    // A property access, or a property of a JSDoc type.
+    let field = regex_lite::Regex::new(r"(?:[\w)\]?]\.|@property \{.*\} \[?)([A-Z]\w+)").unwrap();
+    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("../ui")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        for found in field.captures_iter(&std::fs::read_to_string(path).unwrap()) {
+            let name = &found[1];
+            // The document has no schema for the events of a stream.
+            let is_event_field = matches!(name, "Watch" | "Row" | "Rows");
+            assert!(is_event_field || document.contains(&format!("\"{name}\":")), "no response has the field {name}");
         }
     }
     for (origin, status) in [(agent.url(""), 200), ("http://other.example".to_owned(), 403)] {

@@ -1,0 +1,156 @@
+// Cached reads of data that the watch stream does not carry. Views call these while rendering: a query returns its
+// cached result at once, refreshes it in the background if necessary, and then schedules another render.
+
+import { scheduleRender } from '../router.js';
+import { store } from '../store.js';
+import { request } from './client.js';
+
+/** @import { ApiResponse } from './client.js' */
+/** @import { AclPolicy, AclToken, Change, Check, Member, NodeCoordinate, Session, Topology } from './types.js' */
+
+/**
+ * `undefined` while loading, and `null` if the request was denied or found nothing.
+ * @template T
+ * @typedef {T | null | undefined} Cached
+ */
+
+const REFRESH_INTERVAL_MS = 10_000;
+const MAX_CACHE_ENTRIES = 40;
+
+/** @type {Map<string, {response?: ApiResponse<unknown>, version?: unknown, loading?: boolean}>} */
+const cache = new Map();
+let generation = 0;
+
+/** Refreshes all queries, as is necessary after a write. */
+export function invalidateQueries() {
+  generation++;
+  scheduleRender();
+}
+
+/**
+ * Returns a version that changes periodically, on invalidation, and when the stream reports a change of `subject`.
+ * @param {string} subject A kind of change, a node name or a service name.
+ */
+export function versionOf(subject = '') {
+  const latest = store.changes.find((change) => [change.Kind, change.Node, change.Service].includes(subject));
+  return [Math.floor(performance.now() / REFRESH_INTERVAL_MS), generation, latest?.Index].join();
+}
+
+/**
+ * Reads from any server, so that the UI works without a leader.
+ * @template T
+ * @param {string} url
+ * @param {unknown} version The result is refreshed when this differs from the previous call's.
+ * @returns {Cached<T>}
+ */
+export function cachedQuery(url, version = versionOf()) {
+  const entry = cache.get(url) ?? {};
+  if (entry.version !== version && !entry.loading && entry.response?.status !== 403) {
+    if (cache.size > MAX_CACHE_ENTRIES) {
+      cache.clear();
+    }
+    cache.set(url, entry);
+    entry.loading = true;
+    request('GET', url + (url.includes('?') ? '&stale' : '?stale')).then((response) => {
+      // Keep the previous result through network and server errors.
+      if (response.status && response.status < 500) {
+        entry.response = response;
+      }
+      entry.version = version;
+      entry.loading = false;
+      scheduleRender();
+    });
+  }
+  if (!entry.response) {
+    return undefined;
+  }
+  return entry.response.ok ? /** @type {T} */ (entry.response.json) : null;
+}
+
+/**
+ * @param {{kind?: string, about?: string, since?: string, limit: number}} filter
+ * @returns {Cached<Change[]>}
+ */
+export function queryChanges(filter) {
+  const parameters = Object.entries(filter).map(([name, value]) => `${name}=${encodeURIComponent(value)}`);
+  return cachedQuery(`/v1/changes?${parameters.join('&')}`, versionOf(filter.kind ?? filter.about));
+}
+
+/**
+ * @param {string} service
+ * @returns {Cached<Check[]>}
+ */
+export function queryServiceChecks(service) {
+  return cachedQuery(`/v1/health/checks/${encodeURIComponent(service)}`, versionOf(service));
+}
+
+/**
+ * @param {string} service
+ * @returns {Cached<Topology>}
+ */
+export function queryTopology(service) {
+  return cachedQuery(`/v1/internal/ui/service-topology/${encodeURIComponent(service)}?kind=`);
+}
+
+/**
+ * @param {string} node
+ * @returns {Cached<Check[]>}
+ */
+export function queryNodeChecks(node) {
+  return cachedQuery(`/v1/health/node/${encodeURIComponent(node)}`, versionOf(node));
+}
+
+/** @returns {Cached<NodeCoordinate[]>} */
+export function queryCoordinates() {
+  return cachedQuery('/v1/coordinate/nodes');
+}
+
+/** @returns {Cached<Member[]>} */
+export function queryMembers() {
+  return cachedQuery('/v1/agent/members', versionOf('check'));
+}
+
+/** @returns {Cached<Session[]>} */
+export function querySessions() {
+  return cachedQuery('/v1/session/list');
+}
+
+/**
+ * @param {string} node
+ * @returns {Cached<Session[]>}
+ */
+export function queryNodeSessions(node) {
+  return cachedQuery(`/v1/session/node/${encodeURIComponent(node)}`);
+}
+
+/**
+ * @param {string} id
+ * @returns {Cached<Session[]>} At most one session.
+ */
+export function querySession(id) {
+  return cachedQuery(`/v1/session/info/${id}`);
+}
+
+/** @returns {Cached<AclToken>} */
+export function queryOwnToken() {
+  return cachedQuery('/v1/acl/token/self');
+}
+
+/** @returns {Cached<AclToken[]>} */
+export function queryTokens() {
+  return cachedQuery('/v1/acl/tokens');
+}
+
+/** @returns {Cached<AclPolicy[]>} */
+export function queryPolicies() {
+  return cachedQuery('/v1/acl/policies');
+}
+
+/**
+ * @param {string} kind `token` or `policy`.
+ * @param {string} id
+ * @returns {Cached<Partial<AclToken & AclPolicy>>}
+ */
+export function queryAclObject(kind, id) {
+  return cachedQuery(`/v1/acl/${encodeURIComponent(kind)}/${encodeURIComponent(id)}`);
+}

@@ -1,0 +1,158 @@
+// Keeps the store current from the agent's server-sent events. It uses `fetch`, as `EventSource` cannot send a token.
+
+import { scheduleRender } from '../router.js';
+import { instanceKey, store } from '../store.js';
+import { fetchWithToken } from './client.js';
+
+/** @import { Instance, KeyedEvent, WatchEvent } from './types.js' */
+
+const WATCHES = ['instances', 'troubles', 'changes', 'nodes', 'state'];
+const MIN_BACKOFF_MS = 1000;
+const MAX_BACKOFF_MS = 15_000;
+/** The `Date` header is too coarse to measure a smaller skew. */
+const MIN_CLOCK_SKEW_MS = 2000;
+
+/** @type {Set<string>} */
+const receivedWatches = new Set();
+/** @type {AbortController | null} */
+let connection = null;
+let lastEventId = '';
+let backoffMs = MIN_BACKOFF_MS;
+
+/** Streams while the tab is visible. Browsers allow only six connections to a host across all tabs. */
+export function startWatching() {
+  document.addEventListener('visibilitychange', () => {
+    connection?.abort();
+    connection = null;
+    connect();
+  });
+  connect();
+}
+
+async function connect() {
+  if (connection || document.hidden) {
+    return;
+  }
+  connection = new AbortController();
+  const { signal } = connection;
+  let response;
+  try {
+    response = await fetchWithToken(`/v1/watch?stale&${WATCHES.join('&')}`, {
+      signal,
+      headers: lastEventId ? { 'Last-Event-ID': lastEventId } : {},
+    });
+    if (response.ok && response.body) {
+      const skew = Date.parse(response.headers.get('date') ?? '') - Date.now();
+      store.clockSkewMs = Math.abs(skew) > MIN_CLOCK_SKEW_MS ? skew : 0;
+      await readMessages(response.body.pipeThrough(new TextDecoderStream()).getReader());
+    }
+  } catch {
+    // A broken stream is retried like one that has ended.
+  }
+  if (signal.aborted) {
+    return;
+  }
+  connection = null;
+  store.connection = response?.status === 403 ? 'forbidden' : 'disconnected';
+  store.nextRetry = Date.now() + backoffMs;
+  setTimeout(connect, backoffMs);
+  backoffMs = Math.min(backoffMs * 2, MAX_BACKOFF_MS);
+  scheduleRender();
+}
+
+/** @param {ReadableStreamDefaultReader<string>} reader */
+async function readMessages(reader) {
+  let incomplete = '';
+  while (true) {
+    const { value, done } = await reader.read();
+    if (done) {
+      return;
+    }
+    backoffMs = MIN_BACKOFF_MS;
+    const messages = (incomplete + value).split('\n\n');
+    incomplete = messages.pop() ?? '';
+    messages.forEach(handleMessage);
+    if (receivedWatches.size === WATCHES.length) {
+      store.connection = 'connected';
+    }
+    scheduleRender();
+  }
+}
+
+/** @param {string} message */
+function handleMessage(message) {
+  if (message.startsWith(':')) {
+    store.streamComment = message.slice(': '.length);
+    return;
+  }
+  /** @type {WatchEvent} */
+  const event = { ...JSON.parse(messageField(message, 'data')), type: messageField(message, 'event') };
+  lastEventId = messageField(message, 'id');
+  receivedWatches.add(event.Watch);
+  applyEvent(event);
+  store.streamComment = '';
+}
+
+/**
+ * @param {string} message
+ * @param {string} name
+ */
+function messageField(message, name) {
+  const prefix = `${name}: `;
+  return message
+    .split('\n')
+    .filter((line) => line.startsWith(prefix))
+    .map((line) => line.slice(prefix.length))
+    .join('\n');
+}
+
+/** @param {WatchEvent} event */
+function applyEvent(event) {
+  switch (event.Watch) {
+    case 'instances':
+      (event.type === 'snapshot' ? event.Rows : [event.Row]).forEach(markMaintenance);
+      updateRows(store.instances, event, instanceKey);
+      break;
+    case 'nodes':
+      updateRows(store.nodes, event, (node) => node.Node);
+      break;
+    case 'troubles':
+      store.troubles = event.Rows;
+      break;
+    case 'changes':
+      store.changes = event.Rows;
+      break;
+    case 'state':
+      store.cluster = event.type === 'snapshot' ? event.Rows : { ...store.cluster, [event.Key]: event.Row };
+      // Its `LastContact` changes every second, which makes it a heartbeat.
+      store.lastHeartbeat = Date.now();
+      break;
+  }
+}
+
+/**
+ * @template Row
+ * @param {Map<string, Row>} rows
+ * @param {KeyedEvent<string, Row>} event
+ * @param {(row: Row) => string} keyOf
+ */
+function updateRows(rows, event, keyOf) {
+  if (event.type === 'snapshot') {
+    rows.clear();
+    event.Rows.forEach((row) => rows.set(keyOf(row), row));
+  } else if (event.type === 'set') {
+    rows.set(event.Key, event.Row);
+  } else {
+    rows.delete(event.Key);
+  }
+}
+
+/**
+ * The API reports maintenance mode as a critical check.
+ * @param {Instance | undefined} instance
+ */
+function markMaintenance(instance) {
+  if (instance?.Check && /^_(node|service)_maint/.test(instance.Check.CheckID)) {
+    instance.Status = 'out';
+  }
+}

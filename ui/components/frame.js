@@ -1,0 +1,130 @@
+// What surrounds every view: header, banner and footer.
+
+import { aclToken } from '../api/client.js';
+import { byId, html, patch, svg } from '../dom.js';
+import { formatClockTime, pluralize, serverProblem } from '../format.js';
+import { currentPath, pageUrl } from '../router.js';
+import { agent, isLive, isStale, store } from '../store.js';
+import { textLink } from './elements.js';
+import { SERVER_STATUSES } from './status.js';
+
+/** @import { Status } from '../api/types.js' */
+/** @import { Content } from '../dom.js' */
+
+const THEME_STORAGE_KEY = 'lictorLight';
+const THEMES = { 'light dark': 'as the system', light: 'light', dark: 'dark' };
+const SHORTCUTS = { '/': 'find', '1–6': 'views', 'j k': 'rows', e: 'edit', u: 'undo' };
+const SERVER_BAR_HEIGHTS = { leads: 16, follows: 16, trails: 8, silent: 3 };
+
+/** The navigation bar, in the order of the number keys. */
+export const NAVIGATION = [
+  'Now',
+  'Services',
+  'Nodes',
+  'Keys',
+  'Changes',
+  'Cluster',
+  ...(agent.aclEnabled ? ['Access'] : []),
+].map((label) => {
+  const view = label.toLowerCase();
+  return { view, label, href: view === 'now' ? pageUrl() : pageUrl(view) };
+});
+
+export function renderFrame() {
+  const path = currentPath();
+  const currentView = path.split('/')[0] || 'now';
+  const troubleCount = store.troubles.length;
+  const links = NAVIGATION.map(({ view, label, href }) =>
+    html(
+      'a',
+      { href, current: view === currentView },
+      label,
+      view === 'now' && troubleCount > 0 && html('b', troubleCount),
+    ),
+  );
+  patch('nav', links);
+  patch('dc', agent.datacenter);
+  patch('vital', serverBars(), serverSummary());
+
+  const { severity, content } = banner();
+  byId('banner').className = severity;
+  patch('banner', content);
+
+  document.body.className = isLive() ? '' : 'old';
+  document.title = `${troubleCount ? `(${troubleCount}) ` : ''}${decodeURIComponent(path) || 'now'} – lictor`;
+}
+
+function serverBars() {
+  const { Servers: servers = [], LeaderlessSince: leaderlessSince } = store.cluster;
+  const bars = servers.map((server, index) => {
+    const height = SERVER_BAR_HEIGHTS[server.State];
+    const status = leaderlessSince ? 'critical' : SERVER_STATUSES[server.State];
+    return svg(`rect.${status}`, { x: index * 9, y: 16 - height, width: 6, height, rx: 1 });
+  });
+  return svg('svg', { width: servers.length * 9, height: 16, 'aria-hidden': true }, bars);
+}
+
+function serverSummary() {
+  const { cluster } = store;
+  if (cluster.LeaderlessSince) {
+    return 'no server leads';
+  }
+  return cluster.Servers?.map(serverProblem).find(Boolean) ?? (cluster.Leader ? `${cluster.Leader} leads` : 'servers');
+}
+
+/**
+ * Explains why the data may be outdated or incomplete.
+ * @returns {{severity: Status | '', content: Content}}
+ */
+function banner() {
+  const { LeaderlessSince: leaderlessSince, Missing: missing = 0 } = store.cluster;
+  if (store.connection === 'disconnected') {
+    const [last, next] = [store.lastHeartbeat, store.nextRetry].map(formatClockTime);
+    return {
+      severity: 'critical',
+      content: `The agent does not answer. This is its last word, of ${last}. Trying again at ${next}.`,
+    };
+  }
+  if (leaderlessSince) {
+    const since = formatClockTime(leaderlessSince);
+    return {
+      severity: 'critical',
+      content: [
+        `No server leads since ${since}. This is what was known then; nothing can be written. `,
+        missing > 0 && textLink(pageUrl('cluster'), `${pluralize(missing, 'server')} must come back`),
+      ],
+    };
+  }
+  if (store.connection !== 'forbidden' && isStale()) {
+    return {
+      severity: 'warning',
+      content: [`Nothing was heard since ${formatClockTime(store.lastHeartbeat)}. `, store.streamComment],
+    };
+  }
+  if (store.hiddenResources.length) {
+    return {
+      severity: 'warning',
+      content: [
+        `${aclToken ? 'This token' : 'A tab without a token'} may not see all ${store.hiddenResources.join(', ')}. `,
+        textLink(pageUrl('access'), 'Enter a token'),
+      ],
+    };
+  }
+  return { severity: '', content: [] };
+}
+
+/** Fills the footer, and applies the saved theme. Called once. */
+export function initializeFooter() {
+  const savedTheme = localStorage.getItem(THEME_STORAGE_KEY);
+  const options = Object.entries(THEMES).map(([value, label]) =>
+    html('option', { value, selected: value === savedTheme }, label),
+  );
+  const select = /** @type {HTMLSelectElement} */ (html('select', { label: 'Light' }, options));
+  document.documentElement.style.colorScheme = select.value;
+  select.onchange = () => {
+    localStorage.setItem(THEME_STORAGE_KEY, select.value);
+    document.documentElement.style.colorScheme = select.value;
+  };
+  const hints = Object.entries(SHORTCUTS).map(([key, action]) => html('span', html('kbd', key), ' ', action));
+  byId('footer').append(select, ...hints);
+}

@@ -1,0 +1,235 @@
+// Builds elements and patches the document. No text is ever parsed as HTML, so user data cannot become markup.
+
+/**
+ * Arrays are flattened. `false`, `null` and `undefined` become empty text nodes, so that a conditional child does not
+ * shift its siblings between renders.
+ * @typedef {Node | string | number | false | null | undefined | ContentList} Content
+ */
+/** @typedef {Content[]} ContentList */
+/** @typedef {{handle(event: Event): unknown}['handle']} Handler May declare a subtype of `Event`. */
+/**
+ * A function handles the event of that name. `label` sets `aria-label`, and `current` sets `aria-current`.
+ * @typedef {Record<string, string | number | boolean | null | undefined | Handler>} Attributes
+ */
+
+/** @type {WeakMap<Element, Record<string, Handler>>} */
+const handlersByElement = new WeakMap();
+
+/**
+ * Builds an HTML element.
+ * @param {string} selector A tag name and classes, such as `p.quiet.gap`.
+ * @param {[(Attributes | Content)?, ...Content[]]} content
+ */
+export function html(selector, ...content) {
+  const [tag, ...classes] = selector.split('.');
+  return populate(document.createElement(tag), classes, content);
+}
+
+/**
+ * Builds an SVG element.
+ * @param {string} selector A tag name and classes.
+ * @param {[(Attributes | Content)?, ...Content[]]} content
+ */
+export function svg(selector, ...content) {
+  const [tag, ...classes] = selector.split('.');
+  return populate(document.createElementNS('http://www.w3.org/2000/svg', tag), classes, content);
+}
+
+/**
+ * @template {Element} T
+ * @param {T} element
+ * @param {string[]} classes
+ * @param {(Attributes | Content)[]} content
+ */
+function populate(element, classes, content) {
+  if (classes.length) {
+    element.setAttribute('class', classes.join(' '));
+  }
+  for (const item of content) {
+    if (item?.constructor === Object) {
+      setAttributes(element, /** @type {Attributes} */ (item));
+    } else {
+      append(element, /** @type {Content} */ (item));
+    }
+  }
+  return element;
+}
+
+/**
+ * @param {Element} element
+ * @param {Attributes} attributes
+ */
+function setAttributes(element, attributes) {
+  for (const [name, value] of Object.entries(attributes)) {
+    if (value === false || value == null) {
+      continue;
+    }
+    if (typeof value === 'function') {
+      handlersByElement.set(element, { ...handlersByElement.get(element), [`on${name}`]: value });
+    } else if (name === 'current') {
+      element.setAttribute('aria-current', 'page');
+    } else {
+      element.setAttribute(name === 'label' ? 'aria-label' : name, value === true ? '' : String(value));
+    }
+  }
+  Object.assign(element, handlersByElement.get(element));
+}
+
+/**
+ * @param {Element} parent
+ * @param {Content} content
+ */
+function append(parent, content) {
+  if (Array.isArray(content)) {
+    content.forEach((child) => append(parent, child));
+  } else {
+    parent.append(typeof content === 'number' ? String(content) : content || '');
+  }
+}
+
+/**
+ * Returns an element that must exist.
+ * @param {string} id
+ */
+export function byId(id) {
+  const element = document.getElementById(id);
+  if (!element) {
+    throw new Error(`The document has no element #${id}`);
+  }
+  return element;
+}
+
+/**
+ * Returns the value of the form control that fired an event.
+ * @param {Event} event
+ */
+export function inputValue(event) {
+  return /** @type {HTMLInputElement} */ (event.target).value;
+}
+
+/**
+ * Sets an element's content. Only differences are applied, which preserves focus, scroll position and typed text.
+ * @param {string} id
+ * @param {Content[]} content
+ */
+export function patch(id, ...content) {
+  patchChildren(byId(id), html('div', content));
+}
+
+/**
+ * @param {Element} current
+ * @param {Element} next
+ */
+function patchChildren(current, next) {
+  const currentChildren = [...current.childNodes];
+  const nextChildren = [...next.childNodes];
+  nextChildren.forEach((child, index) => {
+    if (currentChildren[index]) {
+      patchNode(currentChildren[index], child);
+    } else {
+      current.append(child);
+    }
+  });
+  currentChildren.slice(nextChildren.length).forEach((child) => child.remove());
+}
+
+/**
+ * @param {ChildNode} current
+ * @param {ChildNode} next
+ */
+function patchNode(current, next) {
+  if (current.nodeName !== next.nodeName) {
+    current.replaceWith(next);
+  } else if (current instanceof Element && next instanceof Element) {
+    patchElement(current, next);
+  } else if (current.nodeValue !== next.nodeValue) {
+    current.nodeValue = next.nodeValue;
+  }
+}
+
+/**
+ * @param {Element} current
+ * @param {Element} next
+ */
+function patchElement(current, next) {
+  if (current.id !== next.id) {
+    current.replaceWith(next);
+    return;
+  }
+  if (mustKeepRowOrder(current, next)) {
+    patchRowsInPlace(current, next);
+    return;
+  }
+  for (const name of current.getAttributeNames()) {
+    if (!next.hasAttribute(name)) {
+      current.removeAttribute(name);
+    }
+  }
+  for (const { name, value } of next.attributes) {
+    if (current.getAttribute(name) !== value) {
+      current.setAttribute(name, value);
+    }
+  }
+  // The search field mirrors the URL. Other fields keep what was typed.
+  if (current.id === 'q' && current instanceof HTMLInputElement && next instanceof HTMLInputElement) {
+    if (current.value !== next.value) {
+      current.value = next.value;
+    }
+  }
+  Object.assign(current, handlersByElement.get(next));
+  patchChildren(current, next);
+}
+
+/** Attributes for a list whose rows must not move while it is hovered or focused, unless the URL changes. */
+export function stableOrder() {
+  return { 'data-still': location.href };
+}
+
+/**
+ * Returns the links that identify rows.
+ * @param {ParentNode} parent
+ */
+export function rowLinks(parent) {
+  return /** @type {HTMLAnchorElement[]} */ ([...parent.querySelectorAll('[data-row]')]);
+}
+
+/**
+ * @param {Element} current
+ * @param {Element} next
+ */
+function mustKeepRowOrder(current, next) {
+  if (current.getAttribute('data-still') !== location.href) {
+    return false;
+  }
+  const [currentOrder, nextOrder] = [current, next].map((list) =>
+    rowLinks(list)
+      .map((link) => link.href)
+      .join(),
+  );
+  return (
+    currentOrder !== nextOrder &&
+    !matchMedia('(pointer: coarse)').matches &&
+    current.matches(':hover, :has(:focus-visible)')
+  );
+}
+
+/**
+ * Updates existing rows, strikes out removed ones, and shows how many new ones are pending.
+ * @param {Element} current
+ * @param {Element} next
+ */
+function patchRowsInPlace(current, next) {
+  const nextLinks = rowLinks(next);
+  const linksByUrl = Map.groupBy(nextLinks, (link) => link.href);
+  let pending = nextLinks.length;
+  for (const link of rowLinks(current)) {
+    const match = linksByUrl.get(link.href)?.shift();
+    if (match) {
+      patchNode(link.closest('tr, li') ?? link, match.closest('tr, li') ?? match);
+      pending--;
+    } else {
+      link.className = 'gone';
+    }
+  }
+  current.setAttribute('data-news', pending ? `${pending} new` : 'new order');
+}

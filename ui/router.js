@@ -1,0 +1,82 @@
+// URLs, navigation and render scheduling. The URL holds every view, filter and selection, so that it can be shared.
+
+import { byId } from './dom.js';
+
+/** Dispatched on `window` whenever the UI must be rendered again. */
+export const RENDER_EVENT = 'draw';
+
+/** The path that the UI is served under (`ui_config.content_path`). */
+export const BASE_PATH = new URL('.', import.meta.url).pathname;
+
+let scheduledFrame = 0;
+
+/** Renders before the next frame, once for any number of calls. */
+export function scheduleRender() {
+  scheduledFrame ||= requestAnimationFrame(() => {
+    scheduledFrame = 0;
+    renderImmediately();
+  });
+}
+
+export function renderImmediately() {
+  dispatchEvent(new Event(RENDER_EVENT));
+}
+
+/** @param {string[]} segments */
+export function pageUrl(...segments) {
+  return BASE_PATH + segments.map(encodeURIComponent).join('/');
+}
+
+/** @param {string} key */
+export function keyUrl(key) {
+  const escaped = pageUrl('keys', key);
+  // A browser would resolve the segments `.` and `..`, so such a key keeps its slashes escaped.
+  return /(^|\/)\.\.?(\/|$)/.test(key) ? escaped : escaped.replaceAll('%2F', '/');
+}
+
+/** Returns the path below `BASE_PATH`, still percent-encoded. */
+export function currentPath() {
+  return location.pathname.slice(BASE_PATH.length);
+}
+
+export function currentQuery() {
+  return new URLSearchParams(location.search);
+}
+
+/**
+ * Returns a query parameter, or the empty string.
+ * @param {string} name
+ */
+export function queryParameter(name) {
+  return currentQuery().get(name) ?? '';
+}
+
+/**
+ * Returns the current URL with one query parameter set, or removed if `value` is empty.
+ * @param {string} name
+ * @param {string} value
+ */
+export function urlWithParameter(name, value) {
+  const query = currentQuery();
+  if (value) {
+    query.set(name, value);
+  } else {
+    query.delete(name);
+  }
+  return location.pathname + (query.size ? `?${query}` : '');
+}
+
+/** @param {string} url */
+export function navigate(url, { replace = false } = {}) {
+  const previousPath = location.pathname;
+  if (replace) {
+    history.replaceState(null, '', url);
+  } else {
+    history.pushState(null, '', url);
+  }
+  renderImmediately();
+  if (previousPath !== location.pathname) {
+    byId('main').focus();
+    scrollTo(0, 0);
+  }
+}

@@ -1,0 +1,78 @@
+// The state that views render: the agent's settings, and the data of the watch stream.
+
+/** @import { CatalogNode, Change, ClusterState, Instance, InstanceAddress, Status, Trouble } from './api/types.js' */
+
+const STALE_AFTER_MS = 5000;
+
+// The agent writes these attributes into the document, because they are needed before there is a token.
+const { dc, domain, acl } = document.documentElement.dataset;
+export const agent = { datacenter: dc, domain, aclEnabled: Boolean(acl) };
+
+/**
+ * @typedef {object} Store
+ * @property {'connecting' | 'connected' | 'disconnected' | 'forbidden'} connection
+ * @property {number} lastHeartbeat When the cluster state last arrived, in milliseconds since the epoch.
+ * @property {number} nextRetry When the stream reconnects, in milliseconds since the epoch.
+ * @property {number} clockSkewMs How far the agent's clock is ahead of the browser's.
+ * @property {string} streamComment The stream's last message, if it was a comment: why a watch cannot be read.
+ * @property {string[]} hiddenResources The kinds of data that ACLs filter for this tab.
+ * @property {Map<string, Instance>} instances By `instanceKey`.
+ * @property {Map<string, CatalogNode>} nodes By name.
+ * @property {Trouble[]} troubles Worst first.
+ * @property {Change[]} changes Newest first.
+ * @property {ClusterState} cluster
+ */
+
+/** @type {Store} */
+export const store = {
+  connection: 'connecting',
+  lastHeartbeat: Date.now(),
+  nextRetry: 0,
+  clockSkewMs: 0,
+  streamComment: '',
+  hiddenResources: [],
+  instances: new Map(),
+  nodes: new Map(),
+  troubles: [],
+  changes: [],
+  cluster: {},
+};
+
+/**
+ * Returns the key by which the stream identifies an instance.
+ * @param {InstanceAddress} instance
+ */
+export function instanceKey(instance) {
+  return `${instance.Node.replaceAll('%', '%25').replaceAll('/', '%2F')}/${instance.ID}`;
+}
+
+export function allInstances() {
+  return [...store.instances.values()];
+}
+
+/** @param {string} service */
+export function instancesOf(service) {
+  return allInstances().filter((instance) => instance.Service === service);
+}
+
+/**
+ * @param {string} name
+ * @returns {Status}
+ */
+export function nodeStatus(name) {
+  return store.troubles.find((trouble) => trouble.Kind === 'node' && trouble.Node === name)?.Status ?? 'passing';
+}
+
+export function isStale() {
+  return Date.now() - store.lastHeartbeat > STALE_AFTER_MS;
+}
+
+/** Whether the data is current and the cluster has a leader. Otherwise writes are disabled. */
+export function isLive() {
+  return store.connection === 'connected' && !store.cluster.LeaderlessSince && !isStale();
+}
+
+/** @param {string} time A timestamp of the agent. */
+export function secondsSince(time) {
+  return Math.max(0, (Date.now() + store.clockSkewMs - Date.parse(time)) / 1000);
+}
