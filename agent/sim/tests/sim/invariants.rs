@@ -1,4 +1,4 @@
-//! Checks every invariant (`agent/src/sim/invariant/`) in every storm of the fixed set. Each storm runs once for all of
+//! Checks every invariant (`agent/sim/src/invariant/`) in every storm of the fixed set. Each storm runs once for all of
 //! them.
 
 use crate::replay::{self, always};
