@@ -5,7 +5,7 @@ use super::discovery::SERVICES;
 use super::world::{SECOND, Setup, World};
 use lictor_api::call::Method;
 use lictor_catalog::model::Secret;
-use lictor_config::{self as config, DownPolicy, Resolved};
+use lictor_config::{self as config, Authorization, DownPolicy, Resolved};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -81,7 +81,8 @@ static CONFIG: LazyLock<Resolved> = LazyLock::new(|| {
 /// The configuration of the node with this number.
 pub(super) fn config(node: usize, server: bool) -> Resolved {
     let mut config = CONFIG.clone();
-    (config.tls.auto_encrypt.give, config.tls.auto_encrypt.take) = (server, !server);
+    config.auto_config.authorization = server.then(|| Authorization { trust: Value::Null, assertions: Vec::new() });
+    config.tls.auto_encrypt.take = !server;
     config.tls.rpc.verify_incoming = server;
     config.acl.tokens.agent = Secret::from(if server { Token::Servers } else { Token::Agent(node) }.secret());
     if server {

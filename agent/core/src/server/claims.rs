@@ -124,6 +124,15 @@ impl Claims {
         true
     }
 
+    /// Withdraws the confirmation of members that copied this claim before the log named its owner.
+    pub(super) fn evict_copies(&mut self, claim: ServerClaim) {
+        self.confirmed.retain(|node, (other, _)| other.engine != claim.engine || *node == claim.node);
+    }
+
+    pub(super) fn is_confirmed(&self, node: Uuid) -> bool {
+        self.confirmed.contains_key(&node)
+    }
+
     /// Whether this server has confirmed that it belongs to a later generation of `cluster`.
     pub(super) fn supersedes(&self, node: Uuid, cluster: Uuid) -> bool {
         self.confirmed.get(&node).is_some_and(|(claim, _)| claim.supersedes == Some(cluster))

@@ -241,7 +241,10 @@ impl Role {
             .filter(|(_, tags)| tags.datacenter == *datacenter)
             .map(|(member, tags)| {
                 let alive = member.status == MemberStatus::Alive;
-                (member.id, Peer { name: member.name.clone(), rpc: tags.rpc, engine: tags.engine, alive })
+                // A failed member keeps its tags unconfirmed, and must not receive the log.
+                let engine =
+                    tags.engine.filter(|_| self.claims.as_ref().is_none_or(|claims| claims.is_confirmed(member.id)));
+                (member.id, Peer { name: member.name.clone(), rpc: tags.rpc, engine, alive })
             })
             .collect();
         if let Some(replica) = &mut self.replica {

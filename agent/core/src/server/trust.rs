@@ -17,8 +17,9 @@ pub(crate) enum GossipTrust {
 impl GossipTrust {
     /// `verify_incoming` is passed separately because a reload changes it.
     pub(crate) const fn new(config: &Resolved, verify_incoming: bool) -> Self {
-        // An agent that gets its certificate from the servers has a token for its node.
-        let may_lack_tokens = config.acl.enabled && !config.acl.open && !config.certifies_agents();
+        // `auto_config` gives each agent a token for its node.
+        let all_enrol = config.auto_config.authorization.is_some() && !config.tls.auto_encrypt.give;
+        let may_lack_tokens = config.acl.enabled && !config.acl.open && !all_enrol;
         match (verify_incoming, may_lack_tokens) {
             (false, _) => Self::Full,
             (true, true) => Self::NewNodes,

@@ -42,7 +42,11 @@ impl Role {
     /// The server port has confirmed the claim of one of `members`, the current list of gossip.
     pub(crate) fn confirm(&mut self, claim: ServerClaim, members: &[Member], now: Instant) {
         let owner = self.replica.as_ref().and_then(|replica| replica.status().members.node(claim.engine));
-        if owner.is_none_or(|node| node == claim.node) && self.claims.as_mut().is_some_and(|all| all.confirm(claim)) {
+        let Some(claims) = &mut self.claims else { return };
+        if owner == Some(claim.node) {
+            claims.evict_copies(claim);
+        }
+        if owner.is_none_or(|node| node == claim.node) && claims.confirm(claim) {
             self.members(members, now);
         }
     }
