@@ -30,6 +30,8 @@ const FULL_EVERY: Duration = Duration::from_secs(60);
 const FAILED_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Maximum backoff after a refusal, which may last until an operator acts; longer in large clusters.
 const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
+/// How often an agent that cannot read its rows writes them again.
+const BLIND_REWRITE: Duration = Duration::from_secs(300);
 const SERVER_UP_AFTER: Duration = Duration::from_secs(3);
 /// How long to wait for an answer before it counts as lost.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
@@ -139,6 +141,8 @@ pub struct Sync {
     /// Writes that were applied while the fetch was under way, which may have missed them.
     overlapping: Vec<Command>,
     full_at: Option<Instant>,
+    /// Until when a blind agent trusts its own writes.
+    blind_until: Instant,
     leader_known: bool,
     /// Outputs whose push is delayed.
     waiting: Waiting,
@@ -186,6 +190,7 @@ impl Sync {
             fetch: None,
             overlapping: Vec::new(),
             full_at: None,
+            blind_until: Instant(0),
             leader_known: false,
             waiting: Waiting::default(),
             denied: BTreeMap::new(),
@@ -215,7 +220,7 @@ impl Sync {
     pub fn resync(&mut self, now: Instant) {
         self.known = None;
         self.fetch = None;
-        self.denied.remove(&Unit::Node);
+        self.blind_until = now;
         self.retries = Retries::default();
         self.pushes.values_mut().for_each(|push| push.outdated = true);
         self.schedule_full(now);
@@ -316,13 +321,15 @@ impl Sync {
         let overlapping = std::mem::take(&mut self.overlapping);
         match result {
             Ok(fetched) => {
-                let was_blind = self.remote.as_ref().is_some_and(|remote| self.is_blind(remote));
+                let was_blind =
+                    now < self.blind_until && self.remote.as_ref().is_some_and(|remote| self.is_blind(remote));
                 let remote = match fetched {
                     Fetched::Rows(store) if was_blind && store.node(&local.node().name).is_none() => {
                         self.remote.take().unwrap_or_default()
                     }
                     Fetched::Rows(store) => {
                         self.known = store.fingerprint().filter(|_| overlapping.is_empty());
+                        self.blind_until = now + BLIND_REWRITE;
                         let mut remote = Remote::read(&store, &local.node().name);
                         overlapping.into_iter().for_each(|command| remote.apply(command));
                         remote

@@ -175,4 +175,7 @@ fn an_agent_that_cannot_read_its_node_writes_each_service_once() {
     bench.sync.resync(bench.now);
     bench.after(SECOND);
     assert_eq!(bench.of_catalog().0, ["web"]);
+    bench.write(Command::Deregister(Deregister::Service("n1".into(), "web".into())));
+    bench.after(SECOND * 310);
+    assert_eq!(bench.of_catalog().0, ["web"]);
 }
