@@ -1,12 +1,17 @@
 //! Notices changes of the configuration files, and of the certificate files that they name.
 
 use super::reload::{Configured, Live, fingerprint};
+use crate::os::clock;
+use lictor_base::time::Instant;
 use lictor_config::{Resolved, TlsConfig};
 use lictor_core::order::Reloaded;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
+
+/// How often refused TLS files are tried again: a new certificate may not be valid yet.
+const RETRY: Duration = Duration::from_secs(60);
 
 /// A hash of the content of each TLS file, by its setting. Tools that renew a certificate may keep its time and size.
 type Digests = BTreeMap<String, u64>;
@@ -20,17 +25,28 @@ pub(super) struct Reloader {
     tls: TlsConfig,
     digests: Digests,
     in_use: Digests,
+    retry_at: Option<Instant>,
 }
 
 impl Reloader {
     pub(super) fn new(config: &Resolved, sources: Box<dyn Configured>) -> Self {
         let (paths, digests) = (config.config_paths.clone(), digests(&config.tls));
-        Self { sources, files: fingerprint(&paths), paths, tls: config.tls.clone(), in_use: digests.clone(), digests }
+        Self {
+            sources,
+            files: fingerprint(&paths),
+            paths,
+            tls: config.tls.clone(),
+            in_use: digests.clone(),
+            digests,
+            retry_at: None,
+        }
     }
 
-    /// Whether a file has changed since the last reload.
+    /// Whether a file has changed since the last reload, or a retry is due.
     pub(super) fn is_outdated(&self) -> bool {
-        fingerprint(&self.paths) != self.files || digests(&self.tls) != self.digests
+        fingerprint(&self.paths) != self.files
+            || digests(&self.tls) != self.digests
+            || self.retry_at.is_some_and(|at| at <= clock::now())
     }
 
     pub(super) async fn reload(&mut self, live: &Live) -> Reloaded {
@@ -39,6 +55,7 @@ impl Reloader {
         if !reloaded.applied.is_empty() {
             self.in_use.clone_from(&self.digests);
         }
+        self.retry_at = (self.in_use != self.digests).then(|| clock::now() + RETRY);
         reloaded
     }
 }

@@ -29,7 +29,9 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
         return Err(Failure::Usage("Give the address of the new server: -server=IP".to_owned()));
     };
     let mut folder = Folder::open(matches)?;
-    let servers = folder.servers();
+    let mut servers = folder.servers();
+    // A server whose folder was deleted can be added again.
+    servers.retain(|number, server| *server != address || folder.server_dir(*number).exists());
     if let Some((number, _)) = servers.iter().find(|(_, server)| **server == address) {
         let dir = folder.server_dir(*number);
         return Err(Failure::Refused(format!("{address} is a server already: use the files in {}", dir.display())));

@@ -77,7 +77,12 @@ impl Folder {
             let address = |key: &str| config[key].as_str()?.parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
             Some((number.into(), address("advertise_addr").or_else(|| address("bind_addr"))?))
         });
-        (1..).zip(self.cluster.servers.iter().copied()).chain(configured).collect()
+        let configured: BTreeMap<usize, IpAddr> = configured.collect();
+        let listed = (1..).zip(self.cluster.servers.iter().copied());
+        listed
+            .filter(|(_, address)| !configured.values().any(|known| known == address))
+            .chain(configured.clone())
+            .collect()
     }
 
     /// Writes the CA, a new certificate and its key for a server. The names of its former certificate are kept.
@@ -94,6 +99,10 @@ impl Folder {
         request.add_names_of(&std::fs::read(dir.join(CERTIFICATE)).unwrap_or_default());
         let Pair { certificate, key } = agents::certify(&request, &ca, now()).map_err(refused)?;
         files::make_dir(&dir)?;
+        // The operator may have installed these by hand.
+        for name in [CA, KEY, CERTIFICATE].into_iter().filter(|name| dir.join(name).exists()) {
+            files::write(&dir, &name.replace(".pem", ".old.pem"), PRIVATE, &files::read(&dir.join(name))?)?;
+        }
         files::write(&dir, CA, PUBLIC, authority)?;
         files::write(&dir, KEY, PRIVATE, &key)?;
         files::write(&dir, CERTIFICATE, PUBLIC, &certificate)

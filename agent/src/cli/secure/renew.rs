@@ -1,6 +1,7 @@
 //! `secure renew`: new certificates for the servers.
 
 use super::addresses;
+use super::files::{CA, CERTIFICATE, KEY};
 use super::folder::{self, Folder};
 use crate::cli::args::texts;
 use crate::cli::tls::{days, now, valid_days};
@@ -10,7 +11,8 @@ use lictor_api::ca::agents;
 
 pub(crate) fn arguments(command: Command) -> Command {
     command.args([texts("server", "IP", "Only this server; may be repeated"), days("730"), folder::flag()]).after_help(
-        "Replaces the certificate, its key and the CA in the folder of each server. Client agents renew their own.",
+        "Replaces the certificate, its key and the CA in the folder of each server, and keeps the former ones as\n\
+         *.old.pem. Client agents renew their own.",
     )
 }
 
@@ -29,7 +31,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
         folder.certify(number, address, days)?;
         report += &format!("==> Renewed {address} for {days} days: {}\n", folder.server_dir(number).display());
     }
-    report += "==> Copy the three .pem files to each server, and run there: lictor reload\n";
+    report += &format!("==> Copy {CA}, {CERTIFICATE} and {KEY} to each server, and run there: lictor reload\n");
     let mut output = Output::text(report);
     if agents::days_left(&folder.cluster.authority, now()) < u64::from(days) {
         output.stderr += "Warning: the CA expires before these certificates: see \"Replace the CA\" in the manual\n";
