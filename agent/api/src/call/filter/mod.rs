@@ -199,7 +199,7 @@ fn pattern(pattern: String, budget: &mut usize) -> Result<Regex, Fault> {
                 *budget = budget.checked_sub(limit.saturating_mul(1 + regex.captures_len())).ok_or(Fault::Budget)?;
                 return Ok(regex);
             }
-            Err(cause) if Some(&cause) == too_large.as_ref() => limit *= 2,
+            Err(cause) if Some(&cause) == too_large.as_ref() => limit += limit / 4,
             Err(cause) => return Err(Fault::Pattern { pattern, cause: cause.to_string() }),
         }
     }
