@@ -22,6 +22,7 @@ pub enum BadField {
 
 impl BadField {
     /// The name of the field, as the API spells it.
+    #[doc(hidden)]
     pub fn field(&self) -> Option<&str> {
         match self {
             Self::Type { field, .. } | Self::Duration { field, .. } | Self::Range { field, .. } => Some(field),
@@ -38,6 +39,7 @@ impl BadField {
     }
 
     /// The same error, with another name of the field.
+    #[doc(hidden)]
     pub fn renamed(mut self, name: String) -> Self {
         match &mut self {
             Self::Type { field, .. } | Self::Duration { field, .. } | Self::Range { field, .. } => *field = name,

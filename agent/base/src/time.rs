@@ -131,6 +131,7 @@ pub mod malformed {
     use crate::malformed::{Verdict, survives};
 
     /// A duration in Go's notation.
+    #[doc(hidden)]
     pub fn duration(bytes: &[u8]) -> Verdict {
         let read = |bytes: &[u8]| parse_duration(str::from_utf8(bytes).unwrap_or_default());
         let span = read(bytes).map_err(|bad| bad.to_string())?;

@@ -58,6 +58,7 @@ impl ConfigError {
     }
 
     /// Its text, or those of all errors that it stands for.
+    #[doc(hidden)]
     pub fn texts(&self) -> Vec<String> {
         match self {
             Self::Several(errors) => errors.iter().map(ToString::to_string).collect(),

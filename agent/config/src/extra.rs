@@ -28,11 +28,13 @@ impl Resolved {
     }
 
     /// `http_config.verify_browser_host`
+    #[doc(hidden)]
     pub fn verify_browser_host(&self) -> bool {
         self.extra().verify_browser_host.unwrap_or(self.dev)
     }
 
     /// What `encrypt_verify_incoming` and `encrypt_verify_outgoing` allow.
+    #[doc(hidden)]
     pub fn gossip_plaintext(&self) -> Plaintext {
         let Gossip { encrypt_verify_incoming, encrypt_verify_outgoing } = self.extra().gossip;
         Plaintext { incoming: encrypt_verify_incoming == Some(false), outgoing: encrypt_verify_outgoing == Some(false) }

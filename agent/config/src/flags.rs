@@ -21,6 +21,7 @@ pub struct AgentArgs {
     pub fragments: Vec<String>,
     /// Settings that servers have given, in JSON.
     pub given: Option<String>,
+    #[doc(hidden)]
     pub settings: Raw,
 }
 

@@ -108,6 +108,7 @@ impl Resolved {
     }
 
     /// Whether this server issues certificates to client agents, by `auto_encrypt` or `auto_config`.
+    #[doc(hidden)]
     pub const fn certifies_agents(&self) -> bool {
         self.tls.auto_encrypt.give || self.auto_config.authorization.is_some()
     }

@@ -53,16 +53,19 @@ impl View {
     }
 
     /// Whether this server has stopped following the log: it is cut off, has no leader, or cannot write.
+    #[doc(hidden)]
     pub fn is_outdated(&self, now: Instant) -> bool {
         self.caught_up && self.age(now) > OUTDATED_AFTER
     }
 
     /// The leader's address, if this view is outdated although another server leads.
+    #[doc(hidden)]
     pub fn leader_ahead(&self, now: Instant) -> Option<SocketAddr> {
         self.leader.as_ref().filter(|_| !self.leading && self.is_outdated(now)).map(|leader| leader.rpc)
     }
 
     /// Whether this server leads with a full or stalled disk. Nothing else makes a leader unhealthy.
+    #[doc(hidden)]
     pub fn leads_read_only(&self) -> bool {
         self.servers.iter().any(|server| server.leader && server.health.is_some_and(|health| !health.healthy))
     }

@@ -175,6 +175,7 @@ impl Gossip {
         Ok(gossip)
     }
 
+    #[doc(hidden)]
     pub const fn allow_plaintext(&mut self, plaintext: Plaintext) {
         self.seal.plaintext = plaintext;
     }

@@ -19,6 +19,7 @@ pub struct Member {
 }
 
 impl Member {
+    #[doc(hidden)]
     pub const fn is_live(&self) -> bool {
         matches!(self.status, MemberStatus::Alive | MemberStatus::Suspect)
     }

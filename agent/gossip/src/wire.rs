@@ -72,6 +72,7 @@ pub(crate) struct Doubt {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
     pub(crate) who: Identity,
+    #[doc(hidden)]
     pub incarnation: u16,
     pub(crate) state: WireState,
     pub(crate) left: bool,
@@ -87,6 +88,7 @@ pub struct Sync {
     pub(crate) datacenter: String,
     pub(crate) label: String,
     pub(crate) from: Identity,
+    #[doc(hidden)]
     pub rows: Vec<Row>,
     /// The Lamport clock of events, and the events in its window.
     pub(crate) event_clock: u64,

@@ -172,6 +172,7 @@ impl Local {
     }
 
     /// The service that a change concerns, asked before it is made; the empty key stands for the node.
+    #[doc(hidden)]
     pub fn service_of(&self, change: &Change) -> Key {
         match change {
             Change::RegisterService { spec, .. } => spec.service.id.folded(),
@@ -306,6 +307,7 @@ impl Local {
     }
 
     /// Starts the checks that may run, and reports if the view has changed.
+    #[doc(hidden)]
     pub fn settle(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         self.follow(now, effects);
         for start in self.runs.start_due(now, self.options.output_max) {
@@ -371,21 +373,25 @@ impl Local {
     }
 
     /// Whether a check is run from time to time.
+    #[doc(hidden)]
     pub fn is_run(&self, key: &Key) -> bool {
         self.runs.is_run(key)
     }
 
     /// Sets the time of day.
+    #[doc(hidden)]
     pub const fn dated(&mut self, unix_ms_at_zero: u64) {
         self.options.unix_ms_at_zero = unix_ms_at_zero;
     }
 
     /// The check that this run is of.
+    #[doc(hidden)]
     pub fn key_of(&self, run: Run) -> Option<Key> {
         self.runs.key_of(run)
     }
 
     /// The service of a check; `None` when there is no such check.
+    #[doc(hidden)]
     pub fn service_of_check(&self, check: &Key) -> Option<Key> {
         self.checks.get(check).map(|owned| owned.row.service_id.folded())
     }
@@ -394,6 +400,7 @@ impl Local {
     ///
     /// # Errors
     /// [`Refused`] when it is unknown or never run.
+    #[doc(hidden)]
     pub fn hasten(&mut self, now: Instant, id: &CheckId, effects: &mut Vec<Effect>) -> Result<Key, Refused> {
         let key = id.folded();
         if !self.checks.contains_key(&key) {

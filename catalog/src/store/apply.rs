@@ -44,6 +44,7 @@ impl Change {
 impl Store {
     /// What a command would do as the next entry. This store does not change.
     #[must_use]
+    #[doc(hidden)]
     pub fn dry_run(&self, command: Command) -> Applied {
         self.clone().apply(Index(self.index.0 + 1), &Entry { time_ms: self.time_ms, id: 0, command })
     }

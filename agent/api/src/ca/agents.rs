@@ -55,6 +55,7 @@ pub struct NewCertificate {
 
 impl NewCertificate {
     /// Adds the names and addresses of a certificate in PEM, if it can be read.
+    #[doc(hidden)]
     pub fn add_names_of(&mut self, certificate: &[u8]) {
         let Ok(der) = CertificateDer::from_pem_slice(certificate) else { return };
         let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&der) else { return };

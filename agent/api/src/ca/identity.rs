@@ -72,6 +72,7 @@ impl AgentIdentity {
 
 impl Identity {
     /// Reads a certificate in DER.
+    #[doc(hidden)]
     pub fn of(certificate: &[u8]) -> Self {
         let Ok((_, certificate)) = x509_parser::parse_x509_certificate(certificate) else { return Self::Service };
         let issuer = certificate.issuer().iter_common_name().find_map(|name| name.as_str().ok());

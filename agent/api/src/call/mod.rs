@@ -101,6 +101,7 @@ impl Call {
     }
 
     /// Estimated memory in bytes of the path, parameters and headers.
+    #[doc(hidden)]
     pub fn head_size(&self) -> usize {
         let params = self.params.iter().map(|(name, value)| size_of::<(String, String)>() + name.len() + value.len());
         self.path.len() + self.token.len() + self.accept.len() + self.cache_control.len() + params.sum::<usize>()

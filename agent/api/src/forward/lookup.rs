@@ -42,6 +42,7 @@ impl Staleness {
         Self { allowed: config.allow_stale, max: config.max_stale }
     }
 
+    #[doc(hidden)]
     pub const fn max_age(self) -> Duration {
         if self.allowed { self.max } else { Duration::ZERO }
     }
@@ -94,12 +95,14 @@ impl Followed {
     }
 
     /// A view that is at most this old, if it needs no fetch.
+    #[doc(hidden)]
     pub fn cached<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
         let mut parts = self.parts();
         parts.get(scope, host.now()).filter(|held| held.age <= max_age && is_authorized(host, &parts, held, STALE))
     }
 
     /// See [`Host::held`].
+    #[doc(hidden)]
     pub fn held<H: Host>(&self, host: &H, scope: &Scope, late: bool) -> Option<Held> {
         if !late {
             return self.cached(host, scope, STALE);
@@ -109,6 +112,7 @@ impl Followed {
     }
 
     /// Fetches a view that is at most this old, and subscribes to it. Falls back to the cache.
+    #[doc(hidden)]
     pub async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
         let mut fetched = None;
         unless(sleep(host, FETCH_TIMEOUT), self.try_servers(host, scope, max_age, &mut fetched)).await;
@@ -143,6 +147,7 @@ impl Followed {
     }
 
     /// Notes a command that this agent has submitted, so that its clients read their own writes.
+    #[doc(hidden)]
     pub fn submitted(&self, command: &Command, response: &Submitted, now: Instant) {
         let is_visible = matches!(command, Command::Register(_) | Command::Deregister(_) | Command::Restore(_));
         if is_visible && *response == Submitted::Applied(Outcome::Done) {
@@ -161,11 +166,13 @@ impl Followed {
 /// On a server that cannot keep up with the log, as with a full disk, DNS is served from the leader's state.
 impl Followed {
     /// The result of a very recent [`Followed::fetch_from_leader`], so that the leader does not get this server's DNS load.
+    #[doc(hidden)]
     pub fn recent<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
         self.parts().peek(scope, host.now()).filter(|held| held.age <= max_age.min(LEADER_ROWS_TTL))
     }
 
     /// `None`: the rows are denied.
+    #[doc(hidden)]
     pub async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<Held>, Failed> {
         let leader = host.view().leader_ahead(host.now()).ok_or(Failed::NotSent)?;
         let token = self.token(host);

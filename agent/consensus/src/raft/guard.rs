@@ -52,6 +52,7 @@ impl Raft {
 
     /// A snapshot of the leader is being written to disk. The engine no longer has the log below it and has not applied
     /// it yet: in an election it would look for the entries in between, and stop the process.
+    #[doc(hidden)]
     pub fn installs(&self) -> bool {
         self.node.raft.raft_log.unstable_snapshot().is_some()
             || self.queued.iter().any(|queued| queued.installed.is_some())

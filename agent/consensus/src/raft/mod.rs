@@ -28,6 +28,7 @@ use storage::Memory;
 /// One Raft server. See [`Engine`] for the calls.
 pub struct Raft {
     id: u64,
+    #[doc(hidden)]
     pub node: RawNode<Memory>,
     rng: Rng,
     config: Config,

@@ -139,6 +139,7 @@ impl CheckSpec {
     }
 
     /// Reads a check inside a service's definition. Its id and name may be left out; the service fills them in.
+    #[doc(hidden)]
     pub fn parse_inner(definition: &Value) -> Result<Self, SpecError> {
         Self::read(&Object::of(definition)?, SpecError::BadServiceCheckStatus)
     }

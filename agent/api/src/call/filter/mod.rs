@@ -132,6 +132,7 @@ impl Filter {
     }
 
     /// Estimated memory in bytes.
+    #[doc(hidden)]
     pub const fn size(&self) -> usize {
         self.size
     }

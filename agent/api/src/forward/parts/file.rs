@@ -92,6 +92,7 @@ impl Parts {
     }
 
     /// Makes [`Parts::to_save`] return a snapshot even if only the times of confirmation have changed.
+    #[doc(hidden)]
     pub const fn mark_unsaved(&mut self) {
         self.changed |= !self.is_empty();
     }

@@ -104,6 +104,7 @@ impl Feed {
     }
 
     /// Estimated memory of the watches in bytes, without their rows.
+    #[doc(hidden)]
     pub fn watches_size(&self) -> usize {
         self.watches.iter().map(|told| size_of::<Told>() + told.watch.read.head_size()).sum()
     }
