@@ -10,6 +10,16 @@
 //!
 //! The async functions have no runtime. Sockets, timers and the log come from a [`forward::Host`], which the runtime
 //! and the simulator implement. `Host` is closed: a new capability gets a small trait of its own, as in [`tasks`].
+//!
+//! # Features built on this path
+//!
+//! - A stream ([`http::watch`]) repeats one blocking query for each watch, and sends the differences.
+//! - The OpenAPI document ([`http::openapi`]) is generated from the route table and the serialized types. The same
+//!   types detect unknown fields in a body.
+//! - A backup is streamed from any server that may serve the read. A restore is validated whole, staged through the log,
+//!   and replaces the tables in its last step.
+//! - A service's private key stays at the agent that was called; the leader signs with the root in the catalog ([`ca`]).
+//! - [`http::mesh`] responds as Consul does while no mesh is configured.
 
 pub mod acl;
 pub mod ca;

@@ -22,6 +22,12 @@
 //! next `ready` then holds [`Write::Install`] with that index, the state belongs to it: its chunks go into the same
 //! transaction, and it replaces the store when [`Committed::Snapshot`] comes out. Otherwise the message was stale, and
 //! the state is dropped.
+//!
+//! # Storage and algorithm
+//!
+//! [`store`] keeps the log in redb. Compaction starts after 32 MiB of log, keeps the last entries for peers that lag,
+//! and writes the state in small steps between other batches. A message waits for the disk only if it promises
+//! something. The first servers agree on one cluster in [`bootstrap`]; its id includes the [`Algorithm`].
 
 mod algorithm;
 pub mod bootstrap;

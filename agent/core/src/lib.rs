@@ -9,6 +9,10 @@
 //!
 //! Readers never call the agent. They load the last published [`view::View`] and [`view::LocalView`].
 //! [`server`] holds the replica and the leader's work.
+//!
+//! The leader writes gossip's members into the catalog, chooses the voters, and ends expired sessions. It also logs the
+//! servers' health and the time of day, so that any server can report them without a leader. [`owned`] responds to a
+//! registration once the catalog has it, or after 3 s, or at once if no server is known.
 
 pub mod act;
 pub mod agent;

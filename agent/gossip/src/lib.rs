@@ -5,6 +5,13 @@
 //! leaves that differ from failures, push/pull over TCP, a fallback probe over TCP, Lifeguard's suspicions, sealed
 //! packets, user events, network coordinates, and reconnecting to failed members so that partitions heal. See
 //! [`Gossip`].
+//!
+//! Call [`Gossip::join`] once, then [`Gossip::packet`], [`Gossip::request`] and [`Gossip::answered`] as bytes arrive,
+//! and [`Gossip::timer`] at [`Gossip::deadline`]. After each call, carry out [`Gossip::outputs`].
+//!
+//! `seal` opens a packet (version, cluster, key) before `swim` passes it to foca. `table` lists all members; in a large
+//! cluster foca probes a random `sample` of them, and `merge` takes long lists in slices. `rekey` changes the keyring in
+//! two rounds: every live member agrees, then all apply the change.
 
 mod check;
 mod config;

@@ -4,6 +4,10 @@
 //! [`run`] starts the log, enrols the agent if necessary, and calls [`assemble::start`]. That locks the data directory,
 //! binds the sockets, opens the log store, and only then starts threads and tasks. [`driver::handle::Handle`] reaches the
 //! state machine's thread, and [`driver::dispatch::Dispatcher`] serves requests.
+//!
+//! A reload reads all sources again, keeps the last good content of a refused file, and applies what needs no restart
+//! ([`reload`]). It swaps the [`tls`] settings of all ports at once. Log entries, heartbeats and snapshots each have
+//! their own connection ([`rpc`]), so that none waits behind another.
 
 pub mod assemble;
 pub mod background;
