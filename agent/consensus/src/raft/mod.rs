@@ -11,7 +11,7 @@ mod start;
 mod storage;
 mod turn;
 
-pub(crate) use start::{bootstrap, succeed};
+pub use start::{bootstrap, succeed};
 
 use super::{ASKS_MAX, Algorithm, COMMAND_BYTES_MAX, Config, Content, LogEnd, Status};
 use super::{

@@ -18,12 +18,12 @@ const APPENDS_MAX: usize = 64;
 const UNAGREED_BYTES_MAX: u64 = 64 << 20;
 
 /// See [`Algorithm::bootstrap`](crate::Algorithm::bootstrap).
-pub(crate) fn bootstrap(members: &Members) -> Snapshot {
+pub fn bootstrap(members: &Members) -> Snapshot {
     beginning(members, Index(1), 1)
 }
 
 /// What a Raft engine starts from that goes on where a log of any kind ends. `epoch`: the last one of that log's engine.
-pub(crate) fn succeed(members: &Members, last: Index, epoch: u64, commands: Vec<(Index, Bytes)>) -> Claim {
+pub fn succeed(members: &Members, last: Index, epoch: u64, commands: Vec<(Index, Bytes)>) -> Claim {
     let vote = Vote { term: epoch, vote: 0, commit: last.0 };
     Claim { commands, snapshot: beginning(members, last, epoch), vote: vote.encode() }
 }
