@@ -13,16 +13,16 @@ use uuid::Uuid;
 /// Policies, roles, tokens, auth methods and binding rules, with what finds them.
 #[derive(Clone, Default, PartialEq)]
 pub struct Acl {
-    policies: OrdMap<Uuid, Arc<AclPolicy>>,
+    pub(super) policies: OrdMap<Uuid, Arc<AclPolicy>>,
     policy_names: OrdMap<Arc<str>, Uuid>,
-    roles: OrdMap<Uuid, Arc<AclRole>>,
+    pub(super) roles: OrdMap<Uuid, Arc<AclRole>>,
     role_names: OrdMap<Arc<str>, Uuid>,
-    tokens: OrdMap<Uuid, Arc<Token>>,
+    pub(super) tokens: OrdMap<Uuid, Arc<Token>>,
     digests: OrdMap<[u8; 32], Uuid>,
     /// Those that end, by when.
     ends: OrdMap<(u64, Uuid), ()>,
-    methods: OrdMap<Arc<str>, Arc<AuthMethod>>,
-    bindings: OrdMap<Uuid, Arc<BindingRule>>,
+    pub(super) methods: OrdMap<Arc<str>, Arc<AuthMethod>>,
+    pub(super) bindings: OrdMap<Uuid, Arc<BindingRule>>,
     /// Last time anything came, went or changed.
     pub(crate) index: Index,
     /// When the first token that may do everything was made.
@@ -34,15 +34,6 @@ impl fmt::Debug for Acl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Acl").field("index", &self.index).finish_non_exhaustive()
     }
-}
-
-/// The rows alone, to be written.
-pub(super) struct Tables {
-    pub(super) policies: OrdMap<Uuid, Arc<AclPolicy>>,
-    pub(super) roles: OrdMap<Uuid, Arc<AclRole>>,
-    pub(super) tokens: OrdMap<Uuid, Arc<Token>>,
-    pub(super) methods: OrdMap<Arc<str>, Arc<AuthMethod>>,
-    pub(super) bindings: OrdMap<Uuid, Arc<BindingRule>>,
 }
 
 /// Why a change of access control is refused.
@@ -192,22 +183,6 @@ impl Acl {
     pub fn rights(&self, grants: &Grants, datacenter: &str, open: bool) -> Rights {
         let policies = self.expanded(grants, datacenter);
         Rights::new(open, policies.iter().flat_map(|policy| &policy.rules))
-    }
-
-    pub(super) fn rows(&self) -> Tables {
-        Tables {
-            policies: self.policies.clone(),
-            roles: self.roles.clone(),
-            tokens: self.tokens.clone(),
-            methods: self.methods.clone(),
-            bindings: self.bindings.clone(),
-        }
-    }
-
-    /// How many rows each table has, in the order of [`Tables`].
-    pub(super) fn sizes(&self) -> [u64; 5] {
-        let sizes = [self.policies.len(), self.roles.len(), self.tokens.len(), self.methods.len(), self.bindings.len()];
-        sizes.map(|size| size as u64)
     }
 
     pub(super) fn insert(&mut self, row: AclRow) {

@@ -1,7 +1,7 @@
 //! The tables, and the one way to change them.
 //!
 //! Every table is a persistent ordered map, so a clone shares everything and costs O(1). Keys are folded names; rows are
-//! shared with readers. [`Store::apply`] is the only write.
+//! shared with readers. [`Store::apply`] is the only write. `tables.rs` lists the tables and explains how to add one.
 
 mod acl;
 mod apply;
@@ -19,10 +19,12 @@ mod part;
 mod prepared;
 mod register;
 mod restore;
+mod rows;
 mod services;
 mod sessions;
 mod snapshot;
 mod staging;
+mod tables;
 mod txn;
 
 pub use acl::{Acl, AclRefusal, written};

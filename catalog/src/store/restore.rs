@@ -1,25 +1,16 @@
 //! Decodes a store from bytes that come in pieces of any size, without trusting them.
 
 use super::Store;
-use super::kv::Tombstone;
-use super::nodes::NodeRow;
-use super::sessions::SessionRow;
-use super::snapshot::{
-    AclHeader, AclTrailer, FORMAT, FRAME_HEAD_LEN, Header, Kind, LateHeader, LateTrailer, MAGIC, MoreHeader,
-    MoreTrailer, PROLOGUE_LEN, Trailer,
-};
+use super::rows::one;
+use super::snapshot::{FORMAT, FRAME_HEAD_LEN, Kind, MAGIC, PROLOGUE_LEN};
 use super::staging::Staging;
-use crate::command::AclRow;
-use crate::model::{Check, Index, KvEntry, Node, NodeCoordinate, NodeName, Service, Session, folded};
+use super::tables::TABLES;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
 /// Maximum length of a frame: a longer row would not have fitted into an entry of the log.
 const FRAME_LEN_MAX: usize = 1 << 28;
-
-/// Maximum index that is accepted: no log reaches so far, and sums of smaller indexes do not overflow.
-const INDEX_MAX: u64 = 1 << 62;
 
 /// Maximum number of bytes that are buffered before they are searched for whole frames, so that little is held beside
 /// the current frame.
@@ -45,13 +36,20 @@ pub(super) struct Builder {
 }
 
 /// What a snapshot is made of: for each kind of row its name, how many there are, and their bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Census([(u64, u64); Kind::ALL.len()]);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Census([(u64, u64); Kind::COUNT]);
+
+// Deriving it would limit the kinds to 32.
+impl Default for Census {
+    fn default() -> Self {
+        Self([(0, 0); Kind::COUNT])
+    }
+}
 
 impl Census {
     /// The kinds of which there are any. Names as Consul has them, where it has such rows.
     pub fn rows(&self) -> impl Iterator<Item = (&'static str, u64, u64)> + use<'_> {
-        let all = Kind::ALL.into_iter().zip(self.0);
+        let all = Kind::all().zip(self.0);
         all.filter(|(_, (rows, _))| *rows > 0).map(|(kind, (rows, bytes))| (kind.name(), rows, bytes))
     }
 }
@@ -242,48 +240,8 @@ impl Builder {
         }
         self.at = Some((place, kind));
         match kind {
-            Kind::Header => {
-                let (header, more) = first(rows)?;
-                if !more.is_empty() {
-                    let (MoreHeader { zero_ms }, more) = first(more)?;
-                    self.store.history.zero_ms = zero_ms;
-                    if !more.is_empty() {
-                        let (AclHeader { index, bootstrapped }, more) = first(more)?;
-                        (self.store.acl.index, self.store.acl.bootstrapped) = (index, bootstrapped);
-                        if !more.is_empty() {
-                            let LateHeader { dependencies } = one(more)?;
-                            self.store.dependencies.index = dependencies;
-                        }
-                    }
-                }
-                self.take_header(header).map(|()| 1)
-            }
-            Kind::Nodes => each(rows, |(node, index)| self.take_node(node, index)),
-            Kind::Names => each(rows, |(name, index): (Arc<str>, _)| self.store.services.set_name_index(name, index)),
-            Kind::Services => each(rows, |service| self.take_service(service)),
-            Kind::Checks => each(rows, |check| self.take_check(check)),
-            Kind::Coordinates => each(rows, |placed| self.take_coordinate(placed)),
-            Kind::Keys => each(rows, |entry: KvEntry<'_>| self.store.kv.insert(entry.into())),
-            Kind::Tombstones => each(rows, |(key, index, time_ms): (Arc<str>, _, _)| {
-                self.store.kv.bury(key, Tombstone { index, time_ms });
-            }),
-            Kind::Sessions => each(rows, |(session, renewed_ms)| self.take_session(session, renewed_ms)),
-            Kind::Prepared => each(rows, |query| self.store.prepared.insert(Arc::new(query))),
-            Kind::Delays => each(rows, |(key, until_ms)| self.store.delays.insert(key, until_ms)),
-            Kind::Authority => {
-                self.store.authority = Some(Arc::new(one(rows)?));
-                Ok(1)
-            }
-            Kind::Transitions => each(rows, |([node, check], transitions): ([Arc<str>; 2], _)| {
-                self.store.history.insert(node, check, transitions);
-            }),
-            Kind::Policies => each(rows, |row| self.store.acl.insert(AclRow::Policy(row))),
-            Kind::Roles => each(rows, |row| self.store.acl.insert(AclRow::Role(row))),
-            Kind::Tokens => each(rows, |row| self.store.acl.insert(AclRow::Token(row))),
-            Kind::Methods => each(rows, |row| self.store.acl.insert(AclRow::Method(row))),
-            Kind::Bindings => each(rows, |row| self.store.acl.insert(AclRow::Binding(row))),
-            Kind::Journal => each(rows, |entry| self.store.journal.push(Arc::new(entry))),
-            Kind::Dependencies => each(rows, |(names, told_ms)| self.store.dependencies.insert(names, told_ms)),
+            Kind::Header => self.store.decode_header(rows).map(|()| 1),
+            Kind::Table(table) => (TABLES[table].decode)(&mut self.store, rows),
             Kind::Staging => {
                 self.store.staging = Some(Arc::new(Staging::resumed(&one(rows)?)));
                 Ok(1)
@@ -292,100 +250,8 @@ impl Builder {
                 let staging = self.store.staging.as_mut().ok_or(Damaged::Frame)?;
                 Arc::make_mut(staging).builder.stage(rows).map(|()| 1)
             }
-            Kind::Trailer => self.take_trailer(rows, checksum).map(|()| 1),
+            Kind::Trailer => self.store.verify_trailer(rows, checksum).map(|()| 1),
         }
-    }
-
-    fn take_header(&mut self, header: Header) -> Result<(), Damaged> {
-        let store = &mut self.store;
-        let Header {
-            index,
-            time_ms,
-            feature_level,
-            lift,
-            restored,
-            scope,
-            nodes,
-            services,
-            services_list,
-            services_extinct,
-            checks,
-            coordinates,
-            keys,
-            tombstones,
-            sessions,
-            prepared,
-            next_number,
-            autopilot,
-        } = header;
-        if index.0.saturating_add(lift) > INDEX_MAX {
-            return Err(Damaged::Index);
-        }
-        (store.lift, store.restored) = (lift, restored);
-        (store.index, store.time_ms, store.feature_level, store.scope) = (index, time_ms, feature_level, scope);
-        store.nodes.index = nodes;
-        (store.services.index, store.services.list_index) = (services, services_list);
-        store.services.extinct = services_extinct;
-        store.checks.index = checks;
-        store.coordinates.index = coordinates;
-        (store.kv.index, store.kv.tombstones_index, store.kv.next_number) = (keys, tombstones, next_number);
-        store.sessions.index = sessions;
-        store.prepared.index = prepared;
-        store.autopilot = autopilot;
-        Ok(())
-    }
-
-    fn take_node(&mut self, node: Node, index: Index) {
-        self.store.nodes.insert(NodeRow { node: Arc::new(node), index });
-    }
-
-    fn take_service(&mut self, mut service: Service) {
-        self.share_node(&mut service.node);
-        service.name = self.store.services.shared(&service.name);
-        self.store.services.insert(Arc::new(service));
-    }
-
-    fn take_check(&mut self, mut check: Check) {
-        self.share_node(&mut check.node);
-        let service = self.store.services.get(&folded(&check.node), &folded(&check.service_id));
-        if let Some(service) = service.filter(|s| s.id == check.service_id && s.name == check.service_name) {
-            check.service_id = service.id.clone();
-            check.service_name = service.name.clone();
-        }
-        self.store.checks.insert(Arc::new(check));
-    }
-
-    fn take_coordinate(&mut self, mut placed: NodeCoordinate) {
-        self.share_node(&mut placed.node);
-        self.store.coordinates.insert(Arc::new(placed));
-    }
-
-    fn take_session(&mut self, mut session: Session, renewed_ms: u64) {
-        self.share_node(&mut session.node);
-        self.store.sessions.insert(SessionRow { session: Arc::new(session), renewed_ms });
-    }
-
-    /// Rows on a node share the one copy of its name, as they did in the store that was encoded.
-    fn share_node(&self, name: &mut NodeName) {
-        if let Some(row) = self.store.nodes.get(&folded(name)).filter(|row| row.node.name == *name) {
-            *name = row.node.name.clone();
-        }
-    }
-
-    fn take_trailer(&self, rows: &[u8], checksum: u32) -> Result<(), Damaged> {
-        let (trailer, rest): (Trailer, _) = first(rows)?;
-        let (more, rest) = if rest.is_empty() { (MoreTrailer::default(), rest) } else { first(rest)? };
-        let (of_acl, rest) = if rest.is_empty() { (AclTrailer::default(), rest) } else { first(rest)? };
-        let late = if rest.is_empty() { LateTrailer::default() } else { one(rest)? };
-        if trailer.checksum != checksum {
-            return Err(Damaged::Checksum);
-        }
-        let store = &self.store;
-        let counts = (store.trailer(checksum), store.more_trailer(), store.acl_trailer(), store.late_trailer());
-        if (trailer, more, of_acl, late) != counts {
-            return Err(Damaged::Count);
-        }
-        Ok(())
     }
 }
 
@@ -406,26 +272,4 @@ fn whole_frame(bytes: &[u8]) -> Result<Option<&[u8]>, Damaged> {
 
 fn number(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes were cut out"))
-}
-
-/// A value, and what follows it.
-fn first<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), Damaged> {
-    postcard::take_from_bytes(bytes).or(Err(Damaged::Row))
-}
-
-fn one<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Damaged> {
-    match first(bytes)? {
-        (value, []) => Ok(value),
-        _ => Err(Damaged::Row),
-    }
-}
-
-fn each<'a, T: Deserialize<'a>>(mut bytes: &'a [u8], mut row: impl FnMut(T)) -> Result<u64, Damaged> {
-    let mut count = 0;
-    while !bytes.is_empty() {
-        let Ok((value, rest)) = postcard::take_from_bytes(bytes) else { return Err(Damaged::Row) };
-        row(value);
-        (bytes, count) = (rest, count + 1);
-    }
-    Ok(count)
 }

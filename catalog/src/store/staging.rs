@@ -7,6 +7,7 @@
 
 use super::apply::Change;
 use super::restore::Builder;
+use super::tables::TABLES;
 use super::{Damaged, Refusal, Store};
 use crate::command::{JOURNAL_LEVEL, RestoreCommand};
 use bytes::Bytes;
@@ -127,20 +128,14 @@ impl Store {
     /// Continues in the log of the store that it replaces. Rows keep their indexes, and all later ones are higher. The
     /// log's own index and time, the feature level and the numbers of sequential keys never fall.
     fn succeed(&mut self, former: &Self) {
+        for adapt in TABLES.iter().filter_map(|table| table.on_restore) {
+            adapt(self, former);
+        }
         let highest = self.index.0 + self.lift;
         self.lift = former.lift.max(highest.saturating_sub(former.index.0));
         self.index = former.index;
         self.feature_level = former.feature_level;
-        self.history.zero_ms = former.history.zero_ms;
-        // What has happened here, and what is asked for here, no backup undoes.
-        (self.journal, self.dependencies) = (former.journal.clone(), former.dependencies.clone());
-        self.kv.next_number = self.kv.next_number.max(former.kv.next_number);
-        let (then_ms, now_ms) = (std::mem::replace(&mut self.time_ms, former.time_ms), former.time_ms);
-        let as_far = |time_ms: u64| now_ms.saturating_add(time_ms).saturating_sub(then_ms);
-        self.delays.carry_over(as_far);
-        self.kv.carry_over(as_far);
-        // Sessions could not be renewed while they were not there.
-        self.sessions.renew(now_ms);
+        self.time_ms = former.time_ms;
     }
 
     /// Drops an abandoned restore.

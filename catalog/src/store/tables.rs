@@ -1,0 +1,306 @@
+//! One descriptor for each table. Snapshots, their decoding and staged restores are driven by [`TABLES`].
+//!
+//! # Adding a table
+//!
+//! 1. Give [`Store`] a field for it, which only commands of a new feature level change.
+//! 2. Append a [`Table`] to [`TABLES`], with the next free number and a format that no release has written. The
+//!    header, the trailer, the census and the choice of format follow from it.
+//! 3. Pin the bytes of the new format in `tests/bytes.rs`.
+//!
+//! While a table is unused, snapshots keep an older format, which older servers can read. Nothing about a released
+//! table may change: its payloads are also in the log, as the steps of a restore.
+
+use super::kv::Tombstone;
+use super::nodes::NodeRow;
+use super::rows::{Encoder, each, encode, entries, one, sequence, values};
+use super::sessions::SessionRow;
+use super::{Damaged, Store};
+use crate::command::AclRow;
+use crate::model::{Check, KvEntry, NodeCoordinate, NodeName, Service, Session, folded};
+use std::sync::Arc;
+
+/// How one table is saved and restored.
+pub(super) struct Table {
+    /// The first byte of its payloads. Unique among all [kinds](super::snapshot::Kind).
+    pub(super) number: u8,
+    /// Its name in a [`Census`](super::Census): Consul's, if Consul has such rows.
+    pub(super) name: &'static str,
+    /// The first snapshot format that has it.
+    pub(super) format: u32,
+    /// What it stores in the snapshot's header, such as the index of its last change.
+    pub(super) header: &'static [Field],
+    /// The number of rows, which the trailer records.
+    pub(super) len: fn(&Store) -> usize,
+    /// Starts to encode the rows.
+    pub(super) encode: fn(&Store) -> Encoder,
+    /// Inserts the rows of one payload, and returns their number. Earlier tables are complete by then.
+    pub(super) decode: fn(&mut Store, &[u8]) -> Result<u64, Damaged>,
+    /// Adapts a backup, which still has its own log time, to the live store that it is about to replace.
+    pub(super) on_restore: Option<fn(&mut Store, &Store)>,
+}
+
+impl Table {
+    /// Whether a snapshot without this table would lose anything.
+    pub(super) fn is_used(&self, store: &Store) -> bool {
+        (self.len)(store) > 0 || self.header.iter().any(|field| (field.get)(store) != 0)
+    }
+}
+
+/// Access to a number in the store.
+pub(super) struct Field {
+    pub(super) get: fn(&Store) -> u64,
+    pub(super) set: fn(&mut Store, u64),
+}
+
+macro_rules! field {
+    ($($path:tt)+) => {
+        Field { get: |store| store.$($path)+, set: |store, value| store.$($path)+ = value }
+    };
+}
+
+/// Every table, in snapshot order. Formats never decrease along it.
+pub(super) static TABLES: &[Table] = &[
+    Table {
+        number: 1,
+        name: "Node",
+        format: 1,
+        header: &[field!(nodes.index.0)],
+        len: |store| store.nodes.len(),
+        encode: |store| entries(store.nodes.rows(), |out, _, row| encode(out, &(&row.node, row.index))),
+        decode: |store, rows| each(rows, |(node, index)| store.nodes.insert(NodeRow { node: Arc::new(node), index })),
+        on_restore: None,
+    },
+    Table {
+        number: 2,
+        name: "ServiceName",
+        format: 1,
+        header: &[],
+        len: |store| store.services.names().len(),
+        encode: |store| entries(store.services.names(), |out, name, row| encode(out, &(name, row.index))),
+        decode: |store, rows| each(rows, |(name, index): (Arc<str>, _)| store.services.set_name_index(name, index)),
+        on_restore: None,
+    },
+    Table {
+        number: 3,
+        name: "Service",
+        format: 1,
+        header: &[field!(services.index.0), field!(services.list_index.0), field!(services.extinct.0)],
+        len: |store| store.services.len(),
+        encode: |store| values(store.services.rows()),
+        decode: |store, rows| each(rows, |service| insert_service(store, service)),
+        on_restore: None,
+    },
+    Table {
+        number: 4,
+        name: "Check",
+        format: 1,
+        header: &[field!(checks.index.0)],
+        len: |store| store.checks.len(),
+        encode: |store| values(store.checks.rows()),
+        decode: |store, rows| each(rows, |check| insert_check(store, check)),
+        on_restore: None,
+    },
+    Table {
+        number: 5,
+        name: "Coordinate",
+        format: 1,
+        header: &[field!(coordinates.index.0)],
+        len: |store| store.coordinates.len(),
+        encode: |store| values(store.coordinates.rows()),
+        decode: |store, rows| each(rows, |coordinate| insert_coordinate(store, coordinate)),
+        on_restore: None,
+    },
+    Table {
+        number: 6,
+        name: "KVS",
+        format: 1,
+        header: &[field!(kv.index.0)],
+        len: |store| store.kv.len(),
+        encode: |store| {
+            entries(store.kv.rows(), |mut out, row, ()| {
+                out.extend(row.packed());
+                out
+            })
+        },
+        decode: |store, rows| each(rows, |entry: KvEntry<'_>| store.kv.insert(entry.into())),
+        on_restore: Some(|store, live| store.kv.next_number = store.kv.next_number.max(live.kv.next_number)),
+    },
+    Table {
+        number: 7,
+        name: "Tombstone",
+        format: 1,
+        header: &[field!(kv.tombstones_index.0)],
+        len: |store| store.kv.tombstones().len(),
+        encode: |store| entries(store.kv.tombstones(), |out, key, row| encode(out, &(key, row.index, row.time_ms))),
+        decode: |store, rows| {
+            each(rows, |(key, index, time_ms): (Arc<str>, _, _)| store.kv.bury(key, Tombstone { index, time_ms }))
+        },
+        on_restore: Some(|store, live| store.kv.carry_over(time_shift(store.time_ms, live.time_ms))),
+    },
+    Table {
+        number: 8,
+        name: "Session",
+        format: 1,
+        header: &[field!(sessions.index.0)],
+        len: |store| store.sessions.len(),
+        encode: |store| entries(store.sessions.rows(), |out, _, row| encode(out, &(&row.session, row.renewed_ms))),
+        decode: |store, rows| each(rows, |(session, renewed_ms)| insert_session(store, session, renewed_ms)),
+        // Sessions could not be renewed while they were in the backup.
+        on_restore: Some(|store, live| store.sessions.renew(live.time_ms)),
+    },
+    Table {
+        number: 9,
+        name: "PreparedQuery",
+        format: 1,
+        header: &[field!(prepared.index.0)],
+        len: |store| store.prepared.len(),
+        encode: |store| values(store.prepared.rows()),
+        decode: |store, rows| each(rows, |query| store.prepared.insert(Arc::new(query))),
+        on_restore: None,
+    },
+    Table {
+        number: 10,
+        name: "LockDelay",
+        format: 1,
+        header: &[],
+        len: |store| store.delays.rows().len(),
+        encode: |store| entries(store.delays.rows(), |out, key, until_ms| encode(out, &(key, until_ms))),
+        decode: |store, rows| each(rows, |(key, until_ms)| store.delays.insert(key, until_ms)),
+        on_restore: Some(|store, live| store.delays.carry_over(time_shift(store.time_ms, live.time_ms))),
+    },
+    Table {
+        number: 11,
+        name: "ConnectCA",
+        format: 1,
+        header: &[],
+        len: |store| store.authority.iter().len(),
+        encode: |store| sequence(store.authority.clone().into_iter()),
+        decode: |store, rows| {
+            store.authority = Some(Arc::new(one(rows)?));
+            Ok(1)
+        },
+        on_restore: None,
+    },
+    Table {
+        number: 15,
+        name: "CheckHistory",
+        format: 2,
+        header: &[field!(history.zero_ms)],
+        len: |store| store.history.len(),
+        encode: |store| entries(store.history.rows(), |out, key, row| encode(out, &(&key.0, row))),
+        decode: |store, rows| {
+            each(rows, |([node, check], row): ([Arc<str>; 2], _)| store.history.insert(node, check, row))
+        },
+        on_restore: Some(|store, live| store.history.zero_ms = live.history.zero_ms),
+    },
+    Table {
+        number: 16,
+        name: "ACLPolicy",
+        format: 3,
+        // Shared by all ACL tables.
+        header: &[field!(acl.index.0), field!(acl.bootstrapped.0)],
+        len: |store| store.acl.policies.len(),
+        encode: |store| values(&store.acl.policies),
+        decode: |store, rows| each(rows, |row| store.acl.insert(AclRow::Policy(row))),
+        on_restore: None,
+    },
+    Table {
+        number: 17,
+        name: "ACLRole",
+        format: 3,
+        header: &[],
+        len: |store| store.acl.roles.len(),
+        encode: |store| values(&store.acl.roles),
+        decode: |store, rows| each(rows, |row| store.acl.insert(AclRow::Role(row))),
+        on_restore: None,
+    },
+    Table {
+        number: 18,
+        name: "ACLToken",
+        format: 3,
+        header: &[],
+        len: |store| store.acl.tokens.len(),
+        encode: |store| values(&store.acl.tokens),
+        decode: |store, rows| each(rows, |row| store.acl.insert(AclRow::Token(row))),
+        on_restore: None,
+    },
+    Table {
+        number: 19,
+        name: "ACLAuthMethod",
+        format: 3,
+        header: &[],
+        len: |store| store.acl.methods.len(),
+        encode: |store| values(&store.acl.methods),
+        decode: |store, rows| each(rows, |row| store.acl.insert(AclRow::Method(row))),
+        on_restore: None,
+    },
+    Table {
+        number: 20,
+        name: "ACLBindingRule",
+        format: 3,
+        header: &[],
+        len: |store| store.acl.bindings.len(),
+        encode: |store| values(&store.acl.bindings),
+        decode: |store, rows| each(rows, |row| store.acl.insert(AclRow::Binding(row))),
+        on_restore: None,
+    },
+    Table {
+        number: 21,
+        name: "Journal",
+        format: 4,
+        header: &[],
+        len: |store| store.journal.len(),
+        encode: |store| sequence(store.journal.all()),
+        decode: |store, rows| each(rows, |entry| store.journal.push(Arc::new(entry))),
+        // A backup does not undo what has happened in this cluster.
+        on_restore: Some(|store, live| store.journal = live.journal.clone()),
+    },
+    Table {
+        number: 22,
+        name: "Dependency",
+        format: 4,
+        header: &[field!(dependencies.index.0)],
+        len: |store| store.dependencies.len(),
+        encode: |store| entries(store.dependencies.rows(), |out, key, told_ms| encode(out, &(&key.0, told_ms))),
+        decode: |store, rows| each(rows, |(names, told_ms)| store.dependencies.insert(names, told_ms)),
+        on_restore: Some(|store, live| store.dependencies = live.dependencies.clone()),
+    },
+];
+
+/// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.
+fn time_shift(from_ms: u64, to_ms: u64) -> impl Fn(u64) -> u64 {
+    move |time_ms| to_ms.saturating_add(time_ms).saturating_sub(from_ms)
+}
+
+fn insert_service(store: &mut Store, mut service: Service) {
+    share_node(store, &mut service.node);
+    service.name = store.services.shared(&service.name);
+    store.services.insert(Arc::new(service));
+}
+
+fn insert_check(store: &mut Store, mut check: Check) {
+    share_node(store, &mut check.node);
+    let service = store.services.get(&folded(&check.node), &folded(&check.service_id));
+    if let Some(service) = service.filter(|s| s.id == check.service_id && s.name == check.service_name) {
+        check.service_id = service.id.clone();
+        check.service_name = service.name.clone();
+    }
+    store.checks.insert(Arc::new(check));
+}
+
+fn insert_coordinate(store: &mut Store, mut coordinate: NodeCoordinate) {
+    share_node(store, &mut coordinate.node);
+    store.coordinates.insert(Arc::new(coordinate));
+}
+
+fn insert_session(store: &mut Store, mut session: Session, renewed_ms: u64) {
+    share_node(store, &mut session.node);
+    store.sessions.insert(SessionRow { session: Arc::new(session), renewed_ms });
+}
+
+/// Rows on a node share the one copy of its name, as they did in the store that was encoded.
+fn share_node(store: &Store, name: &mut NodeName) {
+    if let Some(row) = store.nodes.get(&folded(name)).filter(|row| row.node.name == *name) {
+        *name = row.node.name.clone();
+    }
+}
