@@ -6,12 +6,12 @@ mod strategy;
 use bytes::Bytes;
 use lictor_catalog::command::{Command, Entry, KvCommand, RestoreCommand, SessionCommand};
 use lictor_catalog::model::folded;
-use lictor_catalog::query::{JournalQuery, Rows, execute};
+use lictor_catalog::query::{AclQuery, JournalQuery, Rows, execute};
 use lictor_catalog::{AllowAll, Execution, Index, Outcome, Query, Restore, Scope, Store, Touched, Watch};
 use naive::Naive;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
-use strategy::{PREPARED, log, queries, short_log};
+use strategy::{PREPARED, full_log, log, queries, short_log};
 use uuid::Uuid;
 
 fn cases(cases: u32) -> ProptestConfig {
@@ -104,7 +104,7 @@ proptest! {
 
     /// Equal logs make equal stores, whatever was snapshot, cloned or restored on the way.
     #[test]
-    fn is_deterministic(log in log(40), at in 0usize..40) {
+    fn is_deterministic(log in full_log(60), at in 0usize..60) {
         let run = |mut store: Store, log: &[Entry], from: usize| {
             for (at, entry) in log.iter().enumerate() {
                 store.apply(Index((from + at) as u64 + 1), entry);
@@ -215,10 +215,12 @@ proptest! {
 
     /// Those who wait for what is wrong or has changed hear of it.
     #[test]
-    fn no_news_is_slept_through(log in short_log(40)) {
+    fn no_news_is_slept_through(log in full_log(60)) {
         let journal = JournalQuery { since_ms: 0, kind: None, about: None, limit: usize::MAX };
         let standings = [false, true].map(|passing| Query::Standings { passing, after: None });
-        let queries: Vec<Query> = standings.into_iter().chain([Query::Troubles, Query::Journal(journal)]).collect();
+        let acl = [AclQuery::Policies, AclQuery::Roles { policy: None }, AclQuery::Bindings { method: None }];
+        let others = [Query::Troubles, Query::Journal(journal), Query::Dump { node: None }];
+        let queries: Vec<Query> = standings.into_iter().chain(acl.map(Query::Acl)).chain(others).collect();
         let mut store = Store::default();
         store.apply(Index(1), &Entry { time_ms: 0, id: 0, command: Command::FeatureLevel(4) });
         let mut before = answers(&store, &queries);

@@ -3,14 +3,15 @@
 use bytes::Bytes;
 use lictor_catalog::command::{Command, Deregister, Entry, KvCommand, PreparedCommand, Register, SessionCommand};
 use lictor_catalog::model::{
-    Behavior, Connect, Node, NodeName, Sequencer, Service, ServiceCheck, ServiceId, ServiceQuery, Session, Signing,
-    Template, Ttl,
+    AclPolicy, AclRole, AuthMethod, Behavior, BindingRule, Connect, Dependency, Node, NodeName, Sequencer, Service,
+    ServiceCheck, ServiceId, ServiceQuery, Session, Signing, Template, Token, Ttl,
 };
+use lictor_catalog::{AclCommand, AclRow, Txn, TxnLook, TxnOp, TxnPut};
 use lictor_catalog::{Authority, Check, Coordinate, Index, NodeCoordinate, PreparedQuery, Query, Status};
-use lictor_catalog::{Txn, TxnLook, TxnOp, TxnPut};
 use proptest::prelude::*;
 use proptest::sample::select;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -250,10 +251,53 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
+fn acl_command() -> impl Strategy<Value = AclCommand> {
+    (0..6, 0..8, 1u8..4, select(vec!["a", "b"]), any::<bool>()).prop_map(|(table, verb, number, name, login)| {
+        let (id, name) = (Uuid::from_u128(number.into()), name.to_owned());
+        let method = if login { name.clone() } else { String::new() };
+        let (digest, expires_ms) = ([name.as_bytes()[0]; 32], login.then_some(1000));
+        let token = Arc::new(Token { accessor: id, digest, method, expires_ms, ..Token::default() });
+        let row = match table {
+            0 => AclRow::Policy(Arc::new(AclPolicy { id, name, ..AclPolicy::default() })),
+            1 => AclRow::Role(Arc::new(AclRole { id, name, ..AclRole::default() })),
+            2 => AclRow::Method(Arc::new(AuthMethod { name, ..AuthMethod::default() })),
+            3 => AclRow::Binding(Arc::new(BindingRule { id, method: name, ..BindingRule::default() })),
+            _ => AclRow::Token(Arc::clone(&token)),
+        };
+        match verb {
+            0 => AclCommand::Found { anonymous: [0; 32], now_ms: 1 },
+            1 => AclCommand::Bootstrap { token, reset: None },
+            2 => AclCommand::Update(row),
+            3 => AclCommand::Delete(row.key()),
+            _ => AclCommand::Create(row),
+        }
+    })
+}
+
+/// As [`log`], with the commands that the naive model does not implement. It reaches every table and snapshot format.
+pub(crate) fn full_log(len: usize) -> impl Strategy<Value = Vec<Entry>> {
+    let depend = (select(NODES), select(IDS), select(SERVICES)).prop_map(|(node, by, service)| Command::Depend {
+        node: node.into(),
+        on: vec![Dependency { by: by.into(), service: service.into() }],
+    });
+    let command = prop_oneof![
+        20 => command(),
+        6 => acl_command().prop_map(Command::Acl),
+        2 => depend,
+        1 => (3u32..5).prop_map(Command::FeatureLevel),
+        1 => (1u64..1000).prop_map(Command::Clock),
+    ];
+    log_of(command, len)
+}
+
 /// Commands with their entries' times: some stand still, some fall back, some jump beyond the age of tombstones.
 pub(crate) fn log(len: usize) -> impl Strategy<Value = Vec<Entry>> {
+    log_of(command(), len)
+}
+
+fn log_of(command: impl Strategy<Value = Command>, len: usize) -> impl Strategy<Value = Vec<Entry>> {
     let time = prop_oneof![4 => 0u64..1000, 1 => Just(2_000_000u64)];
-    prop::collection::vec((time, command()), 1..len)
+    prop::collection::vec((time, command), 1..len)
         .prop_map(|log| log.into_iter().map(|(time_ms, command)| Entry { time_ms, id: 0, command }).collect())
         .prop_map(aimed)
 }
