@@ -3,7 +3,9 @@
 //! The way of a question: [`message::read`] decodes it, [`name`] says what it asks for, a [`Source`] gives the part of
 //! the catalog that is needed, [`answer`](answer::answer) makes the answer, [`recursion`] says what other name servers must be asked
 //! for it, and the reply is cut to what the transport carries. All of it is pure but [`Ages`], which remembers when services
-//! changed, and [`server`], which opens sockets, starts threads and tasks, and keeps replies.
+//! changed, and `server`, which opens sockets, starts threads and tasks, and keeps replies.
+//!
+//! The default feature `server` enables that module. Without it, the crate depends on neither tokio nor hickory-server.
 
 mod ages;
 mod alias;
@@ -14,6 +16,7 @@ mod node;
 mod record;
 pub mod recursion;
 mod reverse;
+#[cfg(feature = "server")]
 pub mod server;
 mod servers;
 mod service;

@@ -12,7 +12,7 @@ use crate::wire;
 use hickory_proto::op::{Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption, NSIDPayload};
 use hickory_proto::rr::{Name, Record};
-use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
+use hickory_proto::serialize::binary::BinDecodable as _;
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Store, query};
 use std::cell::RefCell;
@@ -127,7 +127,7 @@ pub fn respond<S: Source>(
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
 ) -> Outcome {
-    respond_traced(message, asker.into(), settings, source, rng, out).0
+    respond_traced(read(message, asker, settings), settings, source, rng, out).0
 }
 
 /// Which rows a response depends on.
@@ -139,17 +139,16 @@ pub(crate) enum Inputs {
     Aliases,
 }
 
-/// As [`respond`], and returns what the response depends on.
+/// As [`respond`] for a decoded message. Also returns what the response depends on.
 pub(crate) fn respond_traced<S: Source>(
-    message: &[u8],
-    asker: Asker,
+    message: Read,
     settings: &Settings,
     source: &S,
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
 ) -> (Outcome, Inputs) {
     let mut inputs = Inputs::OwnScope;
-    let mut question = match read(message, asker, settings) {
+    let mut question = match message {
         Read::Drop => return (Outcome::Dropped, inputs),
         Read::Reply(reply) => {
             wire::write(&reply, true, out);
@@ -248,31 +247,61 @@ pub fn finish(
 /// Decodes a message. Never panics, and allocates in proportion to the message only.
 #[must_use]
 pub fn read(message: &[u8], asker: impl Into<Asker>, settings: &Settings) -> Read {
-    let mut decoder = BinDecoder::new(message);
-    let Ok(header) = Header::read(&mut decoder) else { return Read::Drop };
-    if header.metadata.message_type == MessageType::Response {
-        return Read::Drop;
+    match screen(message, || Message::from_vec(message).ok().filter(|message| message.queries.len() == 1)) {
+        Ok(Message { metadata, mut queries, edns, .. }) => {
+            interpret(metadata, queries.remove(0), edns.as_ref(), asker.into(), settings)
+        }
+        Err(rejection) => rejection.response(settings).map_or(Read::Drop, Read::Reply),
     }
-    let metadata = reply_metadata(&header.metadata, settings);
-    if header.metadata.op_code != OpCode::Query {
-        return Read::Reply(refusal(metadata, ResponseCode::NotImp));
+}
+
+/// How a message that is not a valid query is treated.
+#[derive(Clone, Copy)]
+pub(crate) enum Rejection {
+    /// See [`Read::Drop`].
+    Drop,
+    /// The message with this header gets this error.
+    Error(Metadata, ResponseCode),
+}
+
+impl Rejection {
+    pub(crate) fn response(self, settings: &Settings) -> Option<Message> {
+        let Self::Error(request, code) = self else { return None };
+        Some(refusal(reply_metadata(&request, settings), code))
     }
-    let decoded = if is_plausible(header.counts, message.len()) { Message::from_vec(message).ok() } else { None };
-    let Some(Message { mut queries, edns, .. }) = decoded.filter(|message| message.queries.len() == 1) else {
-        return Read::Reply(refusal(metadata, ResponseCode::FormErr));
-    };
-    let mut asker = asker.into();
-    let echoed = edns.as_ref().map(|edns| echo(edns, &mut asker, settings));
-    let signed = edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
+}
+
+/// Runs `decode` only if the message has the header of a plausible query.
+pub(crate) fn screen<T>(message: &[u8], decode: impl FnOnce() -> Option<T>) -> Result<T, Rejection> {
+    let Header { metadata, counts } = Header::from_bytes(message).or(Err(Rejection::Drop))?;
+    if metadata.message_type == MessageType::Response {
+        return Err(Rejection::Drop);
+    }
+    if metadata.op_code != OpCode::Query {
+        return Err(Rejection::Error(metadata, ResponseCode::NotImp));
+    }
+    let decoded = if is_plausible(counts, message.len()) { decode() } else { None };
+    decoded.ok_or(Rejection::Error(metadata, ResponseCode::FormErr))
+}
+
+/// Negotiates EDNS and parses the name of a decoded query.
+pub(crate) fn interpret(
+    sent: Metadata,
+    query: Query,
+    edns: Option<&Edns>,
+    mut asker: Asker,
+    settings: &Settings,
+) -> Read {
+    let metadata = reply_metadata(&sent, settings);
+    let echoed = edns.map(|edns| echo(edns, &mut asker, settings));
+    let signed = edns.is_some_and(|edns| edns.flags().dnssec_ok);
     if edns.is_some_and(|edns| edns.version() > 0) {
         let mut reply = refusal(metadata, ResponseCode::BADVERS);
-        (reply.queries, reply.edns) = (queries, echoed);
+        (reply.queries, reply.edns) = (vec![query], echoed);
         return Read::Reply(reply);
     }
-    let query = queries.remove(0);
     let asked = Asked::parse(query.name(), query.query_type(), settings);
-    let (sent, edns) = (header.metadata, echoed);
-    Read::Ask(Box::new(Question { sent, metadata, query, asked, edns, signed, asker, stale: false }))
+    Read::Ask(Box::new(Question { sent, metadata, query, asked, edns: echoed, signed, asker, stale: false }))
 }
 
 /// Whether a message of this size can hold as many entries as its header claims: the decoder reserves memory for all of

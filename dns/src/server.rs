@@ -1,13 +1,18 @@
 //! The network: a question over UDP is answered by the thread that has received it, if nothing must be waited for; all others
 //! are answered by tasks, up to a limit. This is the only part of the crate with sockets, threads, tasks and randomness.
+//!
+//! Over TCP and TLS, hickory-server decodes each query into its `Request`, and [`Handler`] answers it.
 
 mod datagrams;
+mod handler;
 mod limiter;
 mod local;
+mod outbox;
 mod recent;
 mod resolver;
 mod streams;
 
+pub use handler::Handler;
 #[cfg(feature = "malformed")]
 pub use resolver::exchange::relayed;
 #[cfg(test)]
@@ -144,6 +149,13 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         let fetches = Arc::new(Semaphore::new(FETCHES_MAX));
         let recursions = Arc::new(Semaphore::new(RECURSIONS_MAX));
         Self(Arc::new(Shared { source, settings, fetches, recursions, resolver, limiter }))
+    }
+
+    /// The request handler, for use under another hickory server. It shares this server's recursion cache and its
+    /// limits on pending queries.
+    #[must_use]
+    pub fn handler(&self) -> Handler<S, F> {
+        Handler(Arc::clone(&self.0))
     }
 
     /// Serves an address until `stop` is ready; then everything there has ended. Needs a tokio runtime with I/O and time.

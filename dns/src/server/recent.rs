@@ -97,7 +97,8 @@ impl Recent {
             }
             (Some(_), _) => rng(sides),
         };
-        let (outcome, inputs) = message::respond_traced(message, asker, settings, source, &mut draw, out);
+        let read = message::read(message, asker, settings);
+        let (outcome, inputs) = message::respond_traced(read, settings, source, &mut draw, out);
         if inputs == Inputs::Aliases {
             // The version of the question's own scope would not show a change of the other names.
             self.replies.remove(question);

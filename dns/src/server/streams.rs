@@ -1,10 +1,16 @@
-//! TCP, and TLS where the agent has a certificate: each connection is a task that answers one question after the other.
+//! TCP, and TLS where the agent has a certificate: each connection is a task that passes one message after the other to
+//! the [`Handler`].
+//!
+//! hickory's own loop is not used: it has no connection limit, writes each response separately, and its `TimeoutStream`
+//! counts the time that a client waits for a response as idle time.
 
-use super::{CurrentSettings, Shared, rng};
-use crate::message::{self, Asker, Outcome, Transport};
+use super::outbox::Outbox;
+use super::{CurrentSettings, Handler, Shared};
 use crate::source::Source;
+use futures_util::future::{join, poll_immediate};
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
@@ -17,8 +23,6 @@ const IDLE: Duration = Duration::from_secs(10);
 /// Maximum number of clients (BIND allows 150). Further connections are closed at once, so that they cannot use up
 /// the file descriptors of the whole agent.
 pub(crate) const TCP_MAX: usize = 256;
-/// Size in bytes from which on replies are sent, even if further questions have arrived.
-const REPLIES_FULL: usize = 64 << 10;
 /// Pause after a connection could not be accepted for lack of file descriptors: some may be released meanwhile.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 
@@ -57,7 +61,7 @@ pub(super) async fn accept<S: Source, F: CurrentSettings>(
                 let (admit, shared) = (admit.clone(), Arc::clone(&shared));
                 connections.spawn(async move {
                     if let Ok(Some(stream)) = timeout(IDLE, admit(stream)).await {
-                        converse(stream, from, &shared).await;
+                        converse(stream, from, &Handler(shared)).await;
                     }
                 });
             }
@@ -71,14 +75,13 @@ pub(super) async fn accept<S: Source, F: CurrentSettings>(
 }
 
 /// Answers the questions of one client until it disconnects, is silent for too long, or does not read.
-async fn converse<S: Source, F: CurrentSettings>(stream: impl Stream, from: SocketAddr, shared: &Shared<S, F>) {
+async fn converse<S: Source, F: CurrentSettings>(stream: impl Stream, from: SocketAddr, handler: &Handler<S, F>) {
     let mut stream = BufReader::new(stream);
-    let (mut question, mut reply, mut replies) = (Vec::new(), Vec::new(), Vec::new());
-    let (asker, mut rng) = (Asker { address: Some(from.ip()), ..Transport::Tcp.into() }, rng());
+    let (mut question, outbox) = (Vec::new(), Outbox::default());
     loop {
         // What the client has asked at once is answered at once.
-        let full = replies.len() >= REPLIES_FULL || !holds_message(stream.buffer());
-        if full && !send(&mut stream, &mut replies).await {
+        let full = outbox.is_full() || !holds_message(stream.buffer());
+        if full && !send(&mut stream, &outbox.take()).await {
             return;
         }
         let asked = async {
@@ -87,38 +90,24 @@ async fn converse<S: Source, F: CurrentSettings>(stream: impl Stream, from: Sock
             stream.read_exact(&mut question).await
         };
         let Ok(Ok(_)) = timeout(IDLE, asked).await else { return };
-        let (begun, settings) = (shared.source.moment(), (shared.settings)());
-        shared.source.asked_by(from.ip());
-        let draw = &mut |sides| rng.below(sides);
-        match message::respond(&question, asker, &settings, &*shared.source, draw, &mut reply) {
-            Outcome::Dropped => continue,
-            Outcome::Replied => {}
-            Outcome::Waits(question, needs) => {
-                // Earlier answers must not wait for this one.
-                if !send(&mut stream, &mut replies).await {
-                    return;
-                }
-                match shared.place(&needs) {
-                    Some(place) => shared.finish(question, needs, place, &settings, &mut reply).await,
-                    None => question.give_up(needs, &settings, &mut reply),
-                }
+        let mut handling = pin!(handler.handle_message(&question, from, outbox.clone()));
+        if poll_immediate(&mut handling).await.is_none() {
+            // Earlier responses must not wait for this one.
+            let (sent, ()) = join(send(&mut stream, &outbox.take()), handling).await;
+            if !sent {
+                return;
             }
         }
-        replies.extend(u16::try_from(reply.len()).unwrap_or(u16::MAX).to_be_bytes());
-        replies.extend_from_slice(&reply);
-        shared.source.answered(1, begun);
     }
 }
 
 /// Sends these replies; `false`: the client does not read.
-async fn send(stream: &mut (impl AsyncWrite + Unpin), replies: &mut Vec<u8>) -> bool {
+async fn send(stream: &mut (impl AsyncWrite + Unpin), replies: &[u8]) -> bool {
     let sent = async {
         stream.write_all(replies).await?;
         stream.flush().await
     };
-    let sent = replies.is_empty() || matches!(timeout(IDLE, sent).await, Ok(Ok(())));
-    replies.clear();
-    sent
+    replies.is_empty() || matches!(timeout(IDLE, sent).await, Ok(Ok(())))
 }
 
 /// Whether a whole message has arrived.

@@ -14,7 +14,7 @@ use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-const TEXT: &str = "node n1 10.0.0.1\nservice n1 web web 80\nservice n1 consul consul 8300";
+pub(super) const TEXT: &str = "node n1 10.0.0.1\nservice n1 web web 80\nservice n1 consul consul 8300";
 
 /// A source that must fetch every part.
 struct Remote(Store);
@@ -32,7 +32,7 @@ impl Source for Remote {
     }
 }
 
-fn over_udp(server: SocketAddr, question: &[u8]) -> Vec<u8> {
+pub(super) fn over_udp(server: SocketAddr, question: &[u8]) -> Vec<u8> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("binds");
     socket.set_read_timeout(Some(Duration::from_secs(10))).expect("sets");
     socket.send_to(question, server).expect("sends");
@@ -42,10 +42,16 @@ fn over_udp(server: SocketAddr, question: &[u8]) -> Vec<u8> {
     buffer[..length].to_vec()
 }
 
-fn over_tcp(stream: &mut TcpStream, question: &[u8]) -> Vec<u8> {
-    let mut framed = (question.len() as u16).to_be_bytes().to_vec();
-    framed.extend_from_slice(question);
-    stream.write_all(&framed).expect("sends");
+pub(super) fn over_tcp(stream: &mut TcpStream, question: &[u8]) -> Vec<u8> {
+    stream.write_all(&framed(question)).expect("sends");
+    receive(stream)
+}
+
+pub(super) fn framed(message: &[u8]) -> Vec<u8> {
+    [&(message.len() as u16).to_be_bytes(), message].concat()
+}
+
+pub(super) fn receive(stream: &mut TcpStream) -> Vec<u8> {
     let mut length = [0; 2];
     stream.read_exact(&mut length).expect("answers");
     let mut reply = vec![0; usize::from(u16::from_be_bytes(length))];
@@ -54,7 +60,7 @@ fn over_tcp(stream: &mut TcpStream, question: &[u8]) -> Vec<u8> {
 }
 
 /// Serves this source while `client` runs, then stops the server. Returns the result of `client`.
-fn served<T>(settings: Settings, source: impl Source, client: impl FnOnce(SocketAddr) -> T) -> T {
+pub(super) fn served<T>(settings: Settings, source: impl Source, client: impl FnOnce(SocketAddr) -> T) -> T {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("starts");
     let (udp, tcp) = bind((Ipv4Addr::LOCALHOST, 0).into(), 2).expect("binds");
     let address = tcp.local_addr().expect("bound");
@@ -72,7 +78,7 @@ fn served<T>(settings: Settings, source: impl Source, client: impl FnOnce(Socket
     given
 }
 
-fn connect(server: SocketAddr) -> TcpStream {
+pub(super) fn connect(server: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(server).expect("connects");
     stream.set_read_timeout(Some(Duration::from_secs(10))).expect("sets");
     stream
@@ -104,8 +110,7 @@ fn one_tcp_client_too_many_is_hung_up_on_until_another_one_goes() {
         let is_let_in = || {
             let mut client = connect(address);
             // Both of these may fail when the server has closed the connection.
-            let framed = [&(bytes.len() as u16).to_be_bytes()[..], &bytes].concat();
-            client.write_all(&framed).and_then(|()| client.read_exact(&mut [0; 2])).is_ok()
+            client.write_all(&framed(&bytes)).and_then(|()| client.read_exact(&mut [0; 2])).is_ok()
         };
         assert!(!is_let_in());
         for client in &mut clients {
@@ -126,25 +131,20 @@ fn questions_that_come_together_are_answered_in_their_order() {
         let questions = ids.clone().flat_map(|id| {
             let mut question = question("web.service.consul. SRV");
             question.metadata.id = id;
-            let bytes = question.to_vec().expect("encodes");
-            [&(bytes.len() as u16).to_be_bytes()[..], &bytes].concat()
+            framed(&question.to_vec().expect("encodes"))
         });
         let questions: Vec<u8> = questions.collect();
         let mut stream = connect(address);
         let mut writer = stream.try_clone().expect("cloned");
         let writing = std::thread::spawn(move || writer.write_all(&questions));
         for id in ids {
-            let mut length = [0; 2];
-            stream.read_exact(&mut length).expect("answers");
-            let mut reply = vec![0; usize::from(u16::from_be_bytes(length))];
-            stream.read_exact(&mut reply).expect("answers");
-            assert_eq!(Message::from_vec(&reply).expect("decodes").metadata.id, id);
+            assert_eq!(Message::from_vec(&receive(&mut stream)).expect("decodes").metadata.id, id);
         }
         writing.join().expect("ends").expect("sends");
     });
 }
 
-const QUESTIONS: [&str; 7] = [
+pub(super) const QUESTIONS: [&str; 7] = [
     "web.service.consul. SRV",
     "web.service.consul. A 1232",
     "n1.node.consul. A",
