@@ -40,7 +40,9 @@ fn agents_of_one_network_find_each_other() {
         let tried = Command::new("unshare").args(root).args(["--net", "--pid", "--fork", "true"]).output();
         tried.is_ok_and(|tried| tried.status.success())
     };
-    let Some(root) = [&["--map-root-user"][..], &[]].into_iter().find(|root| allowed(root)) else { return };
+    let Some(root) = [&["--map-root-user"][..], &[]].into_iter().find(|root| allowed(root)) else {
+        return crate::cluster::skipped("this user may not create a network namespace");
+    };
     let ended = way(root).unwrap();
     let (out, err) = (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
     assert!(out.contains("found"), "{out}{err}");

@@ -12,7 +12,7 @@ const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 
 fn browser(cluster: &Cluster) -> Option<Browser> {
     let Some(mut browser) = Browser::start(&cluster.dir.join("browser")) else {
-        eprintln!("not tried: there is no Chromium on PATH");
+        crate::cluster::skipped("there is no Chromium on PATH");
         return None;
     };
     browser.look(DESK, false);

@@ -96,7 +96,7 @@ async fn one_command_makes_a_cluster_that_tells_strangers_nothing() {
         .await;
     }
     if capture.is_none() {
-        eprintln!("this system lets no program see packets: that they are encrypted is not tested");
+        crate::cluster::skipped("this system lets no program see packets: that they are encrypted is not tested");
     }
     if let Some(capture) = capture {
         let seen = capture.end(NAME);
