@@ -2,6 +2,10 @@
 //! empty inside a list or a map), and a duration is a Go duration string or a number of nanoseconds. Used for request
 //! bodies and for blocks of configuration files.
 
+mod decode;
+
+pub use decode::{DecodeError, GoDuration};
+
 use crate::time::parse_duration;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -79,6 +83,57 @@ fn fraction(name: &str) -> BadField {
     BadField::Type { field: name.to_owned(), want: "a whole number", got: "one with a fraction or an exponent" }
 }
 
+/// A value, unless it is absent or null, and its name in errors.
+struct Field<'a, 'n> {
+    name: &'n str,
+    value: Option<&'a Value>,
+}
+
+impl<'a> Field<'a, '_> {
+    fn mismatch(&self, want: &'static str, got: &'static str) -> BadField {
+        BadField::Type { field: self.name.to_owned(), want, got }
+    }
+
+    fn typed<T>(&self, want: &'static str, read: impl FnOnce(&'a Value) -> Option<T>) -> Result<Option<T>, BadField> {
+        self.value.map(|value| read(value).ok_or_else(|| self.mismatch(want, kind(value)))).transpose()
+    }
+
+    fn number(&self, max: u64) -> Result<Option<u64>, BadField> {
+        let Some(number) = self.typed("a number", Value::as_number)? else { return Ok(None) };
+        match number.as_u64() {
+            Some(value) if value <= max => Ok(Some(value)),
+            // Integers beyond 64 bits are parsed as floats too: they are out of range, not fractions.
+            None if number.as_f64().is_some_and(|value| number.is_f64() && value.abs() < 1e18) => {
+                Err(fraction(self.name))
+            }
+            _ => Err(BadField::Range { field: self.name.to_owned(), value: number.to_string(), min: 0, max }),
+        }
+    }
+
+    fn integer(&self) -> Result<Option<i64>, BadField> {
+        let Some(number) = self.typed("a number", Value::as_number)? else { return Ok(None) };
+        number.as_i64().map(Some).ok_or_else(|| self.mismatch("a whole number of 64 bits", "another number"))
+    }
+
+    fn duration(&self) -> Result<Option<Duration>, BadField> {
+        match self.value {
+            None => Ok(None),
+            Some(Value::String(text)) if text.is_empty() => Ok(None),
+            Some(Value::String(text)) => parse_duration(text)
+                .map(Some)
+                .map_err(|source| BadField::Duration { field: self.name.to_owned(), source }),
+            Some(Value::Number(number)) => {
+                let whole = number.as_f64().filter(|nanos| number.is_f64() && nanos.fract() == 0.0 && *nanos < 1e18);
+                match whole.and_then(|nanos| Duration::try_from_secs_f64(nanos / 1e9).ok()) {
+                    Some(span) => Ok(Some(span)),
+                    None => Ok(self.number(i64::MAX as u64)?.map(Duration::from_nanos)),
+                }
+            }
+            Some(other) => Err(self.mismatch("a duration such as \"10s\"", kind(other))),
+        }
+    }
+}
+
 impl<'a> From<&'a Map<String, Value>> for Object<'a> {
     fn from(fields: &'a Map<String, Value>) -> Self {
         Self(Some(fields))
@@ -111,21 +166,14 @@ impl<'a> Object<'a> {
         self.0.into_iter().flatten().map(|(key, value)| (key.as_str(), value))
     }
 
-    fn typed<T>(
-        &self,
-        name: &str,
-        want: &'static str,
-        read: impl FnOnce(&'a Value) -> Option<T>,
-    ) -> Result<Option<T>, BadField> {
-        self.get(name)
-            .map(|value| read(value).ok_or_else(|| BadField::Type { field: name.to_owned(), want, got: kind(value) }))
-            .transpose()
+    fn field<'n>(&self, name: &'n str) -> Field<'a, 'n> {
+        Field { name, value: self.get(name) }
     }
 
     /// # Errors
     /// [`BadField`] naming the field; likewise below. Absent strings are empty, absent booleans false.
     pub fn string(&self, name: &str) -> Result<String, BadField> {
-        Ok(self.typed(name, "a string", Value::as_str)?.unwrap_or_default().to_owned())
+        Ok(self.field(name).typed("a string", Value::as_str)?.unwrap_or_default().to_owned())
     }
 
     /// Checks strings that have no effect, but must be strings all the same.
@@ -148,7 +196,7 @@ impl<'a> Object<'a> {
     /// # Errors
     /// As [`Object::string`].
     pub fn boolean(&self, name: &str) -> Result<bool, BadField> {
-        Ok(self.typed(name, "a boolean", Value::as_bool)?.unwrap_or_default())
+        Ok(self.field(name).typed("a boolean", Value::as_bool)?.unwrap_or_default())
     }
 
     /// An integer between 0 and `max`.
@@ -156,13 +204,7 @@ impl<'a> Object<'a> {
     /// # Errors
     /// As [`Object::string`], and [`BadField::Range`].
     pub fn number(&self, name: &str, max: u64) -> Result<Option<u64>, BadField> {
-        let Some(number) = self.typed(name, "a number", Value::as_number)? else { return Ok(None) };
-        match number.as_u64() {
-            Some(value) if value <= max => Ok(Some(value)),
-            // Integers beyond 64 bits are parsed as floats too: they are out of range, not fractions.
-            None if number.as_f64().is_some_and(|value| number.is_f64() && value.abs() < 1e18) => Err(fraction(name)),
-            _ => Err(BadField::Range { field: name.to_owned(), value: number.to_string(), min: 0, max }),
-        }
+        self.field(name).number(max)
     }
 
     /// An integer of either sign.
@@ -170,9 +212,7 @@ impl<'a> Object<'a> {
     /// # Errors
     /// As [`Object::number`].
     pub fn integer(&self, name: &str) -> Result<Option<i64>, BadField> {
-        let Some(number) = self.typed(name, "a number", Value::as_number)? else { return Ok(None) };
-        let (want, got) = ("a whole number of 64 bits", "another number");
-        number.as_i64().map(Some).ok_or_else(|| BadField::Type { field: name.to_owned(), want, got })
+        self.field(name).integer()
     }
 
     /// # Errors
@@ -188,35 +228,19 @@ impl<'a> Object<'a> {
     /// # Errors
     /// As [`Object::string`], and [`BadField::Duration`].
     pub fn duration(&self, name: &str) -> Result<Option<Duration>, BadField> {
-        match self.get(name) {
-            None => Ok(None),
-            Some(Value::String(text)) if text.is_empty() => Ok(None),
-            Some(Value::String(text)) => {
-                parse_duration(text).map(Some).map_err(|source| BadField::Duration { field: name.to_owned(), source })
-            }
-            Some(Value::Number(number)) => {
-                let whole = number.as_f64().filter(|nanos| number.is_f64() && nanos.fract() == 0.0 && *nanos < 1e18);
-                match whole.and_then(|nanos| Duration::try_from_secs_f64(nanos / 1e9).ok()) {
-                    Some(span) => Ok(Some(span)),
-                    None => Ok(self.number(name, i64::MAX as u64)?.map(Duration::from_nanos)),
-                }
-            }
-            Some(other) => {
-                Err(BadField::Type { field: name.to_owned(), want: "a duration such as \"10s\"", got: kind(other) })
-            }
-        }
+        self.field(name).duration()
     }
 
     /// # Errors
     /// As [`Object::string`].
     pub fn object(&self, name: &str) -> Result<Option<Self>, BadField> {
-        Ok(self.typed(name, "an object", Value::as_object)?.map(|fields| Self(Some(fields))))
+        Ok(self.field(name).typed("an object", Value::as_object)?.map(|fields| Self(Some(fields))))
     }
 
     /// # Errors
     /// As [`Object::string`]. An absent list is empty.
     pub fn list(&self, name: &str) -> Result<&'a [Value], BadField> {
-        Ok(self.typed(name, "a list", Value::as_array)?.map_or(&[], Vec::as_slice))
+        Ok(self.field(name).typed("a list", Value::as_array)?.map_or(&[], Vec::as_slice))
     }
 
     /// # Errors

@@ -1,9 +1,9 @@
 //! `/v1/session/...`: sessions, which hold locks for as long as their owner is alive.
 
-use super::openapi::body::SessionRequest;
+use super::openapi::body::{ServiceCheckGiven, SessionRequest};
 use super::{Context, answer, body, options, undecodable};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
-use lictor_base::json::{BadField, Object};
+use lictor_base::json::{GoDuration, Object};
 use lictor_base::time::{format_duration, parse_duration};
 use lictor_catalog::model::{Behavior, CheckId, SERF_HEALTH, ServiceCheck, Ttl};
 use lictor_catalog::{Command, Query, Session, SessionCommand};
@@ -49,17 +49,17 @@ pub fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, R
 pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let value = if call.body.is_empty() { Value::Null } else { body::<SessionRequest>(call)? };
-    let object = Object::of(&value).map_err(undecodable)?;
-    let node = object.string("Node").map_err(undecodable)?;
-    let (node_checks, service_checks) = checks(&object).map_err(undecodable)?;
+    let request: SessionRequest = Object::decode(&value).map_err(undecodable)?;
+    let node = request.node.unwrap_or_default();
+    let (node_checks, service_checks) = checks(request.node_checks, request.checks, request.service_checks);
     let session = Session {
-        name: object.string("Name").map_err(undecodable)?,
+        name: request.name.unwrap_or_default(),
         node: if node.is_empty() { context.asked(call).clone() } else { node.into() },
         node_checks,
         service_checks,
-        lock_delay: lock_delay(&object).map_err(undecodable)?,
-        behavior: behavior(&object.string("Behavior").map_err(undecodable)?)?,
-        ttl: ttl(context, object.string("TTL").map_err(undecodable)?)?,
+        lock_delay: lock_delay(request.lock_delay),
+        behavior: behavior(&request.behavior)?,
+        ttl: ttl(context, request.ttl)?,
         ..Session::default()
     };
     Ok(Plan::Write(Command::Session(SessionCommand::Create(Box::new(session))), WriteAnswer::Id))
@@ -93,28 +93,29 @@ fn present(text: &str) -> Result<&str, Reply> {
 
 /// The checks that a session depends on: the node's `serfHealth`, unless `NodeChecks` or an empty list of `Checks`
 /// replaces it; those in `ServiceChecks`; and the rest of `Checks`, the older field.
-fn checks(object: &Object<'_>) -> Result<(Vec<CheckId>, Vec<ServiceCheck>), BadField> {
-    let given = |name| object.get(name).map(|_| object.strings(name)).transpose();
-    let (of_node, older) = (given("NodeChecks")?, given("Checks")?);
+fn checks(
+    of_node: Option<Vec<String>>,
+    older: Option<Vec<String>>,
+    of_services: Vec<ServiceCheckGiven>,
+) -> (Vec<CheckId>, Vec<ServiceCheck>) {
     let none = older.as_ref().is_some_and(Vec::is_empty);
     let lives = || if none { Vec::new() } else { vec![SERF_HEALTH.to_owned()] };
     let of_node: Vec<CheckId> = of_node.unwrap_or_else(lives).into_iter().map(CheckId::from).collect();
-    let of_service =
-        |check: Object<'_>| Ok(ServiceCheck { id: check.string("ID")?.into(), namespace: check.string("Namespace")? });
-    let mut of_services =
-        object.objects("ServiceChecks")?.into_iter().map(of_service).collect::<Result<Vec<_>, _>>()?;
+    let mut of_services: Vec<_> = of_services
+        .into_iter()
+        .map(|check| ServiceCheck { id: check.id.unwrap_or_default().into(), namespace: check.namespace })
+        .collect();
     let older = older.unwrap_or_default();
     if older.iter().any(|id| !of_node.iter().any(|named| **named == **id)) {
         of_services.extend(older.into_iter().map(|id| ServiceCheck::older(id.into())));
     }
-    Ok((of_node, of_services))
+    (of_node, of_services)
 }
 
 /// A number below 1000 means seconds, a larger one nanoseconds.
-fn lock_delay(object: &Object<'_>) -> Result<Duration, BadField> {
-    let delay = object.duration("LockDelay")?.unwrap_or(LOCK_DELAY);
-    let number = object.get("LockDelay").is_some_and(Value::is_number);
-    Ok(if number && delay.as_nanos() < 1000 { delay * 1_000_000_000 } else { delay })
+fn lock_delay(given: GoDuration) -> Duration {
+    let delay = given.value.unwrap_or(LOCK_DELAY);
+    if given.numeric && delay.as_nanos() < 1000 { delay * 1_000_000_000 } else { delay }
 }
 
 fn behavior(word: &str) -> Result<Behavior, Reply> {

@@ -145,8 +145,8 @@ fn looks(ops: &[TxnOp]) -> Option<Vec<TxnLook>> {
 
 fn operation(context: &Context<'_>, value: &Value) -> Result<TxnOp, Wrong> {
     let object = Object::of(value)?;
-    if let Some(op) = object.object("KV")? {
-        on_key(&op, context.facts.config.limits.kv_max_value_size)
+    if let Some(op) = object.decode_field("KV").map_err(|bad| Wrong::Shape(bad.to_string()))? {
+        on_key(op, context.facts.config.limits.kv_max_value_size)
     } else if let Some(op) = object.object("Node")? {
         on_node(context, &op)
     } else if let Some(op) = object.object("Service")? {
@@ -158,15 +158,13 @@ fn operation(context: &Context<'_>, value: &Value) -> Result<TxnOp, Wrong> {
     }
 }
 
-fn on_key(op: &Object<'_>, value_max: usize) -> Result<TxnOp, Wrong> {
-    let (verb, key, holder) = (op.string("Verb")?, op.string("Key")?, op.string("Session")?);
-    let flags = op.number("Flags", u64::MAX)?.unwrap_or_default();
-    let index = Index(op.number("Index", u64::MAX)?.unwrap_or_default());
-    let text = op.string("Value")?;
-    let value = STANDARD.decode(&text).map_err(|bad| {
+fn on_key(op: b::KeyOperation, value_max: usize) -> Result<TxnOp, Wrong> {
+    let (verb, key, holder) = (op.verb, op.key.unwrap_or_default(), op.session.unwrap_or_default());
+    let (flags, index) = (op.flags.unwrap_or_default(), Index(op.index.unwrap_or_default()));
+    let value = STANDARD.decode(&op.value).map_err(|bad| {
         let at = match bad {
             DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol { offset: at, .. } => at,
-            DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => text.len() / 4 * 4,
+            DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => op.value.len() / 4 * 4,
         };
         Wrong::Shape(format!("illegal base64 data at input byte {at}"))
     })?;

@@ -1,11 +1,15 @@
-//! The bodies of requests as types, and those of answers that are not serialised from a type. They are never
-//! instantiated: bodies are parsed field by field, with keys in any spelling (`json.rs`). The types list the fields for
-//! the API document and for [`fields`](super::fields), which refuses unknown ones where a type has
+//! The bodies of requests as types, and those of answers that are not serialised from a type. The types list the
+//! fields for the API document and for [`fields`](super::fields), which refuses unknown ones where a type has
 //! `deny_unknown_fields`, as Consul does. An optional field may also be `null`.
+//!
+//! A new body also derives `Deserialize` and is parsed by `Object::decode`, as [`SessionRequest`] is. The other types
+//! are never instantiated: their handlers read field by field.
 #![expect(dead_code, reason = "types that only describe")]
 
 use crate::http::wire::WireKv;
+use lictor_base::json::GoDuration;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -398,32 +402,39 @@ pub struct Deregistration {
 }
 
 /// A new session.
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
 #[schemars(example = json!({"Name": "lock", "NodeChecks": [], "Behavior": "delete", "LockDelay": "1s", "TTL": "30s"}))]
 pub struct SessionRequest {
-    name: Option<String>,
     /// The node of the agent by default.
-    node: Option<String>,
-    /// A number below 1000 means seconds.
-    lock_delay: Option<Span>,
+    pub(crate) node: Option<String>,
     /// `serfHealth` by default.
-    node_checks: Option<Texts>,
+    #[schemars(with = "Option<Texts>")]
+    pub(crate) node_checks: Option<Vec<String>>,
     /// The older field: further checks of the node or of services. An empty list stands for empty `NodeChecks`.
-    checks: Option<Texts>,
-    service_checks: Option<Vec<Option<ServiceCheckGiven>>>,
-    behavior: Option<Behavior>,
+    #[schemars(with = "Option<Texts>")]
+    pub(crate) checks: Option<Vec<String>>,
+    #[schemars(with = "Option<Vec<Option<ServiceCheckGiven>>>")]
+    pub(crate) service_checks: Vec<ServiceCheckGiven>,
+    pub(crate) name: Option<String>,
+    /// A number below 1000 means seconds.
+    #[schemars(with = "Option<Span>")]
+    pub(crate) lock_delay: GoDuration,
+    #[schemars(with = "Option<Behavior>")]
+    pub(crate) behavior: String,
     /// From 10 s to 24 h, or empty.
-    #[schemars(rename = "TTL")]
-    ttl: Option<SpanText>,
+    #[serde(rename = "TTL")]
+    #[schemars(with = "Option<SpanText>")]
+    pub(crate) ttl: String,
 }
 
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
-struct ServiceCheckGiven {
-    #[schemars(rename = "ID")]
-    id: Option<String>,
-    namespace: Option<Scope>,
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ServiceCheckGiven {
+    #[serde(rename = "ID")]
+    pub(crate) id: Option<String>,
+    #[schemars(with = "Option<Scope>")]
+    pub(crate) namespace: String,
 }
 
 /// What happens to the keys that the session has locked when it ends.
@@ -557,15 +568,17 @@ pub struct Operation {
     check: Option<CheckOperation>,
 }
 
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase", deny_unknown_fields)]
-struct KeyOperation {
-    verb: KeyVerb,
-    key: Option<String>,
-    value: Option<Octets>,
-    flags: Option<u64>,
-    index: Option<u64>,
-    session: Option<String>,
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub(crate) struct KeyOperation {
+    #[schemars(with = "KeyVerb")]
+    pub(crate) verb: String,
+    pub(crate) key: Option<String>,
+    pub(crate) session: Option<String>,
+    pub(crate) flags: Option<u64>,
+    pub(crate) index: Option<u64>,
+    #[schemars(with = "Option<Octets>")]
+    pub(crate) value: String,
 }
 
 #[derive(JsonSchema)]

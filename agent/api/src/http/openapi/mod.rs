@@ -1,8 +1,8 @@
 //! `/v1/openapi.json`: the OpenAPI 3.1 description of the API, generated from the table of routes that serves it.
 //!
 //! Each route describes its purpose, parameters and answers ([`Doc`]). The parameters are defined in [`param`]. Answers
-//! are described by the types that are serialised, and requests, which are parsed field by field, by the types in
-//! [`body`]. [`fields`] refuses requests with unknown fields.
+//! are described by the types that are serialised, and requests by the types in [`body`].
+//! [`fields`] refuses requests with unknown fields.
 //!
 //! One extension tells clients what to rely on: `x-refused` on a parameter is the status for a value that does not
 //! match its schema, or that names nothing. Without it, any value is accepted.

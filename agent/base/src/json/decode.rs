@@ -1,0 +1,199 @@
+//! A serde `Deserializer` with the rules and error messages of [`Object`].
+
+use super::{BadField, Field, Object};
+use serde::de::value::{MapDeserializer, SeqDeserializer};
+use serde::de::{Error, IntoDeserializer, Visitor};
+use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
+use serde_json::{Value, json};
+use std::borrow::Cow;
+use std::fmt::Display;
+use std::time::Duration;
+
+/// Why a value does not fit its type.
+#[derive(Debug, thiserror::Error)]
+pub enum DecodeError {
+    #[error(transparent)]
+    Field(#[from] BadField),
+    /// The type's own message.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl Error for DecodeError {
+    fn custom<T: Display>(message: T) -> Self {
+        Self::Invalid(message.to_string())
+    }
+}
+
+/// A field that is read as by [`Object::duration`].
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename = "GoDuration")]
+pub struct GoDuration {
+    pub value: Option<Duration>,
+    /// Whether it was written as a number.
+    pub numeric: bool,
+}
+
+impl<'a> Object<'a> {
+    /// Decodes an object into a struct. Fields are read in the order of their declaration, an absent one has its zero
+    /// value, and unknown keys are ignored. serde's `default`, `alias` and `flatten` are not supported.
+    ///
+    /// # Errors
+    /// That of the first invalid field.
+    pub fn decode<T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
+        Self::of(value)?;
+        T::deserialize(Decoder::new("", Some(value)))
+    }
+
+    /// As [`Object::decode`], for one field.
+    ///
+    /// # Errors
+    /// As [`Object::decode`].
+    pub fn decode_field<T: Deserialize<'a>>(&self, name: &'a str) -> Result<T, DecodeError> {
+        T::deserialize(Decoder::new(name, self.get(name)))
+    }
+}
+
+struct Decoder<'a> {
+    name: Cow<'a, str>,
+    value: Option<&'a Value>,
+    /// An error in an item is reported for its list.
+    in_list: bool,
+}
+
+impl<'a> Decoder<'a> {
+    fn new(name: impl Into<Cow<'a, str>>, value: Option<&'a Value>) -> Self {
+        Self { name: name.into(), value: value.filter(|value| !value.is_null()), in_list: false }
+    }
+
+    fn field(&self) -> Field<'a, '_> {
+        Field { name: &self.name, value: self.value }
+    }
+
+    fn object(&self) -> Result<Object<'a>, BadField> {
+        let want = if self.in_list { "a list of objects" } else { "an object" };
+        self.field().typed(want, Value::as_object).map(Object)
+    }
+}
+
+impl<'a> IntoDeserializer<'a, DecodeError> for Decoder<'a> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+impl<'a> Deserializer<'a> for Decoder<'a> {
+    type Error = DecodeError;
+
+    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let decoded = self.value.unwrap_or(&Value::Null).deserialize_any(visitor);
+        decoded.map_err(|error| DecodeError::Invalid(format!("{}: {error}", self.name)))
+    }
+
+    fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        if self.value.is_some() { visitor.visit_some(self) } else { visitor.visit_none() }
+    }
+
+    fn deserialize_bool<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        visitor.visit_bool(self.field().typed("a boolean", Value::as_bool)?.unwrap_or_default())
+    }
+
+    fn deserialize_u16<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        visitor.visit_u64(self.field().number(u16::MAX.into())?.unwrap_or_default())
+    }
+
+    fn deserialize_u32<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        visitor.visit_u64(self.field().number(u32::MAX.into())?.unwrap_or_default())
+    }
+
+    fn deserialize_u64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        visitor.visit_u64(self.field().number(u64::MAX)?.unwrap_or_default())
+    }
+
+    fn deserialize_i64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        visitor.visit_i64(self.field().integer()?.unwrap_or_default())
+    }
+
+    fn deserialize_string<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let want = if self.in_list { "a list of strings" } else { "a string" };
+        visitor.visit_borrowed_str(self.field().typed(want, Value::as_str)?.unwrap_or_default())
+    }
+
+    fn deserialize_seq<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let items = self.field().typed("a list", Value::as_array)?.into_iter().flatten();
+        let item = |value| Self { in_list: true, ..Self::new(self.name.clone(), Some(value)) };
+        visitor.visit_seq(SeqDeserializer::new(items.map(item)))
+    }
+
+    fn deserialize_map<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+        let object = self.object()?;
+        let entries = object.iter().map(|(key, value)| (key, Self::new(format!("{}.{key}", self.name), Some(value))));
+        visitor.visit_map(MapDeserializer::new(entries))
+    }
+
+    fn deserialize_struct<V: Visitor<'a>>(
+        self,
+        name: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, DecodeError> {
+        // Parsed here, because only the decoder knows the field's name for an error.
+        if name == "GoDuration" {
+            let parts = json!([self.field().duration()?, self.value.is_some_and(Value::is_number)]);
+            return parts.deserialize_any(visitor).map_err(Error::custom);
+        }
+        let object = self.object()?;
+        visitor.visit_seq(SeqDeserializer::new(fields.iter().map(|name| Self::new(*name, object.get(name)))))
+    }
+
+    forward_to_deserialize_any! {
+        <V: Visitor<'a>>
+        i8 i16 i32 u8 f32 f64 char str bytes byte_buf unit unit_struct newtype_struct tuple tuple_struct enum identifier
+        ignored_any
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Body {
+        node_name: String,
+        port: u16,
+        tags: Vec<String>,
+        meta: BTreeMap<String, String>,
+        delay: GoDuration,
+    }
+
+    #[test]
+    fn values_and_errors_match_those_of_the_accessors() {
+        let by_hand = |value: &Value| -> Result<_, BadField> {
+            let body = Object::of(value)?;
+            Ok((
+                body.string("NodeName")?,
+                body.port("Port")?,
+                body.strings("Tags")?,
+                body.string_map("Meta")?,
+                body.duration("Delay")?,
+            ))
+        };
+        let values = json!([null, true, 80, 80.0, -1, 99999, "", "1s", "x", ["a", null], [1], {"a_B": null}, {"a": 1}]);
+        for key in ["node_name", "PORT", "Tags", "meta", "Delay", "unknown"] {
+            for value in values.as_array().expect("a list") {
+                let value = json!({key: value});
+                let derived = Object::decode(&value)
+                    .map(|body: Body| (body.node_name, body.port, body.tags, body.meta, body.delay.value));
+                assert_eq!(
+                    derived.map_err(|error| error.to_string()),
+                    by_hand(&value).map_err(|error| error.to_string()),
+                    "{value}"
+                );
+            }
+        }
+    }
+}
