@@ -21,7 +21,6 @@ pub fn get(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply>
 }
 
 pub fn put(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
-    options::here(context, call)?;
     let key = present(key)?;
     exclusive(call, &["cas", "acquire", "release"])?;
     exclusive(call, &["cas", "sequence", "release"])?;
@@ -42,8 +41,7 @@ pub fn put(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply>
     write(call, command)
 }
 
-pub fn delete(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
-    options::here(context, call)?;
+pub fn delete(_: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
     exclusive(call, &["recurse", "cas"])?;
     let command = if call.params.has("recurse") {
         KvCommand::DeleteTree { prefix: key.to_owned() }
