@@ -14,7 +14,6 @@ mod script;
 mod stream;
 
 use self::http::{Ask, Http};
-pub(super) use self::script::Group;
 use super::tls::Tls;
 use crate::os::clock;
 use crate::os::lack::{self, Seldom};

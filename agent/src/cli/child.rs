@@ -1,6 +1,7 @@
 //! Runs a program named on the command line, with this process's terminal and signals.
 
 use lictor_base::cause::cause;
+use lictor_runtime::os::process;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use std::io;
@@ -17,8 +18,8 @@ pub(crate) struct Program {
     pub(crate) words: Vec<String>,
     /// Pass the words to a shell, as one line.
     pub(crate) shell: bool,
-    /// Environment variables that it does not inherit.
-    pub(crate) unset: &'static [&'static str],
+    /// Whether an agent runs it, whose service manager it must not see.
+    pub(crate) in_agent: bool,
 }
 
 /// A program's input, and which processes are stopped with it.
@@ -50,8 +51,8 @@ impl Program {
     /// When it cannot be started; the error names the program.
     pub(crate) fn start(&self, variables: &[(&str, &str)], input: Input) -> io::Result<Running> {
         let mut command = self.command();
-        for name in self.unset {
-            command.env_remove(name);
+        if self.in_agent {
+            process::hide_manager(&mut command);
         }
         command.envs(variables.iter().copied());
         match input {
@@ -62,7 +63,7 @@ impl Program {
         let program = command.as_std().get_program().to_owned();
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{program:?}: {}", cause(&error)));
         let child = command.spawn().map_err(named)?;
-        let pid = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
+        let pid = process::pid(&child);
         Ok(Running { child, pid, leads_group: input == Input::Nothing })
     }
 

@@ -6,10 +6,8 @@ use super::client;
 use super::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
+use lictor_runtime::storage::datadir;
 use serde_json::{Map, Value, json};
-use std::fs::OpenOptions;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -37,20 +35,9 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let body = json!({ "AuthMethod": method, "BearerToken": proof.trim(), "Meta": meta });
     let token: Token = acl::send(&world.client(matches)?, reqwest::Method::POST, "/v1/acl/login", &body)
         .map_err(Failure::doing("Error logging in"))?;
-    write(Path::new(&sink), &token.secret)
+    datadir::replace_via(Path::new(&sink), Path::new(&format!("{sink}.new")), token.secret.as_bytes())
         .map_err(|error| Failure::Refused(format!("Error writing the token to {sink}: {}", cause(&error))))?;
     Ok(Output::default())
-}
-
-/// Replaces a file in one step, so that programs that read it never see half a secret. Only its owner may read it.
-fn write(path: &Path, secret: &str) -> std::io::Result<()> {
-    let mut fresh = path.as_os_str().to_owned();
-    fresh.push(".new");
-    let _ = std::fs::remove_file(&fresh);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&fresh)?;
-    file.write_all(secret.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&fresh, path)
 }
 
 pub(crate) fn logout_arguments(command: Command) -> Command {

@@ -213,7 +213,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         let payload = client.block_on(next(&client, &wanted, &mut seen, true, complain))?;
         return Ok(Output::line(payload));
     }
-    client.block_on(follow(&client, &wanted, &Program { words, shell, unset: &[] }, seen))
+    client.block_on(follow(&client, &wanted, &Program { words, shell, in_agent: false }, seen))
 }
 
 /// Runs the program for each change, until it fails or a signal ends this process.

@@ -11,7 +11,6 @@ use lictor_base::cause::cause;
 use lictor_base::time::parse_duration;
 use lictor_config::Resolved;
 use lictor_runtime::banner::own_address;
-use lictor_runtime::os::manager;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, Url};
 use serde_json::{Map, Value};
@@ -96,15 +95,10 @@ impl Watch {
         for (key, value) in watch {
             match key.to_lowercase().as_str() {
                 "args" => {
-                    program = Some(Program {
-                        words: listed(value).iter().map(plain).collect(),
-                        shell: false,
-                        unset: manager::VARIABLES,
-                    })
+                    program =
+                        Some(Program { words: listed(value).iter().map(plain).collect(), shell: false, in_agent: true })
                 }
-                "handler" => {
-                    program = Some(Program { words: vec![plain(value)], shell: true, unset: manager::VARIABLES })
-                }
+                "handler" => program = Some(Program { words: vec![plain(value)], shell: true, in_agent: true }),
                 "handler_type" => kind = plain(value),
                 "http_handler_config" => http = Some(value),
                 flag => flags.extend(listed(value).iter().map(|value| format!("--{flag}={}", plain(value)))),

@@ -78,9 +78,8 @@ impl Paxos {
         let fits = self.snapshot.index < index && (self.configuration.since..=self.applied).contains(&index);
         let Some(ballot) = self.log.ballot(index).filter(|_| fits) else { return };
         self.snapshot = Handle { index, ballot, configuration: self.configuration.clone() };
-        let kept = self.log.between(0, index).rev().take(self.config.trailing_entries);
-        let kept = kept.take_while(|(first, _)| self.log.bytes(first - 1, index) <= self.config.trailing_bytes());
-        self.needless = index - kept.count() as u64;
+        let sizes = self.log.between(0, index).rev().map(|(_, entry)| entry.cost());
+        self.needless = index - self.config.trailing().count(sizes) as u64;
         self.turn.store = vec![Write::Compact(self.snapshot.snapshot()), Write::Forget(self.needless)];
     }
 

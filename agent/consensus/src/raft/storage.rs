@@ -3,6 +3,7 @@
 //! durable.
 
 use super::codec::Handle;
+use crate::config::Trailing;
 use raft::eraftpb as pb;
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 use std::cell::Cell;
@@ -13,13 +14,6 @@ const ENTRY_COST: usize = 64;
 
 /// Maximum number of forgotten entries that are freed at once: few enough to cause no delay.
 const FREED_AT_ONCE: usize = 2048;
-
-/// Limits on the entries that are kept although the snapshot covers them.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Trailing {
-    pub(crate) entries: usize,
-    pub(crate) bytes: usize,
-}
 
 /// See the module's page.
 pub struct Memory {
@@ -116,13 +110,8 @@ impl Memory {
         let covered = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
         let end = self.position(covered + 1).unwrap_or(self.forgotten).min(self.entries.len());
         self.bytes = self.entries.range(end..).map(cost).sum();
-        let mut bytes = 0;
-        let fits = |entry: &&pb::Entry| {
-            bytes += cost(entry);
-            bytes <= self.trailing.bytes
-        };
         let covered = self.entries.range(self.forgotten..end).rev();
-        let forgotten = end - covered.take(self.trailing.entries).take_while(fits).count();
+        let forgotten = end - self.trailing.count(covered.map(cost));
         if forgotten > self.forgotten {
             let last = &self.entries[forgotten - 1];
             self.start = (last.index, last.term);

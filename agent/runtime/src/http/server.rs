@@ -9,7 +9,7 @@ use crate::http::quota::Permit;
 use crate::http::silence::unless_silent;
 use crate::http::typed::AsTyped;
 use crate::http::watch;
-use crate::os::limits;
+use crate::net::listener;
 use crate::rpc::{BadBody, whole};
 use crate::telemetry::figures::Figures;
 use crate::telemetry::throttle::throttled;
@@ -108,14 +108,7 @@ pub async fn serve_tcp(
     tls: Option<Arc<Tls>>,
 ) {
     loop {
-        let Ok((stream, peer)) = listener.accept().await else {
-            // Out of file descriptors: wait until some connections have ended.
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            continue;
-        };
-        if limits::is_reserved(&stream) {
-            continue;
-        }
+        let (stream, peer) = listener::next_client(|| listener.accept()).await;
         let Some(seat) = connections.enter(peer.ip()) else {
             throttled!(debug, "closed a connection from {}: it has too many open already", peer.ip());
             continue;
@@ -160,13 +153,8 @@ async fn secure(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher: Arc<
 /// Serves a unix socket until the task is dropped.
 pub async fn serve_unix(listener: UnixListener, dispatcher: Arc<Dispatcher>) {
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            continue;
-        };
-        if !limits::is_reserved(&stream) {
-            tokio::spawn(connection(Box::new(stream) as Box<dyn Stream>, &ANY, None, Arc::clone(&dispatcher)));
-        }
+        let (stream, _) = listener::next_client(|| listener.accept()).await;
+        tokio::spawn(connection(Box::new(stream) as Box<dyn Stream>, &ANY, None, Arc::clone(&dispatcher)));
     }
 }
 

@@ -13,6 +13,7 @@ use lictor_api::call::subscription::{Subscription, Watch};
 use lictor_api::call::{Call, Reply};
 use lictor_api::forward::Host as _;
 use lictor_api::http::watch::feed::Feed;
+use lictor_base::backoff::Backoff;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -44,9 +45,9 @@ const RESTS_MAX: usize = 20;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without events after which a comment is sent.
 const HEARTBEAT: Duration = Duration::from_secs(15);
-/// Shortest and longest pause after a failed read.
+/// First pause after a failed read.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const RETRY: Backoff = Backoff::new(PAUSE_MIN, Duration::from_secs(30));
 
 /// Too many streams are open already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -176,7 +177,7 @@ async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: 
 async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: Sender<News>) {
     // What all servers must know at once is told by the leader, while there is one: another may lag.
     let next = if watch.shape.is_broad() { watch.fresh() } else { watch.read.clone() };
-    let mut pause = PAUSE_MIN;
+    let mut backoff = RETRY;
     let secret = || dispatcher.speakers.secret_for(watch.read.secret());
     loop {
         let Ok(room) = stream.reserve().await else { return };
@@ -188,12 +189,12 @@ async fn follow(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream
             }
             Err(trouble) => {
                 room.send(News::Trouble(format!("{}: {trouble}", watch.name)));
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                let delay = backoff.delay(&mut dispatcher.rng());
+                tokio::time::sleep(delay).await;
                 continue;
             }
         };
-        pause = PAUSE_MIN;
+        backoff = RETRY;
         // Until the client reads too slowly, a read fails, or the agent speaks for it with another token, which may see other rows.
         while secret() == begun_with {
             let Ok((risen, reply)) = read(&dispatcher, &next, Some(index)).await else {

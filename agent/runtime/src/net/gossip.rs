@@ -1,5 +1,6 @@
 //! Gossip's sockets: packets over UDP, and requests over TCP on the same port. Request and answer are one frame each.
 
+use super::listener;
 use crate::driver::handle::Handle;
 use crate::driver::mailbox::Lane;
 use crate::telemetry::meter::Event as Figure;
@@ -64,10 +65,7 @@ pub async fn serve(listener: TcpListener, handle: Arc<Handle>, answers: Arc<Answ
     let places = Arc::new(Semaphore::new(REQUESTS_MAX));
     loop {
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            continue;
-        };
+        let (stream, _) = listener::next(|| listener.accept()).await;
         handle.meter.count(Figure::TcpAccept, 1);
         let (handle, answers) = (Arc::clone(&handle), Arc::clone(&answers));
         tokio::spawn(async move {

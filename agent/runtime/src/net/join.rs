@@ -1,7 +1,7 @@
 //! Resolves what is given to `join` and `retry_join` to addresses.
 
 use super::mdns::Neighbours;
-use crate::probe::Group;
+use crate::os::process::Group;
 use lictor_config::facts::Facts;
 use std::net::{IpAddr, SocketAddr};
 use std::process::Stdio;
@@ -27,12 +27,9 @@ async fn told_by(command: &str) -> Result<Vec<String>, String> {
     let program = words.next().ok_or("exec= needs a program")?;
     // Errors name only the program: its arguments may be credentials.
     let mut started = Command::new(program);
-    started.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0).kill_on_drop(true);
-    for name in crate::os::manager::VARIABLES {
-        started.env_remove(name);
-    }
-    let mut child = started.spawn().map_err(|error| format!("{program:?} cannot be started: {error}"))?;
-    let group = Group::of(child.id());
+    started.args(words).stdin(Stdio::null()).stdout(Stdio::piped());
+    let (mut child, group) =
+        Group::spawn(&mut started).map_err(|error| format!("{program:?} cannot be started: {error}"))?;
     let mut printed = Vec::new();
     let ended = async {
         if let Some(output) = child.stdout.take() {

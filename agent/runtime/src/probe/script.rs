@@ -3,10 +3,8 @@
 
 use super::failed;
 use crate::os::limits::{OpenFiles, Refusal};
-use crate::os::manager;
+use crate::os::process::Group;
 use lictor_local::checks::{Captured, Outcome, Tail};
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
@@ -16,28 +14,6 @@ use tokio::time::timeout;
 
 /// How long output is still read after the program has ended, when a process it started keeps the pipe open.
 const GRACE: Duration = Duration::from_secs(1);
-
-/// A process group that is killed when this value is dropped, unless it is released.
-pub(crate) struct Group(Option<Pid>);
-
-impl Group {
-    pub(crate) fn of(leader: Option<u32>) -> Self {
-        Self(leader.and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw))
-    }
-
-    pub(crate) fn release(mut self) {
-        self.0 = None;
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        if let Some(group) = self.0 {
-            // ESRCH: the whole group has ended already.
-            let _gone = killpg(group, Signal::SIGKILL);
-        }
-    }
-}
 
 /// Runs a program until it ends or times out.
 pub(super) async fn run(
@@ -49,20 +25,20 @@ pub(super) async fn run(
 ) -> Outcome {
     let Some((program, rest)) = args.split_first() else { return Outcome::Failed("no program is named".to_owned()) };
     let not_started = |error: std::io::Error| failed(&format!("fork/exec {program}"), "", &error);
-    let (child, output, refusal) = match spawn(program, rest, files) {
+    let (child, group, output, refusal) = match spawn(program, rest, files) {
         Ok(started) => started,
         Err(error) => return not_started(error),
     };
-    let outcome = attend(child, output, limit, output_max, stopped).await;
+    let outcome = attend(child, group, output, limit, output_max, stopped).await;
     let exited = matches!(outcome, Outcome::Exited { .. });
     refusal.filter(|_| exited).and_then(Refusal::read).map_or(outcome, not_started)
 }
 
-type Started = (tokio::process::Child, pipe::Receiver, Option<Refusal>);
+type Started = (tokio::process::Child, Group, pipe::Receiver, Option<Refusal>);
 
 /// Starts a program with its output and its errors in one pipe, in the order in which it writes them.
 fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::Result<Started> {
-    let (mut command, refusal) = match files {
+    let (command, refusal) = match files {
         Some(files) => files.start(program, args).map(|(command, refusal)| (command, Some(refusal)))?,
         None => {
             let mut command = std::process::Command::new(program);
@@ -70,18 +46,11 @@ fn spawn(program: &str, args: &[String], files: Option<OpenFiles>) -> std::io::R
             (command, None)
         }
     };
-    for name in manager::VARIABLES {
-        command.env_remove(name);
-    }
     let (reader, writer) = std::io::pipe()?;
     let reader = pipe::Receiver::from_owned_fd(reader.into())?;
-    let child = tokio::process::Command::from(command)
-        .stdout(Stdio::from(writer.try_clone()?))
-        .stderr(Stdio::from(writer))
-        .process_group(0)
-        .kill_on_drop(true)
-        .spawn()?;
-    Ok((child, reader, refusal))
+    let mut command = tokio::process::Command::from(command);
+    let (child, group) = Group::spawn(command.stdout(writer.try_clone()?).stderr(writer))?;
+    Ok((child, group, reader, refusal))
 }
 
 /// How a program ended.
@@ -93,12 +62,12 @@ enum End {
 
 async fn attend(
     mut child: tokio::process::Child,
+    group: Group,
     mut output: pipe::Receiver,
     limit: Duration,
     output_max: usize,
     mut stopped: oneshot::Receiver<()>,
 ) -> Outcome {
-    let group = Group::of(child.id());
     let mut tail = Tail::new(output_max);
     let mut buffer = vec![0; 8192];
     let deadline = tokio::time::sleep(limit);

@@ -4,7 +4,7 @@ use super::{BadBody, Frames, follow, frame, subscription, whole};
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::mailbox::Lane;
 use crate::http::pieces::Pieces;
-use crate::os::limits;
+use crate::net::listener;
 use crate::telemetry::meter::Event as Figure;
 use crate::telemetry::throttle::throttled;
 use crate::tls::Tls;
@@ -66,14 +66,7 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
     loop {
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
-        let Ok((stream, _)) = listener.accept().await else {
-            // Out of file descriptors: wait until some connections have ended.
-            sleep(Duration::from_millis(50)).await;
-            continue;
-        };
-        if limits::is_reserved(&stream) {
-            continue;
-        }
+        let (stream, _) = listener::next_client(|| listener.accept()).await;
         dispatcher.handle.meter.count(Figure::RpcAccept, 1);
         let (dispatcher, tls, bytes) = (Arc::clone(&dispatcher), Arc::clone(&tls), Arc::clone(&bytes));
         tokio::spawn(async move {

@@ -158,16 +158,23 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
     }
-    let fresh = path.with_extension("new");
-    let mut file = OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(&fresh)?;
+    replace_via(path, &path.with_extension("new"), content)
+}
+
+/// As [`replace`], through the temporary file `fresh` in the same directory, which must exist. Only its owner may read
+/// the file.
+///
+/// # Errors
+/// The system's error.
+pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> {
+    // A leftover may be a link, or readable by others.
+    let _ = fs::remove_file(fresh);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(fresh)?;
     file.write_all(content)?;
     file.sync_all()?;
     drop(file);
-    fs::rename(&fresh, path)?;
-    match path.parent() {
-        Some(parent) => File::open(parent)?.sync_all(),
-        None => Ok(()),
-    }
+    fs::rename(fresh, path)?;
+    File::open(path.with_file_name("."))?.sync_all()
 }
 
 /// Randomness from the operating system.

@@ -92,7 +92,7 @@ impl Wanted {
             name,
             retries,
             timeout: timeout.filter(|timeout| !timeout.is_zero()),
-            program: Program { words, shell: on("shell") != Some(false), unset: &[] },
+            program: Program { words, shell: on("shell") != Some(false), in_agent: false },
             input: if on("pass-stdin") == Some(true) { Input::Ours } else { Input::Nothing },
             child_exit_code: on("child-exit-code") == Some(true),
             verbose: on("verbose") == Some(true),
