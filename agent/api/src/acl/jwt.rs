@@ -4,10 +4,9 @@ use crate::ca::pem;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use lictor_base::json::{BadField, Object};
+use rcgen::PublicKeyData as _;
 use ring::rand::SystemRandom;
-use ring::signature::{
-    self, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _, UnparsedPublicKey, VerificationAlgorithm,
-};
+use ring::signature::{self, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, UnparsedPublicKey, VerificationAlgorithm};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivatePkcs8KeyDer, SubjectPublicKeyInfoDer};
 use serde::Serialize;
@@ -265,7 +264,11 @@ impl Trust {
 }
 
 /// Signs tokens with a key on P-256.
-pub struct Signer(EcdsaKeyPair, Vec<u8>);
+pub struct Signer {
+    pair: EcdsaKeyPair,
+    private_der: Vec<u8>,
+    public_der: Vec<u8>,
+}
 
 impl Signer {
     /// Draws a key; `None` if the system gives no randomness.
@@ -283,24 +286,20 @@ impl Signer {
 
     fn of(key: &[u8]) -> Option<Self> {
         let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key, &SystemRandom::new()).ok()?;
-        Some(Self(pair, key.to_vec()))
+        let public_der = rcgen::KeyPair::try_from(key).ok()?.subject_public_key_info();
+        Some(Self { pair, private_der: key.to_vec(), public_der })
     }
 
     /// The private key.
     #[must_use]
     pub fn pem(&self) -> String {
-        pem::wrapped("PRIVATE KEY", &self.1)
+        pem::wrapped("PRIVATE KEY", &self.private_der)
     }
 
     /// The key by which others verify the tokens.
     #[must_use]
     pub fn public_pem(&self) -> String {
-        /// The header of a point on P-256 (RFC 5480).
-        const POINT: [u8; 26] = [
-            0x30, 0x59, 0x30, 0x13, 6, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1, 6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1,
-            7, 3, 0x42, 0,
-        ];
-        pem::wrapped("PUBLIC KEY", &[&POINT, self.0.public_key().as_ref()].concat())
+        pem::wrapped("PUBLIC KEY", &self.public_der)
     }
 
     /// A token with these claims; `None` if the system gives no randomness.
@@ -308,7 +307,7 @@ impl Signer {
     pub fn sign(&self, claims: &Value) -> Option<String> {
         let part = |value: &str| URL_SAFE_NO_PAD.encode(value);
         let signed = format!("{}.{}", part(r#"{"alg":"ES256","typ":"JWT"}"#), part(&claims.to_string()));
-        let signature = self.0.sign(&SystemRandom::new(), signed.as_bytes()).ok()?;
+        let signature = self.pair.sign(&SystemRandom::new(), signed.as_bytes()).ok()?;
         Some(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 }
@@ -390,7 +389,7 @@ impl Key {
 mod tests {
     use super::*;
     use base64::engine::general_purpose::STANDARD;
-    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData as _};
+    use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
     use ring::rand::SystemRandom;
     use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
     use serde_json::json;

@@ -1,15 +1,15 @@
 //! Scripts inside containers, by Docker's API on its socket.
 
 use super::failed;
-use http::{Method, Request, Response};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::{Body, Bytes, Incoming};
-use hyper_util::rt::TokioIo;
+use http::{Method, Uri};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::{Body, Bytes};
 use lictor_local::checks::{Captured, Outcome, Tail};
+use reqwest::redirect::Policy;
+use reqwest::{Client, Response, Url};
 use serde_json::{Value, json};
 use std::error::Error;
 use std::path::{Path, PathBuf};
-use tokio::net::UnixStream;
 
 /// Maximum size of an answer about a program in bytes.
 const ANSWER_MAX: usize = 1 << 20;
@@ -38,35 +38,47 @@ async fn exec(
     args: &[String],
     output_max: usize,
 ) -> Result<(Option<i32>, Captured), Failed> {
+    let client = client(socket)?;
     let command = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": args});
-    let made = ask(socket, Method::POST, &format!("/containers/{container}/exec"), &command).await?;
+    let made = ask(&client, Method::POST, &format!("/containers/{container}/exec"), &command).await?;
     let made = answer(made).await?;
     let id = made["Id"].as_str().ok_or("the answer names no program")?;
-    let started = ask(socket, Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
+    let started = ask(&client, Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
     if !started.status().is_success() {
         answer(started).await?;
         return Err("the program was not started".into());
     }
-    let output = read(started.into_body(), output_max).await?;
-    let ended = answer(ask(socket, Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
+    let output = read(reqwest::Body::from(started), output_max).await?;
+    let ended = answer(ask(&client, Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
     let code = ended["ExitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
     Ok((code, output))
 }
 
-/// Sends a request on a connection of its own.
-async fn ask(socket: &Path, method: Method, path: &str, body: &Value) -> Result<Response<Incoming>, Failed> {
-    let stream = TokioIo::new(UnixStream::connect(socket).await?);
-    let (mut requests, connection) = hyper::client::conn::http1::handshake(stream).await?;
-    tokio::spawn(connection);
-    let request = Request::builder().method(method).uri(path).header("host", "docker");
-    let request = request.header("content-type", "application/json").body(Full::new(Bytes::from(body.to_string())))?;
-    Ok(requests.send_request(request).await?)
+fn client(socket: &Path) -> reqwest::Result<Client> {
+    // reqwest sets up TLS even for plain HTTP; without roots it reads no files for that.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    Client::builder()
+        .unix_socket(socket)
+        .tls_certs_only([])
+        .no_proxy()
+        .redirect(Policy::none())
+        .pool_max_idle_per_host(0)
+        .build()
+}
+
+async fn ask(client: &Client, method: Method, path: &str, body: &Value) -> Result<Response, Failed> {
+    let url = Url::parse(&format!("http://docker{path}"))?;
+    // A URL resolves `..`, with which a container's name could select another endpoint.
+    if url.path() != path.parse::<Uri>()?.path() {
+        return Err("the container's name is invalid".into());
+    }
+    Ok(client.request(method, url).json(body).send().await?)
 }
 
 /// The JSON of an answer, or the message of a refusal.
-async fn answer(response: Response<Incoming>) -> Result<Value, Failed> {
+async fn answer(response: Response) -> Result<Value, Failed> {
     let status = response.status();
-    let body = Limited::new(response.into_body(), ANSWER_MAX).collect().await?.to_bytes();
+    let body = Limited::new(reqwest::Body::from(response), ANSWER_MAX).collect().await?.to_bytes();
     let value: Value = serde_json::from_slice(&body).unwrap_or_default();
     if status.is_success() {
         return Ok(value);
@@ -77,7 +89,7 @@ async fn answer(response: Response<Incoming>) -> Result<Value, Failed> {
 
 /// The end of an output, without the headers of its parts.
 pub(super) async fn read(
-    mut body: impl Body<Data = Bytes, Error = hyper::Error> + Unpin,
+    mut body: impl Body<Data = Bytes, Error = reqwest::Error> + Unpin,
     output_max: usize,
 ) -> Result<Captured, Failed> {
     let (mut output, mut header, mut left) = (Tail::new(output_max), Vec::with_capacity(HEADER), 0);
@@ -111,7 +123,11 @@ pub(super) async fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use http::{Request, Response};
+    use http_body_util::Full;
+    use hyper::body::Incoming;
     use hyper::service::service_fn;
+    use hyper_util::rt::TokioIo;
     use tokio::net::UnixListener;
 
     /// A stand-in that has the container "web".
@@ -146,6 +162,8 @@ mod tests {
         assert_eq!(run(&socket, "web", &args, 100).await, Outcome::Exited { code: Some(1), output });
         let Outcome::Failed(why) = run(&socket, "gone", &args, 100).await else { panic!("no such container") };
         assert!(why.ends_with(": 404 Not Found: No such container: gone"), "{why}");
+        let Outcome::Failed(why) = run(&socket, "a/../web", &args, 100).await else { panic!("not a name") };
+        assert!(why.ends_with("name is invalid"), "{why}");
         server.abort();
         std::fs::remove_file(&socket).unwrap();
         let Outcome::Failed(why) = run(&socket, "web", &args, 100).await else { panic!("no Docker") };
