@@ -2,7 +2,6 @@
 
 use super::host::Host;
 use crate::call::Act;
-use lictor_base::backoff::Backoff;
 use lictor_core::effect::Answer;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// # Errors
 /// The error of the last attempt.
 pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries: u32) -> Result<(), String> {
-    let mut backoff = Backoff::new(FIRST_PAUSE.min(interval), interval);
+    let mut pause = FIRST_PAUSE.min(interval);
     let mut tried = 0;
     loop {
         let problem = match host.act(Act::JoinConfigured(names.to_vec()), host.now() + ATTEMPT_TIMEOUT).await {
@@ -33,8 +32,8 @@ pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries
         if tries > 0 && tried >= tries {
             return Err(format!("retry_join gave up after {tried} tries (retry_max): {problem}"));
         }
-        let pause = backoff.delay(&mut host.rng());
-        tracing::warn!("join failed, trying again in {pause:.0?}: {problem}");
+        tracing::warn!("join failed, trying again in {pause:?}: {problem}");
         host.pause(pause, host.leadership()).await;
+        pause = (pause * 2).min(interval);
     }
 }
