@@ -536,7 +536,7 @@ impl Replica {
         let is_heard = |peer: &EngineId| self.status.leading || self.pulse.heard_within(*peer, OUTDATED_AFTER, now);
         let leader = self.status.leader.filter(is_heard).and_then(|peer| {
             let id = self.status.members.node(peer)?;
-            self.peers.get(&id).map(|peer| Leader { id, rpc: peer.rpc })
+            self.peers.get(&id).filter(|peer| peer.engine.is_some()).map(|peer| Leader { id, rpc: peer.rpc })
         });
         let view = &mut self.view;
         let leading = self.status.leading && self.status.settled;

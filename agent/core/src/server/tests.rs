@@ -485,6 +485,9 @@ fn a_copy_neither_moves_revives_removes_nor_doubles_a_server() {
     }
     let (members, probes) = screen(&mut claims, &[failed[0].clone(), server(3, 2, MemberStatus::Alive)]);
     assert!(!members[1].is_server() && !claims.confirm(probes[0]));
+    // The log names the second one as the owner.
+    claims.evict_copies(probes[0]);
+    assert!(claims.confirm(probes[0]) && !claims.is_confirmed(failed[0].id));
 }
 
 #[test]
