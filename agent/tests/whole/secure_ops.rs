@@ -44,7 +44,12 @@ fn the_files_are_valid_and_fit_the_package() {
     assert!(succeed(&folder, &["add-server", "-server=127.0.0.2"]).contains("server2 to /etc/lictor.d"));
     refuse(&folder, &["add-server", "-server=127.0.0.2"], "is a server already");
     refuse(&folder, &["renew", "-server=127.0.0.3"], "is not a server");
+    fs::remove_dir_all(folder.join("server1")).unwrap();
+    assert!(succeed(&folder, &["add-server", "-server=127.0.0.1"]).contains("server1 to /etc/lictor.d"));
+    let key = fs::read(folder.join("server1/key.pem")).unwrap();
+    succeed(&folder, &["renew"]);
     assert!(succeed(&folder, &["renew", "-days=4000"]).contains("the CA expires before"));
+    assert_eq!(fs::read(folder.join("operator/replaced/server1-1/key.pem")).unwrap(), key);
 
     fs::create_dir(&client).unwrap();
     fs::set_permissions(&client, fs::Permissions::from_mode(0o750)).unwrap();

@@ -30,10 +30,9 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     };
     let mut folder = Folder::open(matches)?;
     let mut servers = folder.servers();
-    // A server whose folder was deleted can be added again.
-    servers.retain(|number, server| *server != address || folder.server_dir(*number).exists());
-    if let Some((number, _)) = servers.iter().find(|(_, server)| **server == address) {
-        let dir = folder.server_dir(*number);
+    // A server whose folder was deleted is added again under its number.
+    let former = servers.iter().find(|(_, server)| **server == address).map(|(number, _)| *number);
+    if let Some(dir) = former.map(|number| folder.server_dir(number)).filter(|dir| dir.exists()) {
         return Err(Failure::Refused(format!("{address} is a server already: use the files in {}", dir.display())));
     }
     let Some(model) = servers.keys().map(|number| folder.server_dir(*number)).find(|dir| dir.join(CONFIG).exists())
@@ -44,14 +43,15 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
             dir.display()
         )));
     };
-    let mut number = servers.keys().last().map_or(1, |last| last + 1);
+    let mut number = former.unwrap_or_else(|| servers.keys().last().map_or(1, |last| last + 1));
     while folder.server_dir(number).exists() {
         number += 1;
     }
     let (dir, mut config) = (folder.server_dir(number), template(&model)?);
     let installed = word(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let installed = installed.unwrap_or_else(|| dir.clone());
-    folder.cluster.servers = servers.into_values().chain([address]).collect();
+    servers.insert(number, address);
+    folder.cluster.servers = servers.into_values().collect();
     machine_settings(&mut config, &folder.cluster, address, &installed);
 
     folder.certify(number, address, SERVER_DAYS)?;
