@@ -9,7 +9,7 @@ fn main() {
     // before its changes were committed says `+CHANGES`. A path that is missing, as in a package, would always count as changed.
     let crates = ["base", "gossip", "consensus", "local", "config", "core", "api", "runtime", "../catalog", "../dns"];
     let sources = crates.map(|name| format!("{name}/src"));
-    for path in ["build.rs", "src", "../Cargo.lock"].into_iter().chain(sources.iter().map(String::as_str)) {
+    for path in ["build.rs", "src", "../Cargo.lock", "../ui"].into_iter().chain(sources.iter().map(String::as_str)) {
         if Path::new(path).exists() {
             println!("cargo::rerun-if-changed={path}");
         }

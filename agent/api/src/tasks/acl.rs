@@ -1,6 +1,6 @@
 //! The leader's work for ACLs: creates the built-in rows and the configured tokens, and deletes expired tokens.
 
-use super::leader;
+use super::{LOG, leader};
 use crate::acl::{Speakers, digest, draw, rules};
 use crate::forward::Host;
 use lictor_catalog::acl::PolicyTemplate;
@@ -78,7 +78,7 @@ fn warn_of_deletions(speakers: &Speakers, acl: &Acl, present: &mut Vec<Secret>) 
         if acl.token_by(&digest(secret.reveal())).is_some() {
             present.push(secret.clone());
         } else if previous.contains(secret) {
-            tracing::warn!("{}", token.deletion_warning());
+            tracing::warn!(target: LOG, "{}", token.deletion_warning());
         }
     }
 }
@@ -89,7 +89,7 @@ fn missing_row(speakers: &Speakers, acl: &Acl, now_ms: u64) -> Option<AclCommand
         let absent = !secret.reveal().is_empty() && acl.token_by(&digest(secret.reveal())).is_none();
         let (secret, description) = (secret.clone(), token.description.to_owned());
         if absent {
-            tracing::info!("creating the token in {}", token.setting);
+            tracing::info!(target: LOG, "creating the token in {}", token.setting);
         }
         absent.then(|| Arc::new(Token { secret, description, grants, created_ms: now_ms, ..Token::default() }))
     };

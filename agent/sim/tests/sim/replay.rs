@@ -35,9 +35,7 @@ pub(crate) fn seeds(count: u64) -> Vec<u64> {
 /// The command that replays a seed.
 pub(crate) fn command(seed: u64, test: &str) -> String {
     let algorithm = algorithm();
-    format!(
-        "LICTOR_CONSENSUS={algorithm} LICTOR_SEED={seed} cargo test -p lictor-agent --test sim {test} -- --nocapture"
-    )
+    format!("LICTOR_CONSENSUS={algorithm} LICTOR_SEED={seed} cargo test -p lictor-sim --test sim {test} -- --nocapture")
 }
 
 /// Runs `check` for every seed. A failure reports its seed and the command that replays it.
