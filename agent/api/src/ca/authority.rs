@@ -172,7 +172,7 @@ pub fn holder(certificate: &[u8]) -> Holder {
     match Identity::of(certificate) {
         Identity::Agent(_) => Holder::Agent,
         Identity::Service => Holder::Service,
-        Identity::External => Holder::Other,
+        Identity::Root | Identity::External => Holder::Other,
     }
 }
 

@@ -15,6 +15,8 @@ pub(super) const ROOT_NAME: &str = "lictor ";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Identity {
     Agent(AgentIdentity),
+    /// A cluster's own CA.
+    Root,
     /// Any other certificate of a cluster's own CA, or an unreadable one.
     Service,
     /// Any other certificate of the operator's CA.
@@ -79,6 +81,7 @@ impl Identity {
         let trust_domain = issuer.and_then(|issuer| issuer.strip_prefix(ROOT_NAME)?.parse::<Uuid>().ok());
         match AgentIdentity::read(&certificate) {
             Some(agent) => Self::Agent(agent),
+            None if trust_domain.is_some() && certificate.is_ca() => Self::Root,
             None if trust_domain.is_some() => Self::Service,
             None => Self::External,
         }

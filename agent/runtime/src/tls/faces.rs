@@ -59,7 +59,7 @@ impl Faces {
         // The cluster's own CA signs any name that a client agent asks for.
         match Identity::of(certificate) {
             Identity::Agent(agent) => Peer::Agent(agent),
-            Identity::Service => Peer::Unverified,
+            Identity::Service | Identity::Root => Peer::Unverified,
             Identity::External if self.server_name.as_ref().is_none_or(has_name) => Peer::Server,
             Identity::External => Peer::Client,
         }
