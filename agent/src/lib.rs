@@ -10,7 +10,7 @@ pub mod malformed;
 mod public;
 
 pub use public::api::*;
-pub use public::runtime::*;
+pub use public::runtime;
 #[cfg(feature = "sim")]
-pub use public::sim::*;
+pub use public::sim;
 pub use public::state::*;

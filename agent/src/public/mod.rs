@@ -2,7 +2,7 @@
 //! A method of these types that only the workspace needs is `#[doc(hidden)]`.
 
 pub(crate) mod api;
-pub(crate) mod runtime;
+pub mod runtime;
 #[cfg(feature = "sim")]
-pub(crate) mod sim;
+pub mod sim;
 pub(crate) mod state;

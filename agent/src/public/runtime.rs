@@ -1,170 +1,168 @@
 //! The public paths of the runtime.
 
-pub mod runtime {
-    pub use lictor_runtime::run;
-    pub mod acl {
-        pub use lictor_runtime::background::acl::keep;
+pub use lictor_runtime::run;
+pub mod acl {
+    pub use lictor_runtime::background::acl::keep;
+}
+pub mod assemble {
+    pub use lictor_runtime::assemble::{Running, start};
+}
+pub mod audit {
+    pub use lictor_runtime::telemetry::audit::{Audit, Line};
+}
+pub mod banner {
+    pub use lictor_runtime::banner::{banner, own_address};
+}
+pub mod clients {
+    pub use lictor_runtime::telemetry::clients::Clients;
+}
+pub mod clock {
+    pub use lictor_runtime::os::clock::{now, unix_ms, unix_ms_at_zero};
+}
+pub mod connect {
+    pub use lictor_runtime::background::connect::{Founding, keep};
+    pub mod leaves {
+        pub use lictor_runtime::background::connect::leaves::Leaves;
     }
-    pub mod assemble {
-        pub use lictor_runtime::assemble::{Running, start};
-    }
-    pub mod audit {
-        pub use lictor_runtime::telemetry::audit::{Audit, Line};
-    }
-    pub mod banner {
-        pub use lictor_runtime::banner::{banner, own_address};
-    }
-    pub mod clients {
-        pub use lictor_runtime::telemetry::clients::Clients;
-    }
-    pub mod clock {
-        pub use lictor_runtime::os::clock::{now, unix_ms, unix_ms_at_zero};
-    }
-    pub mod connect {
-        pub use lictor_runtime::background::connect::{Founding, keep};
-        pub mod leaves {
-            pub use lictor_runtime::background::connect::leaves::Leaves;
-        }
-    }
-    pub mod core {
-        pub use lictor_runtime::driver::core::run;
-    }
-    pub mod datadir {
-        pub use lictor_runtime::storage::datadir::{DataDir, DataDirError, random, random_uuid, replace};
-    }
-    pub mod dependencies {
-        pub use lictor_runtime::background::dependencies::{Dependencies, run};
-    }
-    pub mod disk {
-        pub use lictor_runtime::storage::disk::{Reopen, start};
-    }
-    pub mod dispatch {
-        pub use lictor_runtime::driver::dispatch::Dispatcher;
-    }
-    pub mod dns {
-        pub use lictor_runtime::net::dns::{Held, Rows, Staleness, settings};
-    }
-    pub mod enrol {
-        pub use lictor_runtime::background::enrol::{certificate, hello, renew, settings, trust};
-    }
-    pub mod figures {
-        pub use lictor_runtime::telemetry::figures::{Figures, dump};
-    }
-    pub mod files {
-        pub use lictor_runtime::storage::files::{Files, Kept};
+}
+pub mod core {
+    pub use lictor_runtime::driver::core::run;
+}
+pub mod datadir {
+    pub use lictor_runtime::storage::datadir::{DataDir, DataDirError, random, random_uuid, replace};
+}
+pub mod dependencies {
+    pub use lictor_runtime::background::dependencies::{Dependencies, run};
+}
+pub mod disk {
+    pub use lictor_runtime::storage::disk::{Reopen, start};
+}
+pub mod dispatch {
+    pub use lictor_runtime::driver::dispatch::Dispatcher;
+}
+pub mod dns {
+    pub use lictor_runtime::net::dns::{Held, Rows, Staleness, settings};
+}
+pub mod enrol {
+    pub use lictor_runtime::background::enrol::{certificate, hello, renew, settings, trust};
+}
+pub mod figures {
+    pub use lictor_runtime::telemetry::figures::{Figures, dump};
+}
+pub mod files {
+    pub use lictor_runtime::storage::files::{Files, Kept};
+}
+pub mod follow {
+    pub use lictor_runtime::background::follow::{Followed, restore, run, save};
+}
+pub mod gossip {
+    pub use lictor_runtime::net::gossip::{Answers, dial, receive, serve};
+}
+pub mod guarded {
+    pub use lictor_runtime::http::guarded::Guarded;
+}
+pub mod handle {
+    pub use lictor_runtime::driver::handle::{Handle, time_until};
+}
+pub mod http {
+    pub use lictor_runtime::http::server::{Connections, serve_tcp, serve_unix};
+}
+pub mod hub {
+    pub use lictor_runtime::driver::hub::Hub;
+}
+pub mod join {
+    pub use lictor_runtime::net::join::{resolve, resolve_configured};
+}
+pub mod keyring {
+    pub use lictor_runtime::storage::keyring::{read, write};
+}
+pub mod lack {
+    pub use lictor_runtime::os::lack::{Seldom, of};
+}
+pub mod limits {
+    pub use lictor_runtime::os::limits::{OpenFiles, Refusal, become_another, is_reserved};
+}
+pub mod linger {
+    pub use lictor_runtime::http::linger::{DISCARD_MAX, DISCARD_TIME, close};
+}
+pub mod log {
+    pub use lictor_runtime::telemetry::log::{SetLevel, start};
+}
+pub mod log_file {
+    pub use lictor_runtime::telemetry::log_file::LogFile;
+}
+pub mod machine {
+    pub use lictor_runtime::os::machine::{OwnMemory, host, own_memory};
+}
+pub mod mailbox {
+    pub use lictor_runtime::driver::mailbox::{Full, LANES, Lane, Mailbox};
+}
+pub mod manager {
+    pub use lictor_runtime::os::manager::{ready, reloaded, reloading, show_life, stopping};
+}
+pub mod mdns {
+    pub use lictor_runtime::net::mdns::Neighbours;
+}
+pub mod meter {
+    pub use lictor_runtime::telemetry::meter::{Blocked, Event, Meter, run};
+}
+pub mod monitor {
+    pub use lictor_runtime::telemetry::monitor::{Crowded, Lines, Monitor, Tune};
+}
+pub mod page {
+    pub use lictor_runtime::http::page::{about, answer};
+}
+pub mod pieces {
+    pub use lictor_runtime::http::pieces::{Piece, Pieces, Reader, Writer, read};
+}
+pub mod probe {
+    pub use lictor_runtime::probe::Prober;
+}
+pub mod rates {
+    pub use lictor_runtime::http::rates::{Over, Rates};
+}
+pub mod records {
+    pub use lictor_runtime::storage::records::{Records, Unreadable};
+}
+pub mod reload {
+    pub use lictor_runtime::reload::{Configured, LOOK, Live, fingerprint};
+}
+pub mod rpc {
+    pub use lictor_runtime::rpc::{BadBody, Frames, frame, whole};
+    pub mod client {
+        pub use lictor_runtime::rpc::client::Client;
     }
     pub mod follow {
-        pub use lictor_runtime::background::follow::{Followed, restore, run, save};
+        pub use lictor_runtime::rpc::follow::Feed;
     }
-    pub mod gossip {
-        pub use lictor_runtime::net::gossip::{Answers, dial, receive, serve};
+    pub mod server {
+        pub use lictor_runtime::rpc::server::serve;
     }
-    pub mod guarded {
-        pub use lictor_runtime::http::guarded::Guarded;
-    }
-    pub mod handle {
-        pub use lictor_runtime::driver::handle::{Handle, time_until};
-    }
-    pub mod http {
-        pub use lictor_runtime::http::server::{Connections, serve_tcp, serve_unix};
-    }
-    pub mod hub {
-        pub use lictor_runtime::driver::hub::Hub;
-    }
-    pub mod join {
-        pub use lictor_runtime::net::join::{resolve, resolve_configured};
-    }
-    pub mod keyring {
-        pub use lictor_runtime::storage::keyring::{read, write};
-    }
-    pub mod lack {
-        pub use lictor_runtime::os::lack::{Seldom, of};
-    }
-    pub mod limits {
-        pub use lictor_runtime::os::limits::{OpenFiles, Refusal, become_another, is_reserved};
-    }
-    pub mod linger {
-        pub use lictor_runtime::http::linger::{DISCARD_MAX, DISCARD_TIME, close};
-    }
-    pub mod log {
-        pub use lictor_runtime::telemetry::log::{SetLevel, start};
-    }
-    pub mod log_file {
-        pub use lictor_runtime::telemetry::log_file::LogFile;
-    }
-    pub mod machine {
-        pub use lictor_runtime::os::machine::{OwnMemory, host, own_memory};
-    }
-    pub mod mailbox {
-        pub use lictor_runtime::driver::mailbox::{Full, LANES, Lane, Mailbox};
-    }
-    pub mod manager {
-        pub use lictor_runtime::os::manager::{ready, reloaded, reloading, show_life, stopping};
-    }
-    pub mod mdns {
-        pub use lictor_runtime::net::mdns::Neighbours;
-    }
-    pub mod meter {
-        pub use lictor_runtime::telemetry::meter::{Blocked, Event, Meter, run};
-    }
-    pub mod monitor {
-        pub use lictor_runtime::telemetry::monitor::{Crowded, Lines, Monitor, Tune};
-    }
-    pub mod page {
-        pub use lictor_runtime::http::page::{about, answer};
-    }
-    pub mod pieces {
-        pub use lictor_runtime::http::pieces::{Piece, Pieces, Reader, Writer, read};
-    }
-    pub mod probe {
-        pub use lictor_runtime::probe::Prober;
-    }
-    pub mod rates {
-        pub use lictor_runtime::http::rates::{Over, Rates};
-    }
-    pub mod records {
-        pub use lictor_runtime::storage::records::{Records, Unreadable};
-    }
-    pub mod reload {
-        pub use lictor_runtime::reload::{Configured, LOOK, Live, fingerprint};
-    }
-    pub mod rpc {
-        pub use lictor_runtime::rpc::{BadBody, Frames, frame, whole};
-        pub mod client {
-            pub use lictor_runtime::rpc::client::Client;
-        }
-        pub mod follow {
-            pub use lictor_runtime::rpc::follow::Feed;
-        }
-        pub mod server {
-            pub use lictor_runtime::rpc::server::serve;
-        }
-    }
-    pub mod silence {
-        pub use lictor_runtime::http::silence::unless_silent;
-    }
-    pub mod sockets {
-        pub use lictor_runtime::net::sockets::{BindError, Sockets};
-    }
-    pub mod statsd {
-        pub use lictor_runtime::telemetry::statsd::run;
-    }
-    pub mod syslog {
-        pub use lictor_runtime::telemetry::syslog::{SOCKET, Sender};
-    }
-    pub mod tls {
-        pub use lictor_runtime::tls::{Stream, Tls, TlsError, Trusted, begins_tls, remind};
-    }
-    pub mod tokens {
-        pub use lictor_runtime::storage::tokens::Kept;
-    }
-    pub mod typed {
-        pub use lictor_runtime::http::typed::AsTyped;
-    }
-    pub mod watch {
-        pub use lictor_runtime::http::watch::{Crowded, Events, Streams, open};
-    }
-    pub mod world {
-        pub use lictor_runtime::driver::world::World;
-    }
+}
+pub mod silence {
+    pub use lictor_runtime::http::silence::unless_silent;
+}
+pub mod sockets {
+    pub use lictor_runtime::net::sockets::{BindError, Sockets};
+}
+pub mod statsd {
+    pub use lictor_runtime::telemetry::statsd::run;
+}
+pub mod syslog {
+    pub use lictor_runtime::telemetry::syslog::{SOCKET, Sender};
+}
+pub mod tls {
+    pub use lictor_runtime::tls::{Stream, Tls, TlsError, Trusted, begins_tls, remind};
+}
+pub mod tokens {
+    pub use lictor_runtime::storage::tokens::Kept;
+}
+pub mod typed {
+    pub use lictor_runtime::http::typed::AsTyped;
+}
+pub mod watch {
+    pub use lictor_runtime::http::watch::{Crowded, Events, Streams, open};
+}
+pub mod world {
+    pub use lictor_runtime::driver::world::World;
 }

@@ -15,7 +15,6 @@ use lictor_catalog::{
     Check, Command, Deregister, Node, Outcome, Refusal, Register, Scope, Service, Txn, TxnLook, TxnOp,
 };
 use serde_json::{Value, json};
-use std::time::{SystemTime, UNIX_EPOCH};
 use uuid::Uuid;
 
 /// The service on the node `db1`.
@@ -131,7 +130,7 @@ async fn a_connection_ends_with_its_certificate() {
         days: 1,
         for_agents: true,
     };
-    let almost_a_day_ago = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() - 24 * 3600 + 8;
+    let almost_a_day_ago = lictor_agent::runtime::clock::unix_ms() / 1000 - 24 * 3600 + 8;
     let Pair { certificate, key } = agents::certify(&new, &ca, almost_a_day_ago).unwrap();
     let port = Port::open(&secure, Some((certificate + &key).as_bytes()), "web1").await;
     closed(port.stream("/follow", frame(&encode(&""))).await).await;
