@@ -59,9 +59,9 @@ pub(super) fn answer<H: Host>(host: &H, way: &Way<'_>, late: bool) -> Option<Rep
     let speaker = speakers.anyone();
     let plan = {
         let (view, facts, unix_ms) = (&View::default(), host.facts(), host.unix_ms());
-        way.route.plan(&Context { view, local: &local, facts, now, unix_ms, speaker: &speaker }, call, &way.rest)
+        (way.route.handler)(&Context { view, local: &local, facts, now, unix_ms, speaker: &speaker }, call, &way.rest)
     };
-    let Plan::Read(read) = plan else { return None };
+    let Ok(Plan::Read(read)) = plan else { return None };
     let Subject::Catalog(Query::HealthService { name, .. } | Query::ServiceNodes { name, .. }) = &read.subject else {
         return None;
     };

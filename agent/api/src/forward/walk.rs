@@ -345,7 +345,7 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
         let local = host.local();
         let (facts, now, unix_ms) = (host.facts(), host.now(), host.unix_ms());
         let context = Context { view: &view, local: &local, facts, now, unix_ms, speaker: &speaker };
-        way.route.plan(&context, way.call, &way.rest)
+        (way.route.handler)(&context, way.call, &way.rest).unwrap_or_else(Plan::Answer)
     };
     match place(&plan, &view) {
         Where::Here => {}

@@ -61,6 +61,7 @@ impl<'a> From<&'a Autopilot> for Configuration<'a> {
 }
 
 pub fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     if !context.view.leading && !call.params.has("stale") {
         return Ok(Plan::Leader);
     }
@@ -69,7 +70,8 @@ pub fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
 }
 
 /// Replaces all settings; absent ones get their defaults.
-pub fn set_configuration(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let bad = |cause: &dyn Display| Reply::text(400, format!("Error parsing autopilot config: {cause}"));
     let cas = call.params.get("cas").map(|text| {
         let bad = || Reply::text(400, format!("Error parsing cas value: {text:?} is no index"));
@@ -113,6 +115,7 @@ pub fn state(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
 /// The leader knows most of the servers' health, and only the process around it knows the date. With `stale`, a server without
 /// a leader says at once what it knows.
 fn ask(context: &Context<'_>, call: &Call, report: Report) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let here = context.view.leading || context.view.leader.is_none() && call.params.has("stale");
     Ok(if here { Plan::Survey(Survey::Servers(report)) } else { Plan::Leader })
 }

@@ -81,6 +81,7 @@ fn refused(problem: BadSigning) -> Reply {
 }
 
 pub fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let service = signable(service)?.to_owned();
     let blocking = options::blocking(context.facts, call)?;
     let (pretty, token) = (super::pretty(context.facts, call), call.secret().to_owned().into());

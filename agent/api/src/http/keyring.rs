@@ -2,7 +2,7 @@
 
 use super::handler::body;
 use super::openapi::body::GossipKey;
-use super::{Context, wire};
+use super::{Context, options, wire};
 use crate::call::{Act, Call, Method, Plan, Reply};
 use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine as _};
@@ -29,13 +29,15 @@ pub(super) struct Ring {
     num_nodes: usize,
 }
 
-pub fn list(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     relay_factor(call)?;
     Ok(Plan::Act(Act::Keys(KeyOrder::List)))
 }
 
 /// Installs a key (POST), seals with it (PUT), or removes it (DELETE).
 pub fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     relay_factor(call)?;
     if call.params.has("local-only") {
         return Err(Reply::text(400, "Invalid use of local-only: local-only can only be set for list requests"));

@@ -21,6 +21,7 @@ pub fn get(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply>
 }
 
 pub fn put(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let key = present(key)?;
     exclusive(call, &["cas", "acquire", "release"])?;
     exclusive(call, &["cas", "sequence", "release"])?;
@@ -41,7 +42,8 @@ pub fn put(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply>
     write(call, command)
 }
 
-pub fn delete(_: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
+pub fn delete(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     exclusive(call, &["recurse", "cas"])?;
     let command = if call.params.has("recurse") {
         KvCommand::DeleteTree { prefix: key.to_owned() }

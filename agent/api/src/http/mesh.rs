@@ -41,6 +41,7 @@ fn constant(context: &Context<'_>, call: &Call, form: Form) -> Result<Plan, Repl
 
 /// The intentions about each of these services.
 pub fn matched(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     if !matches!(required(call, "by")?, "source" | "destination") {
         return Err(Reply::text(500, "'by' parameter must be one of 'source' or 'destination'"));
     }
@@ -59,6 +60,7 @@ pub(super) struct Allowed {
 
 /// Whether one service may connect to another: there are no intentions, so the default policy decides.
 pub fn check(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     required(call, "source")?;
     context.require(Access::Read, Resource::Service, required(call, "destination")?)?;
     let acl = &context.facts.config.acl;

@@ -1,6 +1,6 @@
 //! `/v1/operator/...`: inspecting and changing the cluster.
 
-use super::{Context, wire};
+use super::{Context, options, wire};
 use crate::call::{Act, Call, Method, Plan, Reply};
 use lictor_core::view::Server;
 use schemars::JsonSchema;
@@ -41,6 +41,7 @@ impl<'a> From<&'a Server> for Peer<'a> {
 /// The servers of the replicated configuration. Without `?stale` the leader answers, as only its view is certain to be
 /// current.
 pub fn raft_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     if !context.view.leading && !call.params.has("stale") {
         return Ok(Plan::Leader);
     }
@@ -51,6 +52,7 @@ pub fn raft_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result
 
 /// Removes a server from the configuration, given by `?id=` or `?address=`.
 pub fn remove_peer(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let given = |name: &str| call.params.get(name).filter(|text| !text.is_empty());
     let (id, address) = match (given("id"), given("address")) {
         (Some(id), None) => (Some(id), None),
@@ -79,6 +81,7 @@ pub fn remove_peer(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
 
 /// Hands leadership to the server with `?id=`, or to the best one.
 pub fn transfer_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let id = call.params.get("id").filter(|id| !id.is_empty());
     let bad = |_bad| Reply::text(400, format!("Invalid id {:?}: it must be a server's UUID", id.unwrap_or_default()));
     let to = id.map(str::parse::<Uuid>).transpose().map_err(bad)?;

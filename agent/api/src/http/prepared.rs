@@ -18,7 +18,8 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
 }
 
 /// The leader draws the id.
-pub fn create(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let value = body::<QueryDefinition>(call)?;
     let object = Object::of(&value).map_err(undecodable)?;
     if !object.string("ID").map_err(undecodable)?.is_empty() {
@@ -29,7 +30,8 @@ pub fn create(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
 }
 
 /// The id in the path is used; the one in the body is ignored.
-pub fn update(_: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+pub fn update(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let id = writable(rest)?;
     let value = body::<QueryDefinition>(call)?;
     let object = Object::of(&value).map_err(undecodable)?;
@@ -37,7 +39,8 @@ pub fn update(_: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     Ok(Plan::Write(Command::Prepared(PreparedCommand::Update(query)), WriteAnswer::Empty))
 }
 
-pub fn delete(_: &Context<'_>, _: &Call, rest: &str) -> Result<Plan, Reply> {
+pub fn delete(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let id = writable(rest)?;
     Ok(Plan::Write(Command::Prepared(PreparedCommand::Delete(id)), WriteAnswer::Empty))
 }

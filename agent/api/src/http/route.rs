@@ -1,11 +1,11 @@
 //! What a route is: an endpoint with its method, who may use it, how large a body may be, where a call is answered, and
 //! its documentation.
 
+use super::Handler;
 use super::openapi::param::Param;
 use super::openapi::{Content, Doc, Other};
 use super::pattern::Pattern;
-use super::{Context, Handler, options};
-use crate::call::{Call, Method, Plan};
+use crate::call::Method;
 use lictor_catalog::Authorizer;
 use lictor_catalog::acl::{Access, Resource, Right};
 use lictor_config::facts::Facts;
@@ -139,16 +139,6 @@ const SILENT: [&str; 10] = [
 ];
 
 impl Route {
-    /// Resolves the target datacenter, then runs the handler. Every request reaches its handler through here.
-    pub(crate) fn plan(&self, context: &Context<'_>, call: &Call, rest: &str) -> Plan {
-        match options::here(context, call) {
-            Err(refusal) if self.doc.params.iter().copied().flatten().any(Param::selects_datacenter) => {
-                Plan::Answer(refusal)
-            }
-            _ => (self.handler)(context, call, rest).unwrap_or_else(Plan::Answer),
-        }
-    }
-
     /// Whether a refusal tells the index of the catalog, as in Consul.
     pub(super) fn tells_index(&self) -> bool {
         let pattern = self.pattern.template();

@@ -213,7 +213,7 @@ pub static ROUTES: &[Route] = &[
         )
         .or(&[ABSENT]),
     change(Method::Put, "/v1/txn", Filtered, Body::Transaction, txn::put)
-        .says("Applies several operations, all or none", &[p::TXN, p::FENCE], one::<WireTxn<'_>>())
+        .says("Applies several operations, all or none", &[p::FRESH, p::FENCE], one::<WireTxn<'_>>())
         .reads(json::<Vec<b::Operation>>())
         .or(&[UNDONE]),
     get("/v1/catalog/datacenters", Open, Catalog, catalog::datacenters).says(
@@ -274,11 +274,11 @@ pub static ROUTES: &[Route] = &[
         NONE,
     ),
     change(Method::Put, "/v1/catalog/register", Filtered, Body::Json, catalog::register)
-        .says("Registers a node, a service on it and checks", &[p::HERE_LATE], TRUE)
+        .says("Registers a node, a service on it and checks", &[p::HERE], TRUE)
         .reads(json::<b::Registration>())
         .or(&[SENSELESS]),
     change(Method::Put, "/v1/catalog/deregister", Filtered, Body::Json, catalog::deregister)
-        .says("Removes a service, a check or a whole node from the catalog", &[p::HERE_LATE], TRUE)
+        .says("Removes a service, a check or a whole node from the catalog", &[p::HERE], TRUE)
         .reads(json::<b::Deregistration>())
         .or(&[SENSELESS]),
     get("/v1/connect/ca/roots", Open, Catalog, connect::roots).says(
@@ -292,7 +292,7 @@ pub static ROUTES: &[Route] = &[
         one::<WireConfiguration>(),
     ),
     change(Method::Put, "/v1/connect/ca/configuration", Write(R::Operator), Body::Json, connect::set_configuration)
-        .says("Sets how long certificates are valid; the root stays the same", &[p::HERE_LATE], &[])
+        .says("Sets how long certificates are valid; the root stays the same", &[p::HERE], &[])
         .reads(json::<b::CertificateSettings>())
         .or(&[SENSELESS]),
     change(Method::Put, "/v1/internal/connect/sign", Filtered, Body::Json, connect::sign)
@@ -353,7 +353,7 @@ pub static ROUTES: &[Route] = &[
         .says("The coordinate of a node", &[p::READ, p::SEGMENT], list::<WirePlace<'_>>())
         .or(&[ABSENT]),
     change(Method::Put, "/v1/coordinate/update", Filtered, Body::Json, coordinate::update)
-        .says("Sets the coordinate of a node", &[p::HERE_LATE], &[])
+        .says("Sets the coordinate of a node", &[p::HERE], &[])
         .reads(json::<b::CoordinateUpdate>())
         .or(&[SENSELESS]),
     put("/v1/event/fire/{name}", Write(R::Event), Body::Payload, event::fire)

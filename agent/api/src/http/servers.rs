@@ -2,7 +2,7 @@
 //! once: any server answers from what it knows when there is no leader.
 
 use super::answer::Freshness;
-use super::{Context, wire};
+use super::{Context, options, wire};
 use crate::call::{Call, Plan, Reply};
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::model::ServerState;
@@ -72,6 +72,7 @@ pub(super) fn spare<'a>(servers: impl Iterator<Item = (&'a Server, bool)> + Clon
 
 /// The servers by the leader, or by this server if there is none or any may answer.
 pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let view = context.view;
     let known_leader = Freshness::of(view, context.now).known_leader;
     if !view.leading && known_leader && !call.params.has("stale") {

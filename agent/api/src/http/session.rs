@@ -30,13 +30,15 @@ pub fn info(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Repl
     options::read(context, call, Query::Session { id: id(present(text)?).unwrap_or_default() })
 }
 
-pub fn renew(_: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
+pub fn renew(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let id = id(present(text)?).ok_or_else(|| answer::no_session(text))?;
     Ok(Plan::Write(Command::Session(SessionCommand::Renew(id)), WriteAnswer::Session(id)))
 }
 
 /// Unknown sessions count as destroyed.
 pub fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     Ok(match id(present(text)?) {
         Some(id) => Plan::Write(Command::Session(SessionCommand::Destroy(id)), WriteAnswer::Boolean),
         None => Plan::Answer(answer::boolean(true, super::pretty(context.facts, call))),
@@ -45,6 +47,7 @@ pub fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, R
 
 /// The leader draws the id.
 pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let value = if call.body.is_empty() { Value::Null } else { body::<SessionRequest>(call)? };
     let request: SessionRequest = Object::decode(&value).map_err(undecodable)?;
     let node = request.node.unwrap_or_default();

@@ -6,10 +6,12 @@ use super::{Context, options};
 use crate::call::{Call, Consistency, Plan, Reply, Source};
 
 pub fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     Ok(Plan::Stream(Source::Backup(options::consistency(context, call)?, call.secret().to_owned().into())))
 }
 
 pub fn restore(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     if options::consistency(context, call)? == Consistency::Stale {
         return Err(Reply::text(400, "stale not allowed for restores"));
     }

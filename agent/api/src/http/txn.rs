@@ -73,6 +73,7 @@ fn unparsable(cause: impl std::fmt::Display) -> Reply {
 }
 
 pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let fence = lock::fence(call)?;
     let body = value::<b::Operation>(call, |cause| unparsable(cause))?;
     let list = body.as_array().ok_or_else(|| unparsable("expected a list of operations"))?;

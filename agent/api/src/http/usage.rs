@@ -1,6 +1,6 @@
 //! `/v1/operator/usage`: the number of objects in the catalog.
 
-use super::{Context, answer};
+use super::{Context, answer, options};
 use crate::call::{Call, Consistency, Plan, Reply};
 use lictor_catalog::Store;
 use lictor_catalog::model::ServiceKind;
@@ -83,6 +83,7 @@ impl From<&Store> for Usage {
 
 /// There is only one datacenter, so `?global` makes no difference.
 pub fn usage(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     if !context.view.leading && !call.params.has("stale") {
         return Ok(Plan::Leader);
     }

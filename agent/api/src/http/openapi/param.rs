@@ -13,7 +13,6 @@ pub struct Param {
     many: bool,
     /// The status for an invalid value; `None` if every value is accepted.
     refused: Option<u16>,
-    selects_datacenter: bool,
     /// An example, for operations that need one of several parameters.
     example: Option<&'static str>,
 }
@@ -52,7 +51,7 @@ const BOOLEANS: [&str; 13] = ["1", "t", "T", "true", "TRUE", "True", "0", "f", "
 
 impl Param {
     const fn new(name: &'static str, kind: Kind, text: &'static str) -> Self {
-        Self { name, text, kind, required: false, many: false, refused: None, selects_datacenter: false, example: None }
+        Self { name, text, kind, required: false, many: false, refused: None, example: None }
     }
 
     const fn refused(self, status: u16) -> Self {
@@ -69,11 +68,6 @@ impl Param {
 
     const fn required(self) -> Self {
         Self { required: true, ..self }
-    }
-
-    /// Whether a route with this parameter refuses another datacenter before its handler runs.
-    pub(crate) const fn selects_datacenter(&self) -> bool {
-        self.selects_datacenter
     }
 
     /// The parameter in OpenAPI's notation.
@@ -128,11 +122,7 @@ use Kind::{
     Address, Boolean, Datacenter, Filter, Flag, Id, Integer, Number, Pair, Regex, Sequencer, Span, Switch, Text, Word,
 };
 
-/// Listing this parameter is all that a route needs: `Route::plan` checks it.
-const DC: Param = Param { selects_datacenter: true, ..LATE_DC };
-/// For routes that report other errors first, or whose body may name the datacenter. It is checked by `options::read`
-/// and its variants, or by the handler.
-const LATE_DC: Param =
+const DC: Param =
     Param::new("dc", Datacenter, "The datacenter; by default the agent's own. No other is known yet.").refused(500);
 const DATACENTER: Param =
     Param::new("datacenter", Datacenter, "Another name for `dc`; it takes precedence.").refused(500);
@@ -168,20 +158,16 @@ const SEQUENCER: Param = Param::new(
 
 /// The datacenter.
 pub const HERE: &[Param] = &[DC, DATACENTER];
-/// As [`HERE`], checked by the handler.
-pub(crate) const HERE_LATE: &[Param] = &[LATE_DC, DATACENTER];
-/// As [`FRESH`], for a request that may also write.
-pub(crate) const TXN: &[Param] = &[DC, DATACENTER, STALE, CONSISTENT, MAX_STALE, CACHED];
 /// The datacenter, and whether any server may answer.
 pub const ANYONE: &[Param] = &[DC, DATACENTER, STALE];
 /// How fresh a backup must be.
 pub const BACKUP: &[Param] = &[DC, DATACENTER, STALE, CONSISTENT, MAX_STALE];
 /// How fresh an answer must be.
-pub const FRESH: &[Param] = &[LATE_DC, DATACENTER, STALE, CONSISTENT, MAX_STALE, CACHED];
+pub const FRESH: &[Param] = &[DC, DATACENTER, STALE, CONSISTENT, MAX_STALE, CACHED];
 /// Blocking until something changes.
 pub const BLOCK: &[Param] = &[INDEX, WAIT];
 /// Consistency and blocking: for most reads.
-pub const READ: &[Param] = &[LATE_DC, DATACENTER, STALE, CONSISTENT, MAX_STALE, CACHED, INDEX, WAIT];
+pub const READ: &[Param] = &[DC, DATACENTER, STALE, CONSISTENT, MAX_STALE, CACHED, INDEX, WAIT];
 /// Blocking by a hash instead of an index.
 pub const HASH: &[Param] = &[
     Param::new(
@@ -270,7 +256,7 @@ pub const EXECUTE: &[Param] = &[
 ];
 pub const PEM: &[Param] = &[Param::new("pem", Switch, "The certificate itself, in PEM.").refused(400)];
 pub const EVENT: &[Param] = &[
-    LATE_DC,
+    DC,
     DATACENTER,
     Param::new("node", Regex, "Only for nodes whose name matches.").refused(400),
     Param::new("service", Regex, "Only for nodes with a matching service.").refused(400),
@@ -294,7 +280,7 @@ pub const WATCH: &[Param] = &[
     Param::new("members", Word(&[""]), "The members of the cluster, as `agent/members`.").refused(400),
     Param::new("state", Word(&[""]), "Which server leads, and how the others are, as `status/servers`.").refused(400),
     Param::new("last-event-id", Text, "The event to resume after; the header `Last-Event-ID` takes precedence."),
-    LATE_DC,
+    DC,
     DATACENTER,
     STALE,
     CONSISTENT,

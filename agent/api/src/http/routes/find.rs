@@ -78,7 +78,7 @@ pub fn plan(context: &Context<'_>, call: &Call) -> Plan {
             if call.body.len() > route.body.max(context.facts) {
                 return Plan::Answer(answer::too_large(call.body.len(), route.body, context.facts));
             }
-            route.plan(context, call, &rest)
+            (route.handler)(context, call, &rest).unwrap_or_else(Plan::Answer)
         }
     }
 }
