@@ -49,7 +49,7 @@ fn the_files_are_valid_and_fit_the_package() {
     let key = fs::read(folder.join("server1/key.pem")).unwrap();
     succeed(&folder, &["renew"]);
     assert!(succeed(&folder, &["renew", "-days=4000"]).contains("the CA expires before"));
-    assert_eq!(fs::read(folder.join("operator/replaced/server1-1/key.pem")).unwrap(), key);
+    assert_eq!(fs::read(folder.join("operator/old1-server1-key.pem")).unwrap(), key);
 
     fs::create_dir(&client).unwrap();
     fs::set_permissions(&client, fs::Permissions::from_mode(0o750)).unwrap();

@@ -158,11 +158,12 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
     }
-    replace_via(path, &path.with_extension("new"), content)
+    replace_via(path, &path.with_extension("new"), content)?;
+    File::open(path.with_file_name("."))?.sync_all()
 }
 
-/// As [`replace`], through the temporary file `fresh` in the same directory, which must exist. Only its owner may read
-/// the file.
+/// As [`replace`], through the temporary file `fresh` in the same directory, which must exist and is not synced.
+/// Only its owner may read the file.
 ///
 /// # Errors
 /// The system's error.
@@ -173,8 +174,7 @@ pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> 
     file.write_all(content)?;
     file.sync_all()?;
     drop(file);
-    fs::rename(fresh, path)?;
-    File::open(path.with_file_name("."))?.sync_all()
+    fs::rename(fresh, path)
 }
 
 /// Randomness from the operating system.

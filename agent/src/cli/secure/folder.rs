@@ -100,13 +100,10 @@ impl Folder {
         let Pair { certificate, key } = agents::certify(&request, &ca, now()).map_err(refused)?;
         files::make_dir(&dir)?;
         // The operator may have installed these by hand.
-        let existing: Vec<_> = [CA, KEY, CERTIFICATE].into_iter().filter(|name| dir.join(name).exists()).collect();
-        let mut backups = (1..=u32::MAX).map(|count| self.operator().join(format!("replaced/server{number}-{count}")));
-        if let Some(backup) = backups.find(|backup| !backup.exists()) {
-            for name in existing {
-                files::make_dir(&backup)?;
-                files::write(&backup, name, PRIVATE, &files::read(&dir.join(name))?)?;
-            }
+        for name in [CA, KEY, CERTIFICATE].into_iter().filter(|name| dir.join(name).exists()) {
+            let mut backups = (1..=u32::MAX).map(|count| format!("old{count}-server{number}-{name}"));
+            let backup = backups.find(|backup| !self.operator().join(backup).exists()).unwrap_or_default();
+            files::write(&self.operator(), &backup, PRIVATE, &files::read(&dir.join(name))?)?;
         }
         files::write(&dir, CA, PUBLIC, authority)?;
         files::write(&dir, KEY, PRIVATE, &key)?;

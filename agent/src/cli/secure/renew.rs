@@ -12,7 +12,7 @@ use lictor_api::ca::agents;
 pub(crate) fn arguments(command: Command) -> Command {
     command.args([texts("server", "IP", "Only this server; may be repeated"), days("730"), folder::flag()]).after_help(
         "Replaces the certificate, its key and the CA in the folder of each server, and keeps the former ones in\n\
-         operator/replaced. Client agents renew their own.",
+         the folder operator. Client agents renew their own.",
     )
 }
 
