@@ -8,7 +8,7 @@ use super::{
     Attempt, Journey, Next, Operation, Where, acted, given_up, outcome_unknown, place, place_write, still_leads,
 };
 use super::{doors, follow};
-use crate::acl::{self, May, Speaker};
+use crate::acl::{self, May, Speaker, Who};
 use crate::call::{Call, Consistency, Method, Plan, Read, Reply, Subject, WriteAnswer};
 use crate::http::answer::{self, Freshness};
 use crate::http::route::{Body, Route, ServedBy};
@@ -105,7 +105,7 @@ pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answere
         Found::Route(route, _) if route.served_by == ServedBy::Agent => {
             return Answered::Reply(Reply::text(403, NOT_FORWARDED));
         }
-        Found::Route(route, _) if call.body.len() > forwarded_body_max(host, route.body) => {
+        Found::Route(route, _) if !accepts_body(host, &call, route.body) => {
             return Answered::Reply(answer::too_large(call.body.len(), route.body, host.facts()));
         }
         Found::Route(route, rest) => {
@@ -123,12 +123,15 @@ pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answere
 }
 
 /// The agent that the client called applies the configurable limits, and may have higher ones than this server.
-fn forwarded_body_max<H: Host>(host: &H, body: Body) -> usize {
-    match body {
-        Body::KvValue => usize::MAX,
-        Body::Transaction => body.max(host.facts()).max(FORWARDED_TRANSACTION_MAX),
-        _ => body.max(host.facts()),
-    }
+fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
+    // Errors quote a transaction's keys at several times their size.
+    let has_access = || {
+        let caller = doors::identify_here(host, &host.view(), call.secret());
+        host.speakers().config().open || caller.is_ok_and(|caller| caller.who != Who::Anonymous)
+    };
+    call.body.len() <= body.max(host.facts())
+        || body == Body::KvValue
+        || (body == Body::Transaction && call.body.len() <= FORWARDED_TRANSACTION_MAX && has_access())
 }
 
 /// Applies a command through the leader, wherever it is. It may be applied twice, which is safe for those of

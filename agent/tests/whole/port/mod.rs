@@ -94,6 +94,10 @@ async fn the_port_accepts_only_what_agents_send() {
         assert!(status == 403 && text.contains("its own HTTP ports"), "{path}: {status} {text}");
     }
     assert_eq!(port.call("", "POST", "/v1/acl/login", &json!("x".repeat(3 << 20))).await.0, 413);
+    // The client agent may have a higher limit than the server.
+    let large = json!(vec![json!({"KV": {"Verb": "set", "Key": "a", "Value": "AAAA".repeat(100_000)}}); 3]);
+    assert_eq!(port.call("", "PUT", "/v1/txn", &large).await.0, 413);
+    assert_eq!(port.call(root, "PUT", "/v1/txn", &large).await.0, 200);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
