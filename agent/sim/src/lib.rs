@@ -9,7 +9,7 @@
 //! therefore have the same trace, and the tests check that.
 //!
 //! A [`World`] is the cluster, which a test can drive by hand. A [`Storm`] runs one through the faults of a seed, and
-//! [`invariant`] then checks its history.
+//! [`broken`] then names the invariants that it violated.
 
 mod background;
 mod bug;

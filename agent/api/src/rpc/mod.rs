@@ -318,7 +318,7 @@ pub(crate) fn encode_with_rows(message: &impl Serialize, rows: &[u8]) -> Bytes {
     [&encode(message), rows].concat().into()
 }
 
-/// The reverse of [`encode_with_rows`].
+/// The reverse of `encode_with_rows`.
 pub fn decode_with_rows<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Store), Malformed> {
     let (message, rows) = postcard::take_from_bytes(bytes).or(Err(Malformed))?;
     if rows.is_empty() {

@@ -1,7 +1,7 @@
 //! Writes the members of gossip into the catalog, as Consul does: a living one has its node and a passing `serfHealth`,
 //! a failed one a critical `serfHealth`, one that left has no node.
 //!
-//! Without [`GossipTrust::Full`], a member speaks only for the agent's node that has its ID, name and address. Those
+//! Without `GossipTrust::Full`, a member speaks only for the agent's node that has its ID, name and address. Those
 //! change by the agent's own registration, which needs a certificate and a token. Nodes that were registered by hand are
 //! then never touched.
 //!
