@@ -75,7 +75,9 @@ async fn an_added_server_votes_and_reloads_a_renewed_certificate() {
     secure.healthy().await;
     for log in secure.servers.iter().map(Agent::log) {
         let banner = ["HTTPS: 127.", "TLS: verify_incoming", "ACLs: enabled, default deny"];
-        assert!(banner.iter().all(|line| log.contains(line)) && !log.contains("WARN"), "{log}");
+        // A cluster that began with one server warns when the tests select Paxos.
+        let warns = log.lines().any(|line| line.contains("WARN") && !line.contains("runs Raft although"));
+        assert!(banner.iter().all(|line| log.contains(line)) && !warns, "{log}");
     }
     assert_eq!(secure.order("GET", "/v1/agent/members", Value::Null).await.matches(r#""acls":"1""#).count(), 2);
 
