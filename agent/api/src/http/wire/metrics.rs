@@ -1,6 +1,7 @@
 //! Metrics in Consul's JSON format and in Prometheus' text format.
 
 use super::date::go_date;
+use lictor_base::escape::label;
 use lictor_base::metrics::{BOUNDS, Histogram, INTERVAL, Report, Row, Sample, Telemetry};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -163,8 +164,7 @@ fn braces<T>(row: &Row<T>) -> String {
     if row.labels.is_empty() {
         return String::new();
     }
-    let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    let pairs: Vec<String> = row.labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect();
+    let pairs: Vec<String> = row.labels.iter().map(|(name, value)| format!("{name}=\"{}\"", label(value))).collect();
     format!("{{{}}}", pairs.join(","))
 }
 
