@@ -52,6 +52,9 @@ pub(crate) fn render(resolved: &Resolved, raw: &Raw, [services, checks]: [Defini
         };
         insert(&mut all, name, value);
     }
+    if let Some(locality) = &resolved.locality {
+        insert(&mut all, "Locality", json!({"Region": locality.region, "Zone": locality.zone}));
+    }
     insert(
         &mut all,
         "RequestLimitsMode",
