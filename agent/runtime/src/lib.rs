@@ -13,6 +13,7 @@ pub mod assemble;
 pub mod background;
 pub mod banner;
 pub mod driver;
+pub mod embedded;
 pub mod http;
 pub mod net;
 pub mod os;
@@ -38,6 +39,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
+use telemetry::monitor::Monitor;
 use telemetry::{figures, log};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -52,38 +54,14 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs an agent until it is stopped. The exit code is Consul's: 0 after a graceful leave, else 1.
 #[must_use]
-pub fn run(mut config: Resolved, mut sources: Box<dyn Configured>) -> ExitCode {
-    let log = match log::start(&config.log) {
-        Ok(log) => log,
+pub fn run(config: Resolved, sources: Box<dyn Configured>) -> ExitCode {
+    let (log, runtime) = match log::start(&config.log).and_then(|log| Ok((log, new_runtime()?))) {
+        Ok(started) => started,
         Err(problem) => return refuse(&problem),
     };
-    for warning in &config.warnings {
-        tracing::warn!("{warning}");
-    }
-    // Without a provider reqwest cannot build any client.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(std::thread::available_parallelism().map_or(2, usize::from).max(2))
-        .thread_name("worker")
-        .max_blocking_threads(64)
-        .enable_all()
-        .build();
-    let runtime = match runtime {
-        Ok(runtime) => runtime,
-        Err(error) => return refuse(&format!("the system gives no threads: {error}")),
-    };
     let code = runtime.block_on(async {
-        if let Some(introduction) = config.auto_config.introduction.clone() {
-            let given = enrol::settings(&config, &introduction).await;
-            config = match given.and_then(|given| sources.complete(given)) {
-                Ok(config) => config,
-                Err(problem) => return refuse(&problem),
-            };
-        }
-        // Before the files are loaded, so that a change during the start is noticed.
-        let reloader = Reloader::new(&config, sources);
-        match assemble::start(&config, log).await {
-            Ok(running) => {
+        match start(config, sources, log).await {
+            Ok((config, running, reloader)) => {
                 print(&banner::banner(&running.handle.facts.config, Some(running.node_id)));
                 // Tools that start an agent wait for this line.
                 tracing::info!(target: "lictor_agent", "Consul agent running!");
@@ -97,6 +75,36 @@ pub fn run(mut config: Resolved, mut sources: Box<dyn Configured>) -> ExitCode {
     });
     runtime.shutdown_timeout(STOP_TIMEOUT);
     code
+}
+
+fn new_runtime() -> Result<tokio::runtime::Runtime, String> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(std::thread::available_parallelism().map_or(2, usize::from).max(2))
+        .thread_name("worker")
+        .max_blocking_threads(64)
+        .enable_all()
+        .build()
+        .map_err(|error| format!("the system gives no threads: {error}"))
+}
+
+/// Enrols the agent if necessary, and starts it. Returns the configuration with what the servers have added.
+async fn start(
+    mut config: Resolved,
+    mut sources: Box<dyn Configured>,
+    log: (Arc<Monitor>, log::SetLevel),
+) -> Result<(Resolved, Running, Reloader), String> {
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
+    // Without a provider reqwest cannot build any client.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    if let Some(introduction) = config.auto_config.introduction.clone() {
+        config = sources.complete(enrol::settings(&config, &introduction).await?)?;
+    }
+    // Before the files are loaded, so that a change during the start is noticed.
+    let reloader = Reloader::new(&config, sources);
+    let running = assemble::start(&config, log).await?;
+    Ok((config, running, reloader))
 }
 
 #[expect(clippy::print_stdout, reason = "the banner is shown in the terminal")]

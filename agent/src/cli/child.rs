@@ -2,16 +2,15 @@
 
 use lictor_base::cause::cause;
 use lictor_runtime::os::process;
+use lictor_runtime::os::signals::Signals;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use std::io;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
-use std::task::Poll;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
-use tokio::signal::unix::{SignalKind, signal};
 
 /// The program to run, as words of the command line.
 pub(crate) struct Program {
@@ -163,29 +162,9 @@ impl Running {
     }
 }
 
-/// Signals to pass on to a program. Creating this value stops them from ending this process, even after it is dropped,
-/// so its owner must handle them until the process ends.
-pub(crate) struct Signals([(Signal, tokio::signal::unix::Signal); 5]);
-
-impl Signals {
-    pub(crate) fn new() -> io::Result<Self> {
-        Ok(Self([
-            (Signal::SIGINT, signal(SignalKind::interrupt())?),
-            (Signal::SIGTERM, signal(SignalKind::terminate())?),
-            (Signal::SIGHUP, signal(SignalKind::hangup())?),
-            (Signal::SIGUSR1, signal(SignalKind::user_defined1())?),
-            (Signal::SIGUSR2, signal(SignalKind::user_defined2())?),
-        ]))
-    }
-
-    pub(crate) async fn next(&mut self) -> Signal {
-        std::future::poll_fn(|context| {
-            let mut heard =
-                self.0.iter_mut().filter_map(|(heard, stream)| stream.poll_recv(context).is_ready().then_some(*heard));
-            heard.next().map_or(Poll::Pending, Poll::Ready)
-        })
-        .await
-    }
+/// Begins to receive the signals that are passed on to a program.
+pub(crate) fn signals() -> io::Result<Signals> {
+    Signals::new(&[Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2])
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! `watch`: shows a part of the catalog once, or runs a program whenever it changes. It prints by itself, because it
 //! does not end.
 
-use super::child::{Ended, Program, Signals, outcome};
+use super::child::{self, Ended, Program, outcome};
 use super::client;
 use super::client::{Answer, Client, ClientError, escape};
 use super::terminal;
@@ -219,7 +219,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 /// Runs the program for each change, until it fails or a signal ends this process.
 async fn follow(client: &Client, wanted: &Wanted, program: &Program, mut seen: Seen) -> Result<Output, Failure> {
     let failed = |problem: &dyn Display| Failure::Refused(format!("Error executing handler: {problem}"));
-    let mut signals = Signals::new().map_err(|error| failed(&error))?;
+    let mut signals = child::signals().map_err(|error| failed(&error))?;
     loop {
         let payload = tokio::select! {
             biased;
@@ -332,7 +332,7 @@ mod tests {
     }
 
     fn answer(status: u16, index: u64, body: &str) -> Answer {
-        Answer { status, body: body.as_bytes().to_vec(), index: Some(index), missing_rule: None }
+        Answer { status, body: body.as_bytes().to_vec(), index: Some(index), missing_rule: None, filtered: false }
     }
 
     #[track_caller]

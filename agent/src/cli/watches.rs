@@ -1,7 +1,7 @@
 //! `watches` of the configuration: the agent queries itself like any client, and passes changes to a program or an HTTP
 //! address.
 
-use super::child::{Program, Signals, outcome};
+use super::child::{self, Program, outcome};
 use super::client::{Client, Options, causes};
 use super::verb::Failure;
 use super::watch::{self, Seen, Wanted};
@@ -200,7 +200,7 @@ impl Handler {
         match self {
             Self::Program(program) => {
                 // New for each run, so that signals received between two runs do not affect the next one.
-                let mut signals = Signals::new().map_err(|error| cause(&error))?;
+                let mut signals = child::signals().map_err(|error| cause(&error))?;
                 let ran = program.run(("CONSUL_INDEX", index), payload.as_bytes(), &mut signals).await;
                 let status = ran.map_err(|error| cause(&error))?.status;
                 if status.success() { Ok(()) } else { Err(outcome(status)) }

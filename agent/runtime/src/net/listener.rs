@@ -1,4 +1,4 @@
-//! Accepts connections for HTTP, RPC and gossip.
+//! Accepts connections for HTTP, RPC, gossip and the sidecar.
 
 use crate::os::limits;
 use std::io;
@@ -19,9 +19,7 @@ pub(crate) async fn next<T, F: Future<Output = io::Result<T>>>(accept: impl Fn()
 }
 
 /// The next connection of a client. Those that would use a reserved file descriptor are closed.
-pub(crate) async fn next_client<S: AsRawFd, A, F: Future<Output = io::Result<(S, A)>>>(
-    accept: impl Fn() -> F,
-) -> (S, A) {
+pub async fn next_client<S: AsRawFd, A, F: Future<Output = io::Result<(S, A)>>>(accept: impl Fn() -> F) -> (S, A) {
     loop {
         let (stream, peer) = next(&accept).await;
         if !limits::is_reserved(&stream) {

@@ -4,6 +4,6 @@ pub(crate) mod claims;
 pub mod dns;
 pub mod gossip;
 pub mod join;
-pub(crate) mod listener;
+pub mod listener;
 pub mod mdns;
 pub mod sockets;

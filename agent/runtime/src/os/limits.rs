@@ -6,6 +6,7 @@
 //! the limit and then execs the program.
 
 use super::lack::Seldom;
+use lictor_base::cause::cause;
 use rlimit::Resource;
 use std::ffi::OsString;
 use std::io::{self, PipeReader, Read as _, Write as _};
@@ -13,11 +14,16 @@ use std::os::fd::{AsFd as _, AsRawFd};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
+use std::sync::OnceLock;
 
 /// Number of open files reserved for the agent; at most half of the limit.
 const RESERVED: u64 = 1024;
 /// First argument of a process that is to become another program. The soft and the hard limit follow, then the program.
 const BECOME: &str = "--become";
+/// As [`BECOME`], for a sidecar's program. The sidecar's process id precedes the limits.
+const BECOME_SUPERVISED: &str = "--become-supervised";
+/// The exit code of a shell for a program that it cannot run.
+const CANNOT_RUN: u8 = 126;
 
 /// The limits of open files that this process was started with.
 #[derive(Clone, Copy, Debug)]
@@ -27,9 +33,14 @@ pub struct OpenFiles {
 }
 
 impl OpenFiles {
-    /// Raises the soft limit to the hard one; `None` when it stays.
+    /// Raises the soft limit to the hard one; `None` when it stays. Later calls return the same.
     #[must_use]
     pub fn raise() -> Option<Self> {
+        static ORIGINAL: OnceLock<Option<OpenFiles>> = OnceLock::new();
+        *ORIGINAL.get_or_init(Self::raise_once)
+    }
+
+    fn raise_once() -> Option<Self> {
         let (soft, hard) = Resource::NOFILE.get().ok()?;
         match rlimit::increase_nofile_limit(u64::MAX) {
             Ok(raised) => (raised > soft).then_some(Self { soft, hard }),
@@ -45,12 +56,29 @@ impl OpenFiles {
     /// # Errors
     /// When the system gives no pipe, or the path of lictor is unknown.
     pub fn start(self, program: &str, arguments: &[String]) -> io::Result<(Command, Refusal)> {
-        let own = if cfg!(target_os = "linux") { PathBuf::from("/proc/self/exe") } else { std::env::current_exe()? };
         let (refusal, told) = io::pipe()?;
-        let mut command = Command::new(own);
+        let mut command = Command::new(own_path()?);
         command.args([BECOME, &self.soft.to_string(), &self.hard.to_string(), program]).args(arguments).stdin(told);
         Ok((command, Refusal(refusal)))
     }
+}
+
+/// The path by which this program starts itself, even if its file was replaced meanwhile.
+pub(super) fn own_path() -> io::Result<PathBuf> {
+    if cfg!(target_os = "linux") { Ok(PathBuf::from("/proc/self/exe")) } else { std::env::current_exe() }
+}
+
+/// A command that starts a program with this process's standard streams, and with the original limits if they were
+/// raised. On Linux, the program gets SIGTERM when the thread that starts it ends.
+///
+/// # Errors
+/// When the limits or the path of lictor are unknown.
+pub fn supervised(original: Option<OpenFiles>, program: &str, arguments: &[String]) -> io::Result<Command> {
+    let (soft, hard) = original.map_or_else(|| Resource::NOFILE.get(), |files| Ok((files.soft, files.hard)))?;
+    let mut command = Command::new(own_path()?);
+    command.args([BECOME_SUPERVISED, &std::process::id().to_string(), &soft.to_string(), &hard.to_string()]);
+    command.arg(program).args(arguments);
+    Ok(command)
 }
 
 /// Why a program could not be started. Known when its process has ended.
@@ -72,17 +100,45 @@ impl Refusal {
 #[must_use]
 pub fn become_another() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    if arguments.next()? != BECOME {
-        return None;
+    match arguments.next()?.to_str()? {
+        BECOME => become_script(arguments),
+        BECOME_SUPERVISED => become_supervised(arguments),
+        _ => None,
     }
-    let limit = |text: OsString| text.to_str()?.parse().ok();
-    let (soft, hard, program) = (limit(arguments.next()?)?, limit(arguments.next()?)?, arguments.next()?);
+}
+
+/// The limits and the program that the arguments name.
+fn target(mut arguments: impl Iterator<Item = OsString>) -> Option<(OpenFiles, Command)> {
+    let mut limit = || arguments.next()?.to_str()?.parse().ok();
+    let files = OpenFiles { soft: limit()?, hard: limit()? };
+    let mut command = Command::new(arguments.next()?);
+    command.args(arguments);
+    Some((files, command))
+}
+
+fn exec(files: OpenFiles, command: &mut Command) -> io::Error {
+    Resource::NOFILE.set(files.soft, files.hard).err().unwrap_or_else(|| command.exec())
+}
+
+fn become_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+    let parent: u32 = arguments.next()?.to_str()?.parse().ok()?;
+    let (files, mut command) = target(arguments)?;
+    // Otherwise the program of a killed sidecar would keep its port, and the next sidecar could not start.
+    #[cfg(target_os = "linux")]
+    let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM);
+    if std::os::unix::process::parent_id() == parent {
+        let (error, program) = (cause(&exec(files, &mut command)), command.get_program());
+        let _ =
+            writeln!(io::stderr(), "the program {program:?} cannot be run: {error}; check its format and interpreter");
+    }
+    Some(ExitCode::from(CANNOT_RUN))
+}
+
+fn become_script(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+    let (files, mut command) = target(arguments)?;
     // Closed by the exec, which tells the agent that it succeeded.
     let refusal = io::stdin().as_fd().try_clone_to_owned();
-    let error = match Resource::NOFILE.set(soft, hard) {
-        Ok(()) => Command::new(program).args(arguments).stdin(Stdio::null()).exec(),
-        Err(error) => error,
-    };
+    let error = exec(files, command.stdin(Stdio::null()));
     if let Ok(refusal) = refusal {
         // The agent may have dropped its end of the pipe.
         let _ = std::fs::File::from(refusal).write_all(&error.raw_os_error().unwrap_or_default().to_ne_bytes());

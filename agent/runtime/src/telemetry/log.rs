@@ -157,14 +157,26 @@ pub type SetLevel = Box<dyn Fn(LogLevel) + Send>;
 /// # Errors
 /// When the log file cannot be created, or no socket for the syslog.
 pub fn start(config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
+    start_on(BoxMakeWriter::new(std::io::stdout), config)
+}
+
+/// As [`start`], but on standard error, for a process whose standard output belongs to another program.
+///
+/// # Errors
+/// As [`start`].
+pub fn start_on_stderr(config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
+    start_on(BoxMakeWriter::new(std::io::stderr), config)
+}
+
+fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
     let (level, json) = (config.level, config.json);
     let writer = match &config.file {
-        None => BoxMakeWriter::new(std::io::stdout),
+        None => stream,
         Some(path) => {
             let file = LogFile::open(path, &config.rotation).map_err(|error| {
                 format!("log_file {}: {}; give a path that it may write to", path.display(), cause(&error))
             })?;
-            BoxMakeWriter::new(std::io::stdout.and(Mutex::new(file)))
+            BoxMakeWriter::new(stream.and(Mutex::new(file)))
         }
     };
     let (heard, handle) = reload::Layer::new(Targets::new());
@@ -172,7 +184,8 @@ pub fn start(config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
         // Fails only when there is no subscriber.
         let _ = handle.reload(level.map_or_else(Targets::new, targets));
     }));
-    let lines = tracing_subscriber::fmt::layer().event_format(Lines { json }).with_writer(writer);
+    let lines = tracing_subscriber::fmt::layer().log_internal_errors(false);
+    let lines = lines.event_format(Lines { json }).with_writer(writer);
     let ear = Ear(Arc::clone(&monitor));
     let (written, written_handle) = reload::Layer::new(targets(level));
     let syslog = config.syslog.map(|syslog| syslog::Sender::new(Path::new(syslog::SOCKET), syslog)).transpose();

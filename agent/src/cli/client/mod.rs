@@ -48,6 +48,8 @@ pub(crate) struct Answer {
     pub(crate) index: Option<u64>,
     /// `X-Lictor-Missing-Rule`.
     pub(crate) missing_rule: Option<String>,
+    /// `X-Consul-Results-Filtered-By-ACLs`.
+    pub(crate) filtered: bool,
 }
 
 /// How a followed answer ended.
@@ -142,6 +144,7 @@ impl Client {
         let status = response.status().as_u16();
         let index = response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
         let missing_rule = missing_rule(&response);
+        let filtered = response.headers().get("x-consul-results-filtered-by-acls").is_some_and(|value| value == "true");
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|error| failure(&address, &error))? {
             if body.len() + chunk.len() > BODY_MAX {
@@ -150,7 +153,7 @@ impl Client {
             }
             body.extend_from_slice(&chunk);
         }
-        Ok(Answer { status, body, index, missing_rule })
+        Ok(Answer { status, body, index, missing_rule, filtered })
     }
 
     /// Sends a GET whose answer is read piece by piece, without a timeout.

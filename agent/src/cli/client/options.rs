@@ -116,12 +116,20 @@ impl Options {
         Ok(options)
     }
 
-    fn set_address(&mut self, address: &str, tls: bool) -> Result<(), ClientError> {
+    /// Uses this token unless one was given.
+    pub(crate) fn default_token(&mut self, token: &str) {
+        if self.token.is_empty() {
+            token.clone_into(&mut self.token);
+        }
+    }
+
+    pub(crate) fn set_address(&mut self, address: &str, tls: bool) -> Result<(), ClientError> {
         if let Some(path) = address.strip_prefix("unix://") {
             self.unix = Some(PathBuf::from(path));
             self.base = "http://localhost".to_owned();
             return Ok(());
         }
+        self.unix = None;
         let base = match address.split_once("://") {
             Some(("http" | "https", _)) => address.to_owned(),
             Some((scheme, _)) => {

@@ -3,7 +3,7 @@
 mod hold;
 mod slots;
 
-use super::child::{Input, Program, Running, Signals, outcome};
+use super::child::{self, Input, Program, Running, outcome};
 use super::client;
 use super::client::Client;
 use super::terminal;
@@ -12,6 +12,7 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use hold::{Holder, LockError};
 use lictor_base::time::parse_duration;
 use lictor_config::flags::switch;
+use lictor_runtime::os::signals::Signals;
 use nix::sys::signal::Signal;
 use std::fmt::Display;
 use std::future::Future;
@@ -123,7 +124,7 @@ async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
         _ => wanted.say(format_args!("Setting up semaphore (limit {limit}) at prefix: {prefix}")),
     }
     // From here on no signal ends this process before the lock is given back.
-    let mut signals = Signals::new().map_err(failed("Lock setup failed"))?;
+    let mut signals = child::signals().map_err(failed("Lock setup failed"))?;
     let (mut holder, life) = Holder::start(client, (prefix, *limit), &wanted.name, wanted.retries)
         .await
         .map_err(Failure::doing("Lock setup failed"))?;

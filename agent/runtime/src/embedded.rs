@@ -1,0 +1,117 @@
+//! An agent inside another command. It has its own threads, handles no signals, and prints nothing.
+
+use crate::assemble::Running;
+use crate::os::clock;
+use crate::reload::{Configured, LOOK};
+use crate::reloader::Reloader;
+use crate::telemetry::log::SetLevel;
+use crate::telemetry::monitor::Monitor;
+use crate::{LAST_WORDS, STOP_TIMEOUT};
+use lictor_api::call::Act;
+use lictor_config::Resolved;
+use lictor_core::effect::Ending;
+use std::io;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
+
+/// Shorter than an agent's own limit, since a container runtime allows little time for a stop.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum State {
+    Starting,
+    Running,
+    Stopped(String),
+}
+
+/// Dropping it makes the agent leave the cluster, and waits for that.
+pub struct EmbeddedAgent {
+    state: watch::Receiver<State>,
+    /// Dropping the sender stops the thread.
+    thread: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+}
+
+impl EmbeddedAgent {
+    /// Returns at once. A failed start is reported by [`Self::stopped`].
+    ///
+    /// # Errors
+    /// When the system gives no thread.
+    pub fn spawn(
+        config: Resolved,
+        sources: Box<dyn Configured + Send>,
+        log: (Arc<Monitor>, SetLevel),
+    ) -> io::Result<Self> {
+        let ((states, state), (stop, stop_requested)) = (watch::channel(State::Starting), oneshot::channel());
+        let thread = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
+            let result = crate::new_runtime().and_then(|runtime| {
+                let result = runtime.block_on(run(crate::start(config, sources, log), &states, stop_requested));
+                runtime.shutdown_timeout(STOP_TIMEOUT);
+                result
+            });
+            states.send_replace(State::Stopped(result.err().unwrap_or_else(|| "it has left the cluster".to_owned())));
+        })?;
+        Ok(Self { state, thread: Some((stop, thread)) })
+    }
+
+    /// Waits until the agent has opened its ports, and returns whether it still runs.
+    pub async fn is_running(&self) -> bool {
+        self.state.clone().wait_for(|state| *state != State::Starting).await.is_ok_and(|state| *state == State::Running)
+    }
+
+    /// Waits until the agent stops by itself, and returns the reason.
+    pub async fn stopped(&self) -> String {
+        let mut states = self.state.clone();
+        match states.wait_for(|state| matches!(state, State::Stopped(_))).await.as_deref() {
+            Ok(State::Stopped(reason)) => reason.clone(),
+            _ => "its thread has failed".to_owned(),
+        }
+    }
+}
+
+impl Drop for EmbeddedAgent {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.thread.take() {
+            drop(stop);
+            let _ = thread.join();
+        }
+    }
+}
+
+async fn run(
+    start: impl Future<Output = Result<(Resolved, Running, Reloader), String>>,
+    states: &watch::Sender<State>,
+    mut stop_requested: oneshot::Receiver<()>,
+) -> Result<(), String> {
+    let (config, mut running, mut reloader) = tokio::select! {
+        started = start => started?,
+        _ = &mut stop_requested => return Ok(()),
+    };
+    states.send_replace(State::Running);
+    let mut poll_files = tokio::time::interval(LOOK);
+    let ending = loop {
+        tokio::select! {
+            _ = &mut stop_requested => {
+                running.handle.act(Act::Leave, clock::now() + LEAVE_TIMEOUT).await;
+                break None;
+            }
+            ending = running.endings.recv() => break ending,
+            Some(client) = running.reloads.recv() => {
+                let _ = client.send(reloader.reload(&running.live).await);
+            }
+            _ = poll_files.tick(), if config.auto_reload_config => {
+                if reloader.is_outdated() {
+                    reloader.reload(&running.live).await;
+                }
+            }
+        }
+    };
+    tokio::time::sleep(LAST_WORDS).await;
+    running.stop(ExitCode::SUCCESS).await;
+    match ending {
+        Some(Ending::Fatal(problem)) => Err(problem),
+        Some(Ending::Left) | None => Ok(()),
+    }
+}

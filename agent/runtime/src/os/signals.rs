@@ -1,0 +1,38 @@
+//! Receives a set of signals.
+
+use nix::sys::signal::Signal;
+use std::io;
+use std::task::Poll;
+use tokio::signal::unix::{self, SignalKind};
+
+/// Whether this process ignores a signal. Always false without Linux's `/proc`.
+#[must_use]
+pub fn is_ignored(signal: Signal) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (signal as i32 - 1)) != 0)
+}
+
+/// Creating this value stops its signals from ending the process, even after it is dropped, so its owner must handle
+/// them until the process ends.
+pub struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    /// # Errors
+    /// When a handler cannot be installed.
+    pub fn new(signals: &[Signal]) -> io::Result<Self> {
+        let stream = |&signal: &Signal| Ok((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
+        signals.iter().map(stream).collect::<io::Result<_>>().map(Self)
+    }
+
+    pub async fn next(&mut self) -> Signal {
+        std::future::poll_fn(|context| {
+            let mut received = self
+                .0
+                .iter_mut()
+                .filter_map(|(signal, stream)| stream.poll_recv(context).is_ready().then_some(*signal));
+            received.next().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+}
