@@ -1,30 +1,36 @@
 //! `agent`: reads the configuration and starts the runtime.
 
 use super::host;
-use super::verb::Output;
+use super::verb::{Failure, Output};
 use super::watches::Watches;
 use clap::ArgMatches;
-use lictor_config::{ConfigError, Resolved, Sources, flags};
+use lictor_config::{AgentArgs, ConfigError, Resolved, Sources, flags};
 use lictor_core::order::Reloaded;
 use lictor_runtime::reload::Configured;
 use std::process::ExitCode;
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    let refuse = |problem: &dyn std::fmt::Display| Output::complaint(format!("==> {problem}"), 1).print();
-    let introduction = std::env::var("CONSUL_INTRO_TOKEN").ok().filter(|token| !token.is_empty());
-    let args = flags::read(matches).map(|args| match introduction {
+    let loaded = flags::read(matches).and_then(load).map_err(Failure::from);
+    match loaded.and_then(|(sources, resolved)| Ok((follow(sources, &resolved)?, resolved))) {
+        Ok((sources, resolved)) => lictor_runtime::run(resolved, sources),
+        Err(problem) => Output::complaint(format!("==> {problem}"), 1).print(),
+    }
+}
+
+/// Reads the configuration that the arguments and the environment name.
+pub(crate) fn load(args: AgentArgs) -> Result<(Sources, Resolved), ConfigError> {
+    let args = match std::env::var("CONSUL_INTRO_TOKEN").ok().filter(|token| !token.is_empty()) {
         Some(token) => args.set("auto_config.intro_token", token, "CONSUL_INTRO_TOKEN"),
         None => args,
-    });
-    let (sources, resolved) = match args.and_then(|args| Sources::load(args, &host::gather())) {
-        Ok(read) => read,
-        Err(error) => return refuse(&error),
     };
+    Sources::load(args, &host::gather())
+}
+
+/// Starts the configured watches. They end when the result is dropped.
+pub(crate) fn follow(sources: Sources, resolved: &Resolved) -> Result<Box<dyn Configured + Send>, Failure> {
     let mut watches = Watches::default();
-    if let Err(failure) = watches.follow(&resolved) {
-        return refuse(&failure);
-    }
-    lictor_runtime::run(resolved, Box::new(Followed { sources, watches }))
+    watches.follow(resolved)?;
+    Ok(Box::new(Followed { sources, watches }))
 }
 
 /// The configuration, and the watches that it asks for.

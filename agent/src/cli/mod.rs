@@ -1,6 +1,6 @@
 //! The command line, with Consul's commands, flags, texts and exit codes. A command is a file with `arguments` for clap
 //! and a `run` that returns what to print. Only `verb.rs` prints, and `agent`, `debug`, `lock`, `monitor` and `watch`,
-//! which keep running. All of them print through `terminal.rs`.
+//! which keep running. All of them print through `terminal.rs`. `sidecar` only logs.
 //!
 //! Client commands talk to an agent over HTTP, like any other client, and use none of its internals.
 
@@ -40,6 +40,7 @@ mod reload;
 mod rtt;
 mod secure;
 mod services;
+mod sidecar;
 mod snapshot;
 mod table;
 mod terminal;
@@ -53,6 +54,7 @@ mod watches;
 
 use clap::{ArgMatches, Command};
 use explain::explain;
+use lictor_runtime::os::init;
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
@@ -248,6 +250,12 @@ const VERBS: &[Verb] = &[
             ),
         ],
     ),
+    Verb::Leaf(
+        "sidecar",
+        "Runs and registers a program, and balances its requests to other services",
+        sidecar::arguments,
+        sidecar::run,
+    ),
     Verb::Group(
         "snapshot",
         "Saves and restores the catalog",
@@ -352,6 +360,9 @@ pub fn main() -> ExitCode {
         Ok(matches) => matches,
         Err(error) => return explain(&root, &argv, &error).print(),
     };
+    if let Some(code) = matches!(matches.subcommand_name(), Some("agent" | "sidecar")).then(init::run).flatten() {
+        return code;
+    }
     if let Some(("agent", matches)) = matches.subcommand() {
         return agent::run(matches);
     }

@@ -69,6 +69,8 @@ pub(crate) enum Failure {
     Meant(Box<Self>, String),
     #[error(transparent)]
     Config(#[from] lictor_config::ConfigError),
+    #[error(transparent)]
+    Sidecar(#[from] lictor_sidecar::Error),
     /// The operation was refused, in Consul's words.
     #[error("{0}")]
     Refused(String),
@@ -116,10 +118,14 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn client(&self, matches: &ArgMatches) -> Result<Client, Failure> {
+        Ok(Client::new(self.client_options(matches)?)?)
+    }
+
+    pub(crate) fn client_options(&self, matches: &ArgMatches) -> Result<Options, Failure> {
         let options = Options::read(matches, &self.env)?;
         for warning in &options.warnings {
             let _ = writeln!(terminal::stderr(), "Warning: {warning}");
         }
-        Ok(Client::new(options)?)
+        Ok(options)
     }
 }

@@ -17,7 +17,7 @@ use std::path::Path;
 
 /// What a new agent is given, in one word.
 #[derive(Debug, Serialize, Deserialize)]
-struct Invitation {
+pub(crate) struct Invitation {
     node: String,
     token: String,
     cluster: Cluster,
@@ -65,24 +65,35 @@ pub(crate) fn join_arguments(command: Command) -> Command {
 }
 
 pub(crate) fn join(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
-    let text = required(matches, "invitation")?;
-    let read = URL_SAFE_NO_PAD.decode(&text).ok().and_then(|text| serde_json::from_slice::<Invitation>(&text).ok());
-    let unreadable =
-        || Failure::Usage("-invitation is incomplete: copy the whole line of secure join-token".to_owned());
-    let Invitation { node, token, cluster } = read.ok_or_else(unreadable)?;
+    let invitation = Invitation::decode(&required(matches, "invitation")?)?;
     let default = if Path::new(PACKAGE_CONFIG_DIR).is_dir() { PACKAGE_CONFIG_DIR } else { "/etc/lictor" };
     let dir = files::absolute(word(matches, "folder").as_deref().unwrap_or(default))?;
     if let Some(existing) = [CONFIG, CA].map(|name| dir.join(name)).iter().find(|path| path.exists()) {
         return Err(Failure::Refused(format!("{} already exists.", existing.display())));
     }
-    let authority = dir.join(CA).display().to_string();
-    let settings = json!({
-        "node_name": node, "datacenter": cluster.datacenter, "domain": cluster.domain, "data_dir": DATA_DIR,
-        "tls": {"defaults": {"ca_file": authority}, "internal_rpc": {"verify_server_hostname": true}},
-        "auto_config": {"enabled": true, "intro_token": token, "server_addresses": cluster.servers},
-    });
-    files::make_dir(&dir)?;
-    files::write(&dir, CA, PUBLIC, &cluster.authority)?;
-    files::write(&dir, CONFIG, PRIVATE, &files::json(&settings))?;
+    invitation.write(&dir)?;
     Ok(Output::line(format_args!("==> Start the agent: {}", start_command(&dir))))
+}
+
+impl Invitation {
+    pub(crate) fn decode(text: &str) -> Result<Self, Failure> {
+        let read = URL_SAFE_NO_PAD.decode(text).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        read.ok_or_else(|| {
+            Failure::Usage("-invitation is incomplete: copy the whole line of secure join-token".to_owned())
+        })
+    }
+
+    /// Writes the agent's configuration into a directory, whose path must be absolute.
+    pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
+        let Self { node, token, cluster } = self;
+        let authority = dir.join(CA).display().to_string();
+        let settings = json!({
+            "node_name": node, "datacenter": cluster.datacenter, "domain": cluster.domain, "data_dir": DATA_DIR,
+            "tls": {"defaults": {"ca_file": authority}, "internal_rpc": {"verify_server_hostname": true}},
+            "auto_config": {"enabled": true, "intro_token": token, "server_addresses": cluster.servers},
+        });
+        files::make_dir(dir)?;
+        files::write(dir, CA, PUBLIC, &cluster.authority)?;
+        files::write(dir, CONFIG, PRIVATE, &files::json(&settings))
+    }
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::path::PathBuf;
 
 /// The services defined in files, each with the name of its file, and the warnings about the files.
-fn read(paths: &[PathBuf]) -> Result<(Vec<(String, Value)>, String), Failure> {
+pub(super) fn read(paths: &[PathBuf]) -> Result<(Vec<(String, Value)>, String), Failure> {
     let (mut all, mut warnings) = (Vec::new(), Vec::new());
     for path in paths {
         all.extend(config::services(path, &mut warnings)?);
@@ -18,7 +18,7 @@ fn read(paths: &[PathBuf]) -> Result<(Vec<(String, Value)>, String), Failure> {
 }
 
 /// The text under a key, whose case does not matter.
-fn text(definition: &Value, key: &str) -> Option<String> {
+pub(super) fn text(definition: &Value, key: &str) -> Option<String> {
     let object = definition.as_object()?;
     let (_, value) = object.iter().find(|(name, _)| name.eq_ignore_ascii_case(key))?;
     value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)

@@ -1,0 +1,118 @@
+//! What the balancer has observed of one instance.
+
+use super::{Instance, MemberId, Outcome};
+use lictor_base::time::Instant;
+use std::time::Duration;
+
+/// Added to every sample, in seconds, so that differences well below it do not count.
+const LATENCY_FLOOR: f64 = 0.001;
+/// The share of a new sample in the moving average.
+const SMOOTHING: f64 = 0.125;
+/// A sample counts as at most this multiple of the average, so that one slow request does not make an instance slow.
+const SAMPLE_LIMIT: f64 = 4.0;
+/// An instance that was not picked for this long is measured anew. This is how a slow instance recovers.
+const LATENCY_LIFETIME: Duration = Duration::from_secs(2);
+/// Consecutive failures that make an outlier.
+const FAILURE_LIMIT: u32 = 5;
+const FIRST_EJECTION: Duration = Duration::from_secs(5);
+const LONGEST_EJECTION: Duration = Duration::from_secs(60);
+/// The share of its weight with which an instance begins to ramp up.
+const RAMP_START: f64 = 0.1;
+/// Weights are scaled so that a fraction of weight 1 is a whole number.
+const WEIGHT_SCALE: f64 = 1000.0;
+
+pub(super) struct Member<T> {
+    pub(super) id: MemberId,
+    pub(super) instance: Instance,
+    pub(super) value: T,
+    /// Requests or connections in progress.
+    pub(super) active: u32,
+    /// `None` if it does not ramp up.
+    added_at: Option<Instant>,
+    picked_at: Instant,
+    /// The moving average in seconds.
+    latency: Option<f64>,
+    /// The next sample replaces the average.
+    latency_expired: bool,
+    failures: u32,
+    /// The end and the length of the last ejection.
+    ejection: Option<(Instant, Duration)>,
+}
+
+impl<T> Member<T> {
+    pub(super) const fn new(id: MemberId, instance: Instance, added_at: Option<Instant>, value: T) -> Self {
+        Self {
+            id,
+            instance,
+            value,
+            active: 0,
+            added_at,
+            picked_at: Instant(0),
+            latency: None,
+            latency_expired: false,
+            failures: 0,
+            ejection: None,
+        }
+    }
+
+    pub(super) fn weight(&self, now: Instant, default_slow_start: Duration) -> u64 {
+        let ramp = self.instance.slow_start.unwrap_or(default_slow_start);
+        let age = self.added_at.map(|added_at| now.since(added_at)).filter(|age| *age < ramp);
+        let share = age.map_or(1.0, |age| age.div_duration_f64(ramp).max(RAMP_START));
+        ((f64::from(self.instance.weight) * WEIGHT_SCALE * share) as u64).max(1)
+    }
+
+    pub(super) fn latency(&self, now: Instant) -> Option<f64> {
+        self.latency.filter(|_| now.since(self.picked_at) < LATENCY_LIFETIME)
+    }
+
+    pub(super) fn begin(&mut self, now: Instant) {
+        self.latency_expired |= self.latency(now).is_none();
+        self.picked_at = now;
+        self.active += 1;
+    }
+
+    pub(super) fn observe(&mut self, now: Instant, outcome: Outcome) {
+        match outcome {
+            Outcome::Success(latency) => {
+                self.failures = 0;
+                self.add_sample(latency);
+            }
+            // Requests from before an ejection must not prolong it.
+            Outcome::Failure if self.is_ejected(now) => {}
+            Outcome::Failure => self.failures = self.failures.saturating_add(1),
+            Outcome::Abandoned(latency) if Some(latency.as_secs_f64()) > self.latency => self.add_sample(latency),
+            Outcome::Abandoned(_) => {}
+        }
+    }
+
+    fn add_sample(&mut self, latency: Duration) {
+        let sample = latency.as_secs_f64() + LATENCY_FLOOR;
+        self.latency = Some(match self.latency.filter(|_| !self.latency_expired) {
+            Some(average) => average + SMOOTHING * (sample.min(average * SAMPLE_LIMIT) - average),
+            None => sample,
+        });
+        self.latency_expired = false;
+    }
+
+    pub(super) const fn is_outlier(&self) -> bool {
+        self.failures >= FAILURE_LIMIT
+    }
+
+    pub(super) fn is_ejected(&self, now: Instant) -> bool {
+        self.ejection.is_some_and(|(end, _)| now < end)
+    }
+
+    /// An ejection that soon follows another takes twice as long.
+    pub(super) fn eject(&mut self, now: Instant) {
+        let recent = self.ejection.filter(|(end, _)| now.since(*end) < LONGEST_EJECTION);
+        let length = recent.map_or(FIRST_EJECTION, |(_, length)| (length * 2).min(LONGEST_EJECTION));
+        self.ejection = Some((now + length, length));
+        self.failures = 0;
+    }
+
+    /// Ends an ejection early.
+    pub(super) fn admit(&mut self, now: Instant) {
+        self.ejection = self.ejection.map(|(_, length)| (now, length));
+    }
+}

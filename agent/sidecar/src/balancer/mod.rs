@@ -1,0 +1,186 @@
+//! The balancing policy. It has no I/O, and gets the time and its randomness from the caller.
+//!
+//! [`Balancer::pick`] draws two instances by weight. It takes the first, unless the second is less loaded or clearly
+//! faster. So idle instances get traffic in proportion to their weights, and noise in their latencies does not matter.
+//! Each pick must be followed by [`Balancer::release`], and may be followed by [`Balancer::report`] before that.
+
+mod budget;
+mod instance;
+mod member;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use budget::RetryBudget;
+pub(crate) use instance::{Address, Instance};
+
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use member::Member;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How often the weights of ramping instances and the ends of ejections take effect.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
+/// Latencies within this factor of each other count as equal.
+const LATENCY_TOLERANCE: f64 = 2.0;
+
+/// Names an instance for as long as it stays in the list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct MemberId(u64);
+
+/// The result of a request or of a connection attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Success(Duration),
+    /// Has no latency: an instance that fails quickly must not attract traffic.
+    Failure,
+    /// The client gave up after this time, which is a lower bound of the latency.
+    Abandoned(Duration),
+}
+
+/// A member that may be picked. Its share of the draws is `start..start + weight`.
+#[derive(Clone, Copy, Debug)]
+struct Candidate {
+    member: usize,
+    start: u64,
+    weight: u64,
+}
+
+/// The instances of one upstream, each with a value `T` of the caller.
+pub(crate) struct Balancer<T> {
+    /// Sorted by id.
+    members: Vec<Member<T>>,
+    next_id: u64,
+    zone: String,
+    slow_start: Duration,
+    /// Cached, so that a pick takes logarithmic time.
+    candidates: Vec<Candidate>,
+    refresh_at: Instant,
+    rng: Rng,
+}
+
+impl<T> Balancer<T> {
+    /// `slow_start` applies to instances without a ramp-up time of their own.
+    pub(crate) fn new(slow_start: Duration, rng: Rng) -> Self {
+        let (members, candidates) = (Vec::new(), Vec::new());
+        Self { members, next_id: 0, zone: String::new(), slow_start, candidates, refresh_at: Instant(0), rng }
+    }
+
+    pub(crate) fn set_zone(&mut self, zone: &str) {
+        zone.clone_into(&mut self.zone);
+        self.invalidate();
+    }
+
+    /// Replaces the list. Instances at a known address keep their state.
+    pub(crate) fn update(&mut self, now: Instant, instances: Vec<Instance>, create: impl Fn(&Address) -> T) {
+        // Ramping up needs other instances to take the traffic meanwhile.
+        let added_at = (!self.members.is_empty()).then_some(now);
+        let mut listed: BTreeMap<Address, Instance> =
+            instances.into_iter().map(|instance| (instance.address.clone(), instance)).collect();
+        self.members.retain_mut(|member| {
+            listed.remove(&member.instance.address).map(|instance| member.instance = instance).is_some()
+        });
+        for (address, instance) in listed {
+            self.members.push(Member::new(MemberId(self.next_id), instance, added_at, create(&address)));
+            self.next_id += 1;
+        }
+        // The list may have become too short for its ejections.
+        let limit = self.ejection_limit();
+        self.members
+            .iter_mut()
+            .filter(|member| member.is_ejected(now))
+            .skip(limit)
+            .for_each(|member| member.admit(now));
+        self.invalidate();
+    }
+
+    /// Chooses an instance that has not been tried.
+    pub(crate) fn pick(&mut self, now: Instant, tried: &[MemberId]) -> Option<(MemberId, &T)> {
+        if !tried.is_empty() || now >= self.refresh_at {
+            self.refresh(now, tried);
+        }
+        let last = self.candidates.last()?;
+        let total = last.start + last.weight;
+        let point = self.rng.below(total);
+        let mut chosen = self.candidate_at(point);
+        if chosen.weight < total {
+            let point = self.rng.below(total - chosen.weight);
+            let second = self.candidate_at(if point < chosen.start { point } else { point + chosen.weight });
+            if self.is_better(now, second, chosen) {
+                chosen = second;
+            }
+        }
+        let member = &mut self.members[chosen.member];
+        member.begin(now);
+        Some((member.id, &member.value))
+    }
+
+    /// Returns whether this outcome has ejected the instance.
+    pub(crate) fn report(&mut self, now: Instant, id: MemberId, outcome: Outcome) -> bool {
+        let Some(position) = self.position(id) else { return false };
+        self.members[position].observe(now, outcome);
+        let eject = self.members[position].is_outlier() && self.ejected(now) < self.ejection_limit();
+        if eject {
+            self.members[position].eject(now);
+            self.invalidate();
+        }
+        eject
+    }
+
+    pub(crate) fn release(&mut self, id: MemberId) {
+        if let Some(position) = self.position(id) {
+            self.members[position].active -= 1;
+        }
+    }
+
+    pub(crate) fn values(&self) -> impl ExactSizeIterator<Item = &T> {
+        self.members.iter().map(|member| &member.value)
+    }
+
+    pub(crate) fn ejected(&self, now: Instant) -> usize {
+        self.members.iter().filter(|member| member.is_ejected(now)).count()
+    }
+
+    const fn ejection_limit(&self) -> usize {
+        self.members.len() / 2
+    }
+
+    fn position(&self, id: MemberId) -> Option<usize> {
+        self.members.binary_search_by_key(&id, |member| member.id).ok()
+    }
+
+    const fn invalidate(&mut self) {
+        self.refresh_at = Instant(0);
+    }
+
+    /// The candidates are the untried members of the best rank: own zone, then other zones, then ejected ones.
+    fn refresh(&mut self, now: Instant, tried: &[MemberId]) {
+        let rank =
+            |member: &Member<T>| (member.is_ejected(now), !self.zone.is_empty() && member.instance.zone != self.zone);
+        let untried = || self.members.iter().enumerate().filter(|(_, member)| !tried.contains(&member.id));
+        let best = untried().map(|(_, member)| rank(member)).min();
+        self.candidates.clear();
+        let mut start = 0;
+        for (position, member) in untried().filter(|(_, member)| Some(rank(member)) == best) {
+            let weight = member.weight(now, self.slow_start);
+            self.candidates.push(Candidate { member: position, start, weight });
+            start += weight;
+        }
+        self.refresh_at = if tried.is_empty() { now + REFRESH_INTERVAL } else { Instant(0) };
+    }
+
+    fn candidate_at(&self, point: u64) -> Candidate {
+        self.candidates[self.candidates.partition_point(|candidate| candidate.start + candidate.weight <= point)]
+    }
+
+    fn is_better(&self, now: Instant, second: Candidate, first: Candidate) -> bool {
+        let latency = |candidate: Candidate| self.members[candidate.member].latency(now);
+        let load = |candidate: Candidate, more: u32| {
+            f64::from(self.members[candidate.member].active + more) / candidate.weight as f64
+        };
+        match (latency(second), latency(first)) {
+            (Some(a), Some(b)) if a.max(b) > a.min(b) * LATENCY_TOLERANCE => a * load(second, 1) < b * load(first, 1),
+            _ => load(second, 1) <= load(first, 0),
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The policy against simulated instances, with seeded randomness.
+
+use super::*;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const SEEDS: std::ops::Range<u64> = 0..10;
+
+fn instance(port: u16) -> Instance {
+    Instance { address: Address { host: "h".to_owned(), port }, weight: 1, zone: String::new(), slow_start: None }
+}
+
+/// Instances are named by their ports, from 0.
+struct Simulation {
+    balancer: Balancer<u16>,
+    now: Instant,
+    rng: Rng,
+}
+
+impl Simulation {
+    fn new(seed: u64, instances: impl IntoIterator<Item = Instance>) -> Self {
+        let balancer = Balancer::new(Duration::ZERO, Rng::new(seed));
+        let mut simulation = Self { balancer, now: Instant(0) + 100 * SECOND, rng: Rng::new(!seed) };
+        simulation.update(instances);
+        simulation
+    }
+
+    fn update(&mut self, instances: impl IntoIterator<Item = Instance>) {
+        self.balancer.update(self.now, instances.into_iter().collect(), |address| address.port);
+    }
+
+    /// Sends requests at a fixed rate, and returns each port's share. `latency` is the mean, or `None` for a failure.
+    fn run(&mut self, rate: u32, seconds: u32, latency: impl Fn(u16) -> Option<Duration>) -> [f64; 10] {
+        let mut shares = [0.0; 10];
+        let mut pending = BinaryHeap::<Reverse<(Instant, MemberId, Option<Duration>)>>::new();
+        for sent in 0.. {
+            self.now = self.now + SECOND / rate;
+            while let Some(&Reverse((end, id, latency))) = pending.peek().filter(|Reverse((end, ..))| *end <= self.now)
+            {
+                pending.pop();
+                self.balancer.report(end, id, latency.map_or(Outcome::Failure, Outcome::Success));
+                self.balancer.release(id);
+            }
+            if sent < rate * seconds {
+                let (id, &port) = self.balancer.pick(self.now, &[]).unwrap();
+                shares[usize::from(port)] += 1.0 / f64::from(rate * seconds);
+                let latency = latency(port).map(|mean| mean / 2 + self.rng.span(mean));
+                pending.push(Reverse((self.now + latency.unwrap_or_default(), id, latency)));
+            } else if pending.is_empty() {
+                break;
+            }
+        }
+        shares
+    }
+}
+
+#[track_caller]
+fn assert_near(share: f64, expected: f64) {
+    assert!((share - expected).abs() < 0.04, "{share} instead of {expected}");
+}
+
+#[test]
+fn instances_get_traffic_by_weight() {
+    for seed in SEEDS {
+        for latency in [MS / 5, 100 * MS] {
+            let mut simulation =
+                Simulation::new(seed, [instance(0), instance(1), Instance { weight: 2, ..instance(2) }]);
+            let shares = simulation.run(1000, 5, |_| Some(latency));
+            [0.25, 0.25, 0.5].into_iter().zip(shares).for_each(|(expected, share)| assert_near(share, expected));
+        }
+    }
+}
+
+#[test]
+fn a_slow_instance_is_avoided_until_it_recovers() {
+    for seed in SEEDS {
+        for (rate, fast, slow) in [(1000, MS / 2, 10 * MS), (1000, 20 * MS, 200 * MS), (50, MS, 100 * MS)] {
+            let mut simulation = Simulation::new(seed, (0..10).map(instance));
+            simulation.run(rate, 2, |_| Some(fast));
+            let shares = simulation.run(rate, 20, |port| Some(if port == 3 { slow } else { fast }));
+            assert!(shares[3] <= 0.03, "seed {seed}, {rate}/s, {slow:?}: {shares:?}");
+            simulation.run(rate, 4, |_| Some(fast));
+            assert_near(simulation.run(rate, 20, |_| Some(fast))[3], 0.1);
+        }
+    }
+}
+
+#[test]
+fn an_instance_that_does_not_respond_collects_few_requests() {
+    for seed in SEEDS {
+        let shares = Simulation::new(seed, (0..3).map(instance)).run(1000, 5, |port| match port {
+            0 => Some(60 * SECOND),
+            _ => Some(MS),
+        });
+        assert!(shares[0] < 0.002, "{shares:?}");
+    }
+}
+
+#[test]
+fn when_all_are_slow_none_is_ejected() {
+    let mut simulation = Simulation::new(1, (0..4).map(instance));
+    let shares = simulation.run(1000, 5, |_| Some(500 * MS));
+    shares[..4].iter().for_each(|share| assert_near(*share, 0.25));
+    assert_eq!(simulation.balancer.ejected(simulation.now), 0);
+}
+
+#[test]
+fn a_failing_instance_is_ejected_for_longer_each_time_and_returns() {
+    for seed in SEEDS {
+        let mut simulation = Simulation::new(seed, (0..3).map(instance));
+        let shares = simulation.run(100, 30, |port| (port != 0).then_some(MS));
+        assert_eq!((shares[0] * 3000.0).round(), 15.0, "five failures each at 0 s, 5 s and 15 s");
+        simulation.run(100, 10, |_| Some(MS));
+        assert_near(simulation.run(100, 30, |_| Some(MS))[0], 1.0 / 3.0);
+    }
+}
+
+#[test]
+fn at_most_half_are_ejected() {
+    for seed in SEEDS {
+        let mut simulation = Simulation::new(seed, (0..9).map(instance));
+        simulation.run(1000, 1, |_| None);
+        for count in (1..=9).rev() {
+            simulation.update((0..count).map(instance));
+            assert!(simulation.balancer.ejected(simulation.now) <= usize::from(count / 2));
+            simulation.run(1000, 1, |_| None);
+            assert_eq!(simulation.balancer.ejected(simulation.now), usize::from(count / 2));
+        }
+    }
+}
+
+#[test]
+fn the_own_zone_comes_first_and_ejected_instances_last() {
+    let zoned = |port, zone: &str| Instance { zone: zone.to_owned(), ..instance(port) };
+    let mut simulation = Simulation::new(1, [zoned(0, "a"), zoned(1, "a"), zoned(2, "b"), zoned(3, "")]);
+    simulation.balancer.set_zone("a");
+    let shares = simulation.run(1000, 1, |_| Some(MS));
+    assert_eq!(shares[2] + shares[3], 0.0);
+
+    simulation.run(1000, 1, |port| (port != 0).then_some(MS));
+    let (mut tried, mut order) = (Vec::new(), Vec::new());
+    while let Some((id, &port)) = simulation.balancer.pick(simulation.now, &tried) {
+        tried.push(id);
+        order.push(port);
+    }
+    assert!(order == [1, 2, 3, 0] || order == [1, 3, 2, 0], "{order:?}");
+    assert_eq!(simulation.balancer.pick(simulation.now, &[]).unwrap().1, &1, "a retry does not affect other picks");
+}
+
+#[test]
+fn a_new_instance_ramps_up() {
+    for seed in SEEDS {
+        for latency in [MS / 5, 20 * MS] {
+            let ramping = |port| Instance { slow_start: Some(20 * SECOND), ..instance(port) };
+            let mut simulation = Simulation::new(seed, [ramping(0)]);
+            simulation.update([ramping(0), ramping(1)]);
+            let mut share = |seconds| simulation.run(1000, seconds, |_| Some(latency))[1];
+            assert_near(share(2), 0.1 / 1.1);
+            assert_near(share(16), 0.32);
+            share(2);
+            assert_near(share(2), 0.5);
+        }
+    }
+}
+
+#[test]
+fn an_outcome_of_a_removed_instance_does_not_reach_its_successor() {
+    let mut simulation = Simulation::new(1, [instance(0)]);
+    let (old, _) = simulation.balancer.pick(simulation.now, &[]).unwrap();
+    simulation.update([]);
+    assert!(simulation.balancer.pick(simulation.now, &[]).is_none());
+    simulation.update([instance(0), instance(0), instance(1)]);
+    assert_eq!(simulation.balancer.values().len(), 2, "an address is listed once");
+    assert!((0..10).all(|_| !simulation.balancer.report(simulation.now, old, Outcome::Failure)));
+    simulation.balancer.release(old);
+}
+
+#[test]
+fn retries_add_a_fifth_to_the_load_of_a_failing_service() {
+    let mut budget = RetryBudget::new(Instant(0));
+    let mut retries = 0;
+    for request in 1..=10_000 {
+        budget.deposit(Instant(0) + MS * request);
+        while budget.allows_retry() {
+            budget.withdraw();
+            retries += 1;
+        }
+    }
+    assert!((2199..=2200).contains(&retries), "100 at first, 20 %, and 10 a second: {retries}");
+}

@@ -1,0 +1,259 @@
+//! The service definition that a sidecar registers: the user's, with defaults and the sidecar's own check.
+
+use lictor_base::json::same;
+use lictor_base::time::format_duration;
+use lictor_local::ServiceSpec;
+use lictor_local::checks::SpecError;
+use serde_json::{Map, Value, json};
+use std::net::Ipv6Addr;
+use std::time::Duration;
+
+/// The key of `Meta` in which an instance publishes its ramp-up time.
+pub(crate) const SLOW_START_KEY: &str = "lictor-slow-start";
+/// The instance fails this long after the sidecar's last heartbeat.
+const HEARTBEAT_TTL: &str = "6s";
+/// The agent removes it this much later. Agents accept no shorter time.
+const REMOVAL_DELAY: &str = "1m";
+const CHECK_TIMEOUT: &str = "5s";
+
+/// Fields that replace or extend those of a service file.
+#[derive(Debug, Default)]
+pub struct ServiceOptions {
+    pub name: Option<String>,
+    pub id: Option<String>,
+    pub address: Option<String>,
+    pub port: Option<u16>,
+    pub tags: Vec<String>,
+    pub meta: Vec<(String, String)>,
+    pub weight: Option<u16>,
+    pub zone: Option<String>,
+    /// URLs, or `none`.
+    pub checks: Vec<String>,
+    pub check_interval: Duration,
+    pub slow_start: Duration,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum DefinitionError {
+    #[error("the service definition is invalid: {}", .0.to_string().trim_end())]
+    Invalid(#[from] SpecError),
+    #[error("-check={0}: write an http:// or https:// URL, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE], or none")]
+    Check(String),
+}
+
+/// A valid definition.
+#[derive(Debug)]
+pub struct Definition {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    /// Where the program listens; the loopback address if the service has none.
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    /// The id of the TTL check that the sidecar updates.
+    pub(crate) heartbeat: String,
+    /// The body of the registration.
+    pub(crate) body: Value,
+}
+
+impl Definition {
+    /// `file` has the fields of a service file, if there is one.
+    ///
+    /// # Errors
+    /// When an agent would refuse the result.
+    pub fn new(file: Map<String, Value>, options: &ServiceOptions, hostname: &str) -> Result<Self, DefinitionError> {
+        let mut fields = Fields(file);
+        fields.apply(options);
+        let service = fields.parse()?.service;
+        let address = Some(service.address.trim_matches(['[', ']'])).filter(|address| !address.is_empty());
+        let given_id = fields.take("ID").and_then(|id| id.as_str().filter(|id| !id.is_empty()).map(str::to_owned));
+        let id = given_id.unwrap_or_else(|| default_id(&service.name, address.unwrap_or(hostname), service.port));
+        fields.set("ID", id.clone());
+
+        let host = address.unwrap_or("127.0.0.1").to_owned();
+        for url in options.checks.iter().filter(|url| *url != "none") {
+            fields.push("Checks", check(url, options.check_interval)?);
+        }
+        if options.checks.is_empty() && service.port != 0 && fields.parse()?.checks.is_empty() {
+            let url = match host.parse::<Ipv6Addr>() {
+                Ok(_) => format!("tcp://[{host}]:{}", service.port),
+                Err(_) => format!("tcp://{host}:{}", service.port),
+            };
+            fields.push("Checks", check(&url, options.check_interval)?);
+        }
+        let heartbeat = format!("sidecar:{id}");
+        fields.add_heartbeat(&heartbeat)?;
+        Ok(Self { id, name: service.name.to_string(), host, port: service.port, heartbeat, body: fields.0.into() })
+    }
+}
+
+fn default_id(name: &str, host: &str, port: u16) -> String {
+    // Without a port, only the process tells two instances on a host apart.
+    let suffix = if port == 0 { format!("pid{}", std::process::id()) } else { port.to_string() };
+    format!("{name}-{host}-{suffix}")
+}
+
+fn check(url: &str, interval: Duration) -> Result<Value, DefinitionError> {
+    let has_port = |target: &str| target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    let (kind, target) = match url.split_once("://") {
+        Some(("http" | "https", rest)) if !rest.is_empty() && url.parse::<http::Uri>().is_ok() => ("HTTP", url),
+        Some(("tcp", target)) if has_port(target) => ("TCP", target),
+        Some(("grpc", target)) if target.split('/').next().is_some_and(has_port) => ("GRPC", target),
+        _ => return Err(DefinitionError::Check(url.to_owned())),
+    };
+    Ok(json!({kind: target, "Interval": format_duration(interval), "Timeout": CHECK_TIMEOUT}))
+}
+
+/// A JSON object whose keys match regardless of case and underscores.
+struct Fields(Map<String, Value>);
+
+impl Fields {
+    fn of(value: Option<Value>) -> Self {
+        match value {
+            Some(Value::Object(fields)) => Self(fields),
+            _ => Self(Map::new()),
+        }
+    }
+
+    fn parse(&self) -> Result<ServiceSpec, SpecError> {
+        ServiceSpec::parse(&self.0.clone().into())
+    }
+
+    fn take(&mut self, key: &str) -> Option<Value> {
+        let spelling = self.0.keys().find(|other| same(other, key))?.clone();
+        self.0.remove(&spelling)
+    }
+
+    fn take_list(&mut self, key: &str) -> Vec<Value> {
+        match self.take(key) {
+            Some(Value::Array(items)) => items,
+            other => other.into_iter().filter(|item| !item.is_null()).collect(),
+        }
+    }
+
+    fn set(&mut self, key: &str, value: impl Into<Value>) {
+        self.take(key);
+        self.0.insert(key.to_owned(), value.into());
+    }
+
+    fn push(&mut self, key: &str, item: Value) {
+        let mut items = self.take_list(key);
+        items.push(item);
+        self.set(key, items);
+    }
+
+    fn apply(&mut self, options: &ServiceOptions) {
+        for (key, text) in [("Name", &options.name), ("ID", &options.id), ("Address", &options.address)] {
+            text.iter().for_each(|text| self.set(key, text.as_str()));
+        }
+        options.port.iter().for_each(|port| self.set("Port", *port));
+        options.tags.iter().for_each(|tag| self.push("Tags", tag.as_str().into()));
+        options.weight.iter().for_each(|weight| self.set("Weights", json!({"Passing": weight, "Warning": 1})));
+        if let Some(zone) = &options.zone {
+            let mut locality = Self::of(self.take("Locality"));
+            locality.set("Zone", zone.as_str());
+            self.set("Locality", locality.0);
+        }
+        let mut meta = Self::of(self.take("Meta")).0;
+        meta.extend(options.meta.iter().map(|(key, value)| (key.clone(), value.as_str().into())));
+        if !options.slow_start.is_zero() {
+            meta.insert(SLOW_START_KEY.to_owned(), format_duration(options.slow_start).into());
+        }
+        self.set("Meta", meta);
+    }
+
+    fn add_heartbeat(&mut self, id: &str) -> Result<(), SpecError> {
+        // A lone check is `service:<id>`, and would become `service:<id>:1` beside the heartbeat. Programs that update
+        // a TTL check rely on its id.
+        if let [only] = self.parse()?.checks.as_slice() {
+            let mut checks = self.take_list("Check");
+            checks.extend(self.take_list("Checks"));
+            let mut check = Self::of(checks.into_iter().rfind(|check| !Self::of(Some(check.clone())).0.is_empty()));
+            check.set("CheckID", only.id.as_str());
+            self.push("Checks", check.0.into());
+        }
+        let heartbeat = json!({
+            "CheckID": id,
+            "Name": "Sidecar heartbeat",
+            "Notes": "Fails when lictor sidecar stops without deregistering the service.",
+            "TTL": HEARTBEAT_TTL,
+            "DeregisterCriticalServiceAfter": REMOVAL_DELAY,
+        });
+        self.push("Checks", heartbeat);
+        self.parse().map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn options(name: &str, port: u16) -> ServiceOptions {
+        let (name, port) = (Some(name.to_owned()), Some(port));
+        ServiceOptions { name, port, check_interval: Duration::from_secs(2), ..ServiceOptions::default() }
+    }
+
+    fn build(file: Value, options: &ServiceOptions) -> Result<ServiceSpec, DefinitionError> {
+        let definition = Definition::new(Fields::of(Some(file)).0, options, "box")?;
+        Ok(ServiceSpec::parse(&definition.body).unwrap())
+    }
+
+    fn checks(spec: &ServiceSpec) -> Vec<(&str, &str)> {
+        spec.checks.iter().map(|check| (check.id.as_str(), check.kind.word())).collect()
+    }
+
+    #[test]
+    fn the_defaults_are_an_id_of_host_and_port_and_a_tcp_check() {
+        let spec = build(Value::Null, &options("web", 80)).unwrap();
+        assert_eq!(spec.service.id.as_str(), "web-box-80");
+        assert_eq!(checks(&spec), [("service:web-box-80", "tcp"), ("sidecar:web-box-80", "ttl")]);
+        assert!(spec.checks[1].deregister_after.is_some() && spec.warnings.is_empty());
+
+        let options = ServiceOptions { address: Some("fd00::1".to_owned()), ..options("web", 80) };
+        let definition = Definition::new(Map::new(), &options, "box").unwrap();
+        assert_eq!(definition.id, "web-fd00::1-80");
+        assert_eq!(definition.body["Checks"][0]["TCP"], "[fd00::1]:80");
+    }
+
+    #[test]
+    fn flags_extend_a_file_and_its_check_keeps_its_id() {
+        let file = json!({"name": "old", "id": "w1", "port": 1, "tags": ["a"], "meta": {"k": "v"},
+            "locality": {"region": "r"}, "check": {"ttl": "10s"}});
+        let options = ServiceOptions {
+            tags: vec!["b".to_owned()],
+            zone: Some("z".to_owned()),
+            weight: Some(7),
+            slow_start: Duration::from_secs(30),
+            ..options("web", 80)
+        };
+        let spec = build(file, &options).unwrap();
+        assert_eq!(checks(&spec), [("service:w1", "ttl"), ("sidecar:w1", "ttl")]);
+        let service = spec.service;
+        assert_eq!((service.name.as_str(), service.port, service.weights.passing), ("web", 80, 7));
+        assert_eq!(service.tags, ["a", "b"]);
+        assert_eq!((service.meta["k"].as_str(), service.meta[SLOW_START_KEY].as_str()), ("v", "30s"));
+        let locality = service.extension.locality.unwrap();
+        assert_eq!((locality.region.as_str(), locality.zone.as_str()), ("r", "z"));
+    }
+
+    #[test]
+    fn checks_are_urls() {
+        let with = |urls: &[&str]| {
+            let checks = urls.iter().map(|url| (*url).to_owned()).collect();
+            build(Value::Null, &ServiceOptions { checks, id: Some("w".to_owned()), ..options("web", 80) })
+        };
+        let spec = with(&["https://h/health", "tcp://h:1", "grpc://h:2/api"]).unwrap();
+        let expected = [("service:w:1", "http"), ("service:w:2", "tcp"), ("service:w:3", "grpc"), ("sidecar:w", "ttl")];
+        assert_eq!(checks(&spec), expected);
+        assert_eq!(checks(&with(&["none"]).unwrap()), [("sidecar:w", "ttl")]);
+        for url in ["/health", "tcp://h", "grpc://h/x:1", "http://", "http://a b", "ftp://h:1"] {
+            assert!(matches!(with(&[url]), Err(DefinitionError::Check(_))), "{url}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_definition_is_refused_without_an_agent() {
+        let any = ServiceOptions { address: Some("0.0.0.0".to_owned()), ..options("web", 80) };
+        let error = build(Value::Null, &any).unwrap_err();
+        assert_eq!(error.to_string(), "the service definition is invalid: Invalid service address");
+    }
+}

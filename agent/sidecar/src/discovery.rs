@@ -1,0 +1,318 @@
+//! Follows the instances of each upstream with blocking queries.
+
+use crate::agent::{Agent, AgentError, Request, Retry, knows_leader};
+use crate::balancer::{Address, Instance};
+use crate::definition::SLOW_START_KEY;
+use crate::settings::{Settings, UpstreamSpec};
+use crate::upstream::Upstream;
+use http::Method;
+use lictor_base::time::{Instant, parse_duration};
+use lictor_catalog::model::CheckId;
+use lictor_runtime::os::clock;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// With the agent's jitter, this stays within a request's timeout.
+const WAIT: &str = "50s";
+/// Bounds the rate of queries for a service that changes constantly.
+const QUERY_INTERVAL: Duration = Duration::from_millis(50);
+/// After an outage or a restore, agents need some time to register their instances again. An empty list is ignored for
+/// this long.
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
+const RECOVERY_QUERY_INTERVAL: Duration = Duration::from_millis(500);
+/// A query with this index is answered at once, and by the leader.
+const LOWEST_INDEX: u64 = 1;
+const NODE_RULE: &str = r#"node_prefix "" { policy = "read" }"#;
+
+/// One response about an upstream.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Listing {
+    pub(crate) index: u64,
+    pub(crate) instances: Vec<Instance>,
+    /// The numbers of instances that get no traffic, by reason.
+    pub(crate) excluded: BTreeMap<&'static str, usize>,
+    /// The token may not read some instances.
+    pub(crate) filtered: bool,
+}
+
+impl Listing {
+    /// Why there is no instance.
+    pub(crate) fn absence(&self) -> String {
+        let mut reasons: Vec<String> = self.excluded.iter().map(|(why, count)| format!("{count} {why}")).collect();
+        if self.filtered {
+            reasons.push("the token may not read the service or its nodes".to_owned());
+        }
+        if reasons.is_empty() { "none is registered".to_owned() } else { reasons.join(", ") }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Entry {
+    node: Node,
+    service: Service,
+    checks: Vec<Check>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Node {
+    address: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Service {
+    address: String,
+    port: u16,
+    weights: Weights,
+    meta: Option<BTreeMap<String, String>>,
+    locality: Option<Locality>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Weights {
+    passing: u16,
+    warning: u16,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Locality {
+    zone: String,
+}
+
+#[derive(Deserialize)]
+struct Check {
+    #[serde(rename = "CheckID")]
+    id: CheckId,
+    #[serde(rename = "Status")]
+    status: String,
+}
+
+impl Entry {
+    /// The instance, or why it gets no traffic. As in DNS, an instance with a warning is used.
+    fn into_instance(self, listen: SocketAddr) -> Result<Instance, &'static str> {
+        let Self { node, service, checks } = self;
+        let has = |status: &str| checks.iter().any(|check| check.status == status);
+        let weight = if has("warning") { service.weights.warning } else { service.weights.passing };
+        let host = if service.address.is_empty() { node.address } else { service.address };
+        let address = Address { host: host.trim_matches(['[', ']']).to_owned(), port: service.port };
+        if checks.iter().any(|check| check.id.is_maintenance()) {
+            Err("in maintenance")
+        } else if has("critical") {
+            Err("critical")
+        } else if weight == 0 {
+            Err("with weight 0")
+        } else if address.port == 0 {
+            Err("without a port")
+        } else if is_own_listener(&address, listen) {
+            Err("at the upstream's own address")
+        } else {
+            let slow_start = service.meta.and_then(|meta| parse_duration(meta.get(SLOW_START_KEY)?).ok());
+            let zone = service.locality.map(|locality| locality.zone).unwrap_or_default();
+            Ok(Instance { address, weight, zone, slow_start })
+        }
+    }
+}
+
+/// A connection to such an instance would come back to the proxy, again and again.
+fn is_own_listener(address: &Address, listen: SocketAddr) -> bool {
+    let ip = if address.host == "localhost" { Ok(IpAddr::V4(Ipv4Addr::LOCALHOST)) } else { address.host.parse() };
+    // Only a local address can be bound.
+    let is_covered = |ip| ip == listen.ip() || (listen.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok());
+    address.port == listen.port() && ip.is_ok_and(is_covered)
+}
+
+/// Waits for a change after `index`. The first query (`index` 0) is stale, so that it works without a leader. Later ones
+/// are answered by the leader, so that an older list never replaces a newer one.
+async fn fetch(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<Listing, AgentError> {
+    let mut request = Request::new(Method::GET, "/v1/health/service/", &spec.service);
+    request.query.extend(spec.tag.clone().map(|tag| ("tag", tag)));
+    request = if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) };
+    let response = agent.send(request).await?.success()?;
+    let mut listing = Listing {
+        index: response.index.unwrap_or_default().max(LOWEST_INDEX),
+        filtered: response.filtered,
+        ..Listing::default()
+    };
+    for entry in response.json::<Vec<Entry>>()? {
+        match entry.into_instance(spec.listen) {
+            Ok(instance) => listing.instances.push(instance),
+            Err(reason) => *listing.excluded.entry(reason).or_default() += 1,
+        }
+    }
+    Ok(listing)
+}
+
+/// Loads the first list. A health query silently omits what the token may not read, so the permission is checked too.
+pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), AgentError> {
+    let denied = |reason: &str, rule| Err(AgentError::Denied { reason: reason.to_owned(), missing_rule: Some(rule) });
+    let service = &upstream.spec.service;
+    let permission = json!([{"Resource": "service", "Segment": service, "Access": "read"}]);
+    let response = agent.send(Request::new(Method::POST, "/v1/internal/acl/authorize", "").json(&permission)).await?;
+    // Without ACLs, this request fails.
+    if response.status == 200 && response.json::<Value>()?[0]["Allow"] == false {
+        return denied("the token may not read it", format!("service {service:?} {{ policy = \"read\" }}"));
+    }
+    let listing = fetch(agent, &upstream.spec, 0).await?;
+    if listing.filtered && listing.instances.is_empty() && listing.excluded.is_empty() {
+        return denied("the token may not read the nodes of its instances", NODE_RULE.to_owned());
+    }
+    upstream.update(listing);
+    Ok(())
+}
+
+/// Never returns. While queries fail, the upstream keeps its instances.
+pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
+    let mut retry = Retry::new(format!("the lookup of {:?}", upstream.spec.to_string()));
+    let (mut index, mut was_interrupted, mut recovery_end) = (upstream.index(), false, Instant(0));
+    loop {
+        let delay = match fetch(agent, &upstream.spec, index).await {
+            Ok(listing) => {
+                retry.succeeded();
+                if std::mem::take(&mut was_interrupted) || listing.index < index {
+                    recovery_end = clock::now() + RECOVERY_TIME;
+                }
+                if listing.instances.is_empty() && upstream.size() > 0 && clock::now() < recovery_end {
+                    index = LOWEST_INDEX;
+                    RECOVERY_QUERY_INTERVAL
+                } else {
+                    index = listing.index;
+                    upstream.update(listing);
+                    QUERY_INTERVAL
+                }
+            }
+            Err(error) => {
+                upstream.lookup_failed(&error);
+                // The next server may have a lower index, as in a rebuilt cluster, so the next query must not wait.
+                (index, was_interrupted) = (index.min(LOWEST_INDEX), true);
+                retry.failed(error)
+            }
+        };
+        sleep(delay).await;
+    }
+}
+
+/// Finds the sidecar's zone, and tells the upstreams.
+pub(crate) async fn apply_zone(agent: &impl Agent, settings: &Settings, upstreams: &[Arc<Upstream>]) {
+    if upstreams.is_empty() {
+        return;
+    }
+    loop {
+        // Asked first, since an agent without a leader denies valid tokens too.
+        let is_final = settings.zone.is_none() && settings.service.is_none() && knows_leader(agent).await;
+        match zone(agent, settings).await {
+            Ok(zone) => return upstreams.iter().for_each(|upstream| upstream.set_zone(&zone)),
+            // A plain balancer needs `agent:read` for this, and works without it.
+            Err(AgentError::Denied { .. }) if is_final => return,
+            Err(_) => sleep(Duration::from_secs(1)).await,
+        }
+    }
+}
+
+async fn zone(agent: &impl Agent, settings: &Settings) -> Result<String, AgentError> {
+    let (request, field) = match (&settings.zone, &settings.service) {
+        (Some(zone), _) => return Ok(zone.clone()),
+        // A service inherits its agent's zone, and the service's token can read it.
+        (None, Some(service)) => (Request::new(Method::GET, "/v1/agent/service/", &service.id), "/Locality/Zone"),
+        (None, None) => (Request::new(Method::GET, "/v1/agent/self", ""), "/DebugConfig/Locality/Zone"),
+    };
+    let document: Value = agent.send(request).await?.success()?.json()?;
+    Ok(document.pointer(field).and_then(Value::as_str).unwrap_or_default().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(service: &Value, checks: &[(&str, &str)]) -> Value {
+        let mut fields = json!({"Address": "", "Port": 80, "Meta": null, "Weights": {"Passing": 5, "Warning": 2}});
+        fields.as_object_mut().unwrap().extend(service.as_object().unwrap().clone());
+        let checks: Vec<Value> = checks.iter().map(|(id, status)| json!({"CheckID": id, "Status": status})).collect();
+        json!({"Node": {"Address": "10.0.0.1"}, "Service": fields, "Checks": checks})
+    }
+
+    fn instance(service: Value, checks: &[(&str, &str)]) -> Result<Instance, &'static str> {
+        let entry = entry(&service, checks);
+        serde_json::from_value::<Entry>(entry).unwrap().into_instance("127.0.0.1:9000".parse().unwrap())
+    }
+
+    #[test]
+    fn an_instance_has_the_weight_of_its_health_and_the_address_of_its_node() {
+        let plain = instance(json!({}), &[("a", "passing")]).unwrap();
+        assert_eq!((plain.address.to_string().as_str(), plain.weight, plain.slow_start), ("10.0.0.1:80", 5, None));
+        let service = json!({"Address": "[::1]", "Locality": {"Zone": "z"}, "Meta": {SLOW_START_KEY: "1s"}});
+        let full = instance(service, &[("a", "warning")]).unwrap();
+        assert_eq!((full.address.to_string().as_str(), full.weight, full.zone.as_str()), ("[::1]:80", 2, "z"));
+        assert_eq!(full.slow_start, Some(Duration::from_secs(1)));
+    }
+
+    #[test]
+    fn a_wildcard_listener_covers_all_local_addresses() {
+        let covers = |host: &str, port| {
+            is_own_listener(&Address { host: host.to_owned(), port }, "0.0.0.0:9000".parse().unwrap())
+        };
+        assert!(covers("127.0.0.1", 9000) && !covers("127.0.0.1", 9001) && !covers("db.example", 9000));
+    }
+
+    /// Gives one response after the other, and records the upstream's size before each.
+    struct Script<'a> {
+        upstream: &'a Upstream,
+        /// The index and the number of instances; `None` for a failure.
+        responses: std::cell::RefCell<std::vec::IntoIter<Option<(u64, u16)>>>,
+        sizes: tokio::sync::mpsc::UnboundedSender<usize>,
+    }
+
+    impl Agent for Script<'_> {
+        async fn send(&self, _: Request<'_>) -> Result<crate::Response, AgentError> {
+            self.sizes.send(self.upstream.size()).unwrap();
+            let Some(response) = self.responses.borrow_mut().next() else { return std::future::pending().await };
+            let (index, count) = response.ok_or_else(|| AgentError::Unavailable("away".to_owned()))?;
+            let entries: Value = (1..=count).map(|port| entry(&json!({"Port": port}), &[])).collect();
+            let body = entries.to_string().into_bytes();
+            Ok(crate::Response { status: 200, body, index: Some(index), ..crate::Response::default() })
+        }
+    }
+
+    #[tokio::test]
+    async fn an_empty_list_is_not_believed_right_after_an_outage_or_a_restore() {
+        for (script, expected) in [
+            (vec![Some((9, 2)), Some((10, 0))], vec![0, 2, 0]),
+            (vec![Some((9, 2)), None, Some((10, 0)), Some((11, 1))], vec![0, 2, 2, 2, 1]),
+            (vec![Some((9, 2)), Some((4, 0)), Some((5, 1))], vec![0, 2, 2, 1]),
+        ] {
+            let spec = UpstreamSpec::parse("api:9000", Ipv4Addr::LOCALHOST.into(), crate::Protocol::Tcp).unwrap();
+            let upstream = Upstream::new(spec, Duration::ZERO, Duration::ZERO);
+            let (sizes, mut recorded) = tokio::sync::mpsc::unbounded_channel();
+            let agent = Script { upstream: &upstream, responses: script.into_iter().into(), sizes };
+            let check = async {
+                for size in expected {
+                    assert_eq!(recorded.recv().await, Some(size));
+                }
+            };
+            tokio::select! {
+                () = follow(&agent, &upstream) => unreachable!(),
+                () = check => {}
+            }
+        }
+    }
+
+    #[test]
+    fn an_excluded_instance_has_a_reason() {
+        assert_eq!(instance(json!({}), &[("_node_maintenance", "critical")]), Err("in maintenance"));
+        assert_eq!(instance(json!({}), &[("a", "critical"), ("b", "warning")]), Err("critical"));
+        assert_eq!(instance(json!({"Port": 0}), &[]), Err("without a port"));
+        let silent = json!({"Weights": {"Passing": 1, "Warning": 0}});
+        assert_eq!(instance(silent, &[("a", "warning")]), Err("with weight 0"));
+        for host in ["127.0.0.1", "localhost"] {
+            assert_eq!(instance(json!({"Address": host, "Port": 9000}), &[]), Err("at the upstream's own address"));
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! Why a sidecar fails.
+
+use crate::agent::AgentError;
+use lictor_base::cause::cause;
+use std::io;
+use std::net::SocketAddr;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the program {0:?} is not in PATH; give its path, such as ./{0}")]
+    ProgramNotFound(String),
+    #[error("the program {program:?} cannot be run: {}; check its path and permissions", cause(.source))]
+    Program { program: String, source: io::Error },
+    #[error("the program {program:?} cannot be run: its first line names {interpreter:?}: {}", cause(.source))]
+    Interpreter { program: String, interpreter: String, source: io::Error },
+    #[error("{purpose} cannot listen on {address}: {}; choose another port", cause(.source))]
+    Listen { purpose: String, address: SocketAddr, source: io::Error },
+    #[error("the service's port {0} is in use before the program has started; stop its user, or choose another -port")]
+    ServicePortInUse(u16),
+    #[error("the service {service:?} cannot be registered: {source}")]
+    Registration { service: String, source: AgentError },
+    #[error("the upstream {upstream:?} cannot be looked up: {source}")]
+    Discovery { upstream: String, source: AgentError },
+    #[error("the embedded agent has stopped: {0}")]
+    AgentStopped(String),
+    #[error("cannot {action}: {}", cause(.source))]
+    System { action: &'static str, source: io::Error },
+}
+
+impl Error {
+    /// For `map_err`.
+    pub(crate) fn system(action: &'static str) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::System { action, source }
+    }
+}

@@ -1,0 +1,101 @@
+//! `lictor sidecar`: runs a program, registers it with an agent, and balances the program's outgoing traffic. It is a
+//! client of the HTTP API, and uses none of the agent's state.
+//!
+//! Describe the work in [`Settings`], and call [`Sidecar::new`], which reports what is wrong on this machine. Then
+//! call [`Sidecar::run`] on the main thread, with an [`Agent`] that sends its requests.
+//!
+//! The calling thread supervises the program, maintains the registration, and follows the instances of each upstream.
+//! The proxy has its own threads. All decisions about traffic are made in `balancer`, which has no I/O and no clock.
+
+mod agent;
+mod balancer;
+mod definition;
+mod discovery;
+mod error;
+mod metrics;
+mod program;
+mod proxy;
+mod registration;
+mod settings;
+mod startup;
+mod supervisor;
+mod upstream;
+
+pub use agent::{Agent, AgentError, Request, Response};
+pub use definition::{Definition, DefinitionError, ServiceOptions};
+pub use error::Error;
+pub use settings::{Protocol, Settings, UpstreamError, UpstreamSpec};
+
+use futures_util::future::{join, join_all};
+use lictor_runtime::os::limits::OpenFiles;
+use program::Program;
+use proxy::Proxy;
+use registration::{Phase, Registration};
+use std::pin::pin;
+use supervisor::{Events, Supervisor};
+use tokio::sync::watch;
+
+/// A sidecar whose ports are open.
+pub struct Sidecar {
+    settings: Settings,
+    program: Option<Program>,
+    proxy: Proxy,
+}
+
+impl Sidecar {
+    /// Finds the program and opens the ports.
+    ///
+    /// # Errors
+    /// When the program cannot be run, or a port is in use.
+    pub fn new(settings: Settings) -> Result<Self, Error> {
+        let program = Program::find(&settings.command, OpenFiles::raise())?;
+        let proxy = Proxy::bind(&settings)?;
+        if let (Some(_), Some(service)) = (&program, &settings.service) {
+            startup::check_port(service)?;
+        }
+        Ok(Self { settings, program, proxy })
+    }
+
+    /// Runs until the program has exited or a signal stops the sidecar, and returns the exit code. `agent_exit`
+    /// resolves, with the reason, if an embedded agent stops; the sidecar then stops as on SIGTERM.
+    ///
+    /// # Errors
+    /// When the agent refuses the token or the service, the program cannot be started, or `agent_exit` has resolved.
+    pub async fn run(&self, agent: &impl Agent, agent_exit: impl Future<Output = String>) -> Result<u8, Error> {
+        let agent_exit = pin!(agent_exit);
+        let mut events = Events::new(agent_exit)?;
+        let (settings, upstreams) = (&self.settings, self.proxy.upstreams());
+        let mut registration = settings.service.as_ref().map(|service| Registration::new(agent, service));
+        let interrupted = tokio::select! {
+            checked = startup::check(agent, settings, upstreams, registration.as_mut()) => checked.map(|()| false)?,
+            () = events.stop() => true,
+        };
+
+        let (phase, phases) = watch::channel(if interrupted { Phase::Stopped } else { Phase::Starting });
+        let supervision = async {
+            if interrupted {
+                return Ok(0);
+            }
+            self.proxy.start();
+            let supervisor = Supervisor { settings, upstreams, events: &mut events, phase: &phase };
+            let code = supervisor.run(self.program.as_ref()).await;
+            phase.send_replace(Phase::Stopped);
+            code
+        };
+        let maintenance = async {
+            if let Some(registration) = registration {
+                registration.maintain(phases).await;
+            }
+        };
+        let watches = join_all(upstreams.iter().map(|upstream| discovery::follow(agent, upstream)));
+        let discovery = async {
+            join(watches, discovery::apply_zone(agent, settings, upstreams)).await;
+            std::future::pending().await
+        };
+        let (code, ()) = tokio::select! {
+            finished = join(supervision, maintenance) => finished,
+            never = discovery => never,
+        };
+        events.agent_failure().map_or(code, |reason| Err(Error::AgentStopped(reason)))
+    }
+}

@@ -1,0 +1,154 @@
+//! The metrics of the upstreams, in the Prometheus text format.
+
+use crate::balancer::Outcome;
+use crate::settings::UpstreamSpec;
+use crate::upstream::Upstream;
+use http::StatusCode;
+use lictor_base::metrics::{BOUNDS, Histogram};
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+const PREFIX: &str = "lictor_sidecar_upstream";
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Counters {
+    pub(crate) active: u64,
+    pub(crate) connections: u64,
+    pub(crate) errors: u64,
+    pub(crate) retries: u64,
+    pub(crate) retries_denied: u64,
+    /// By the first digit of the status, from 1.
+    responses: [u64; 5],
+    failures: u64,
+    ejections: u64,
+    latency: Histogram,
+}
+
+impl Counters {
+    pub(crate) fn record(&mut self, outcome: Outcome, ejected: bool) {
+        self.ejections += u64::from(ejected);
+        match outcome {
+            Outcome::Success(latency) => {
+                let seconds = latency.as_secs_f64();
+                self.latency.buckets[BOUNDS.partition_point(|bound| *bound < seconds)] += 1;
+                self.latency.sum += seconds;
+            }
+            Outcome::Failure => self.failures += 1,
+            Outcome::Abandoned(_) => {}
+        }
+    }
+
+    pub(crate) fn record_response(&mut self, status: StatusCode) {
+        self.responses[usize::from(status.as_u16() / 100).min(5) - 1] += 1;
+    }
+}
+
+/// The state of an upstream at one moment.
+pub(crate) struct Report {
+    pub(crate) counters: Counters,
+    pub(crate) instances: usize,
+    pub(crate) ejected: usize,
+    pub(crate) is_current: bool,
+}
+
+/// Name, help and value. A name that ends in `_total` is a counter.
+type Scalar = (&'static str, &'static str, fn(&Report) -> u64);
+
+const SCALARS: &[Scalar] = &[
+    ("instances", "Healthy instances in the catalog.", |report| report.instances as u64),
+    ("ejected_instances", "Instances that are ejected now.", |report| report.ejected as u64),
+    ("discovery_up", "1 if the last lookup succeeded.", |report| report.is_current.into()),
+    ("active", "Requests or TCP connections in progress.", |report| report.counters.active),
+    ("connections_total", "Accepted connections.", |report| report.counters.connections),
+    ("errors_total", "Requests or connections that no instance served.", |report| report.counters.errors),
+    ("failures_total", "Failed attempts at an instance.", |report| report.counters.failures),
+    ("retries_total", "Attempts after a failed one.", |report| report.counters.retries),
+    ("retries_denied_total", "Retries that the budget prevented.", |report| report.counters.retries_denied),
+    ("ejections_total", "Ejections of instances.", |report| report.counters.ejections),
+];
+
+pub(crate) fn render(upstreams: &[Arc<Upstream>]) -> String {
+    let reports: Vec<_> = upstreams.iter().map(|upstream| (labels(&upstream.spec), upstream.report())).collect();
+    let mut text = String::new();
+    let mut family = |name: &str, kind: &str, help: &str, samples: &dyn Fn(&Report) -> Vec<Sample>| {
+        let _ = writeln!(text, "# HELP {PREFIX}_{name} {help}\n# TYPE {PREFIX}_{name} {kind}");
+        for (labels, report) in &reports {
+            for Sample { suffix, label, value } in samples(report) {
+                let _ = writeln!(text, "{PREFIX}_{name}{suffix}{{{labels}{label}}} {value}");
+            }
+        }
+    };
+    for (name, help, value) in SCALARS {
+        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        family(name, kind, help, &|report| vec![Sample::new("", String::new(), value(report))]);
+    }
+    family("responses_total", "counter", "HTTP responses to the program.", &|report| {
+        let classes = (1..).zip(report.counters.responses);
+        classes.map(|(class, count)| Sample::new("", format!(",code=\"{class}xx\""), count)).collect()
+    });
+    let help = "Time to a response, or to a TCP connection.";
+    family("latency_seconds", "histogram", help, &|report| histogram(&report.counters.latency));
+    text
+}
+
+struct Sample {
+    suffix: &'static str,
+    /// An additional label, with its comma.
+    label: String,
+    value: String,
+}
+
+impl Sample {
+    fn new(suffix: &'static str, label: String, value: impl ToString) -> Self {
+        Self { suffix, label, value: value.to_string() }
+    }
+}
+
+fn histogram(histogram: &Histogram) -> Vec<Sample> {
+    let bounds = BOUNDS.iter().map(f64::to_string).chain(["+Inf".to_owned()]);
+    let (mut samples, mut total) = (Vec::new(), 0);
+    for (bound, count) in bounds.zip(histogram.buckets) {
+        total += count;
+        samples.push(Sample::new("_bucket", format!(",le=\"{bound}\""), total));
+    }
+    samples.extend([Sample::new("_sum", String::new(), histogram.sum), Sample::new("_count", String::new(), total)]);
+    samples
+}
+
+fn labels(spec: &UpstreamSpec) -> String {
+    let name = lictor_base::escape::label(&spec.to_string());
+    format!("upstream=\"{name}\",port=\"{}\"", spec.listen.port())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::Protocol;
+    use std::net::Ipv4Addr;
+    use std::time::Duration;
+
+    #[test]
+    fn every_metric_is_rendered_and_documented() {
+        let spec = UpstreamSpec::parse("a\"b.api:9000", Ipv4Addr::LOCALHOST.into(), Protocol::Http).unwrap();
+        let upstream = Arc::new(Upstream::new(spec, Duration::ZERO, Duration::ZERO));
+        upstream.count(|counters| {
+            counters.record(Outcome::Success(Duration::from_millis(2)), false);
+            counters.record_response(StatusCode::from_u16(999).unwrap());
+        });
+        let text = render(&[upstream]);
+        let labels = r#"upstream="a\"b.api",port="9000""#;
+        for line in [
+            format!("{PREFIX}_responses_total{{{labels},code=\"5xx\"}} 1"),
+            format!("{PREFIX}_latency_seconds_bucket{{{labels},le=\"0.001\"}} 0"),
+            format!("{PREFIX}_latency_seconds_bucket{{{labels},le=\"+Inf\"}} 1"),
+            format!("{PREFIX}_discovery_up{{{labels}}} 0"),
+        ] {
+            assert!(text.lines().any(|rendered| rendered == line), "{line} is not in {text}");
+        }
+        let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/sidecar.md")).unwrap();
+        for line in text.lines().filter_map(|line| line.strip_prefix(&format!("# TYPE {PREFIX}_"))) {
+            let name = line.split(' ').next().unwrap();
+            assert!(manual.contains(&format!("`{name}`")), "{name} is not in the manual");
+        }
+    }
+}

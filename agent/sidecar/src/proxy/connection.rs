@@ -1,0 +1,216 @@
+//! Serves one HTTP connection of the program.
+//!
+//! hyper keeps 16 KiB of buffers for an HTTP/1 connection. So that idle connections cost little, the socket is taken
+//! back from hyper after each response, and handed over again when the next request arrives.
+
+use super::body::Body;
+use super::forward::{RefusedStream, forward};
+use super::{CLIENT_STREAMS_MAX, CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
+use crate::upstream::Upstream;
+use bytes::{Buf as _, Bytes};
+use http::StatusCode;
+use hyper::body::{Frame, SizeHint};
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use std::convert::Infallible;
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+/// How the preface of HTTP/2 begins. No HTTP/1 request has this method.
+const HTTP2_START: &[u8] = b"PRI ";
+const READ_SIZE: usize = 8 << 10;
+
+pub(super) async fn serve(stream: TcpStream, upstream: Arc<Upstream>) {
+    let mut client = Client { stream, unread: Bytes::new(), activity: Arc::default() };
+    while client.unread.len() < HTTP2_START.len() {
+        if !client.receive().await {
+            return;
+        }
+    }
+    // Both are boxed, so that an idle connection does not keep their memory.
+    if client.unread.starts_with(HTTP2_START) {
+        return Box::pin(serve_http2(client, upstream)).await;
+    }
+    while let Some(idle) = Box::pin(serve_http1(client, &upstream)).await {
+        client = idle;
+        if client.unread.is_empty() && !client.receive().await {
+            return;
+        }
+    }
+}
+
+async fn serve_http2(client: Client, upstream: Arc<Upstream>) {
+    let service = service_fn(|request| {
+        let upstream = Arc::clone(&upstream);
+        async move {
+            let (response, _) = forward(&upstream, request).await;
+            match response.extensions().get() {
+                Some(RefusedStream) => Err(h2::Error::from(h2::Reason::REFUSED_STREAM)),
+                None => Ok(response),
+            }
+        }
+    });
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder.max_concurrent_streams(CLIENT_STREAMS_MAX).max_header_list_size(HEADER_BYTES_MAX).auto_date_header(false);
+    builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+    // An error concerns only this client.
+    let _ = builder.serve_connection(TokioIo::new(client), service).await;
+}
+
+/// Returns the connection once it is idle, or `None` if it has ended or become a tunnel.
+async fn serve_http1(client: Client, upstream: &Arc<Upstream>) -> Option<Client> {
+    let activity = Arc::clone(&client.activity);
+    activity.is_reusable.store(false, Relaxed);
+    let service = service_fn(|request| {
+        let pending = PendingResponse::new(&activity);
+        async move {
+            let (response, was_received) = forward(upstream, request).await;
+            let is_reusable = was_received && response.status() != StatusCode::SWITCHING_PROTOCOLS;
+            pending.0.is_reusable.store(is_reusable, Relaxed);
+            Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _pending: pending }))
+        }
+    });
+    let mut connection =
+        http1::Builder::new().auto_date_header(false).serve_connection(TokioIo::new(client), service).with_upgrades();
+    let is_idle = std::future::poll_fn(|context| match Pin::new(&mut connection).poll(context) {
+        Poll::Ready(_) => Poll::Ready(false),
+        Poll::Pending if activity.is_idle() => Poll::Ready(true),
+        Poll::Pending => Poll::Pending,
+    });
+    if !is_idle.await {
+        return None;
+    }
+    let parts = connection.into_parts()?;
+    let mut client = parts.io.into_inner();
+    // hyper may have read the beginning of the next request.
+    client.unread = [parts.read_buf, client.unread].concat().into();
+    Some(client)
+}
+
+/// What hyper is doing with a connection. Only the connection's task changes it.
+#[derive(Default)]
+struct Activity {
+    /// Requests whose response hyper has not encoded completely.
+    pending: AtomicUsize,
+    /// There was a request, and the bytes after it belong to the next one.
+    is_reusable: AtomicBool,
+    /// hyper has output that the socket has not accepted.
+    is_blocked: AtomicBool,
+}
+
+impl Activity {
+    fn is_idle(&self) -> bool {
+        self.pending.load(Relaxed) == 0 && self.is_reusable.load(Relaxed) && !self.is_blocked.load(Relaxed)
+    }
+}
+
+struct PendingResponse(Arc<Activity>);
+
+impl PendingResponse {
+    fn new(activity: &Arc<Activity>) -> Self {
+        activity.pending.fetch_add(1, Relaxed);
+        Self(Arc::clone(activity))
+    }
+}
+
+impl Drop for PendingResponse {
+    fn drop(&mut self) {
+        self.0.pending.fetch_sub(1, Relaxed);
+    }
+}
+
+/// hyper drops a body when it has encoded its end.
+struct ResponseBody {
+    body: Body,
+    _pending: PendingResponse,
+}
+
+impl hyper::body::Body for ResponseBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// The socket, preceded by the bytes that were read from it already.
+struct Client {
+    stream: TcpStream,
+    unread: Bytes,
+    activity: Arc<Activity>,
+}
+
+impl Client {
+    /// Waits for more bytes without holding a buffer. Returns false if the connection has ended.
+    async fn receive(&mut self) -> bool {
+        std::future::poll_fn(|context| {
+            let mut storage = [MaybeUninit::uninit(); READ_SIZE];
+            let mut chunk = ReadBuf::uninit(&mut storage);
+            let result = ready!(Pin::new(&mut self.stream).poll_read(context, &mut chunk));
+            self.unread = [&self.unread, chunk.filled()].concat().into();
+            Poll::Ready(result.is_ok() && !chunk.filled().is_empty())
+        })
+        .await
+    }
+}
+
+impl AsyncRead for Client {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.unread.is_empty() {
+            return Pin::new(&mut self.stream).poll_read(context, buffer);
+        }
+        let count = self.unread.len().min(buffer.remaining());
+        buffer.put_slice(&self.unread[..count]);
+        self.unread.advance(count);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Client {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let result = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+        self.activity.is_blocked.store(result.is_pending(), Relaxed);
+        result
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,63 @@
+//! Removes the headers that concern only one connection (RFC 9110, section 7.6.1).
+
+use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version, request, response};
+use hyper::upgrade::OnUpgrade;
+
+/// Returns the client's side of the tunnel, if the request asks for another protocol. `host` is for requests without one.
+pub(super) fn prepare_request(head: &mut request::Parts, host: &str) -> Option<OnUpgrade> {
+    let upgrade = head.extensions.remove::<OnUpgrade>();
+    let headers = &mut head.headers;
+    // hyper sends the client its `100 Continue`.
+    headers.remove(EXPECT);
+    if head.version == Version::HTTP_2 {
+        return None;
+    }
+    if std::mem::replace(&mut head.version, Version::HTTP_11) == Version::HTTP_10
+        && let Ok(host) = HeaderValue::from_str(host)
+    {
+        headers.entry(HOST).or_insert(host);
+    }
+    // After an upgrade to HTTP/2, all requests of the connection would go to one instance.
+    let upgrade = upgrade.filter(|_| has_token(headers, CONNECTION, "upgrade") && !has_token(headers, UPGRADE, "h2c"));
+    let accepts_trailers = has_token(headers, TE, "trailers");
+    strip(headers, upgrade.is_some());
+    if accepts_trailers {
+        headers.insert(TE, HeaderValue::from_static("trailers"));
+    }
+    upgrade
+}
+
+pub(super) fn prepare_response(head: &mut response::Parts) {
+    if head.version == Version::HTTP_2 {
+        return;
+    }
+    // An instance that speaks HTTP/1.0 must not end the client's connection.
+    head.version = Version::HTTP_11;
+    strip(&mut head.headers, head.status == StatusCode::SWITCHING_PROTOCOLS);
+    if head.headers.contains_key(TRANSFER_ENCODING) {
+        head.headers.remove(CONTENT_LENGTH);
+    }
+}
+
+/// `Transfer-Encoding` stays: hyper encodes the body according to it.
+fn strip(headers: &mut HeaderMap, is_upgrade: bool) {
+    let is_hop_by_hop = |name: &HeaderName| match name.as_str() {
+        "connection" | "keep-alive" | "proxy-connection" | "te" => true,
+        "upgrade" => !is_upgrade,
+        "host" | "content-length" | "transfer-encoding" => false,
+        name => has_token(headers, CONNECTION, name),
+    };
+    let names: Vec<HeaderName> = headers.keys().filter(|name| is_hop_by_hop(name)).cloned().collect();
+    for name in names {
+        headers.remove(name);
+    }
+    if is_upgrade {
+        headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+    }
+}
+
+fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
+    let mut tokens = headers.get_all(name).into_iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    tokens.any(|other| other.trim_ascii().eq_ignore_ascii_case(token.as_bytes()))
+}

@@ -1,0 +1,147 @@
+//! The listeners of the upstreams and of the metrics, on their own threads.
+
+mod body;
+mod connection;
+mod endpoint;
+mod forward;
+mod headers;
+mod relay;
+mod tcp;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use endpoint::Endpoint;
+
+use crate::error::Error;
+use crate::metrics;
+use crate::settings::{Protocol, Settings};
+use crate::upstream::Upstream;
+use body::Body;
+use http::{Request, Response, StatusCode};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use lictor_runtime::net::listener::next_client;
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::runtime::Runtime;
+
+const BACKLOG: u32 = 4096;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+// The settings of HTTP/2.
+const HEADER_BYTES_MAX: u32 = 64 << 10;
+const CLIENT_STREAMS_MAX: u32 = 1000;
+const STREAM_WINDOW: u32 = 256 << 10;
+/// Room for all streams, so that those which are not read cannot stall the others.
+const CONNECTION_WINDOW: u32 = STREAM_WINDOW * CLIENT_STREAMS_MAX;
+
+pub(crate) struct Proxy {
+    upstreams: Vec<Arc<Upstream>>,
+    /// One for each upstream.
+    listeners: Vec<Arc<TcpListener>>,
+    metrics: Option<Arc<TcpListener>>,
+    /// `None` only while the proxy is dropped.
+    runtime: Option<Runtime>,
+}
+
+impl Proxy {
+    /// Opens the ports. Connections wait in the backlog until [`Self::start`].
+    pub(crate) fn bind(settings: &Settings) -> Result<Self, Error> {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        // Only host names of instances need blocking threads.
+        builder.worker_threads(settings.threads.get()).max_blocking_threads(16).thread_name("proxy").enable_all();
+        let runtime = builder.build().map_err(Error::system("start the proxy's threads"))?;
+        let open = |purpose: String, address| {
+            let _context = runtime.enter();
+            listen(address).map(Arc::new).map_err(|source| Error::Listen { purpose, address, source })
+        };
+        let (mut upstreams, mut listeners) = (Vec::new(), Vec::new());
+        for spec in &settings.upstreams {
+            listeners.push(open(format!("the upstream {:?}", spec.to_string()), spec.listen)?);
+            upstreams.push(Arc::new(Upstream::new(spec.clone(), settings.slow_start, settings.response_timeout)));
+        }
+        let metrics = settings.metrics.map(|address| open("-metrics".to_owned(), address)).transpose()?;
+        Ok(Self { upstreams, listeners, metrics, runtime: Some(runtime) })
+    }
+
+    pub(crate) fn upstreams(&self) -> &[Arc<Upstream>] {
+        &self.upstreams
+    }
+
+    pub(crate) fn start(&self) {
+        let Some(runtime) = &self.runtime else { return };
+        for (upstream, listener) in self.upstreams.iter().zip(&self.listeners) {
+            runtime.spawn(serve_upstream(Arc::clone(listener), Arc::clone(upstream)));
+            if upstream.spec.protocol == Protocol::Http {
+                runtime.spawn(sweep(Arc::clone(upstream)));
+            }
+        }
+        if let Some(listener) = &self.metrics {
+            runtime.spawn(serve_metrics(Arc::clone(listener), self.upstreams.as_slice().into()));
+        }
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        // Dropping a runtime would wait for name lookups that hang.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    // Accepted connections inherit this.
+    socket.set_nodelay(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+async fn serve_upstream(listener: Arc<TcpListener>, upstream: Arc<Upstream>) {
+    loop {
+        let (client, _) = next_client(|| listener.accept()).await;
+        upstream.count(|counters| counters.connections += 1);
+        match upstream.spec.protocol {
+            Protocol::Tcp => tokio::spawn(tcp::serve(client, Arc::clone(&upstream))),
+            Protocol::Http => tokio::spawn(connection::serve(client, Arc::clone(&upstream))),
+        };
+    }
+}
+
+async fn sweep(upstream: Arc<Upstream>) {
+    loop {
+        tokio::time::sleep(SWEEP_INTERVAL).await;
+        upstream.endpoints().iter().for_each(|endpoint| endpoint.close_idle());
+    }
+}
+
+async fn serve_metrics(listener: Arc<TcpListener>, upstreams: Arc<[Arc<Upstream>]>) {
+    loop {
+        let (client, _) = next_client(|| listener.accept()).await;
+        let upstreams = Arc::clone(&upstreams);
+        let service = service_fn(move |request: Request<Incoming>| {
+            std::future::ready(Ok::<_, Infallible>(match request.uri().path() {
+                "/metrics" => text(StatusCode::OK, "text/plain; version=0.0.4", metrics::render(&upstreams)),
+                _ => text(StatusCode::NOT_FOUND, "text/plain", "the metrics are at /metrics\n".to_owned()),
+            }))
+        });
+        // With a timer, hyper closes connections that send no request for 30 s.
+        tokio::spawn(http1::Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(client), service));
+    }
+}
+
+fn text(status: StatusCode, content_type: &'static str, text: String) -> Response<Body> {
+    let mut response = Response::new(Body::from(text));
+    *response.status_mut() = status;
+    response.headers_mut().insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(content_type));
+    response
+}

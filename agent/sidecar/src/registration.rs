@@ -1,0 +1,167 @@
+//! Keeps the agent's registration in line with the program's phase.
+
+use crate::agent::{Agent, AgentError, Request, Retry};
+use crate::definition::Definition;
+use http::Method;
+use lictor_catalog::model::CheckId;
+use serde::Deserialize;
+use serde_json::json;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// A third of the check's TTL. A heartbeat also finds out whether the agent has lost the registration.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// An agent waits up to 3 s for the catalog before it responds.
+const DEREGISTRATION_TIMEOUT: Duration = Duration::from_secs(4);
+/// Tells a sidecar's maintenance from an operator's.
+const DRAIN_REASON: &str = "lictor sidecar is draining this instance";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// Registered, with a failing heartbeat.
+    Starting,
+    Serving,
+    /// In maintenance.
+    Draining,
+    /// Deregistered until the program is started again.
+    Restarting,
+    /// Deregistered for good.
+    Stopped,
+}
+
+pub(crate) struct Registration<'a, A> {
+    agent: &'a A,
+    pub(crate) service: &'a Definition,
+    /// The agent has the registration of the current run of the program.
+    is_current: bool,
+    /// A registration was sent, whether or not its response arrived.
+    was_sent: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct LocalHealth {
+    checks: Vec<LocalCheck>,
+}
+
+#[derive(Deserialize)]
+struct LocalCheck {
+    #[serde(rename = "CheckID")]
+    id: CheckId,
+    #[serde(rename = "Notes")]
+    notes: String,
+}
+
+impl<'a, A: Agent> Registration<'a, A> {
+    pub(crate) const fn new(agent: &'a A, service: &'a Definition) -> Self {
+        Self { agent, service, is_current: false, was_sent: false }
+    }
+
+    /// Follows the phases, and returns after the last.
+    pub(crate) async fn maintain(mut self, mut phases: watch::Receiver<Phase>) {
+        let mut retry = Retry::new(format!("the registration of {:?}", self.service.id));
+        loop {
+            let phase = *phases.borrow_and_update();
+            if phase == Phase::Stopped {
+                break;
+            }
+            self.is_current &= phase != Phase::Restarting;
+            let step = async {
+                // Started first, so that a slow request does not stretch the interval.
+                let interval = sleep(HEARTBEAT_INTERVAL);
+                match self.apply(phase).await {
+                    Ok(()) => {
+                        retry.succeeded();
+                        interval.await;
+                    }
+                    Err(error) => sleep(retry.failed(error)).await,
+                }
+            };
+            // A new phase does not wait for a slow request.
+            tokio::select! {
+                biased;
+                _ = phases.changed() => {}
+                () = step => {}
+            }
+        }
+        if self.was_sent {
+            self.finish(retry).await;
+        }
+    }
+
+    async fn apply(&mut self, phase: Phase) -> Result<(), AgentError> {
+        match phase {
+            Phase::Starting => self.register().await,
+            Phase::Serving => {
+                self.register().await?;
+                if !self.heartbeat().await? {
+                    tracing::warn!("the agent has lost the service {:?}", self.service.id);
+                    self.is_current = false;
+                    self.register().await?;
+                    self.heartbeat().await?;
+                }
+                Ok(())
+            }
+            Phase::Draining => {
+                let request = Request::new(Method::PUT, "/v1/agent/service/maintenance/", &self.service.id);
+                self.agent.send(request.query("enable", true).query("reason", DRAIN_REASON)).await?.found()?;
+                self.heartbeat().await.map(drop)
+            }
+            Phase::Restarting | Phase::Stopped => self.remove_previous().await,
+        }
+    }
+
+    pub(crate) async fn register(&mut self) -> Result<(), AgentError> {
+        if self.is_current {
+            return Ok(());
+        }
+        self.remove_previous().await?;
+        self.was_sent = true;
+        let request = Request::new(Method::PUT, "/v1/agent/service/register", "");
+        self.agent.send(request.query("replace-existing-checks", true).json(&self.service.body)).await?.success()?;
+        self.is_current = true;
+        tracing::info!("registered {:?} as an instance of {:?}", self.service.id, self.service.name);
+        Ok(())
+    }
+
+    /// Removes the registration of an earlier run, whose checks may still pass. If an operator has put the instance into
+    /// maintenance, it stays: it gets no traffic, and a crash must not return it to service.
+    async fn remove_previous(&self) -> Result<(), AgentError> {
+        let request = Request::new(Method::GET, "/v1/agent/health/service/id/", &self.service.id);
+        let response = self.agent.send(request).await?;
+        // The status of this response reports the instance's health.
+        let Ok(health) = response.json::<LocalHealth>() else { return response.found().map(drop) };
+        let maintenance = CheckId::maintenance_of(&self.service.id);
+        if health.checks.iter().any(|check| check.id == maintenance && check.notes != DRAIN_REASON) {
+            return Ok(());
+        }
+        self.deregister().await
+    }
+
+    /// Returns whether the agent has the check.
+    async fn heartbeat(&self) -> Result<bool, AgentError> {
+        let request = Request::new(Method::PUT, "/v1/agent/check/update/", &self.service.heartbeat);
+        let response = self.agent.send(request.json(&json!({"Status": "passing"}))).await?;
+        Ok(response.found()?.is_some())
+    }
+
+    async fn deregister(&self) -> Result<(), AgentError> {
+        let request = Request::new(Method::PUT, "/v1/agent/service/deregister/", &self.service.id);
+        if self.agent.send(request).await?.found()?.is_some() {
+            tracing::info!("deregistered {:?}", self.service.id);
+        }
+        Ok(())
+    }
+
+    async fn finish(&self, mut retry: Retry) {
+        let attempts = async {
+            while let Err(error) = self.deregister().await {
+                sleep(retry.failed(error)).await;
+            }
+        };
+        if timeout(DEREGISTRATION_TIMEOUT, attempts).await.is_err() {
+            tracing::warn!("{:?} is not deregistered; it will fail, and the agent will remove it", self.service.id);
+        }
+    }
+}

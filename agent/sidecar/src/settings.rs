@@ -1,0 +1,103 @@
+//! What a sidecar is asked to do.
+
+use crate::definition::Definition;
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+#[derive(Debug)]
+pub struct Settings {
+    /// The program and its arguments; empty if it is started elsewhere.
+    pub command: Vec<String>,
+    pub restart_on_failure: bool,
+    pub service: Option<Definition>,
+    /// Time between leaving the answers and signalling the program.
+    pub drain: Duration,
+    /// Time between signalling the program and killing it.
+    pub grace: Duration,
+    pub upstreams: Vec<UpstreamSpec>,
+    /// Instances in this zone are preferred. If `None`, the agent is asked.
+    pub zone: Option<String>,
+    /// Ramp-up time of new upstream instances that publish none.
+    pub slow_start: Duration,
+    /// Maximum time to the header of a response; zero for no limit.
+    pub response_timeout: Duration,
+    pub threads: NonZeroUsize,
+    pub metrics: Option<SocketAddr>,
+    /// The agent starts together with the sidecar, so the program's start waits for it.
+    pub embedded_agent: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// Each connection is balanced.
+    Tcp,
+    /// Each request is balanced.
+    Http,
+}
+
+/// A service that the program uses, and the local port that leads to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UpstreamSpec {
+    pub service: String,
+    pub tag: Option<String>,
+    pub listen: SocketAddr,
+    pub protocol: Protocol,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UpstreamError {
+    #[error("write NAME:PORT or TAG.NAME:PORT, such as db:5432")]
+    Form,
+    #[error("{0:?} is not a port from 1 to 65535")]
+    Port(String),
+}
+
+impl UpstreamSpec {
+    /// Reads `NAME:PORT` or `TAG.NAME:PORT`. As in DNS, a tag may contain dots.
+    ///
+    /// # Errors
+    /// When the text has another form.
+    pub fn parse(text: &str, bind: IpAddr, protocol: Protocol) -> Result<Self, UpstreamError> {
+        let (name, port) = text.split_once(':').ok_or(UpstreamError::Form)?;
+        let (tag, service) = name.rsplit_once('.').map_or((None, name), |(tag, service)| (Some(tag), service));
+        if service.is_empty() || tag == Some("") {
+            return Err(UpstreamError::Form);
+        }
+        let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(|| UpstreamError::Port(port.to_owned()))?;
+        let listen = SocketAddr::new(bind, port);
+        Ok(Self { service: service.to_owned(), tag: tag.map(str::to_owned), listen, protocol })
+    }
+}
+
+/// The name as it was given.
+impl fmt::Display for UpstreamSpec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.tag {
+            Some(tag) => write!(f, "{tag}.{}", self.service),
+            None => f.write_str(&self.service),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::Ipv4Addr;
+
+    #[test]
+    fn an_upstream_is_a_name_with_an_optional_tag_and_a_port() {
+        let parse = |text| UpstreamSpec::parse(text, Ipv4Addr::LOCALHOST.into(), Protocol::Tcp);
+        let spec = parse("v1.2.db:5432").unwrap();
+        assert_eq!((spec.tag.as_deref(), spec.service.as_str(), spec.listen.port()), (Some("v1.2"), "db", 5432));
+        assert_eq!(spec.to_string(), "v1.2.db");
+        assert_eq!(parse("db:1").unwrap().tag, None);
+        for text in ["db", ":1", ".db:1", "db.:1", ""] {
+            assert_eq!(parse(text), Err(UpstreamError::Form), "{text}");
+        }
+        for text in ["db:0", "db:65536", "db:", "db:host:1"] {
+            assert!(matches!(parse(text), Err(UpstreamError::Port(_))), "{text}");
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Finds mistakes before the program starts.
+
+use crate::agent::{Agent, AgentError, knows_leader};
+use crate::definition::Definition;
+use crate::discovery;
+use crate::error::Error;
+use crate::registration::Registration;
+use crate::settings::Settings;
+use crate::upstream::Upstream;
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, TcpListener};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long the program's start waits for an agent that is slow or starting.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// If another process has the service's port, the health check would pass although the program cannot serve.
+pub(crate) fn check_port(service: &Definition) -> Result<(), Error> {
+    let ip = service.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    match TcpListener::bind((ip, service.port)) {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => Err(Error::ServicePortInUse(service.port)),
+        // The address may belong to a NAT, or the port may need a privilege that only the program has.
+        _ => Ok(()),
+    }
+}
+
+/// Loads the upstreams and registers the service. An unavailable agent is no error: both are retried later.
+pub(crate) async fn check<A: Agent>(
+    agent: &A,
+    settings: &Settings,
+    upstreams: &[Arc<Upstream>],
+    mut registration: Option<&mut Registration<'_, A>>,
+) -> Result<(), Error> {
+    let attempts = async {
+        let mut has_leader = false;
+        loop {
+            let Err(error) = attempt(agent, upstreams, registration.as_deref_mut()).await else { return Ok(()) };
+            let (Error::Registration { source, .. } | Error::Discovery { source, .. }) = &error else {
+                return Err(error);
+            };
+            match source {
+                AgentError::Invalid(_) => return Err(error),
+                AgentError::Denied { .. } if has_leader => return Err(error),
+                // An agent that reaches no leader cannot resolve tokens, and denies valid ones too.
+                AgentError::Denied { .. } => has_leader = knows_leader(agent).await,
+                AgentError::Unavailable(_) => has_leader = false,
+            }
+            if !has_leader && !settings.embedded_agent {
+                return Ok(());
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    };
+    timeout(TIMEOUT, attempts).await.unwrap_or(Ok(()))
+}
+
+/// The registration comes last, so that an error leaves none behind.
+async fn attempt<A: Agent>(
+    agent: &A,
+    upstreams: &[Arc<Upstream>],
+    registration: Option<&mut Registration<'_, A>>,
+) -> Result<(), Error> {
+    for upstream in upstreams {
+        let loaded = discovery::load(agent, upstream).await;
+        loaded.map_err(|source| Error::Discovery { upstream: upstream.spec.to_string(), source })?;
+    }
+    let Some(registration) = registration else { return Ok(()) };
+    let registered = registration.register().await;
+    registered.map_err(|source| Error::Registration { service: registration.service.name.clone(), source })
+}

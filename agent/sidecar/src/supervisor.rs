@@ -1,0 +1,188 @@
+//! Starts, drains, stops and restarts the program.
+
+use crate::error::Error;
+use crate::program::{Child, Program};
+use crate::registration::Phase;
+use crate::settings::Settings;
+use crate::upstream::Upstream;
+use lictor_base::backoff::Backoff;
+use lictor_base::rng::Rng;
+use lictor_base::time::{Instant, format_duration};
+use lictor_runtime::os::clock;
+use lictor_runtime::os::signals::{self, Signals};
+use nix::sys::signal::Signal::{self, SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
+/// A run of this length resets the backoff.
+const STABLE_RUN: Duration = Duration::from_secs(30);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The signals that the sidecar receives. The exit of its embedded agent counts as SIGTERM.
+pub(crate) struct Events<'a> {
+    signals: Signals,
+    agent_exit: Pin<&'a mut dyn Future<Output = String>>,
+    agent_failure: Option<String>,
+}
+
+impl<'a> Events<'a> {
+    pub(crate) fn new(agent_exit: Pin<&'a mut dyn Future<Output = String>>) -> Result<Self, Error> {
+        let mut handled = vec![SIGTERM, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
+        // Under `nohup`, a handler would keep the program from inheriting that SIGHUP is ignored.
+        handled.extend((!signals::is_ignored(SIGHUP)).then_some(SIGHUP));
+        let signals = Signals::new(&handled);
+        Ok(Self { signals: signals.map_err(Error::system("handle signals"))?, agent_exit, agent_failure: None })
+    }
+
+    async fn next(&mut self) -> Signal {
+        tokio::select! {
+            signal = self.signals.next() => signal,
+            reason = &mut self.agent_exit, if self.agent_failure.is_none() => {
+                self.agent_failure = Some(reason);
+                SIGTERM
+            }
+        }
+    }
+
+    /// Waits for a request to stop while there is no program to pass signals to.
+    pub(crate) async fn stop(&mut self) {
+        while !matches!(self.next().await, SIGTERM | SIGINT | SIGQUIT) {}
+    }
+
+    pub(crate) fn agent_failure(self) -> Option<String> {
+        self.agent_failure
+    }
+}
+
+/// How far the program's shutdown has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shutdown {
+    NotRequested,
+    /// The program gets this signal after the drain.
+    Draining(Signal),
+    /// It is killed at this time.
+    Signalled(Instant),
+    Killed,
+}
+
+pub(crate) struct Supervisor<'a, 'e> {
+    pub(crate) settings: &'a Settings,
+    pub(crate) upstreams: &'a [Arc<Upstream>],
+    pub(crate) events: &'a mut Events<'e>,
+    pub(crate) phase: &'a watch::Sender<Phase>,
+}
+
+impl Supervisor<'_, '_> {
+    /// Returns the exit code.
+    pub(crate) async fn run(mut self, program: Option<&Program>) -> Result<u8, Error> {
+        match program {
+            Some(program) => self.run_program(program).await,
+            None => {
+                self.run_alone().await;
+                Ok(0)
+            }
+        }
+    }
+
+    async fn run_program(&mut self, program: &Program) -> Result<u8, Error> {
+        let (mut backoff, mut rng) = (RESTART_BACKOFF, Rng::new(clock::now().0));
+        loop {
+            let (mut child, started) = (program.start()?, clock::now());
+            self.phase.send_replace(Phase::Serving);
+            let (code, shutdown) = self.wait(&mut child).await?;
+            if code == 0 || shutdown != Shutdown::NotRequested || !self.settings.restart_on_failure {
+                self.phase.send_replace(Phase::Stopped);
+                let grace = match shutdown {
+                    Shutdown::Signalled(deadline) => deadline.since(clock::now()),
+                    _ => self.settings.grace,
+                };
+                child.stop_group(grace).await;
+                return Ok(code);
+            }
+            self.phase.send_replace(Phase::Restarting);
+            if clock::now().since(started) >= STABLE_RUN {
+                backoff = RESTART_BACKOFF;
+            }
+            let delay = backoff.delay(&mut rng);
+            tracing::warn!("the program exited with code {code}; restarting it in {delay:.1?}");
+            child.stop_group(self.settings.grace).await;
+            if timeout(delay, self.events.stop()).await.is_ok() {
+                return Ok(code);
+            }
+        }
+    }
+
+    /// Passes signals on until the program exits.
+    async fn wait(&mut self, child: &mut Child) -> Result<(u8, Shutdown), Error> {
+        let mut shutdown = Shutdown::NotRequested;
+        let mut timer = pin!(sleep(Duration::ZERO));
+        loop {
+            tokio::select! {
+                code = child.wait() => return Ok((code?, shutdown)),
+                signal = self.events.next() => match (shutdown, signal) {
+                    (Shutdown::NotRequested, SIGTERM | SIGINT) => {
+                        timer.set(sleep(self.begin_drain()));
+                        shutdown = Shutdown::Draining(signal);
+                    }
+                    (Shutdown::Draining(_), SIGINT) => timer.set(sleep(Duration::ZERO)),
+                    // Some tools signal both a process and its group.
+                    (Shutdown::Draining(_), SIGTERM) => {}
+                    _ => child.signal(signal),
+                },
+                () = &mut timer, if !matches!(shutdown, Shutdown::NotRequested | Shutdown::Killed) => {
+                    if let Shutdown::Draining(signal) = shutdown {
+                        child.signal(signal);
+                        timer.set(sleep(self.settings.grace));
+                        shutdown = Shutdown::Signalled(clock::now() + self.settings.grace);
+                    } else {
+                        let grace = format_duration(self.settings.grace);
+                        tracing::warn!("the program has not exited within -grace={grace}; killing it");
+                        child.kill();
+                        shutdown = Shutdown::Killed;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Serves a program that runs elsewhere, or none.
+    async fn run_alone(&mut self) {
+        self.phase.send_replace(Phase::Serving);
+        self.events.stop().await;
+        let drain = self.begin_drain();
+        let shutdown = async {
+            sleep(drain).await;
+            self.phase.send_replace(Phase::Stopped);
+            let _ = timeout(self.settings.drain, idle(self.upstreams)).await;
+        };
+        tokio::select! {
+            () = shutdown => {}
+            () = async { while self.events.next().await != SIGINT {} } => {}
+        }
+    }
+
+    /// Returns how long the drain takes.
+    fn begin_drain(&self) -> Duration {
+        if self.settings.service.is_none() {
+            return Duration::ZERO;
+        }
+        tracing::info!("draining for {}", format_duration(self.settings.drain));
+        self.phase.send_replace(Phase::Draining);
+        self.settings.drain
+    }
+}
+
+/// Waits until no request or connection is in progress.
+async fn idle(upstreams: &[Arc<Upstream>]) {
+    loop {
+        // First, since a finished response may not be written to its client yet.
+        sleep(IDLE_POLL_INTERVAL).await;
+        if upstreams.iter().all(|upstream| upstream.report().counters.active == 0) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! The state of one upstream, shared by the proxy's threads, the discovery and the metrics.
+
+use crate::agent::AgentError;
+use crate::balancer::{Balancer, MemberId, Outcome, RetryBudget};
+use crate::discovery::Listing;
+use crate::metrics::{Counters, Report};
+use crate::proxy::Endpoint;
+use crate::settings::UpstreamSpec;
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_runtime::os::clock;
+use lictor_runtime::os::lack::Seldom;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// Maximum number of instances that one request or connection tries.
+pub(crate) const ATTEMPTS_MAX: usize = 10;
+
+pub(crate) struct Upstream {
+    pub(crate) spec: UpstreamSpec,
+    /// Zero for no limit.
+    pub(crate) response_timeout: Duration,
+    state: Mutex<State>,
+    warnings: Seldom,
+}
+
+struct State {
+    balancer: Balancer<Arc<Endpoint>>,
+    budget: RetryBudget,
+    counters: Counters,
+    /// Of the last listing; 0 before the first.
+    index: u64,
+    /// The last lookup has succeeded.
+    is_current: bool,
+    /// The reason to give while there is no instance.
+    absence: String,
+}
+
+/// Whether an instance may have seen the failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Delivery {
+    NotSent,
+    /// Repeating it is charged to the retry budget.
+    Sent,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("no healthy instance: {0}")]
+pub(crate) struct NoInstance(String);
+
+impl Upstream {
+    pub(crate) fn new(spec: UpstreamSpec, slow_start: Duration, response_timeout: Duration) -> Self {
+        let now = clock::now();
+        let state = State {
+            balancer: Balancer::new(slow_start, Rng::new(now.0)),
+            budget: RetryBudget::new(now),
+            counters: Counters::default(),
+            index: 0,
+            is_current: false,
+            absence: "the agent has not responded yet".to_owned(),
+        };
+        Self { spec, response_timeout, state: Mutex::new(state), warnings: Seldom::new() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn index(&self) -> u64 {
+        self.state().index
+    }
+
+    /// The number of instances.
+    pub(crate) fn size(&self) -> usize {
+        self.state().balancer.values().len()
+    }
+
+    pub(crate) fn set_zone(&self, zone: &str) {
+        self.state().balancer.set_zone(zone);
+    }
+
+    pub(crate) fn update(&self, listing: Listing) {
+        let mut state = self.state();
+        let before = (state.index != 0).then(|| state.balancer.values().len());
+        (state.index, state.is_current, state.absence) = (listing.index, true, listing.absence());
+        state.balancer.update(clock::now(), listing.instances, |address| Arc::new(Endpoint::new(address.clone())));
+        let count = state.balancer.values().len();
+        drop(state);
+        if before != Some(count) {
+            tracing::info!(upstream = %self.spec, count, "healthy instances");
+        }
+    }
+
+    pub(crate) fn lookup_failed(&self, error: &AgentError) {
+        let mut state = self.state();
+        state.is_current = false;
+        if state.balancer.values().len() == 0 {
+            state.absence = format!("the lookup fails: {error}");
+        }
+    }
+
+    /// Chooses the instance for a first attempt.
+    pub(crate) fn pick(self: &Arc<Self>) -> Result<Lease, NoInstance> {
+        let (now, mut state) = (clock::now(), self.state());
+        state.budget.deposit(now);
+        self.lease(&mut state, now, &[]).ok_or_else(|| NoInstance(state.absence.clone()))
+    }
+
+    /// Chooses the instance for another attempt, if one is allowed.
+    pub(crate) fn retry(self: &Arc<Self>, tried: &[MemberId], delivery: Delivery) -> Option<Lease> {
+        let (now, mut state) = (clock::now(), self.state());
+        if tried.len() >= ATTEMPTS_MAX {
+            return None;
+        }
+        if delivery == Delivery::Sent && !state.budget.allows_retry() {
+            state.counters.retries_denied += 1;
+            return None;
+        }
+        let lease = self.lease(&mut state, now, tried)?;
+        if delivery == Delivery::Sent {
+            state.budget.withdraw();
+        }
+        state.counters.retries += 1;
+        Some(lease)
+    }
+
+    fn lease(self: &Arc<Self>, state: &mut State, now: Instant, tried: &[MemberId]) -> Option<Lease> {
+        let (id, endpoint) = state.balancer.pick(now, tried)?;
+        state.counters.active += 1;
+        Some(Lease { upstream: Arc::clone(self), id, endpoint: Arc::clone(endpoint), started: Some(now) })
+    }
+
+    pub(crate) fn count(&self, change: impl FnOnce(&mut Counters)) {
+        change(&mut self.state().counters);
+    }
+
+    /// Counts and logs a request or connection that no instance has served.
+    pub(crate) fn failed(&self, error: &dyn std::error::Error) {
+        self.count(|counters| counters.errors += 1);
+        if self.warnings.lets() {
+            tracing::warn!(upstream = %self.spec, "{error}");
+        }
+    }
+
+    pub(crate) fn endpoints(&self) -> Vec<Arc<Endpoint>> {
+        self.state().balancer.values().cloned().collect()
+    }
+
+    pub(crate) fn report(&self) -> Report {
+        let state = self.state();
+        Report {
+            counters: state.counters,
+            instances: state.balancer.values().len(),
+            ejected: state.balancer.ejected(clock::now()),
+            is_current: state.is_current,
+        }
+    }
+}
+
+/// One attempt at an instance. It counts as load until it is dropped.
+pub(crate) struct Lease {
+    upstream: Arc<Upstream>,
+    pub(crate) id: MemberId,
+    pub(crate) endpoint: Arc<Endpoint>,
+    /// `None` once the outcome is reported.
+    started: Option<Instant>,
+}
+
+impl Lease {
+    pub(crate) fn succeeded(&mut self) {
+        self.report(Outcome::Success);
+    }
+
+    pub(crate) fn failed(&mut self) {
+        self.report(|_| Outcome::Failure);
+    }
+
+    /// The attempt says nothing about the instance.
+    pub(crate) const fn discard(&mut self) {
+        self.started = None;
+    }
+
+    fn report(&mut self, outcome: impl FnOnce(Duration) -> Outcome) {
+        let Some(started) = self.started.take() else { return };
+        let now = clock::now();
+        let outcome = outcome(now.since(started));
+        let mut state = self.upstream.state();
+        let ejected = state.balancer.report(now, self.id, outcome);
+        state.counters.record(outcome, ejected);
+        drop(state);
+        if ejected {
+            tracing::warn!(upstream = %self.upstream.spec, "ejected {} after repeated failures", self.endpoint.address);
+        }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.report(Outcome::Abandoned);
+        let mut state = self.upstream.state();
+        state.balancer.release(self.id);
+        state.counters.active -= 1;
+    }
+}

@@ -1,0 +1,162 @@
+//! The client agent that `sidecar -join` runs in its own process.
+
+use super::flags::{Flags, usage};
+use crate::cli::agent;
+use crate::cli::args::text;
+use crate::cli::secure::invitation::Invitation;
+use crate::cli::verb::Failure;
+use clap::Command;
+use clap::parser::ValueSource;
+use lictor_base::cause::cause;
+use lictor_config::{HttpAddr, Resolved, Sources, flags};
+use lictor_runtime::embedded::EmbeddedAgent;
+use lictor_runtime::storage::datadir::random_uuid;
+use lictor_runtime::telemetry::log::SetLevel;
+use lictor_runtime::telemetry::monitor::Monitor;
+use std::fs::DirBuilder;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The agent's flags that the help shows. The others work too.
+const SHOWN: &[&str] = &["config-dir", "config-file", "data-dir", "node", "bind", "client", "log-level"];
+/// The agent's flags that also apply without one.
+const SHARED: &[&str] = &["datacenter", "partition", "log-level", "log-json"];
+
+fn agent_flags() -> Command {
+    flags::arguments(Command::new("agent"))
+}
+
+pub(super) fn arguments(command: Command) -> Command {
+    let join = "Run a client agent in this process, and join this member (repeatable). All flags of lictor agent apply";
+    let invitation = text("invitation", "TEXT", "As -join, with an invitation from secure join-token; needs -data-dir");
+    let mut command = command.next_help_heading("Embedded agent").arg(invitation);
+    // Client commands have `-partition` already.
+    for flag in agent_flags().get_arguments().filter(|flag| flag.get_id() != "partition") {
+        command = command.arg(
+            match flag.get_id().as_str() {
+                "join" => flag.clone().help(join).value_name("ADDRESS"),
+                id => flag.clone().hide(!SHOWN.contains(&id)),
+            }
+            .help_heading("Embedded agent"),
+        );
+    }
+    command
+}
+
+pub(super) fn is_requested(flags: &Flags<'_>) -> bool {
+    let is_given = |flag| flags.matches.contains_id(flag);
+    ["join", "invitation"].into_iter().any(|flag| flags.one(flag).is_some())
+        || ["retry-join", "config-dir", "config-file"].into_iter().any(is_given)
+}
+
+pub(super) struct AgentConfig {
+    pub(super) resolved: Resolved,
+    sources: Sources,
+    data_dir: Option<TemporaryDir>,
+}
+
+/// The fields are dropped in this order.
+pub(super) struct Embedded {
+    pub(super) agent: EmbeddedAgent,
+    _data_dir: Option<TemporaryDir>,
+}
+
+impl AgentConfig {
+    /// `None` if the sidecar uses an external agent.
+    pub(super) fn read(flags: &Flags<'_>) -> Result<Option<Self>, Failure> {
+        let is_given = |flag: &str| flags.matches.value_source(flag) == Some(ValueSource::CommandLine);
+        if !is_requested(flags) {
+            let agent = agent_flags();
+            let mut ids = agent.get_arguments().map(|flag| flag.get_id().as_str());
+            return match ids.find(|id| is_given(id) && !SHARED.contains(id)) {
+                Some(id) => Err(Failure::Usage(format!("-{id} configures the embedded agent: also give -join"))),
+                None => Ok(None),
+            };
+        }
+        if is_given("http-addr") {
+            return Err(Failure::Usage(
+                "give -http-addr for an external agent or -join for an embedded one".to_owned(),
+            ));
+        }
+        let mut args = flags::read(flags.matches)?;
+        let members = flags.many("join");
+        if !members.is_empty() && !is_given("join") {
+            args.fragments.push(format!("retry_join = {}", serde_json::Value::from(members)));
+        }
+        if let Some(invitation) = flags.one("invitation") {
+            args.paths.insert(0, accept(&invitation, flags)?);
+        }
+        let data_dir = (args.paths.is_empty() && !is_given("data-dir")).then(TemporaryDir::new).transpose()?;
+        if let Some(TemporaryDir(path)) = &data_dir {
+            args.fragments.insert(0, format!("data_dir = {}", serde_json::Value::from(path.to_string_lossy())));
+        }
+        let (sources, resolved) = agent::load(args)?;
+        if resolved.server {
+            return Err(Failure::Usage("the embedded agent cannot be a server: run lictor agent for that".to_owned()));
+        }
+        Ok(Some(Self { resolved, sources, data_dir }))
+    }
+
+    /// Where the sidecar reaches the agent.
+    pub(super) fn http_address(&self) -> Result<String, Failure> {
+        match self.resolved.addresses.http.first() {
+            Some(HttpAddr::Unix(path)) => Ok(format!("unix://{}", path.display())),
+            Some(&HttpAddr::Tcp(mut address)) => {
+                if address.ip().is_unspecified() {
+                    address.set_ip(if address.is_ipv4() {
+                        Ipv4Addr::LOCALHOST.into()
+                    } else {
+                        Ipv6Addr::LOCALHOST.into()
+                    });
+                }
+                Ok(address.to_string())
+            }
+            None => Err(Failure::Usage(
+                "the embedded agent needs plain HTTP: set ports.http, or a unix socket in addresses.http".to_owned(),
+            )),
+        }
+    }
+
+    pub(super) fn spawn(self, log: (Arc<Monitor>, SetLevel)) -> Result<Embedded, Failure> {
+        let sources = agent::follow(self.sources, &self.resolved)?;
+        let agent = EmbeddedAgent::spawn(self.resolved, sources, log)
+            .map_err(|error| Failure::Refused(format!("cannot start the embedded agent: {}", cause(&error))))?;
+        Ok(Embedded { agent, _data_dir: self.data_dir })
+    }
+}
+
+/// Writes the invited agent's configuration into its data directory, and returns where it is.
+fn accept(invitation: &str, flags: &Flags<'_>) -> Result<PathBuf, Failure> {
+    let invitation = Invitation::decode(invitation)?;
+    let remedy = "-invitation needs -data-dir: an invitation works once, and the agent keeps its identity there";
+    let data_dir = flags.matches.get_one::<String>("data-dir").ok_or_else(|| Failure::Usage(remedy.to_owned()))?;
+    let path = std::path::absolute(Path::new(data_dir).join("invitation"));
+    let path = path.map_err(|error| usage("data-dir", data_dir, cause(&error)))?;
+    invitation.write(&path)?;
+    Ok(path)
+}
+
+/// A private directory that is removed with this value.
+struct TemporaryDir(PathBuf);
+
+impl TemporaryDir {
+    fn new() -> Result<Self, Failure> {
+        let parent = std::env::temp_dir();
+        let created = random_uuid().and_then(|id| {
+            let path = parent.join(format!("lictor-sidecar-{id}"));
+            DirBuilder::new().mode(0o700).create(&path).map(|()| Self(path))
+        });
+        created.map_err(|error| {
+            let (parent, cause) = (parent.display(), cause(&error));
+            Failure::Refused(format!("cannot create a data directory in {parent}: {cause}; give -data-dir"))
+        })
+    }
+}
+
+impl Drop for TemporaryDir {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}

@@ -1,0 +1,209 @@
+//! The flags of `sidecar`. Each can also be set by a variable: `-check-interval` by `LICTOR_SIDECAR_CHECK_INTERVAL`.
+
+use super::embedded;
+use crate::cli::args::{text, texts, words};
+use crate::cli::verb::Failure;
+use crate::cli::{client, services};
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use lictor_base::time::{NOTATION, parse_duration};
+use lictor_config::{LogConfig, LogLevel, Rotation};
+use lictor_sidecar::{Definition, Protocol, ServiceOptions, Settings, UpstreamSpec};
+use serde_json::{Map, Value};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::num::{NonZeroU16, NonZeroUsize};
+use std::time::Duration;
+
+const THREADS_MAX: usize = 256;
+/// Flags that describe the service, and so need its name.
+const SERVICE_FLAGS: &[&str] = &["id", "address", "port", "tag", "meta", "weight", "check", "check-interval"];
+const EXAMPLE: &str = "Example:\n  lictor sidecar -name web -port 8080 -check http://127.0.0.1:8080/health \
+    -upstream db:5432 -http-upstream api:9000 -- ./web\n\n\
+    The flags under Service, Program and Balancing, and -join and -invitation, can also be set by variables such as \
+    LICTOR_SIDECAR_NAME. Separate the values \
+    of a repeatable flag by commas.";
+
+pub(crate) fn arguments(command: Command) -> Command {
+    let program = Arg::new("program").value_name("PROGRAM").action(ArgAction::Append);
+    let command = command
+        .arg(program.help("The program and its arguments, after --"))
+        .next_help_heading("Service")
+        .args([
+            text("name", "NAME", "Name of the service"),
+            text("port", "PORT", "Port of the service"),
+            text("service", "FILE", "File with a service definition, HCL or JSON; flags replace or extend its fields"),
+            text("id", "ID", "Id of this instance [default: NAME-HOST-PORT]"),
+            text("address", "ADDRESS", "Address of the service [default: the node's]"),
+            texts("tag", "TAG", "Tag (repeatable)"),
+            texts("meta", "KEY=VALUE", "Metadata (repeatable)"),
+            text("weight", "N", "Share of the traffic, relative to other instances [default: 1]"),
+            texts("check", "URL", "http://, https://, tcp://, grpc:// or none (repeatable) [default: TCP to the port]"),
+            text("check-interval", "DURATION", "Time between checks [default: 2s]"),
+        ])
+        .next_help_heading("Program")
+        .args([
+            text("restart", "POLICY", "no, or on-failure [default: no]"),
+            text("drain", "DURATION", "Time between leaving the answers and signalling the program [default: 5s]"),
+            text("grace", "DURATION", "Time between signalling the program and killing it [default: 20s]"),
+        ])
+        .next_help_heading("Balancing")
+        .args([
+            texts("upstream", "NAME:PORT", "Local port whose TCP connections go to [TAG.]NAME (repeatable)"),
+            texts("http-upstream", "NAME:PORT", "Local port whose HTTP requests go to [TAG.]NAME (repeatable)"),
+            text("upstream-bind", "IP", "Address of the local ports [default: 127.0.0.1]"),
+            text("zone", "ZONE", "Zone of this instance, and of the instances to prefer [default: the agent's]"),
+            text("slow-start", "DURATION", "Ramp-up time of this instance, and of new upstream instances without one"),
+            text("response-timeout", "DURATION", "Time limit for the header of a response; 0 for none [default: 60s]"),
+            text("threads", "N", "Threads of the proxy [default: 1]"),
+            text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics"),
+        ]);
+    embedded::arguments(client::options(command)).after_help(EXAMPLE)
+}
+
+pub(super) struct Flags<'a> {
+    pub(super) matches: &'a ArgMatches,
+    pub(super) env: fn(&str) -> Option<String>,
+}
+
+#[derive(Default)]
+pub(super) struct ServiceFile {
+    pub(super) fields: Option<Map<String, Value>>,
+    pub(super) token: String,
+    pub(super) warnings: String,
+}
+
+pub(super) fn usage(flag: &str, value: &str, remedy: impl std::fmt::Display) -> Failure {
+    Failure::Usage(format!("-{flag}={value}: {remedy}"))
+}
+
+impl Flags<'_> {
+    fn variable(&self, flag: &str) -> Option<String> {
+        (self.env)(&format!("LICTOR_SIDECAR_{}", flag.to_uppercase().replace('-', "_")))
+    }
+
+    pub(super) fn one(&self, flag: &str) -> Option<String> {
+        words(self.matches, flag).pop().or_else(|| self.variable(flag)).filter(|text| !text.is_empty())
+    }
+
+    pub(super) fn many(&self, flag: &str) -> Vec<String> {
+        let given = words(self.matches, flag);
+        match self.variable(flag).filter(|_| given.is_empty()) {
+            Some(list) => list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect(),
+            None => given,
+        }
+    }
+
+    fn parsed<T>(&self, flag: &str, remedy: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Option<T>, Failure> {
+        self.one(flag).map(|text| parse(&text).ok_or_else(|| usage(flag, &text, remedy))).transpose()
+    }
+
+    fn duration(&self, flag: &str, default_seconds: u64) -> Result<Duration, Failure> {
+        let given = self.parsed(flag, NOTATION, |text| parse_duration(text).ok())?;
+        Ok(given.unwrap_or_else(|| Duration::from_secs(default_seconds)))
+    }
+
+    fn positive(&self, flag: &str) -> Result<Option<u16>, Failure> {
+        self.parsed(flag, "write a number from 1 to 65535", |text| text.parse().ok().map(NonZeroU16::get))
+    }
+
+    pub(super) fn service_file(&self) -> Result<ServiceFile, Failure> {
+        let Some(path) = self.one("service") else { return Ok(ServiceFile::default()) };
+        let (definitions, warnings) = services::read(&[path.as_str().into()])?;
+        let [(_, definition)] = definitions.as_slice() else {
+            let remedy = format!("it defines {} services; a sidecar registers exactly one", definitions.len());
+            return Err(usage("service", &path, remedy));
+        };
+        let token = services::text(definition, "token").unwrap_or_default();
+        Ok(ServiceFile { fields: definition.as_object().cloned(), token, warnings })
+    }
+
+    pub(super) fn settings(&self, file: Option<Map<String, Value>>) -> Result<Settings, Failure> {
+        let (service, upstreams, command) = (self.service(file)?, self.upstreams()?, words(self.matches, "program"));
+        if service.is_none() && upstreams.is_empty() {
+            let remedy = "Nothing to do: give -name or -service, -upstream or -http-upstream; see lictor sidecar -h";
+            return Err(Failure::Usage(remedy.to_owned()));
+        }
+        let restart = self.parsed("restart", "write no or on-failure", |text| match text {
+            "no" => Some(false),
+            "on-failure" => Some(true),
+            _ => None,
+        })?;
+        if restart == Some(true) && command.is_empty() {
+            return Err(usage("restart", "on-failure", "there is no program to restart; name it after --"));
+        }
+        let threads = self.parsed("threads", &format!("write a number from 1 to {THREADS_MAX}"), |text| {
+            text.parse::<NonZeroUsize>().ok().filter(|threads| threads.get() <= THREADS_MAX)
+        })?;
+        let metrics = self.parsed("metrics", "write PORT or IP:PORT", |text| {
+            let on_loopback = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+            text.parse().map(on_loopback).or_else(|_| text.parse()).ok().filter(|address| address.port() != 0)
+        })?;
+        Ok(Settings {
+            command,
+            restart_on_failure: restart.unwrap_or_default(),
+            service,
+            drain: self.duration("drain", 5)?,
+            grace: self.duration("grace", 20)?,
+            upstreams,
+            zone: self.one("zone"),
+            slow_start: self.duration("slow-start", 0)?,
+            response_timeout: self.duration("response-timeout", 60)?,
+            threads: threads.unwrap_or(NonZeroUsize::MIN),
+            metrics,
+            embedded_agent: embedded::is_requested(self),
+        })
+    }
+
+    fn service(&self, file: Option<Map<String, Value>>) -> Result<Option<Definition>, Failure> {
+        if file.is_none() && self.one("name").is_none() {
+            return match SERVICE_FLAGS.iter().find(|flag| self.one(flag).is_some()) {
+                Some(flag) => Err(Failure::Usage(format!("-{flag} describes a service: also give -name or -service"))),
+                None => Ok(None),
+            };
+        }
+        let pair = |text: String| match text.split_once('=') {
+            Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
+            None => Err(usage("meta", &text, "write KEY=VALUE")),
+        };
+        let options = ServiceOptions {
+            name: self.one("name"),
+            id: self.one("id"),
+            address: self.one("address"),
+            port: self.positive("port")?,
+            tags: self.many("tag"),
+            meta: self.many("meta").into_iter().map(pair).collect::<Result<_, _>>()?,
+            weight: self.positive("weight")?,
+            zone: self.one("zone"),
+            checks: self.many("check"),
+            check_interval: self.duration("check-interval", 2)?,
+            slow_start: self.duration("slow-start", 0)?,
+        };
+        let hostname = nix::unistd::gethostname().unwrap_or_default();
+        let definition = Definition::new(file.unwrap_or_default(), &options, &hostname.to_string_lossy());
+        definition.map(Some).map_err(|error| Failure::Usage(error.to_string()))
+    }
+
+    fn upstreams(&self) -> Result<Vec<UpstreamSpec>, Failure> {
+        let bind = self.parsed("upstream-bind", "write an IP address", |text| text.parse().ok())?;
+        let bind = bind.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        let mut upstreams = Vec::new();
+        for (flag, protocol) in [("upstream", Protocol::Tcp), ("http-upstream", Protocol::Http)] {
+            for text in self.many(flag) {
+                upstreams.push(UpstreamSpec::parse(&text, bind, protocol).map_err(|error| usage(flag, &text, error))?);
+            }
+        }
+        Ok(upstreams)
+    }
+
+    /// The log of a sidecar without an embedded agent.
+    pub(super) fn log(&self) -> Result<LogConfig, Failure> {
+        let level = self.parsed("log-level", "write trace, debug, info, warn or error", LogLevel::named)?;
+        let json = crate::cli::args::is_on(self.matches, "log-json");
+        Ok(LogConfig {
+            level: level.unwrap_or(LogLevel::Info),
+            json,
+            file: None,
+            rotation: Rotation::default(),
+            syslog: None,
+        })
+    }
+}

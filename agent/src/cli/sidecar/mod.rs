@@ -1,0 +1,71 @@
+//! `sidecar`: reads the flags, and connects `lictor_sidecar` to an external or embedded agent.
+
+mod embedded;
+mod flags;
+
+pub(crate) use flags::arguments;
+
+use super::client::{self, Client};
+use super::verb::{Failure, Output, World};
+use clap::ArgMatches;
+use embedded::AgentConfig;
+use flags::Flags;
+use lictor_runtime::embedded::EmbeddedAgent;
+use lictor_runtime::telemetry::log;
+use lictor_sidecar::{Agent, AgentError, Request, Response, Sidecar};
+
+pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let flags = Flags { matches, env: world.env };
+    let file = flags.service_file()?;
+    let mut options = world.client_options(matches)?;
+    options.default_token(&file.token);
+    let sidecar = Sidecar::new(flags.settings(file.fields)?)?;
+
+    let config = AgentConfig::read(&flags)?;
+    let log_config = config.as_ref().map_or_else(|| flags.log(), |config| Ok(config.resolved.log.clone()))?;
+    let log = log::start_on_stderr(&log_config).map_err(Failure::Refused)?;
+    file.warnings.lines().for_each(|warning| tracing::warn!("{warning}"));
+    if let Some(config) = &config {
+        options.set_address(&config.http_address()?, false)?;
+    }
+    let client = Client::new(options)?;
+    let embedded = config.map(|config| config.spawn(log)).transpose()?;
+
+    let agent = AgentClient { client: &client, embedded: embedded.as_ref().map(|embedded| &embedded.agent) };
+    let code = client.block_on(sidecar.run(&agent, agent.exit()))?;
+    Ok(Output { code, ..Output::default() })
+}
+
+struct AgentClient<'a> {
+    client: &'a Client,
+    embedded: Option<&'a EmbeddedAgent>,
+}
+
+impl AgentClient<'_> {
+    async fn exit(&self) -> String {
+        match self.embedded {
+            Some(agent) => agent.stopped().await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+impl Agent for AgentClient<'_> {
+    async fn send(&self, request: Request<'_>) -> Result<Response, AgentError> {
+        // Unless the embedded agent has its port, another agent might respond there.
+        if let Some(agent) = self.embedded
+            && !agent.is_running().await
+        {
+            return Err(AgentError::Unavailable("the embedded agent does not run".to_owned()));
+        }
+        let Request { method, path, name, query, body } = request;
+        let path = format!("{path}{}", client::escape(name));
+        match self.client.send(method, &path, &query, body).await {
+            Ok(client::Answer { status, body, index, missing_rule, filtered }) => {
+                Ok(Response { status, body, index, filtered, missing_rule })
+            }
+            Err(error) if error.is_temporary() => Err(AgentError::Unavailable(error.to_string())),
+            Err(error) => Err(AgentError::Invalid(error.to_string())),
+        }
+    }
+}
