@@ -47,6 +47,7 @@ mod rename;
 mod road;
 mod secure;
 mod secure_ops;
+mod sidecar;
 mod snapshot;
 mod tls;
 mod troubles;

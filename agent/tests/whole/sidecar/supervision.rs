@@ -1,0 +1,216 @@
+//! The program's life and its registration, beside one agent.
+
+use super::{Sidecar, states};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, skipped, until, write};
+use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGKILL, SIGTERM};
+use std::net::TcpListener;
+use std::process::Command;
+
+/// Prints its process id and each line of its input, and exits with the code on a line `exit N`.
+const ECHO: &str = r#"echo $$; while read -r word code; do [ "$word" = exit ] && exit "$code"; echo "$word"; done"#;
+
+struct Setup {
+    cluster: Cluster,
+    agent: Agent,
+}
+
+impl Setup {
+    async fn new() -> Self {
+        let cluster = Cluster::new();
+        let agent = cluster.agent(1, "dev", &["-dev"]);
+        cluster.up(&agent).await;
+        Self { cluster, agent }
+    }
+
+    fn sidecar(&self, flags: &str, program: &[&str]) -> Sidecar {
+        Sidecar::start(&self.cluster, &format!("-http-addr={}:8500 {flags}", self.agent.ip), program)
+    }
+
+    async fn web_becomes(&self, expected: &[&str]) {
+        let states = async || states(&self.cluster, &self.agent, "", "web").await;
+        until(&format!("web as {expected:?}"), async || (states().await == expected).then_some(())).await;
+    }
+}
+
+#[tokio::test]
+async fn an_instance_gets_traffic_once_it_is_healthy_and_leaves_with_its_program() {
+    let setup = Setup::new().await;
+    let ip = setup.cluster.ip(9);
+    let mut sidecar = setup.sidecar(&format!("-name=web -address={ip} -port=8080"), &["sh", "-c", ECHO]);
+    sidecar.type_line("hello");
+    sidecar.prints("hello").await;
+    setup.web_becomes(&["critical"]).await;
+    let _port = TcpListener::bind((ip, 8080)).unwrap();
+    setup.web_becomes(&["passing"]).await;
+    let services = setup.cluster.json(&setup.agent, "/v1/agent/services").await;
+    assert_eq!(services[format!("web-{ip}-8080")]["Port"], 8080, "{services}");
+
+    sidecar.type_line("exit 7");
+    assert_eq!(sidecar.exit_code().await, 7);
+    assert_eq!(setup.cluster.json(&setup.agent, "/v1/agent/services").await.to_string(), "{}");
+    assert_eq!(sidecar.stdout(), format!("{}\nhello\n", sidecar.program()), "standard output is the program's");
+}
+
+#[tokio::test]
+async fn the_program_is_signalled_after_the_drain_and_killed_after_the_grace_period() {
+    let setup = Setup::new().await;
+    let program = ["sh", "-c", "trap 'echo hup' HUP; trap 'echo term' TERM; echo ready; while :; do sleep 0.05; done"];
+    let mut sidecar = setup.sidecar("-name=web -drain=1h -grace=1s", &program);
+    sidecar.prints("ready").await;
+    setup.web_becomes(&["passing"]).await;
+    sidecar.signal(SIGTERM);
+    setup.web_becomes(&["maintenance"]).await;
+    sidecar.signal(SIGTERM);
+    sidecar.signal(SIGHUP);
+    sidecar.prints("hup").await;
+    assert_eq!(sidecar.stdout(), "ready\nhup\n");
+
+    sidecar.signal(SIGINT);
+    assert_eq!(sidecar.exit_code().await, 128 + 9);
+    assert_eq!(sidecar.stdout(), "ready\nhup\nterm\n");
+    setup.web_becomes(&[]).await;
+}
+
+#[tokio::test]
+async fn a_mistake_is_one_error_before_the_program_starts() {
+    let setup = Setup::new().await;
+    let ip = setup.cluster.ip(9);
+    let _taken = TcpListener::bind((ip, 9000)).unwrap();
+    write(&setup.cluster.dir.join("two.hcl"), "services = [{ name = \"a\" }, { name = \"b\" }]");
+    write(
+        &setup.cluster.dir.join("script.hcl"),
+        "service { name = \"a\" check { args = [\"true\"] interval = \"1s\" } }",
+    );
+    let windows = setup.cluster.dir.join("windows.sh");
+    write(&windows, "#!/bin/sh\r\ntouch started\r\n");
+    std::fs::set_permissions(windows, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let touch: &[&str] = &["touch", "started"];
+    for (flags, program, expected) in [
+        ("-name=web", &["no-such-program"][..], "\"no-such-program\" is not in PATH"),
+        ("-name=web -restart=on-failure", &["./windows.sh"], r#"its first line names "/bin/sh\r""#),
+        ("-name=web", &["./two.hcl"], "cannot be run: permission denied"),
+        (&format!("-name=web -address={ip} -port=9000"), touch, "port 9000 is in use"),
+        (&format!("-name=web -upstream-bind={ip} -upstream=db:9000"), touch, "\"db\" cannot listen on"),
+        ("-name=web -upstream=db", touch, "-upstream=db: write NAME:PORT"),
+        ("-name=web -check=/health", touch, "-check=/health: write an http://"),
+        ("-name=web -address=0.0.0.0", touch, "Invalid service address"),
+        ("-name=web -drain=5", touch, "-drain=5: write a number and a unit"),
+        ("-name=web -bind=127.0.0.1", touch, "-bind configures the embedded agent"),
+        ("-port=80", touch, "also give -name"),
+        ("-service=two.hcl", touch, "it defines 2 services"),
+        ("-service=script.hcl", touch, "Scripts are disabled"),
+        ("", touch, "Nothing to do"),
+    ] {
+        let mut sidecar = setup.sidecar(flags, program);
+        assert_eq!(sidecar.exit_code().await, 1, "{flags}");
+        let error = sidecar.stderr();
+        assert!(error.contains(expected) && error.lines().count() == 1, "{flags}: {error}");
+    }
+    let flags = format!("-name=web -join={0} -bind={0} -client={0} -log-level=error", setup.agent.ip);
+    let mut embedded = Sidecar::start(&setup.cluster, &flags, touch);
+    assert_eq!(embedded.exit_code().await, 1);
+    assert!(embedded.stderr().starts_with("the embedded agent has stopped: "), "{}", embedded.stderr());
+
+    assert!(!setup.cluster.dir.join("started").exists());
+    assert_eq!(setup.cluster.json(&setup.agent, "/v1/agent/services").await.to_string(), "{}");
+}
+
+#[tokio::test]
+async fn a_program_runs_without_its_agent_and_is_registered_whenever_the_agent_returns() {
+    let mut setup = Setup::new().await;
+    setup.agent.kill();
+    write(&setup.cluster.dir.join("web.hcl"), "service { name = \"web\" tags = [\"file\"] }");
+    let mut command = Command::new(LICTOR);
+    command.args(["sidecar", "--", "sh", "-c", ECHO]).env("LICTOR_HTTP_ADDR", format!("{}:8500", setup.agent.ip));
+    command.env("LICTOR_SIDECAR_SERVICE", "web.hcl").env("LICTOR_SIDECAR_TAG", "a,b").env("LICTOR_SIDECAR_ID", "w");
+    let mut sidecar = Sidecar::spawn(&setup.cluster, command);
+    sidecar.type_line("running");
+    sidecar.prints("running").await;
+    for _ in 0..2 {
+        // A development agent forgets its services.
+        setup.agent.kill();
+        setup.agent.start();
+        setup.cluster.up(&setup.agent).await;
+        setup.web_becomes(&["passing"]).await;
+    }
+    let service = setup.cluster.json(&setup.agent, "/v1/agent/service/w").await;
+    assert_eq!(service["Tags"].to_string(), r#"["file","a","b"]"#);
+}
+
+#[tokio::test]
+async fn a_failed_program_is_restarted_and_stays_in_an_operators_maintenance() {
+    let setup = Setup::new().await;
+    let mut sidecar = setup.sidecar("-name=web -id=w -restart=on-failure", &["sh", "-c", ECHO]);
+    for (round, expected) in [("one", "passing"), ("two", "maintenance")] {
+        setup.web_becomes(&["passing"]).await;
+        if expected == "maintenance" {
+            assert_eq!(lictor(Some(&setup.agent), &["maint", "-enable", "-service=w"]).0, 0);
+        }
+        let registrations = sidecar.stderr().matches(" registered").count();
+        sidecar.type_line("exit 3");
+        sidecar.type_line(round);
+        sidecar.prints(round).await;
+        until("a registration", async || {
+            (sidecar.stderr().matches(" registered").count() > registrations).then_some(())
+        })
+        .await;
+        setup.web_becomes(&[expected]).await;
+    }
+    sidecar.type_line("exit 0");
+    assert_eq!(sidecar.exit_code().await, 0);
+    setup.web_becomes(&[]).await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_killed_sidecar_fails_and_its_successor_starts_afresh() {
+    let setup = Setup::new().await;
+    let program = ["sh", "-c", "trap 'echo term; exit' TERM; echo ready; while :; do sleep 0.05; done"];
+    let killed = setup.sidecar("-name=web -id=w -drain=1h", &program);
+    killed.prints("ready").await;
+    setup.web_becomes(&["passing"]).await;
+    killed.signal(SIGKILL);
+    killed.prints("term").await;
+    setup.web_becomes(&["critical"]).await;
+
+    let draining = setup.sidecar("-name=web -id=w -drain=1h", &[]);
+    setup.web_becomes(&["passing"]).await;
+    draining.signal(SIGTERM);
+    setup.web_becomes(&["maintenance"]).await;
+    drop(draining);
+    let mut last = setup.sidecar("-name=web -id=w -drain=0", &[]);
+    setup.web_becomes(&["passing"]).await;
+    last.signal(SIGTERM);
+    assert_eq!(last.exit_code().await, 0);
+    setup.web_becomes(&[]).await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn as_pid_1_sidecar_and_agent_reap_orphans() {
+    // The orphan's entry in /proc stays until it is reaped.
+    const ORPHAN: &str =
+        "pid=$(sleep 0.1 >/dev/null & echo $!); while [ -e /proc/$pid ]; do sleep 0.05; done; touch reaped";
+    let unshare = || {
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+        command
+    };
+    if !unshare().arg("true").output().is_ok_and(|output| output.status.success()) {
+        return skipped("this machine allows no PID namespace");
+    }
+    let cluster = Cluster::new();
+    let (ip, reaped) = (cluster.ip(1), cluster.dir.join("reaped"));
+    let mut command = unshare();
+    let check = format!("-hcl=check {{ name = \"c\" interval = \"1h\" args = [\"sh\", \"-c\", {ORPHAN:?}] }}");
+    command.args([LICTOR, "agent", "-dev", "-enable-local-script-checks", &check]);
+    command.args([format!("-bind={ip}"), format!("-client={ip}")]);
+    let _agent = Sidecar::spawn(&cluster, command);
+    until("the agent's reaping", async || std::fs::remove_file(&reaped).ok()).await;
+
+    let mut command = unshare();
+    command.args([LICTOR, "sidecar", "-name=web", "-drain=0", &format!("-http-addr={ip}:8500"), "--", "sh", "-c"]);
+    command.arg(format!("trap 'exit 5' TERM; {ORPHAN}; kill 1; while :; do sleep 0.05; done"));
+    assert_eq!(Sidecar::spawn(&cluster, command).exit_code().await, 5);
+    assert!(reaped.exists());
+}
