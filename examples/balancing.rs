@@ -1,0 +1,211 @@
+//! Compares `lictor sidecar` with HAProxy, each on one thread before the same three instances. Also measures the
+//! sidecar's memory, and the share of a slow instance. Needs Linux, `haproxy` and `wrk`.
+//!
+//! `cargo build --release && cargo run --release --example balancing [PAIRS]`; by default 5 pairs of 3 s each.
+#![expect(clippy::print_stdout, reason = "a program to watch")]
+
+use lictor_examples::cluster::{Agent, Cluster, Result, lictor, until};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use serde_json::json;
+use std::net::SocketAddr;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::{Child, Command};
+
+const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: web\r\n\r\n";
+const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\ndate: Thu, 01 Jan 2026 00:00:00 GMT\r\ncontent-type: text/plain\r\n\
+    content-length: 13\r\n\r\nHello, world!";
+const TCP_PORT: u16 = 9001;
+const HTTP_PORT: u16 = 9002;
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let pairs: usize = std::env::args().nth(1).map_or(Ok(5), |pairs| pairs.parse())?;
+    if pairs == 0 {
+        return Err("usage: balancing [PAIRS]".into());
+    }
+    let (_, open_files) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, open_files, open_files)?;
+    let cluster = Cluster::new()?;
+    let agent = cluster.agent(1, "dev", &["-dev".to_owned()])?;
+    cluster.leader(std::slice::from_ref(&agent)).await?;
+    for host in 11..=13 {
+        instance(&cluster, &agent, "web", host, Duration::ZERO).await?;
+    }
+    rates(&cluster, &agent, pairs).await?;
+    // A TCP connection takes two files in the sidecar, which also keeps a reserve.
+    memory(&cluster, &agent, HTTP_PORT, 10_000.min(open_files.saturating_sub(1100))).await?;
+    memory(&cluster, &agent, TCP_PORT, 10_000.min(open_files.saturating_sub(1100) / 2)).await?;
+    slow_share(&cluster, &agent).await
+}
+
+/// Starts and registers an instance, and returns its count of requests. A request must arrive in one read.
+async fn instance(cluster: &Cluster, agent: &Agent, name: &str, host: u8, delay: Duration) -> Result<Arc<AtomicU64>> {
+    let (ip, requests) = (cluster.ip(host), Arc::new(AtomicU64::new(0)));
+    let (listener, counter) = (TcpListener::bind((ip, 8080)).await?, Arc::clone(&requests));
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let counter = Arc::clone(&counter);
+            tokio::spawn(async move {
+                let mut request = [0; 512];
+                while stream.read(&mut request).await? > 0 {
+                    counter.fetch_add(1, Relaxed);
+                    if !delay.is_zero() {
+                        tokio::time::sleep(delay).await;
+                    }
+                    stream.write_all(RESPONSE).await?;
+                }
+                std::io::Result::Ok(())
+            });
+        }
+    });
+    let service = json!({"ID": format!("{name}{host}"), "Name": name, "Address": ip.to_string(), "Port": 8080});
+    cluster.put(agent, "/v1/agent/service/register", service.to_string()).await?;
+    Ok(requests)
+}
+
+/// A proxy with a TCP and an HTTP port; killed when dropped.
+struct Proxy {
+    child: Child,
+    ip: std::net::Ipv4Addr,
+}
+
+impl Proxy {
+    async fn start(command: &mut Command, ip: std::net::Ipv4Addr) -> Result<Self> {
+        let child = command.stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn();
+        let proxy =
+            Self { child: child.map_err(|error| format!("{:?}: {error}", command.as_std().get_program()))?, ip };
+        until("a response through the proxy", async || exchange(proxy.address(HTTP_PORT)).await.ok()).await?;
+        Ok(proxy)
+    }
+
+    async fn sidecar(cluster: &Cluster, agent: &Agent, service: &str, host: u8) -> Result<Self> {
+        let ip = cluster.ip(host);
+        let mut command = Command::new(lictor()?);
+        command.args(["sidecar", &format!("-http-addr={}:8500", agent.ip), &format!("-upstream-bind={ip}")]);
+        command.args([format!("-upstream={service}:{TCP_PORT}"), format!("-http-upstream={service}:{HTTP_PORT}")]);
+        Self::start(command.args(["-name=client", "--", "sleep", "3600"]), ip).await
+    }
+
+    async fn haproxy(cluster: &Cluster) -> Result<Self> {
+        let (ip, path) = (cluster.ip(3), cluster.dir().join("haproxy.cfg"));
+        let servers: String = (11..=13).map(|host| format!(" server s{host} {}:8080\n", cluster.ip(host))).collect();
+        let config = format!(
+            "global\n nbthread 1\n maxconn 1000\n\
+             defaults\n balance roundrobin\n timeout connect 2s\n timeout client 60s\n timeout server 60s\n\
+             listen tcp\n mode tcp\n bind {ip}:{TCP_PORT}\n{servers}\
+             listen http\n mode http\n http-reuse always\n bind {ip}:{HTTP_PORT}\n{servers}"
+        );
+        std::fs::write(&path, config)?;
+        Self::start(Command::new("haproxy").arg("-db").arg("-f").arg(path), ip).await
+    }
+
+    fn address(&self, port: u16) -> SocketAddr {
+        (self.ip, port).into()
+    }
+
+    fn proc_file(&self, name: &str) -> Result<String> {
+        Ok(std::fs::read_to_string(format!("/proc/{}/{name}", self.child.id().ok_or("the proxy has exited")?))?)
+    }
+
+    fn resident_mib(&self) -> Result<f64> {
+        Ok(number_after(&self.proc_file("status")?, "VmRSS:")? / 1024.0)
+    }
+
+    /// User and system time, which the kernel counts in hundredths.
+    fn cpu_seconds(&self) -> Result<f64> {
+        let stat = self.proc_file("stat")?;
+        Ok(stat.split(' ').skip(13).take(2).flat_map(str::parse::<f64>).sum::<f64>() / 100.0)
+    }
+
+    /// Requests a second, and microseconds of CPU for each.
+    async fn measure(&self, port: u16) -> Result<(f64, f64)> {
+        let (before, url) = (self.cpu_seconds()?, format!("http://{}/", self.address(port)));
+        let output = Command::new("wrk").args(["-t1", "-c64", "-d3s"]).arg(url).output().await;
+        let report = String::from_utf8(output.map_err(|error| format!("wrk: {error}"))?.stdout)?;
+        if report.contains("Non-2xx") || report.contains("Socket errors") {
+            return Err(report.into());
+        }
+        let rate = number_after(&report, "Requests/sec:")?;
+        Ok((rate, (self.cpu_seconds()? - before) * 1e6 / (rate * 3.0)))
+    }
+}
+
+fn number_after(text: &str, label: &str) -> Result<f64> {
+    let number = text.split_once(label).and_then(|(_, rest)| rest.split_whitespace().next());
+    Ok(number.ok_or_else(|| format!("no {label} in {text}"))?.parse()?)
+}
+
+/// Sends one request on a new connection, and returns the connection.
+async fn exchange(address: SocketAddr) -> Result<TcpStream> {
+    let (mut stream, mut response) = (TcpStream::connect(address).await?, [0; 512]);
+    stream.write_all(REQUEST).await?;
+    let length = stream.read(&mut response).await?;
+    if !response.starts_with(b"HTTP/1.1 200") {
+        return Err(String::from_utf8_lossy(&response[..length]).into());
+    }
+    Ok(stream)
+}
+
+fn median(values: impl Iterator<Item = f64>) -> f64 {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
+async fn rates(cluster: &Cluster, agent: &Agent, pairs: usize) -> Result<()> {
+    let (sidecar, haproxy) = (Proxy::sidecar(cluster, agent, "web", 2).await?, Proxy::haproxy(cluster).await?);
+    for (name, port) in [("TCP", TCP_PORT), ("HTTP", HTTP_PORT)] {
+        let mut runs = Vec::new();
+        for _ in 0..pairs {
+            runs.push((sidecar.measure(port).await?, haproxy.measure(port).await?));
+        }
+        println!(
+            "{name}: sidecar {:.0}/s, {:.1} µs of CPU each; HAProxy {:.0}/s, {:.1} µs; median ratio {:.0} %",
+            median(runs.iter().map(|(ours, _)| ours.0)),
+            median(runs.iter().map(|(ours, _)| ours.1)),
+            median(runs.iter().map(|(_, theirs)| theirs.0)),
+            median(runs.iter().map(|(_, theirs)| theirs.1)),
+            median(runs.iter().map(|(ours, theirs)| 100.0 * ours.0 / theirs.0)),
+        );
+    }
+    Ok(())
+}
+
+async fn memory(cluster: &Cluster, agent: &Agent, port: u16, count: u64) -> Result<()> {
+    let (name, host) = if port == TCP_PORT { ("TCP", 4) } else { ("HTTP", 5) };
+    let sidecar = Proxy::sidecar(cluster, agent, "web", host).await?;
+    let (idle, mut connections) = (sidecar.resident_mib()?, Vec::new());
+    for _ in 0..count {
+        connections.push(exchange(sidecar.address(port)).await?);
+    }
+    let loaded = sidecar.resident_mib()?;
+    println!("memory: {idle:.1} MiB idle; {loaded:.1} MiB with {count} {name} connections, idle after one request");
+    Ok(())
+}
+
+async fn slow_share(cluster: &Cluster, agent: &Agent) -> Result<()> {
+    const REQUESTS: u32 = 10_000;
+    let slow = instance(cluster, agent, "mixed", 20, Duration::from_millis(20)).await?;
+    for host in 21..30 {
+        instance(cluster, agent, "mixed", host, Duration::ZERO).await?;
+    }
+    let sidecar = Proxy::sidecar(cluster, agent, "mixed", 6).await?;
+    let url = format!("http://{}/", sidecar.address(HTTP_PORT));
+    let (mut ticks, mut requests) = (tokio::time::interval(Duration::from_millis(1)), tokio::task::JoinSet::new());
+    for _ in 0..REQUESTS {
+        ticks.tick().await;
+        let response = cluster.http().get(&url).send();
+        requests.spawn(async { response.await?.error_for_status()?.bytes().await });
+    }
+    for response in requests.join_all().await {
+        response?;
+    }
+    let share = 100.0 * slow.load(Relaxed) as f64 / f64::from(REQUESTS);
+    println!("one instance of ten that takes 20 ms: {share:.2} % of {REQUESTS} requests, at 1,000 a second");
+    Ok(())
+}
