@@ -1,5 +1,6 @@
 //! Whom a verified certificate identifies.
 
+use super::agents::validity;
 use lictor_catalog::Store;
 use lictor_catalog::model::Token;
 use percent_encoding::percent_decode_str;
@@ -74,7 +75,6 @@ impl AgentIdentity {
 
 impl Identity {
     /// Reads a certificate in DER.
-    #[doc(hidden)]
     pub fn of(certificate: &[u8]) -> Self {
         let Ok((_, certificate)) = x509_parser::parse_x509_certificate(certificate) else { return Self::Service };
         let issuer = certificate.issuer().iter_common_name().find_map(|name| name.as_str().ok());
@@ -90,6 +90,5 @@ impl Identity {
 
 /// When a certificate in DER expires, in seconds since 1970.
 pub fn expiry(certificate: &[u8]) -> u64 {
-    let parsed = x509_parser::parse_x509_certificate(certificate).ok();
-    parsed.and_then(|(_, parsed)| parsed.validity().not_after.timestamp().try_into().ok()).unwrap_or_default()
+    validity(certificate).map_or(0, |(_, until)| until)
 }

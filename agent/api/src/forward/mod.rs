@@ -203,8 +203,7 @@ pub const fn still_leads(view: &View) -> Result<(), Unserved> {
 pub fn proposed(answer: Answer) -> Attempt<Outcome> {
     match answer {
         Answer::Applied(outcome) => Attempt::Done(outcome),
-        Answer::Unserved(why) => Attempt::Unserved(why),
-        _ => Attempt::Lost,
+        other => walk::not_applied(&other),
     }
 }
 

@@ -311,7 +311,7 @@ async fn propose_here<H: Host>(
     }
 }
 
-const fn not_applied<T>(answer: &Answer) -> Attempt<T> {
+pub(super) const fn not_applied<T>(answer: &Answer) -> Attempt<T> {
     match answer {
         Answer::Unserved(why) => Attempt::Unserved(*why),
         _ => Attempt::Lost,

@@ -4,6 +4,7 @@ use super::{BadBody, Frames, follow, frame, subscription, whole};
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::mailbox::Lane;
 use crate::http::pieces::Pieces;
+use crate::http::silence::unless_silent;
 use crate::net::listener;
 use crate::telemetry::meter::Event as Figure;
 use crate::telemetry::throttle::throttled;
@@ -101,18 +102,17 @@ async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls, b
             .max_local_error_reset_streams(None)
             .serve_connection(TokioIo::new(stream), service)
     );
-    let drained = async {
+    let drained = pin!(async {
         let open_for = session.remaining().checked_sub(DRAIN).unwrap_or(DRAIN);
         if timeout(open_for, serving.as_mut()).await.is_err() {
             serving.as_mut().graceful_shutdown();
             let _ = serving.await;
         }
-    };
+    });
     tokio::select! {
-        () = drained => {}
+        () = unless_silent(drained, || connection.caller.hello().is_some(), GREETING_TIMEOUT) => {}
         () = session.ended(tls) => {}
         () = connection.revoked() => {}
-        () = connection.silent() => {}
     }
 }
 
@@ -124,14 +124,6 @@ impl Connection {
             if self.caller.check_revocation(&*self.dispatcher).is_err() {
                 return;
             }
-        }
-    }
-
-    /// Completes if the caller has not greeted in time.
-    async fn silent(&self) {
-        sleep(GREETING_TIMEOUT).await;
-        if self.caller.hello().is_some() {
-            std::future::pending::<()>().await;
         }
     }
 
