@@ -2,6 +2,8 @@
 
 mod tokens;
 
+pub use tokens::{AGENT_TOKEN, DNS_TOKEN};
+
 use super::doors::may_register;
 use super::host::Host;
 use crate::acl::digest;

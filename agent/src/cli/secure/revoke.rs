@@ -8,6 +8,7 @@ use crate::cli::client::{self, Client, Options};
 use crate::cli::verb::{Failure, Output, World};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
+use lictor_api::forward::enrol::{AGENT_TOKEN, DNS_TOKEN};
 use lictor_gossip::MemberStatus;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -37,10 +38,10 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let client = connect(matches, world)?;
     let tokens: Vec<Value> = client.get("/v1/acl/tokens", &[]).map_err(Failure::doing("Error listing tokens"))?;
     let described = |kind: &str| -> Vec<&Value> {
-        let description = format!("Auto Config {kind} for Node {node:?}");
+        let description = format!("{kind} {node:?}");
         tokens.iter().filter(|token| is(&token["Description"], &description)).collect()
     };
-    let (agent_tokens, dns_tokens) = (described("Token"), described("DNS Token"));
+    let (agent_tokens, dns_tokens) = (described(AGENT_TOKEN), described(DNS_TOKEN));
     let registration: Value = client.get(&format!("/v1/catalog/node/{}", client::escape(&node)), &[])?;
     let members: Vec<Value> = client.get("/v1/agent/members", &[])?;
     let member = members.iter().find(|member| is(&member["Name"], &node));

@@ -18,8 +18,10 @@ use uuid::Uuid;
 
 /// The issuer of the JWTs of `lictor secure join-token`. Those of other issuers can be used again, as in Consul.
 const ISSUER: &str = "lictor";
-const AGENT_TOKEN: &str = "Auto Config Token for Node";
-const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
+/// The description of an agent's token, before its quoted node name.
+pub const AGENT_TOKEN: &str = "Auto Config Token for Node";
+/// The same for its DNS token.
+pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
 const RECEIPT: &str = "Used invitation of node";
 /// How long a receipt outlives its invitation: more than the default leeway and the clocks' difference, in seconds.
 const RECEIPT_MARGIN: u64 = 3600;
