@@ -181,10 +181,10 @@ async fn answer(request: Request<Incoming>, connection: &Connection) -> Result<A
         Endpoint::Unary(request) => reply(StatusCode::OK, connection.unary(request, body).await?),
         Endpoint::Follow => Response::new(Either::Right(follow::feed(body, dispatcher).await?)),
         Endpoint::Subscribe => Response::new(Either::Right(subscription::serve(body, dispatcher).await?)),
-        Endpoint::Save { token } => save(body, token, dispatcher).await?,
+        Endpoint::Save { token } => save(body, token, connection).await?,
         Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
         Endpoint::State => state(body, dispatcher, caller).await?,
-        Endpoint::Bootstrap => bootstrap(body, dispatcher).await?,
+        Endpoint::Bootstrap => bootstrap(body, connection).await?,
     })
 }
 
@@ -230,10 +230,11 @@ async fn settings(asked: AskedSettings, machine: Option<Uuid>, dispatcher: &Disp
     }
 }
 
-async fn save(body: Incoming, token: bool, dispatcher: &Dispatcher) -> Result<Answer, PortError> {
-    let (asked, token) = port::with_token(&whole(body, MESSAGE_MAX).await?, token)?;
+async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Answer, PortError> {
+    let (body, _permit) = connection.read(body, MESSAGE_MAX).await?.ok_or(Unserved::Busy)?;
+    let (asked, token) = port::with_token(&body, token)?;
     let head = |head: &Result<Saved, Unserved>| frame(&rpc::encode(head));
-    Ok(match dispatcher.save_forwarded(asked, &token).await {
+    Ok(match connection.dispatcher.save_forwarded(asked, &token).await {
         Ok(Ok((saved, archive))) => Response::new(Either::Right(archive.after(head(&Ok(saved))))),
         Ok(Err(refused)) => reply(StatusCode::FORBIDDEN, refused),
         Err(why) => reply(StatusCode::OK, head(&Err(why))),
@@ -285,8 +286,9 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Resu
     }
 }
 
-async fn bootstrap(body: Incoming, dispatcher: &Dispatcher) -> Result<Answer, BadBody> {
-    let message = BootstrapMessage::decode(&whole(body, 1 << 20).await?).ok_or(BadBody::Broken)?;
-    let _ = dispatcher.handle.mailbox.push(Lane::Consensus, Event::Bootstrap { message });
+async fn bootstrap(body: Incoming, connection: &Connection) -> Result<Answer, PortError> {
+    let (body, _permit) = connection.read(body, 1 << 20).await?.ok_or(Unserved::Busy)?;
+    let message = BootstrapMessage::decode(&body).ok_or(Malformed)?;
+    let _ = connection.dispatcher.handle.mailbox.push(Lane::Consensus, Event::Bootstrap { message });
     Ok(reply(StatusCode::OK, Bytes::new()))
 }
