@@ -119,6 +119,9 @@ async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls, b
 impl Connection {
     /// Completes when the caller's certificate is revoked.
     async fn revoked(&self) {
+        if !self.caller.is_revocable() {
+            return std::future::pending().await;
+        }
         loop {
             sleep(CHECK_INTERVAL).await;
             if self.caller.check_revocation(&*self.dispatcher).is_err() {

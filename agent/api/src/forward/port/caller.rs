@@ -72,6 +72,11 @@ impl Caller {
         }
     }
 
+    /// Whether the certificate is bound to a token.
+    pub const fn is_revocable(&self) -> bool {
+        matches!(&self.peer, Peer::Agent(agent) if agent.token.is_some())
+    }
+
     /// Refuses a certificate whose token was deleted.
     pub fn check_revocation<H: Host>(&self, host: &H) -> Result<(), PortError> {
         let Peer::Agent(agent) = &self.peer else { return Ok(()) };
