@@ -102,12 +102,17 @@ fn with_retry_join(settings: &str, edit: impl FnOnce(&mut Vec<Value>)) -> Option
 
 /// Also joins gossip at the hosts of `server_addresses`, in case all saved servers have moved.
 fn with_server_addresses(settings: String, introduction: &Introduction) -> String {
-    let hosts = introduction.servers.iter().map(|server| match server.rsplit_once(':') {
+    let hosts = introduction.servers.iter().map(|server| Value::from(host_of(server)));
+    with_retry_join(&settings, |members| members.extend(hosts)).unwrap_or(settings)
+}
+
+/// An address without its port and brackets.
+fn host_of(server: &str) -> &str {
+    let host = match server.rsplit_once(':') {
         Some((host, port)) if port.parse::<u16>().is_ok() && server.parse::<IpAddr>().is_err() => host,
         _ => server,
-    });
-    let hosts = hosts.map(|host| Value::from(host.trim_matches(['[', ']'])));
-    with_retry_join(&settings, |members| members.extend(hosts)).unwrap_or(settings)
+    };
+    host.trim_matches(['[', ']'])
 }
 
 /// Keeps the servers' addresses in the saved settings current. Runs for ever.
@@ -139,14 +144,21 @@ pub fn hello(config: &Resolved, node: Uuid) -> Hello {
 /// it had not been stopped.
 pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
     let (config, neighbours) = (&facts.config, Neighbours::default());
-    let names = [&config.join.retry_join[..], &config.join.start_join].concat();
+    let addresses = config.auto_config.introduction.as_ref().map_or(&[][..], |introduction| &introduction.servers);
+    let mut names = [&config.join.retry_join[..], &config.join.start_join].concat();
+    // `retry_join` repeats the hosts of `server_addresses`, without their ports.
+    names.retain(|name| !addresses.iter().any(|server| host_of(server) == name));
     until_given("waiting for a certificate from the servers", async || {
         let asked = async {
+            let listed =
+                if addresses.is_empty() { Ok(Vec::new()) } else { resolve(addresses, config.ports.server).await };
             let found =
-                if names.is_empty() { Vec::new() } else { resolve_configured(&names, facts, &neighbours).await? };
-            let mut servers = match &config.auto_config.introduction {
-                Some(introduction) => resolve(&introduction.servers, config.ports.server).await.unwrap_or_default(),
-                None => Vec::new(),
+                if names.is_empty() { Ok(Vec::new()) } else { resolve_configured(&names, facts, &neighbours).await };
+            // A name that does not resolve matters only if no other does.
+            let (mut servers, found) = match (listed, found) {
+                (Ok(servers), Err(_)) if !servers.is_empty() => (servers, Vec::new()),
+                (Err(_), Ok(found)) if !found.is_empty() => (Vec::new(), found),
+                (listed, found) => (listed?, found?),
             };
             for server in found.iter().map(|member| SocketAddr::new(member.ip(), config.ports.server)) {
                 if !servers.contains(&server) {
