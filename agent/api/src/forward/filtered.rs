@@ -1,4 +1,6 @@
-//! Rows that may leave a server. Responses are built from [`Filtered`] values only, and only this module creates them.
+//! Rows that may leave a server. Only this module creates [`Filtered`] values.
+//!
+//! The type does not guard the wire: `rpc::write_part` and `Submitted::Applied` are released, and take any value.
 
 use crate::acl::May;
 use crate::rpc;

@@ -125,6 +125,8 @@ fn failures(store: &Store, mut ops: Vec<TxnOp>, speaker: &Speaker) -> Vec<TxnFai
 }
 
 /// Whether a read can fail for this caller. That a row is missing is reported only to those who would see it.
+///
+/// Unlike in a query, checks stay so that they can be denied, and reads that cannot fail are not evaluated.
 fn may_fail(look: &TxnLook, may: &dyn Authorizer) -> bool {
     match look {
         TxnLook::Key(key) => may.key_read(key),
