@@ -31,7 +31,7 @@ pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, String> {
     if !changed.is_empty() {
         if configured.iter().any(|key| !changed.contains(key)) {
             tracing::warn!(
-                "encrypt is passed over: the keys were changed with `lictor keyring`, and those in serf/local.keyring of the data \
+                "encrypt is ignored: the keys were changed with `lictor keyring`, and those in serf/local.keyring of the data \
                  directory count"
             );
         }
