@@ -95,7 +95,8 @@ pub(super) fn config(node: usize, server: bool) -> Resolved {
 
 impl World {
     /// A running production cluster, with the tokens of all its nodes and services.
-    pub(super) fn production(setup: Setup) -> Self {
+    #[doc(hidden)]
+    pub fn production(setup: Setup) -> Self {
         let clients = setup.servers..setup.servers + setup.clients;
         let mut world = Self::new(setup);
         world.production = true;

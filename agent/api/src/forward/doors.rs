@@ -1,13 +1,13 @@
 //! Access control on the way of a call: who makes it, and whether that may have done what the call asks for.
 //!
 //! The server that serves a call decides, by what it knows. One that follows may not have heard yet of a token or rule, so
-//! it asks a quorum before it refuses.
+//! it asks a quorum before it refuses. Without one it reports its age, so that a client agent can ask another server.
 
 use super::Attempt;
 use super::host::Host;
-use super::walk::{Way, servers, trusted};
+use super::walk::{Way, current, servers};
 use crate::acl::{self, May, Speaker, Stranger};
-use crate::call::{Act, Consistency, Read, Reply, Subject};
+use crate::call::{Act, Read, Reply, Subject};
 use crate::http::acl::{MISSING_RULE, denied, stranger};
 use crate::http::answer;
 use crate::http::route::Permission;
@@ -73,10 +73,8 @@ pub(super) async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Res
         return Ok(Some(known));
     }
     if host.facts().config.server {
-        // A server that is catching up, or has a full disk, does not know which tokens were deleted.
-        let starting = view.leader.as_ref().filter(|_| !view.caught_up).map(|leader| leader.rpc);
-        if let Some(leader) = starting.or_else(|| view.leader_ahead(host.now()))
-            && let Some((response, Duration::ZERO)) = Box::pin(freshest_identity(host, vec![leader], secret)).await
+        if let Some(ahead) = servers_ahead(host, view)
+            && let Some((response, Duration::ZERO)) = Box::pin(freshest_identity(host, ahead, secret)).await
         {
             return Ok(Some(Arc::new(response?.into())));
         }
@@ -89,6 +87,17 @@ pub(super) async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Res
     // Boxed, so that a cache miss does not make every waiting query larger.
     let response = Box::pin(freshest_identity(host, servers(host), secret)).await;
     response.and_then(|(response, age)| speakers.admit(secret, response, requested, age, host.unix_ms())).transpose()
+}
+
+/// Whom to ask about tokens, if this server may have missed changes: it is catching up, has a full disk, or has stalled.
+fn servers_ahead<H: Host>(host: &H, view: &View) -> Option<Vec<SocketAddr>> {
+    let leader = view.leader.as_ref().filter(|_| !view.caught_up || view.is_outdated(host.now()))?.rpc;
+    // A leader that has stalled does not know its successor.
+    Some(if view.leading {
+        servers(host).into_iter().filter(|server| *server != leader).collect()
+    } else {
+        vec![leader]
+    })
 }
 
 /// Resolves a token at the first server that a quorum confirms, else at the one with the lowest age.
@@ -162,9 +171,10 @@ pub(super) async fn admitted<H: Host>(
         if std::mem::replace(&mut asked, true) {
             return Err(Attempt::Done(refused));
         }
-        match trusted(host, Arc::clone(&view), Consistency::Consistent, way.deadline).await {
+        match current(host, way.deadline).await {
             Ok(newer) => view = newer,
-            Err(_) if view.caught_up => return Err(Attempt::Done(refused)),
+            // Entries may have arrived meanwhile.
+            Err(_) if view.caught_up => view = host.view(),
             Err(why) => return Err(Attempt::Unserved(why)),
         }
     }

@@ -1,34 +1,89 @@
-//! Stale reads at a client agent: when the client cache serves them instead of a server.
+//! Requests at a client agent: when the client cache serves them, and when the response of a cut-off server does not count.
 
-use super::doors;
 use super::host::Host;
-use super::walk::Way;
+use super::walk::{Way, ask_each, pass_to, servers};
+use super::{Attempt, doors};
 use crate::acl::May;
 use crate::call::{Consistency, Method, Plan, Read, Reply, Subject};
 use crate::http::Context;
-use crate::http::acl::stranger;
+use crate::http::acl::{MISSING_RULE, stranger};
 use crate::http::answer::{self, Freshness};
 use crate::http::route::Permission;
 use crate::hub;
+use crate::rpc::Failed;
 use lictor_catalog::Query;
 use lictor_catalog::model::folded;
 use lictor_catalog::store::Scope;
 use lictor_config::DownPolicy;
+use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Maximum length of a name that an agent holds a part for, in bytes. DNS has no longer ones.
 const NAME_MAX: usize = 255;
+const LAST_CONTACT: &str = "x-consul-lastcontact";
 /// The `X-Consul-LastContact` from which a server may be cut off, in ms.
 const CUT_OFF_MS: u64 = 500;
 const UNCONFIRMED: &str = "Permission denied: no leader has confirmed the token within acl.token_ttl, and \
                            acl.down_policy is deny; try again when the cluster has a leader";
 
+fn last_contact_ms(reply: &Reply) -> u64 {
+    reply.header(LAST_CONTACT).and_then(|ms| ms.parse().ok()).unwrap_or(0)
+}
+
+/// Whether a request had no effect because of its token. The size limit of a transaction depends on that too.
+fn is_refusal(reply: &Reply) -> bool {
+    matches!(reply.status, 403 | 413) || reply.header(MISSING_RULE).is_some()
+}
+
+/// Adds this server's age to a refusal, if it may be cut off and so lack a new token or rule.
+pub(super) fn with_age<H: Host>(host: &H, mut reply: Reply) -> Reply {
+    if !is_refusal(&reply) || !host.speakers().enabled() {
+        return reply;
+    }
+    let age_ms = Freshness::of(&host.view(), host.now()).age_ms(Consistency::Stale);
+    if age_ms < CUT_OFF_MS {
+        return reply;
+    }
+    reply.headers.retain(|(name, _)| name != LAST_CONTACT);
+    reply.with(LAST_CONTACT, age_ms.to_string())
+}
+
+/// Forwards a request to one server after the other. The refusal of one that is cut off counts only if no other has a
+/// newer state.
+pub(super) async fn ask_servers<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
+    let refusal = &Mutex::new(None);
+    let ask = |server| async move {
+        let reply = match pass_to(host, way, server).await? {
+            Attempt::Done(reply) => reply,
+            unserved => return Ok(unserved),
+        };
+        let (age_ms, mut refusal) = (last_contact_ms(&reply), refusal.lock().unwrap_or_else(PoisonError::into_inner));
+        // An older state may still have a token or rule that was deleted.
+        if refusal.as_ref().is_none_or(|refusal| age_ms < last_contact_ms(refusal)) {
+            if age_ms < CUT_OFF_MS || !is_refusal(&reply) {
+                return Ok(Attempt::Done(reply));
+            }
+            *refusal = Some(reply);
+        }
+        Err(Failed::NotSent)
+    };
+    let asked = ask_each(servers(host), way.operation(), ask).await;
+    let needs_leader = !way.call.params.has("stale") && !way.call.params.has("cached");
+    let refusal = refusal.lock().unwrap_or_else(PoisonError::into_inner).take();
+    match (asked, refusal) {
+        // Another server may know the token, and only wait for an election.
+        (Ok(Attempt::Unserved(Unserved::NoLeader)), _) if needs_leader => Attempt::Unserved(Unserved::NoLeader),
+        (Ok(Attempt::Unserved(_)) | Err(_), Some(refusal)) => Attempt::Done(refusal),
+        (Ok(attempt), _) => attempt,
+        (Err(reason), None) => Attempt::Done(Reply::text(500, reason)),
+    }
+}
+
 /// A server's response, unless that server is cut off and this agent knows better: that the token was deleted, or a newer
 /// state of the service.
 pub(super) async fn unless_outdated<H: Host>(host: &H, way: &Way<'_>, reply: Reply) -> Reply {
-    let last_contact = reply.header("x-consul-lastcontact").and_then(|ms| ms.parse::<u64>().ok());
-    if last_contact.is_none_or(|ms| ms < CUT_OFF_MS) {
+    if last_contact_ms(&reply) < CUT_OFF_MS {
         return reply;
     }
     if way.route.permission != Permission::Open {

@@ -62,7 +62,7 @@ pub enum By<'a> {
 
 impl Way<'_> {
     /// Whether this call may be repeated if its answer is lost.
-    fn operation(&self) -> Operation {
+    pub(super) fn operation(&self) -> Operation {
         if self.call.method == Method::Get { Operation::Read } else { Operation::Write }
     }
 
@@ -106,7 +106,10 @@ pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answere
             return Answered::Reply(Reply::text(403, NOT_FORWARDED));
         }
         Found::Route(route, _) if !accepts_body(host, &call, route.body) => {
-            return Answered::Reply(answer::too_large(call.body.len(), route.body, host.facts()));
+            return Answered::Reply(follow::with_age(
+                host,
+                answer::too_large(call.body.len(), route.body, host.facts()),
+            ));
         }
         Found::Route(route, rest) => {
             let secret = call.secret().to_owned();
@@ -117,7 +120,7 @@ pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answere
         return Answered::Reply(refusal);
     }
     match walk(host, &way).await {
-        Ok(reply) => Answered::Reply(reply),
+        Ok(reply) => Answered::Reply(follow::with_age(host, reply)),
         Err(why) => Answered::Unserved(why),
     }
 }
@@ -307,7 +310,11 @@ async fn propose_here<H: Host>(
         Ok(speaker) => execute(host, command.clone(), &speaker, Grant::Token, deadline)
             .await
             .map_or_else(|answer| not_applied(&answer), Attempt::Done),
-        Err(stranger) => Attempt::Done(Filtered::outcome(acl::unknown(stranger), &May::nothing())),
+        // A leader without a lease may have a successor that knows the token.
+        Err(stranger) => match trusted(host, host.view(), Consistency::Default, deadline).await {
+            Ok(_) => Attempt::Done(Filtered::outcome(acl::unknown(stranger), &May::nothing())),
+            Err(why) => Attempt::Unserved(why),
+        },
     }
 }
 
@@ -335,7 +342,8 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
         if let Some(reply) = follow::answer(host, way, false) {
             return Attempt::Done(reply);
         }
-        return match pass(host, way, servers(host)).await {
+        // Boxed, so that it does not make the queries that wait at a server larger.
+        return match Box::pin(follow::ask_servers(host, way)).await {
             Attempt::Done(reply) => Attempt::Done(follow::unless_outdated(host, way, reply).await),
             unserved => follow::answer(host, way, true).map_or(unserved, Attempt::Done),
         };
@@ -432,7 +440,7 @@ pub(super) async fn pass<H: Host>(host: &H, way: &Way<'_>, servers: Vec<SocketAd
     asked.await.unwrap_or_else(|reason| Attempt::Done(Reply::text(500, reason)))
 }
 
-async fn pass_to<H: Host>(host: &H, way: &Way<'_>, server: SocketAddr) -> Result<Attempt<Reply>, Failed> {
+pub(super) async fn pass_to<H: Host>(host: &H, way: &Way<'_>, server: SocketAddr) -> Result<Attempt<Reply>, Failed> {
     let waiting = way.call.params.has("index");
     let deadline = if waiting { host.now() + host.facts().config.http_config.max_query_time * 2 } else { way.deadline };
     let mut forwarded = Forwarded::of(way.call, &host.facts().node_name, way.hops + 1, budget_ms(host, deadline));

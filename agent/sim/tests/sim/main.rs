@@ -15,3 +15,4 @@ mod provoke;
 mod rename;
 mod replay;
 mod snapshot;
+mod tokens;
