@@ -4,6 +4,7 @@ use super::{BadBody, Frames, follow, frame, subscription, whole};
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::mailbox::Lane;
 use crate::http::pieces::Pieces;
+use crate::http::silence::unless_silent;
 use crate::net::listener;
 use crate::telemetry::meter::Event as Figure;
 use crate::telemetry::throttle::throttled;
@@ -101,37 +102,31 @@ async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls, b
             .max_local_error_reset_streams(None)
             .serve_connection(TokioIo::new(stream), service)
     );
-    let drained = async {
+    let drained = pin!(async {
         let open_for = session.remaining().checked_sub(DRAIN).unwrap_or(DRAIN);
         if timeout(open_for, serving.as_mut()).await.is_err() {
             serving.as_mut().graceful_shutdown();
             let _ = serving.await;
         }
-    };
+    });
     tokio::select! {
-        () = drained => {}
+        () = unless_silent(drained, || connection.caller.hello().is_some(), GREETING_TIMEOUT) => {}
         () = session.ended(tls) => {}
         () = connection.revoked() => {}
-        () = connection.silent() => {}
     }
 }
 
 impl Connection {
     /// Completes when the caller's certificate is revoked.
     async fn revoked(&self) {
+        if !self.caller.is_revocable() {
+            return std::future::pending().await;
+        }
         loop {
             sleep(CHECK_INTERVAL).await;
             if self.caller.check_revocation(&*self.dispatcher).is_err() {
                 return;
             }
-        }
-    }
-
-    /// Completes if the caller has not greeted in time.
-    async fn silent(&self) {
-        sleep(GREETING_TIMEOUT).await;
-        if self.caller.hello().is_some() {
-            std::future::pending::<()>().await;
         }
     }
 
@@ -189,10 +184,10 @@ async fn answer(request: Request<Incoming>, connection: &Connection) -> Result<A
         Endpoint::Unary(request) => reply(StatusCode::OK, connection.unary(request, body).await?),
         Endpoint::Follow => Response::new(Either::Right(follow::feed(body, dispatcher).await?)),
         Endpoint::Subscribe => Response::new(Either::Right(subscription::serve(body, dispatcher).await?)),
-        Endpoint::Save { token } => save(body, token, dispatcher).await?,
+        Endpoint::Save { token } => save(body, token, connection).await?,
         Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
         Endpoint::State => state(body, dispatcher, caller).await?,
-        Endpoint::Bootstrap => bootstrap(body, dispatcher).await?,
+        Endpoint::Bootstrap => bootstrap(body, connection).await?,
     })
 }
 
@@ -238,10 +233,11 @@ async fn settings(asked: AskedSettings, machine: Option<Uuid>, dispatcher: &Disp
     }
 }
 
-async fn save(body: Incoming, token: bool, dispatcher: &Dispatcher) -> Result<Answer, PortError> {
-    let (asked, token) = port::with_token(&whole(body, MESSAGE_MAX).await?, token)?;
+async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Answer, PortError> {
+    let (body, _permit) = connection.read(body, MESSAGE_MAX).await?.ok_or(Unserved::Busy)?;
+    let (asked, token) = port::with_token(&body, token)?;
     let head = |head: &Result<Saved, Unserved>| frame(&rpc::encode(head));
-    Ok(match dispatcher.save_forwarded(asked, &token).await {
+    Ok(match connection.dispatcher.save_forwarded(asked, &token).await {
         Ok(Ok((saved, archive))) => Response::new(Either::Right(archive.after(head(&Ok(saved))))),
         Ok(Err(refused)) => reply(StatusCode::FORBIDDEN, refused),
         Err(why) => reply(StatusCode::OK, head(&Err(why))),
@@ -293,8 +289,9 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &Caller) -> Resu
     }
 }
 
-async fn bootstrap(body: Incoming, dispatcher: &Dispatcher) -> Result<Answer, BadBody> {
-    let message = BootstrapMessage::decode(&whole(body, 1 << 20).await?).ok_or(BadBody::Broken)?;
-    let _ = dispatcher.handle.mailbox.push(Lane::Consensus, Event::Bootstrap { message });
+async fn bootstrap(body: Incoming, connection: &Connection) -> Result<Answer, PortError> {
+    let (body, _permit) = connection.read(body, 1 << 20).await?.ok_or(Unserved::Busy)?;
+    let message = BootstrapMessage::decode(&body).ok_or(Malformed)?;
+    let _ = connection.dispatcher.handle.mailbox.push(Lane::Consensus, Event::Bootstrap { message });
     Ok(reply(StatusCode::OK, Bytes::new()))
 }
