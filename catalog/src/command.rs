@@ -17,11 +17,14 @@ use uuid::Uuid;
 /// The highest feature level that this release reads and, once every server offers it, writes.
 ///
 /// Level 2 adds services with named ports, the log's clock, and with it the history of checks; level 3 access control; level 4
-/// the journal, and which services are asked for from where.
-pub const FEATURE_LEVEL: u32 = 4;
+/// the journal, and which services are asked for from where; level 5 drains that keep a minimum of instances.
+pub const FEATURE_LEVEL: u32 = 5;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
+
+/// The feature level of [`Command::Drain`].
+pub const DRAIN_LEVEL: u32 = 5;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -89,6 +92,17 @@ pub enum Command {
         /// The services, and what asks for them.
         on: Vec<Dependency>,
     },
+    /// Writes the maintenance check of an instance or a node, unless too few instances would remain.
+    Drain {
+        /// The node.
+        node: NodeName,
+        /// The instance; empty for the whole node.
+        service_id: ServiceId,
+        /// The notes of the check.
+        reason: String,
+        /// Number of passing instances that must remain of each service that loses one.
+        min_available: u64,
+    },
 }
 
 impl Command {
@@ -106,6 +120,7 @@ impl Command {
             Self::Restore(RestoreCommand::Stage { number: 0, rows, .. }) => return crate::store::level_of(rows),
             Self::Acl(_) => return crate::store::Acl::LEVEL,
             Self::Server { .. } | Self::Depend { .. } => return JOURNAL_LEVEL,
+            Self::Drain { .. } => return DRAIN_LEVEL,
             _ => false,
         };
         if later { 2 } else { 0 }

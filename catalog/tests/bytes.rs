@@ -396,6 +396,20 @@ fn feature_level_4_is_pinned() {
 }
 
 #[test]
+fn feature_level_5_is_pinned() {
+    let drain =
+        Command::Drain { node: "alpha".into(), service_id: "web-1".into(), reason: "r".to_owned(), min_available: 2 };
+    let entry = Entry { time_ms: 2000, id: 7, command: drain };
+    let stored = unhex("01d00f071105616c706861057765622d31017202");
+    assert_eq!(hex(&entry.encode()), hex(&stored));
+    assert_eq!((Entry::decode(&stored), entry.command.level()), (Ok(entry.clone()), 5));
+    let level = Entry { time_ms: 2000, id: 0, command: Command::FeatureLevel(5) };
+    let store = store_of(&[sample_4(), vec![level, entry]].concat());
+    assert!(store.check("alpha", "_service_maintenance:web-1").is_some());
+    assert_eq!(encoded(&store)[8], 4, "it adds no table");
+}
+
+#[test]
 fn a_part_for_an_older_agent_is_in_format_1() {
     let store = store_of(&sample_4());
     assert_eq!(encoded(&store.part(&Scope::Service("web".to_owned())))[8], 1, "the journal is no part of it");

@@ -68,6 +68,23 @@ pub struct Check {
     pub modify_index: Index,
 }
 
+impl Check {
+    /// The critical check that puts an instance into maintenance, or the node if the id is empty.
+    #[must_use]
+    pub fn maintenance(service_id: &ServiceId, reason: &str) -> Self {
+        let name = if service_id.is_empty() { "Node Maintenance Mode" } else { "Service Maintenance Mode" };
+        Self {
+            id: CheckId::maintenance_of(service_id),
+            name: name.to_owned(),
+            status: Status::Critical,
+            notes: reason.to_owned(),
+            service_id: service_id.clone(),
+            kind: "maintenance".to_owned(),
+            ..Self::default()
+        }
+    }
+}
+
 /// A change of a check's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transition {

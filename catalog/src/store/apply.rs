@@ -4,7 +4,7 @@ use super::kv::Tombstone;
 use super::locks::{Lock, NotLocked};
 use super::{Applied, Outcome, Refusal, Store, Touched, Watch};
 use crate::command::{Command, Deregister, Entry, KvCommand};
-use crate::model::{Authority, Autopilot, Index, KvEntry, KvRow, Signing, Turn, folded};
+use crate::model::{Authority, Autopilot, Check, Index, KvEntry, KvRow, Signing, Turn, folded};
 use bytes::Bytes;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -92,6 +92,9 @@ impl Store {
                 Outcome::Done
             }
             Command::Depend { node, on } => self.depend(node, on, &mut change).into(),
+            Command::Drain { node, service_id, reason, min_available } => {
+                self.drain(node, Check::maintenance(service_id, reason), *min_available, &mut change).into()
+            }
         };
         self.kv.reap(self.time_ms);
         self.delays.reap(self.time_ms);

@@ -9,6 +9,7 @@ mod checks;
 mod coordinates;
 mod delays;
 mod dependencies;
+mod drain;
 mod history;
 mod journal;
 mod key;
@@ -36,7 +37,7 @@ pub(crate) use txn::each;
 use crate::command::{AclRow, SessionCommand};
 use crate::model::{
     Authority, Autopilot, Check, CheckId, Index, KvRow, Node, NodeCoordinate, NodeName, PreparedQuery, Sequencer,
-    Service, Session, folded,
+    Service, ServiceName, Session, folded,
 };
 use crate::txn::{TxnResult, TxnThing};
 use checks::Checks;
@@ -392,6 +393,13 @@ pub enum Refusal {
     },
     /// What is to be removed is not there, and the client may not remove anything else.
     Unknown(TxnThing),
+    /// A drain would leave too few passing instances.
+    TooFewInstances {
+        /// The number that must remain.
+        min_available: u64,
+        /// The services that would have fewer, each with its number. A client gets only those that it may read.
+        remaining: Vec<(ServiceName, u64)>,
+    },
 }
 
 /// What a batch of commands changed: the keys under which waiting reads are found.

@@ -97,7 +97,11 @@ impl Naive {
                 Outcome::Done
             }
             Command::FeatureLevel(_) => Outcome::Done,
-            Command::Restore(_) | Command::Autopilot { .. } | Command::Server { .. } | Command::Depend { .. } => {
+            Command::Restore(_)
+            | Command::Autopilot { .. }
+            | Command::Server { .. }
+            | Command::Depend { .. }
+            | Command::Drain { .. } => {
                 unreachable!("they have tests of their own")
             }
         }

@@ -3,7 +3,7 @@
 use crate::acl::May;
 use crate::rpc;
 use bytes::Bytes;
-use lictor_catalog::{Outcome, Scope, Store};
+use lictor_catalog::{Authorizer as _, Outcome, Refusal, Scope, Store};
 use std::ops::Deref;
 
 /// A value without the rows that its receiver may not see.
@@ -44,6 +44,9 @@ impl Filtered<Outcome> {
     pub(super) fn outcome(mut outcome: Outcome, may: &May) -> Self {
         match &mut outcome {
             Outcome::Txn(Ok(rows)) => rows.retain(|row| row.is_seen(may)),
+            Outcome::Refused(Refusal::TooFewInstances { remaining, .. }) => {
+                remaining.retain(|(service, _)| may.service_read(service));
+            }
             // These hold no rows but those that the caller was permitted to write.
             Outcome::Txn(Err(_))
             | Outcome::Done

@@ -149,7 +149,10 @@ impl Followed {
     /// Notes a command that this agent has submitted, so that its clients read their own writes.
     #[doc(hidden)]
     pub fn submitted(&self, command: &Command, response: &Submitted, now: Instant) {
-        let is_visible = matches!(command, Command::Register(_) | Command::Deregister(_) | Command::Restore(_));
+        let is_visible = matches!(
+            command,
+            Command::Register(_) | Command::Deregister(_) | Command::Drain { .. } | Command::Restore(_)
+        );
         if is_visible && *response == Submitted::Applied(Outcome::Done) {
             self.parts().wrote(now);
         }

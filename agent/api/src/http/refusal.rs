@@ -1,11 +1,12 @@
 //! Commands and transactions that the catalog refused, in Consul's words.
 
+use lictor_catalog::model::ServiceName;
 use lictor_catalog::store::AclRefusal;
 use lictor_catalog::{AclKey, Refusal, TxnFault, TxnThing};
 
 pub(super) const fn status(refusal: &Refusal) -> u16 {
     match refusal {
-        Refusal::StaleSequencer { .. } => 409,
+        Refusal::StaleSequencer { .. } | Refusal::TooFewInstances { .. } => 409,
         Refusal::Denied { .. } | Refusal::Acl(AclRefusal::Bootstrapped(_)) => 403,
         Refusal::Acl(AclRefusal::Missing(_)) => 404,
         _ => 500,
@@ -76,7 +77,24 @@ pub fn text(refusal: &Refusal) -> String {
         Refusal::StaleSequencer { key, holder: None } => {
             format!("stale sequencer: the lock on {key:?} is no longer held")
         }
+        Refusal::TooFewInstances { min_available, remaining } => too_few_instances(*min_available, remaining),
     }
+}
+
+fn too_few_instances(min_available: u64, remaining: &[(ServiceName, u64)]) -> String {
+    /// Maximum number of services that the text names.
+    const NAMED_MAX: usize = 10;
+    let named = |(service, count): &(ServiceName, u64)| format!("service {:?} would keep {count}", &**service);
+    let mut causes: Vec<String> = remaining.iter().take(NAMED_MAX).map(named).collect();
+    if remaining.is_empty() {
+        causes.push("a service that the token may not read would keep fewer".to_owned());
+    } else if remaining.len() > NAMED_MAX {
+        causes.push(format!("and {} more services", remaining.len() - NAMED_MAX));
+    }
+    format!(
+        "too few healthy instances: {min_available} must remain, but {}; wait for more instances, or lower min-available",
+        causes.join(", ")
+    )
 }
 
 fn of_acl(refusal: &AclRefusal) -> String {

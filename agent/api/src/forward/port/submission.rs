@@ -1,4 +1,4 @@
-//! The commands that agents submit: those of anti-entropy, dependency reports, and the steps of a restore.
+//! The commands that agents submit: those of anti-entropy, drains, dependency reports, and the steps of a restore.
 
 use super::{Caller, PortError};
 use crate::forward::{Host, Operation, submit_forwarded};
@@ -44,7 +44,9 @@ fn validate(command: Command, size: usize, caller: &Caller) -> Result<Command, P
             let checks = register.checks.iter().flat_map(|check| [&*check.id, &check.name, &check.node]);
             (&register.node.name, service.chain(checks).collect())
         }
-        Command::Deregister(Deregister::Service(node, id)) => (node, vec![id]),
+        Command::Deregister(Deregister::Service(node, id)) | Command::Drain { node, service_id: id, .. } => {
+            (node, vec![id])
+        }
         Command::Deregister(Deregister::Check(node, id)) => (node, vec![id]),
         Command::Coordinate(NodeCoordinate { node, .. }) => (node, Vec::new()),
         Command::Depend { node, on } => (node, on.iter().flat_map(|row| [&*row.by, &row.service]).collect()),

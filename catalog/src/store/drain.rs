@@ -1,0 +1,56 @@
+//! Maintenance on the condition that enough instances remain.
+
+use super::apply::Change;
+use super::{Refusal, Store};
+use crate::command::Register;
+use crate::model::{Check, Node, NodeName, Service, ServiceName, Status};
+use std::collections::BTreeMap;
+
+impl Store {
+    /// Writes the maintenance check, unless a service that loses an instance by it would keep too few.
+    pub(super) fn drain(
+        &mut self,
+        node: &NodeName,
+        check: Check,
+        min_available: u64,
+        change: &mut Change,
+    ) -> Result<(), Refusal> {
+        if self.node(node).is_none() {
+            return Err(Refusal::MissingNode { node: node.clone() });
+        }
+        let mut remaining = self.remaining_without(&node.folded(), &check.service_id.folded());
+        remaining.retain(|(_, count)| *count < min_available);
+        if !remaining.is_empty() {
+            return Err(Refusal::TooFewInstances { min_available, remaining });
+        }
+        let node = Node { name: node.clone(), ..Node::default() };
+        self.register(&Register { node, skip_node_update: true, service: None, checks: vec![check] }, change)
+    }
+
+    /// The services that a drain takes an instance from, each with the number of passing instances that it keeps.
+    ///
+    /// An instance with a warning is in DNS answers, so its loss counts. It is not in those of `?passing`, so it does
+    /// not count as remaining.
+    fn remaining_without(&self, node: &str, id: &str) -> Vec<(ServiceName, u64)> {
+        let is_drained =
+            |instance: &Service| *instance.node.folded() == *node && (id.is_empty() || *instance.id.folded() == *id);
+        let affected: BTreeMap<_, _> = self
+            .services
+            .of_node(node)
+            .filter(|instance| is_drained(instance) && self.status_of(instance) != Status::Critical)
+            .map(|instance| (instance.name.folded(), instance.name.clone()))
+            .collect();
+        let remaining = |name: &str| {
+            let others = self.services.of_name(name).filter(|instance| !is_drained(instance));
+            others.filter(|instance| self.status_of(instance) == Status::Passing).count() as u64
+        };
+        affected.into_iter().map(|(key, name)| (name, remaining(&key))).collect()
+    }
+
+    /// The worst status among the checks of an instance and of its node.
+    fn status_of(&self, instance: &Service) -> Status {
+        let node = instance.node.folded();
+        let checks = [self.checks.of_instance(&node, ""), self.checks.of_instance(&node, &instance.id.folded())];
+        checks.into_iter().flatten().map(|check| check.status).max().unwrap_or(Status::Passing)
+    }
+}
