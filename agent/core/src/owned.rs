@@ -7,8 +7,8 @@ use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service};
 use lictor_local::checks::{CheckSpec, Outcome, Run};
 use lictor_local::{
-    Acceptance, Change, Effect as LocalEffect, Fetched, Key, Local, LocalOptions, Refused, ServiceSpec, Sync,
-    SyncEffect, SyncError, SyncOptions, SyncTicket,
+    Acceptance, Change, Credential, Effect as LocalEffect, Fetched, Key, Local, LocalOptions, Refused, ServiceSpec,
+    Sync, SyncEffect, SyncError, SyncOptions, SyncTicket,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +29,8 @@ pub struct Settings {
 const TOLD_WITHIN: Duration = Duration::from_secs(3);
 /// Maximum number of answers that wait for the catalog; more are sent immediately.
 const UNTOLD_MAX: usize = 1024;
+/// Maximum time that a drain waits for the servers' decision: enough for an earlier push and its own to wait for a leader.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Log lines about services and checks are those of [`lictor_local`].
 const LOG: &str = "lictor_agent::local";
@@ -43,6 +45,13 @@ struct Untold {
     until: Instant,
 }
 
+/// A drain that the servers must accept before it is applied here.
+struct Undecided {
+    ticket: Ticket,
+    change: Change,
+    until: Instant,
+}
+
 /// See the module documentation.
 pub struct Owned {
     local: Local,
@@ -52,6 +61,8 @@ pub struct Owned {
     waiting: BTreeMap<lictor_local::Ticket, (Ticket, Key, Instant)>,
     /// Requests whose change is not in the catalog yet, the oldest first.
     untold: Vec<Untold>,
+    /// Drains by the ticket of their push, the oldest first.
+    undecided: BTreeMap<SyncTicket, Undecided>,
     /// Requests that wait for the end of a check's run.
     awaited: Vec<(Ticket, Key)>,
     local_effects: Vec<LocalEffect>,
@@ -86,6 +97,7 @@ impl Owned {
             rng,
             waiting: BTreeMap::new(),
             untold: Vec::new(),
+            undecided: BTreeMap::new(),
             awaited: Vec::new(),
             local_effects: Vec::new(),
             sync_effects: Vec::new(),
@@ -120,7 +132,8 @@ impl Owned {
     pub fn deadline(&self) -> Option<Instant> {
         let sync = self.sync.deadline().filter(|_| !self.silent);
         let untold = self.untold.first().map(|untold| untold.until);
-        self.local.deadline().into_iter().chain(sync).chain(untold).min()
+        let undecided = self.undecided.values().next().map(|drain| drain.until);
+        self.local.deadline().into_iter().chain(sync).chain(untold).chain(undecided).min()
     }
 
     /// The services and checks as readers see them.
@@ -134,6 +147,36 @@ impl Owned {
     }
 
     pub fn change(&mut self, now: Instant, ticket: Ticket, change: Change) {
+        let Change::Drain(drain) = &change else { return self.apply(now, ticket, change) };
+        let Some(command) = self.local.drain_command(now, drain) else { return self.apply(now, ticket, change) };
+        if self.silent || self.undecided.len() >= UNTOLD_MAX {
+            return self.answers.push((ticket, Err(Refused::DrainUnconfirmed)));
+        }
+        let push = self.sync.submit(now, drain.service_id.folded(), command, Credential::Given(drain.token.clone()));
+        self.undecided.insert(push, Undecided { ticket, change, until: now + DECISION_TIMEOUT });
+        self.sync.local_changed(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
+    }
+
+    /// Applies a drain that the servers accepted. If they accepted one that is not applied here, because the response
+    /// was lost or late, anti-entropy removes its check.
+    fn decided(&mut self, now: Instant, drain: Undecided, pushed: &Pushed) {
+        let refused = match pushed {
+            Pushed::Applied(Applied::Refused(refusal)) => Refused::DrainRefused(Box::new(refusal.clone())),
+            Pushed::Applied(_) => return self.apply(now, drain.ticket, drain.change),
+            Pushed::Failed => Refused::DrainUnconfirmed,
+        };
+        self.answers.push((drain.ticket, Err(refused)));
+    }
+
+    fn expire_undecided(&mut self, now: Instant) {
+        while let Some(oldest) = self.undecided.first_entry().filter(|oldest| oldest.get().until <= now) {
+            let (push, drain) = oldest.remove_entry();
+            self.sync.cancel(push);
+            self.decided(now, drain, &Pushed::Failed);
+        }
+    }
+
+    fn apply(&mut self, now: Instant, ticket: Ticket, change: Change) {
         let service = self.local.service_of(&change);
         match self.local.apply(now, change, &mut self.local_effects) {
             Ok(Acceptance::Done) => self.made(now, ticket, service),
@@ -226,6 +269,10 @@ impl Owned {
 
     pub fn pushed(&mut self, now: Instant, ticket: SyncTicket, pushed: Pushed) {
         self.servers = if pushed == Pushed::Failed { Servers::Away } else { Servers::There };
+        // Before anti-entropy learns of the check, which it would remove.
+        if let Some(drain) = self.undecided.remove(&ticket) {
+            self.decided(now, drain, &pushed);
+        }
         let result = match pushed {
             Pushed::Applied(Applied::Refused(Refusal::Denied { why, rule })) if rule.is_empty() => {
                 Err(SyncError::Denied(why))
@@ -278,6 +325,7 @@ impl Owned {
             self.local.timer(now, &mut self.local_effects);
         }
         self.answer_in_vain();
+        self.expire_undecided(now);
         for effect in std::mem::take(&mut self.local_effects) {
             match effect {
                 LocalEffect::Persist { ticket, writes } => effects.push(Effect::Persist { ticket, writes }),

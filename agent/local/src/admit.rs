@@ -2,12 +2,14 @@
 
 use super::change::{Change, Refused};
 use super::effect::Write;
+use super::maintenance::{self, Drain, Mode};
 use super::record::{Record, RecordKey, RecordKind};
 use super::spec::ServiceSpec;
 use super::state::{Key, Local};
 use crate::checks::{CheckSpec, Placement};
+use lictor_base::time::Instant;
 use lictor_catalog::Service;
-use lictor_catalog::model::{CheckId, NODE_MAINTENANCE, ServiceId};
+use lictor_catalog::model::ServiceId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -26,7 +28,7 @@ pub(super) enum Admitted {
 }
 
 impl Local {
-    pub(super) fn admit(&self, change: &Change) -> Result<Admitted, Refused> {
+    pub(super) fn admit(&self, now: Instant, change: &Change) -> Result<Admitted, Refused> {
         match change {
             Change::RegisterService { spec, replace_checks } => self.admit_service(spec, *replace_checks),
             Change::RegisterCheck(spec) => self.admit_check(spec),
@@ -43,11 +45,11 @@ impl Local {
                 true => Ok(Admitted::Writes(removal(id).into())),
                 false => Err(Refused::UnknownCheck(id.to_string())),
             },
-            Change::NodeMaintenance(reason) => Ok(self.admit_maintenance(&ServiceId::default(), reason.as_deref())),
-            Change::ServiceMaintenance(id, reason) => match self.service_expected(&id.folded()) {
-                true => Ok(self.admit_maintenance(id, reason.as_deref())),
-                false => Err(Refused::UnknownService(id.to_string())),
-            },
+            Change::NodeMaintenance(reason) => self.admit_maintenance(&ServiceId::default(), reason.as_deref()),
+            Change::ServiceMaintenance(id, _) if id.is_empty() => Err(Refused::UnknownService(String::new())),
+            Change::ServiceMaintenance(id, reason) => self.admit_maintenance(id, reason.as_deref()),
+            Change::Drain(drain) => self.admit_drain(now, drain),
+            Change::EndDrain(id) => self.admit_end_of_drain(id),
             Change::UpdateCheck { .. } => Ok(Admitted::Writes(Vec::new())),
         }
     }
@@ -96,18 +98,6 @@ impl Local {
         Ok(Admitted::Writes(vec![put_check(spec, Placement::Standalone)]))
     }
 
-    fn admit_maintenance(&self, service: &ServiceId, reason: Option<&str>) -> Admitted {
-        let id = CheckId::maintenance_of(service);
-        match (reason, self.check_expected(&id.folded())) {
-            (Some(_), true) | (None, false) => Admitted::Nothing,
-            (Some(reason), false) => {
-                let record = Record::Maintenance { service_id: service.to_string(), reason: reason.to_owned() };
-                Admitted::Writes(vec![put(RecordKind::Check, &id, &record)])
-            }
-            (None, true) => Admitted::Writes(removal(&id).into()),
-        }
-    }
-
     /// Whether exactly this service with exactly these checks is registered.
     fn holds_service(&self, spec: &ServiceSpec) -> bool {
         self.services.get(&spec.service.id.folded()).is_some_and(|owned| {
@@ -126,7 +116,7 @@ impl Local {
     }
 
     /// Whether the service will exist once all pending writes are on disk.
-    fn service_expected(&self, key: &Key) -> bool {
+    pub(super) fn service_expected(&self, key: &Key) -> bool {
         let staged = self.staged.values().rev().find_map(|change| match change {
             Change::RegisterService { spec, .. } if spec.service.id.folded() == *key => Some(true),
             Change::DeregisterService(id) if id.folded() == *key => Some(false),
@@ -136,18 +126,14 @@ impl Local {
     }
 
     /// Whether the check will exist once all pending writes are on disk.
-    fn check_expected(&self, key: &Key) -> bool {
+    pub(super) fn check_expected(&self, key: &Key) -> bool {
         let service = self.checks.get(key).map(|check| check.row.service_id.folded());
         let staged = self.staged.values().rev().find_map(|change| match change {
             Change::RegisterService { spec, .. } if spec.checks.iter().any(|c| c.id.folded() == *key) => Some(true),
             Change::RegisterCheck(spec) if spec.id.folded() == *key => Some(true),
             Change::DeregisterCheck(id) if id.folded() == *key => Some(false),
             Change::DeregisterService(id) if service == Some(id.folded()) => Some(false),
-            Change::NodeMaintenance(reason) if **key == *NODE_MAINTENANCE => Some(reason.is_some()),
-            Change::ServiceMaintenance(id, reason) if CheckId::maintenance_of(id).folded() == *key => {
-                Some(reason.is_some())
-            }
-            _ => None,
+            other => other.mode().filter(|(id, _)| maintenance::key(id) == *key).map(|(_, mode)| mode != Mode::Serving),
         });
         staged.unwrap_or_else(|| service.is_some())
     }
@@ -163,8 +149,10 @@ impl Local {
                 Change::RegisterCheck(spec) if spec.service_id.folded() == *service => {
                     keys.insert(spec.id.folded());
                 }
-                Change::ServiceMaintenance(id, Some(_)) if id.folded() == *service => {
-                    keys.insert(CheckId::maintenance_of(id).folded());
+                Change::ServiceMaintenance(id, Some(_)) | Change::Drain(Drain { service_id: id, .. })
+                    if id.folded() == *service =>
+                {
+                    keys.insert(maintenance::key(id));
                 }
                 _ => {}
             }
@@ -184,7 +172,7 @@ pub(super) fn second_of<'a>(pairs: &'a BTreeSet<(Key, Key)>, first: &Key) -> imp
     pairs.range(from..).take_while(move |(of, _)| *of == first).map(|(_, second)| second)
 }
 
-fn put(kind: RecordKind, id: &str, record: &Record) -> Write {
+pub(super) fn put(kind: RecordKind, id: &str, record: &Record) -> Write {
     Write::Put { key: RecordKey::new(kind, id), content: record.encode() }
 }
 

@@ -1,7 +1,9 @@
 //! Changes to the services and checks of this agent.
 
+use super::maintenance::Drain;
 use super::spec::ServiceSpec;
 use crate::checks::CheckSpec;
+use lictor_catalog::Refusal;
 use lictor_catalog::model::{CheckId, ServiceId, Status};
 
 /// One change of local state, made completely or not at all. It is answered when it is persisted and synced to the
@@ -26,6 +28,10 @@ pub enum Change {
     /// `Some(reason)` enables (an empty reason means the default one), `None` disables.
     ServiceMaintenance(ServiceId, Option<String>),
     NodeMaintenance(Option<String>),
+    /// Begins a drain, or replaces its reason and its end.
+    Drain(Drain),
+    /// Ends the drain of a service, or of the node if the id is empty.
+    EndDrain(ServiceId),
 }
 
 /// Why a change was refused; nothing was changed.
@@ -53,4 +59,15 @@ pub enum Refused {
     Busy(usize),
     #[error("the registration could not be written to {0}; free space or mend the disk, then try again")]
     NotPersisted(String),
+    #[error(
+        "check {0:?} is maintenance that no drain began, so a drain cannot end it, now or later; use \"lictor maint -disable\""
+    )]
+    InMaintenance(String),
+    #[error("the servers refused the drain: {0:?}")]
+    DrainRefused(Box<Refusal>),
+    #[error(
+        "No cluster leader confirmed that enough instances remain, so the drain was not made; try again, or drain \
+         without min-available"
+    )]
+    DrainUnconfirmed,
 }

@@ -38,28 +38,39 @@ impl Local {
                 Ok(())
             }
             Change::NodeMaintenance(Some(reason)) => {
-                self.put_maintenance(now, &ServiceId::default(), &reason);
-                Ok(())
+                self.commit_maintenance(now, &ServiceId::default(), &reason, effects)
             }
-            Change::ServiceMaintenance(id, Some(reason)) => {
-                if self.put_maintenance(now, &id, &reason) {
-                    return Ok(());
-                }
-                let writes = removal(&CheckId::maintenance_of(&id)).into();
-                effects.push(Effect::Persist { ticket: None, writes });
-                Err(Refused::UnknownService(id.to_string()))
+            Change::ServiceMaintenance(id, Some(reason)) => self.commit_maintenance(now, &id, &reason, effects),
+            Change::Drain(drain) => {
+                self.commit_maintenance(now, &drain.service_id, &drain.reason, effects)?;
+                self.mark_drain(now, &drain.service_id, drain.duration);
+                Ok(())
             }
             Change::NodeMaintenance(None) => {
                 self.remove_check(&CheckId::maintenance_of("").folded(), effects);
                 Ok(())
             }
-            Change::ServiceMaintenance(id, None) => {
+            Change::ServiceMaintenance(id, None) | Change::EndDrain(id) => {
                 self.remove_check(&CheckId::maintenance_of(&id).folded(), effects);
                 Ok(())
             }
             // Reports of TTL checks need no disk and never wait.
             Change::UpdateCheck { .. } => Ok(()),
         }
+    }
+
+    fn commit_maintenance(
+        &mut self,
+        now: Instant,
+        service: &ServiceId,
+        reason: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Refused> {
+        if self.put_maintenance(now, service, reason) {
+            return Ok(());
+        }
+        effects.push(Effect::Persist { ticket: None, writes: removal(&CheckId::maintenance_of(service)).into() });
+        Err(Refused::UnknownService(service.to_string()))
     }
 
     /// Puts a service and its checks. Existing checks keep their status.
@@ -160,9 +171,9 @@ impl Local {
     /// Puts a service or the node into maintenance; returns `false` if the service does not exist.
     pub(super) fn put_maintenance(&mut self, now: Instant, service: &ServiceId, reason: &str) -> bool {
         let row = match self.services.get(&service.folded()).map(|owned| &owned.row) {
-            None if service.is_empty() => maintenance::check(None, reason),
+            None if service.is_empty() => maintenance::check(service, reason),
             None => return false,
-            Some(row) => Check { service_id: row.id.clone(), ..maintenance::check(Some(row), reason) },
+            Some(row) => maintenance::check(&row.id, reason),
         };
         let row = self.labelled(row);
         let owned =
@@ -175,6 +186,7 @@ impl Local {
         let service = owned.row.service_id.folded();
         let row = Arc::clone(&owned.row);
         let credential = owned.credential();
+        self.drains.remove(&key);
         let old = self.checks.insert(Arc::clone(&key), owned);
         if let Some(old) = &old {
             self.forget_alias(&key, old);
@@ -203,6 +215,7 @@ impl Local {
         let Some(old) = self.checks.remove(key) else { return };
         self.forget_alias(key, &old);
         self.flapping.remove(key);
+        self.drains.remove(key);
         effects.extend(self.runs.end(key).map(Effect::Stop));
         let service = old.row.service_id.folded();
         self.by_service.remove(&(Arc::clone(&service), Arc::clone(key)));

@@ -82,9 +82,11 @@ impl ServiceDiff<'_> {
         Some((Command::Deregister(removal), self.usable([Credential::Agent])?))
     }
 
-    /// Removes a check that only the catalog has. One that moved to another service is left to that service.
+    /// Removes a check that only the catalog has. One that moved to another service is left to that service. One
+    /// that waits for the disk stays: the servers write the check of a drain before the agent does.
     fn remove_extra_check(&self) -> Option<Write> {
-        let mut checks = self.remote.checks_of(self.key).filter(|(key, _)| !self.local.checks.contains_key(*key));
+        let is_extra = |key: &Key| !self.local.checks.contains_key(key) && !self.local.check_expected(key);
+        let mut checks = self.remote.checks_of(self.key).filter(|(key, _)| is_extra(key));
         checks.find_map(|(_, check)| self.remove_check(check, [self.local.credential_of(self.key), Credential::Agent]))
     }
 

@@ -35,6 +35,7 @@ pub use change::{Change, Refused};
 pub use credential::Credential;
 pub use effect::{Effect, Ticket, Write};
 pub use heard::Heard;
+pub use maintenance::Drain;
 pub use record::{BadRecord, RecordKey, RecordKind};
 pub use spec::ServiceSpec;
 pub use spec::tagged_addresses;

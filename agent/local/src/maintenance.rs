@@ -1,23 +1,172 @@
 //! Maintenance is a critical check of its own, so that everything that reads checks respects it.
+//!
+//! A drain is maintenance that may have a deadline, and that another drain replaces. Other maintenance takes precedence:
+//! a drain never changes or ends it, and it replaces a drain.
 
-use lictor_catalog::model::{Check, CheckId, Service};
+use super::admit::{Admitted, put, removal};
+use super::change::{Change, Refused};
+use super::effect::{Effect, Write};
+use super::record::{DrainEnd, Record, RecordKind};
+use super::state::{Key, Local};
+use lictor_base::time::Instant;
+use lictor_catalog::Command;
+use lictor_catalog::model::{Check, CheckId, Secret, ServiceId};
+use std::sync::Arc;
+use std::time::Duration;
 
 const NODE_REASON: &str =
     "Maintenance mode is enabled for this node, but no reason was provided. This is a default message.";
 const SERVICE_REASON: &str =
     "Maintenance mode is enabled for this service, but no reason was provided. This is a default message.";
 
+/// A request to drain a service or the node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Drain {
+    /// Empty for the node.
+    pub service_id: ServiceId,
+    pub reason: String,
+    /// The time after which it ends by itself.
+    pub duration: Option<Duration>,
+    /// Above 0, the servers must accept [`Local::drain_command`] before the change is applied.
+    pub min_available: u64,
+    /// The client's token, which the servers authorize.
+    pub token: Secret,
+}
+
 /// The check; the caller fills in the node's name and the labels of the service.
-pub(super) fn check(service: Option<&Service>, reason: &str) -> Check {
-    let (name, default) = match service {
-        Some(_) => ("Service Maintenance Mode", SERVICE_REASON),
-        None => ("Node Maintenance Mode", NODE_REASON),
-    };
-    Check {
-        id: CheckId::maintenance_of(service.map_or("", |service| &service.id)),
-        name: name.to_owned(),
-        notes: if reason.is_empty() { default } else { reason }.to_owned(),
-        kind: "maintenance".to_owned(),
-        ..Check::default()
+pub(super) fn check(service_id: &ServiceId, reason: &str) -> Check {
+    let default = if service_id.is_empty() { NODE_REASON } else { SERVICE_REASON };
+    Check::maintenance(service_id, if reason.is_empty() { default } else { reason })
+}
+
+/// The key of the maintenance check of a service, or of the node.
+pub(super) fn key(service_id: &str) -> Key {
+    CheckId::maintenance_of(service_id).folded()
+}
+
+fn stored(service_id: &ServiceId, reason: &str, drain: Option<DrainEnd>) -> Admitted {
+    let record = Record::Maintenance { service_id: service_id.to_string(), reason: reason.to_owned(), drain };
+    Admitted::Writes(vec![put(RecordKind::Check, &CheckId::maintenance_of(service_id), &record)])
+}
+
+fn in_maintenance(service_id: &str) -> Refused {
+    Refused::InMaintenance(CheckId::maintenance_of(service_id).to_string())
+}
+
+/// Whether a service or the node is in maintenance, and of which kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    Serving,
+    Drained,
+    Maintenance,
+}
+
+impl Change {
+    /// The service (empty for the node) whose mode this change sets, and that mode.
+    pub(super) fn mode(&self) -> Option<(&str, Mode)> {
+        let of = |reason: Option<&String>| reason.map_or(Mode::Serving, |_| Mode::Maintenance);
+        match self {
+            Self::NodeMaintenance(reason) => Some(("", of(reason.as_ref()))),
+            Self::ServiceMaintenance(id, reason) => Some((id, of(reason.as_ref()))),
+            Self::Drain(drain) => Some((&drain.service_id, Mode::Drained)),
+            Self::EndDrain(id) => Some((id, Mode::Serving)),
+            _ => None,
+        }
+    }
+}
+
+impl Local {
+    /// The mode once all pending writes are on disk.
+    fn mode_expected(&self, service_id: &ServiceId) -> Result<Mode, Refused> {
+        if !service_id.is_empty() && !self.service_expected(&service_id.folded()) {
+            return Err(Refused::UnknownService(service_id.to_string()));
+        }
+        let check = key(service_id);
+        if !self.check_expected(&check) {
+            return Ok(Mode::Serving);
+        }
+        let staged = self.staged.values().rev().filter_map(Change::mode).find(|(id, _)| key(id) == check);
+        let current = if self.drains.contains_key(&check) { Mode::Drained } else { Mode::Maintenance };
+        Ok(staged.map_or(current, |(_, mode)| mode))
+    }
+
+    pub(super) fn admit_maintenance(&self, service_id: &ServiceId, reason: Option<&str>) -> Result<Admitted, Refused> {
+        Ok(match (reason, self.mode_expected(service_id)?) {
+            (Some(_), Mode::Maintenance) | (None, Mode::Serving) => Admitted::Nothing,
+            (Some(reason), _) => stored(service_id, reason, None),
+            (None, _) => Admitted::Writes(removal(&CheckId::maintenance_of(service_id)).into()),
+        })
+    }
+
+    pub(super) fn admit_drain(&self, now: Instant, drain: &Drain) -> Result<Admitted, Refused> {
+        match (self.mode_expected(&drain.service_id)?, drain.duration) {
+            (Mode::Maintenance, None) => Ok(Admitted::Nothing),
+            (Mode::Maintenance, Some(_)) => Err(in_maintenance(&drain.service_id)),
+            (Mode::Serving | Mode::Drained, duration) => {
+                let end = duration.map_or(DrainEnd::OnRequest, |duration| DrainEnd::At(self.unix_ms(now + duration)));
+                Ok(stored(&drain.service_id, &drain.reason, Some(end)))
+            }
+        }
+    }
+
+    pub(super) fn admit_end_of_drain(&self, service_id: &ServiceId) -> Result<Admitted, Refused> {
+        match self.mode_expected(service_id)? {
+            Mode::Maintenance => Err(in_maintenance(service_id)),
+            Mode::Serving | Mode::Drained => self.admit_maintenance(service_id, None),
+        }
+    }
+
+    /// The command by which the servers decide a drain. `None` if it has no condition, or if [`Local::apply`] would
+    /// refuse it or change nothing.
+    #[doc(hidden)]
+    pub fn drain_command(&self, now: Instant, drain: &Drain) -> Option<Command> {
+        let is_needed = drain.min_available > 0 && matches!(self.admit_drain(now, drain), Ok(Admitted::Writes(_)));
+        is_needed.then(|| Command::Drain {
+            node: self.node.name.clone(),
+            service_id: drain.service_id.clone(),
+            reason: check(&drain.service_id, &drain.reason).notes,
+            min_available: drain.min_available,
+        })
+    }
+
+    /// Marks a maintenance check as a drain.
+    pub(super) fn mark_drain(&mut self, now: Instant, service_id: &str, duration: Option<Duration>) {
+        self.drains.insert(key(service_id), duration.map(|duration| now + duration));
+    }
+
+    /// Restores a record of maintenance; `false` if its service is gone. The record of an expired drain is removed.
+    pub(super) fn restore_maintenance(
+        &mut self,
+        now: Instant,
+        service_id: &ServiceId,
+        reason: &str,
+        drain: Option<DrainEnd>,
+        writes: &mut Vec<Write>,
+    ) -> bool {
+        let left = match drain {
+            Some(DrainEnd::At(end)) => Some(Duration::from_millis(end.saturating_sub(self.unix_ms(now)))),
+            Some(DrainEnd::OnRequest) | None => None,
+        };
+        if left == Some(Duration::ZERO) {
+            writes.extend(removal(&key(service_id)));
+            return true;
+        }
+        let exists = self.put_maintenance(now, service_id, reason);
+        if exists && drain.is_some() {
+            self.mark_drain(now, service_id, left);
+        }
+        exists
+    }
+
+    /// Ends the drains that are due. That does not wait for the disk, since an expired record is never restored.
+    pub(super) fn end_due_drains(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        let due = self.drains.iter().filter(|(_, end)| end.is_some_and(|end| end <= now));
+        for check in due.map(|(check, _)| Arc::clone(check)).collect::<Vec<_>>() {
+            self.remove_check(&check, effects);
+            // A pending write may have replaced the record.
+            if self.options.persist && !self.check_expected(&check) {
+                effects.push(Effect::Persist { ticket: None, writes: removal(&check).into() });
+            }
+        }
     }
 }

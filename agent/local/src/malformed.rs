@@ -47,7 +47,10 @@ pub fn records() -> Seeds {
         ("service", Record::Service { service: Box::new(service), token }.encode()),
         ("check", Record::Check { spec: Box::new(check.clone()), placement: Placement::Embedded }.encode()),
         ("standalone-check", Record::Check { spec: Box::new(check), placement: Placement::Standalone }.encode()),
-        ("maintenance", Record::Maintenance { service_id: String::new(), reason: "a reason".to_owned() }.encode()),
+        (
+            "maintenance",
+            Record::Maintenance { service_id: String::new(), reason: "a reason".to_owned(), drain: None }.encode(),
+        ),
         ("state", Record::State(state).encode()),
     ]
 }

@@ -64,8 +64,19 @@ pub(super) enum Record {
     Maintenance {
         service_id: String,
         reason: String,
+        /// Earlier releases ignore it, and so restore a drain as maintenance without an end.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        drain: Option<DrainEnd>,
     },
     State(State),
+}
+
+/// When a drain ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum DrainEnd {
+    OnRequest,
+    /// At this Unix time in ms.
+    At(u64),
 }
 
 /// Parses the object twice, since `flatten` would buffer it in several times its size.
@@ -149,6 +160,19 @@ mod tests {
         let stored = "lictor-record 1 99d516d2\n{\"State\":{\"id\":\"web\",\"status\":\"Warning\",\"output\":\"so so\\n\",\"expires_ms\":7,\"boot\":\"b\"}}\n";
         assert_eq!(Record::decode(stored.as_bytes()), Ok(state()));
         assert_eq!(state().encode(), stored.as_bytes());
+    }
+
+    #[test]
+    fn stored_maintenance_and_drains_still_read() {
+        for (stored, drain) in [
+            (r#"{"Maintenance":{"service_id":"web","reason":"r"}}"#, None),
+            (r#"{"Maintenance":{"service_id":"web","reason":"r","drain":"OnRequest"}}"#, Some(DrainEnd::OnRequest)),
+            (r#"{"Maintenance":{"service_id":"web","reason":"r","drain":{"At":7}}}"#, Some(DrainEnd::At(7))),
+        ] {
+            let record = Record::Maintenance { service_id: "web".to_owned(), reason: "r".to_owned(), drain };
+            assert_eq!(serde_json::to_string(&record).unwrap(), stored);
+            assert_eq!(serde_json::from_str::<Record>(stored).unwrap(), record);
+        }
     }
 
     #[test]

@@ -74,12 +74,10 @@ impl Remote {
                     self.services.insert(service.id.folded(), Arc::new(service));
                 }
                 for check in checks {
-                    let (service, key) = (check.service_id.folded(), check.id.folded());
-                    self.remove_check(&key);
-                    self.owners.insert(Arc::clone(&key), Arc::clone(&service));
-                    self.checks.insert((service, key), Arc::new(check));
+                    self.put_check(check);
                 }
             }
+            Command::Drain { service_id, reason, .. } => self.put_check(Check::maintenance(&service_id, &reason)),
             Command::Deregister(Deregister::Service(_, id)) => {
                 let key = id.folded();
                 self.services.remove(&key);
@@ -91,6 +89,13 @@ impl Remote {
             // Anti-entropy writes nothing else.
             _ => {}
         }
+    }
+
+    fn put_check(&mut self, check: Check) {
+        let (service, key) = (check.service_id.folded(), check.id.folded());
+        self.remove_check(&key);
+        self.owners.insert(Arc::clone(&key), Arc::clone(&service));
+        self.checks.insert((service, key), Arc::new(check));
     }
 
     fn remove_check(&mut self, check: &Key) {

@@ -113,7 +113,7 @@ impl Local {
                     }
                 }
                 Ok(Record::Check { spec, placement }) => checks.push((*spec, placement)),
-                Ok(Record::Maintenance { service_id, reason }) => maintained.push((service_id, reason)),
+                Ok(Record::Maintenance { service_id, reason, drain }) => maintained.push((service_id, reason, drain)),
                 Ok(Record::State(state)) => states.push(state),
                 Err(bad) => {
                     damaged = true;
@@ -124,9 +124,9 @@ impl Local {
         for (spec, placement) in checks {
             self.restore_check(now, spec, placement, &mut writes, &mut orphans, effects);
         }
-        for (service_id, reason) in maintained {
+        for (service_id, reason, drain) in maintained {
             let service = ServiceId::from(service_id);
-            if !self.put_maintenance(now, &service, &reason) {
+            if !self.restore_maintenance(now, &service, &reason, drain, &mut writes) {
                 orphans.extend(removal(&CheckId::maintenance_of(&service)));
             }
         }

@@ -123,6 +123,8 @@ pub struct Local {
     pub(super) moved: BTreeSet<Key>,
     /// Checks whose status keeps changing.
     pub(super) flapping: BTreeSet<Key>,
+    /// The maintenance checks that are drains, and when each ends by itself.
+    pub(super) drains: BTreeMap<Key, Option<Instant>>,
     changed: bool,
     published: Published,
     pub(super) reap_at: Option<Instant>,
@@ -151,6 +153,7 @@ impl Local {
             aliases: BTreeSet::new(),
             moved: BTreeSet::new(),
             flapping: BTreeSet::new(),
+            drains: BTreeMap::new(),
             changed: false,
             published: Published::default(),
             reap_at: None,
@@ -176,7 +179,8 @@ impl Local {
     pub fn service_of(&self, change: &Change) -> Key {
         match change {
             Change::RegisterService { spec, .. } => spec.service.id.folded(),
-            Change::DeregisterService(id) | Change::ServiceMaintenance(id, _) => id.folded(),
+            Change::DeregisterService(id) | Change::ServiceMaintenance(id, _) | Change::EndDrain(id) => id.folded(),
+            Change::Drain(drain) => drain.service_id.folded(),
             Change::RegisterCheck(spec) => spec.service_id.folded(),
             Change::DeregisterCheck(id) | Change::UpdateCheck { id, .. } => {
                 self.checks.get(&id.folded()).map(|owned| owned.row.service_id.folded()).unwrap_or_default()
@@ -195,7 +199,7 @@ impl Local {
             self.settle(now, effects);
             return Ok(Acceptance::Done);
         }
-        let writes = match self.admit(&change)? {
+        let writes = match self.admit(now, &change)? {
             Admitted::Nothing => return Ok(Acceptance::Done),
             Admitted::Writes(writes) => writes,
         };
@@ -226,6 +230,11 @@ impl Local {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refused> {
         let Some(change) = self.staged.remove(&ticket) else { return Ok(()) };
+        if let (Change::Drain(drain), Err(_)) = (&change, &result) {
+            // The catalog may have its check already, which anti-entropy must remove.
+            self.touch_checks_of(&drain.service_id.folded());
+            self.settle(now, effects);
+        }
         result.map_err(Refused::NotPersisted)?;
         let done = self.commit(now, change, effects);
         self.settle(now, effects);
@@ -249,7 +258,7 @@ impl Local {
         self.settle(now, effects);
     }
 
-    /// Handles what is due: TTLs that expire, checks to run, critical services to remove.
+    /// Handles what is due: TTLs and drains that expire, checks to run, critical services to remove.
     pub fn timer(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         for key in self.runs.expire(now) {
             self.flapping.remove(&key);
@@ -257,6 +266,7 @@ impl Local {
             let output = if self.options.discard_output { String::new() } else { crate::checks::ttl_expired(last) };
             self.set_status(now, &key, Status::Critical, output, effects);
         }
+        self.end_due_drains(now, effects);
         if self.reap_at.is_some_and(|at| at <= now) {
             self.reap(now, effects);
         }
@@ -266,7 +276,7 @@ impl Local {
     /// When [`Local::timer`] has something to do.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        self.runs.deadline().into_iter().chain(self.reap_at).min()
+        self.runs.deadline().into_iter().chain(self.reap_at).chain(self.drains.values().flatten().copied()).min()
     }
 
     /// The services and checks as readers see them; the same maps until something in them changes.

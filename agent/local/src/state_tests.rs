@@ -1,7 +1,7 @@
 use super::*;
 use crate::checks::{Captured, CheckSpec, Outcome, Run};
 use lictor_base::time::Instant;
-use lictor_catalog::model::{CheckId, ServiceId};
+use lictor_catalog::model::{CheckId, Secret, ServiceId};
 use lictor_catalog::{Node, Status};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -405,4 +405,57 @@ fn a_check_that_flaps_counts_as_critical_if_that_is_wanted() {
         bench.report("a", Status::Passing, "fine");
         assert_eq!((bench.check("a"), bench.local.flapping()), ((Status::Passing, "fine".to_owned()), 0));
     }
+}
+
+fn drain(seconds: Option<u32>) -> Change {
+    let (duration, token) = (seconds.map(|seconds| SECOND * seconds), Secret::default());
+    Change::Drain(Drain { service_id: "web".into(), reason: "deploy".to_owned(), duration, min_available: 0, token })
+}
+
+/// A state with a service that has no check.
+fn serving() -> Bench {
+    let mut bench = Bench::new();
+    bench.apply(service(&json!({"Name": "web"}))).unwrap();
+    bench
+}
+
+fn reason(bench: &mut Bench) -> Option<String> {
+    bench.local.view().1.get("_service_maintenance:web").map(|check| check.notes.clone())
+}
+
+#[test]
+fn a_drain_ends_at_its_last_deadline_also_after_a_restart() {
+    let mut bench = serving();
+    bench.apply(drain(Some(5))).unwrap();
+    bench.apply(drain(Some(10))).unwrap();
+    let (mut early, mut late) = [9, 10].map(|away| bench.restart(SECOND * away, bench.options(), Vec::new())).into();
+    assert_eq!((reason(&mut late), late.disk.len()), (None, 1));
+    bench.after(SECOND * 9);
+    for bench in [&mut bench, &mut early] {
+        assert_eq!(reason(bench).as_deref(), Some("deploy"));
+        bench.after(SECOND);
+        assert_eq!((reason(bench), bench.disk.len(), bench.local.deadline()), (None, 1, None));
+    }
+    bench.apply(drain(Some(5))).unwrap();
+    bench.apply(drain(None)).unwrap();
+    let mut next = bench.restart(SECOND * 60, bench.options(), Vec::new());
+    assert_eq!((reason(&mut next).as_deref(), next.local.deadline()), (Some("deploy"), None));
+    next.apply(Change::EndDrain("web".into())).unwrap();
+    assert_eq!((reason(&mut next), next.disk.len()), (None, 1));
+}
+
+#[test]
+fn a_drain_never_ends_other_maintenance() {
+    let mut bench = serving();
+    bench.apply(drain(Some(5))).unwrap();
+    // The drain expires while the record that replaces it waits for the disk.
+    let maintenance = Change::ServiceMaintenance("web".into(), Some("disk swap".into()));
+    bench.local.apply(bench.now, maintenance, &mut bench.effects).unwrap();
+    bench.after(SECOND * 5);
+    let mut bench = bench.restart(SECOND, bench.options(), Vec::new());
+    let refused = Err(Refused::InMaintenance("_service_maintenance:web".to_owned()));
+    assert_eq!(bench.apply(drain(Some(5))), refused);
+    assert_eq!(bench.apply(Change::EndDrain("web".into())), refused);
+    assert_eq!(bench.apply(drain(None)), Ok(()));
+    assert_eq!((reason(&mut bench).as_deref(), bench.local.deadline()), (Some("disk swap"), None));
 }

@@ -137,6 +137,8 @@ pub struct Sync {
     /// Services with local changes that the catalog does not have yet, since when.
     changed: BTreeMap<Key, Instant>,
     pushes: BTreeMap<SyncTicket, Push>,
+    /// Pushes of [`Sync::submit`] that wait for an earlier push of their unit.
+    queued: BTreeMap<SyncTicket, Push>,
     fetch: Option<(SyncTicket, Instant)>,
     /// Writes that were applied while the fetch was under way, which may have missed them.
     overlapping: Vec<Command>,
@@ -187,6 +189,7 @@ impl Sync {
             dirty: BTreeSet::new(),
             changed: BTreeMap::new(),
             pushes: BTreeMap::new(),
+            queued: BTreeMap::new(),
             fetch: None,
             overlapping: Vec::new(),
             full_at: None,
@@ -252,6 +255,37 @@ impl Sync {
     /// [`Local::view`] has changed.
     pub fn local_changed(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         self.turn(now, local, rng, effects);
+    }
+
+    /// Queues a client's write to a service (the empty key: the node's checks) for the next turn. As a push, it cannot
+    /// be overtaken by an earlier one, and nothing of the service is removed until its result is known.
+    #[doc(hidden)]
+    pub fn submit(&mut self, now: Instant, service: Key, command: Command, credential: Credential) -> SyncTicket {
+        let ticket = self.ticket();
+        let push = Push { unit: Unit::Service(service), command, credential, since: now, outdated: false };
+        self.queued.insert(ticket, push);
+        ticket
+    }
+
+    /// Drops a write of [`Sync::submit`], unless it has been sent.
+    #[doc(hidden)]
+    pub fn cancel(&mut self, ticket: SyncTicket) {
+        self.queued.remove(&ticket);
+    }
+
+    fn send_queued(&mut self, now: Instant, effects: &mut Vec<SyncEffect>) {
+        for (ticket, push) in std::mem::take(&mut self.queued) {
+            if self.pushes.len() >= IN_FLIGHT_MAX || self.pushes.values().any(|sent| sent.unit == push.unit) {
+                self.queued.insert(ticket, push);
+                continue;
+            }
+            effects.push(SyncEffect::Push {
+                ticket,
+                command: push.command.clone(),
+                credential: push.credential.clone(),
+            });
+            self.pushes.insert(ticket, Push { since: now, ..push });
+        }
     }
 
     /// Updates the node's coordinate.
@@ -377,6 +411,8 @@ impl Sync {
                 effects.extend(synced(&push.command).map(SyncEffect::Info));
                 self.believe_pushed(push.command);
             }
+            // The client gets the refusal of its drain, and nothing is to be retried.
+            Err(SyncError::Refused(_) | SyncError::Denied(_)) if matches!(push.command, Command::Drain { .. }) => {}
             Err(error) => {
                 let message = self.push_failed(now, push, &error, rng);
                 effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
@@ -477,6 +513,7 @@ impl Sync {
             self.retries.begin_attempt();
             effects.push(SyncEffect::Fetch { ticket, known: self.known });
         }
+        self.send_queued(now, effects);
         let Some(remote) = self.remote.take() else { return };
         let busy: BTreeSet<Unit> = self.pushes.values().map(|push| push.unit.clone()).collect();
         while self.pushes.len() < IN_FLIGHT_MAX {

@@ -5,7 +5,7 @@ use super::*;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Deregister, Entry, Register};
-use lictor_catalog::model::CheckId;
+use lictor_catalog::model::{CheckId, Secret};
 use lictor_catalog::{Check, Coordinate, Index, Node, Outcome, Scope, Service, Status, Store};
 use serde_json::json;
 use std::sync::Arc;
@@ -418,4 +418,62 @@ fn a_place_is_told_when_it_is_another_one_and_not_more_often_than_allowed() {
     bench.write(Command::Deregister(Deregister::Node("n1".into())));
     bench.after(200 * SECOND);
     assert_eq!(told(&bench), Some(place(400.0, 0.3)));
+}
+
+#[test]
+fn the_check_of_a_drain_stays_while_it_waits_for_the_disk_and_goes_if_that_fails() {
+    let mut bench = Bench::new(SyncOptions::default());
+    bench.register(&json!({"Name": "web"}));
+    bench.leader();
+    bench.local.options.persist = true;
+    let drain = Drain {
+        service_id: "web".into(),
+        reason: String::new(),
+        duration: None,
+        min_available: 0,
+        token: Secret::default(),
+    };
+    let staged = bench.local.apply(bench.now, Change::Drain(drain), &mut Vec::new());
+    let Ok(Acceptance::Waiting(ticket)) = staged else { panic!("{staged:?}") };
+    bench.write(Command::Drain {
+        node: "n1".into(),
+        service_id: "web".into(),
+        reason: String::new(),
+        min_available: 0,
+    });
+    bench.after(SECOND * 300);
+    assert_eq!(bench.of_catalog().1, ["_service_maintenance:web"]);
+    bench.local.persisted(bench.now, ticket, Err("the disk".to_owned()), &mut Vec::new()).unwrap_err();
+    bench.sync.local_changed(bench.now, &mut bench.local, &mut bench.rng, &mut bench.out);
+    bench.answer();
+    assert_eq!(bench.of_catalog().1, [""; 0]);
+}
+
+#[test]
+fn a_drain_waits_for_an_earlier_push_and_is_undone_if_its_response_is_lost() {
+    let mut bench = Bench::new(SyncOptions::default());
+    bench.register(&json!({"Name": "web"}));
+    bench.change(Change::ServiceMaintenance("web".into(), Some(String::new())));
+    bench.leader();
+    bench.change(Change::ServiceMaintenance("web".into(), None));
+    let drain = Command::Drain { node: "n1".into(), service_id: "web".into(), reason: String::new(), min_available: 0 };
+    let ticket = bench.sync.submit(bench.now, "web".into(), drain.clone(), Credential::Agent);
+    bench.sync.local_changed(bench.now, &mut bench.local, &mut bench.rng, &mut bench.out);
+    let Ok([SyncEffect::Push { ticket: removal, command, .. }]) = <[_; 1]>::try_from(std::mem::take(&mut bench.out))
+    else {
+        panic!("only the removal is sent")
+    };
+    bench.write(command);
+    bench.sync.pushed(bench.now, removal, Ok(()), &mut bench.local, &mut bench.rng, &mut bench.out);
+    assert_eq!(
+        bench.out.pop(),
+        Some(SyncEffect::Push { ticket, command: drain.clone(), credential: Credential::Agent })
+    );
+    bench.write(drain);
+    bench.after(SECOND * 10);
+    assert_eq!(bench.of_catalog().1, ["_service_maintenance:web"]);
+    let lost = Err(SyncError::Failed("no response".into()));
+    bench.sync.pushed(bench.now, ticket, lost, &mut bench.local, &mut bench.rng, &mut bench.out);
+    bench.answer();
+    assert_eq!(bench.of_catalog().1, [""; 0]);
 }

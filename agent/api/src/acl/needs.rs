@@ -4,7 +4,7 @@ use lictor_catalog::Authorizer;
 use lictor_catalog::acl::{Access, Resource, Right};
 use lictor_catalog::model::{CheckId, ServiceId, folded};
 use lictor_core::view::LocalView;
-use lictor_local::Change;
+use lictor_local::{Change, Drain};
 use serde_json::Value;
 
 type Asked = Result<(), Right>;
@@ -40,6 +40,13 @@ pub fn permit_change(change: &Change, local: &LocalView, may: &dyn Authorizer) -
         }
         Change::DeregisterCheck(id) | Change::UpdateCheck { id, .. } => needs.of_check(id),
         Change::NodeMaintenance(_) => needs.node(),
+        Change::Drain(Drain { service_id: id, .. }) | Change::EndDrain(id) => {
+            if id.is_empty() {
+                needs.node()
+            } else {
+                needs.of_service(id)
+            }
+        }
     }
 }
 

@@ -206,14 +206,7 @@ pub fn finish(mut reply: Reply, facts: &Facts) -> Reply {
 #[must_use]
 pub fn write_reply(outcome: &Outcome, answer: WriteAnswer, pretty: bool, (datacenter, acl): (&str, &Acl)) -> Reply {
     match (outcome, answer) {
-        (Outcome::Refused(refusal), _) => {
-            let text = refusal::prefix(refusal).to_owned() + &refusal::text(refusal);
-            let reply = Reply::text(refusal::status(refusal), text);
-            match refusal {
-                Refusal::Denied { rule, .. } if !rule.is_empty() => reply.with(acl::MISSING_RULE, rule.clone()),
-                _ => reply,
-            }
-        }
+        (Outcome::Refused(refusal), _) => refused_write(refusal),
         (Outcome::Acl(row), WriteAnswer::Acl(shown)) => {
             Reply::json(wire::acl_row(&Linked::of(acl, row.clone()), shown, pretty))
         }
@@ -233,6 +226,16 @@ pub fn write_reply(outcome: &Outcome, answer: WriteAnswer, pretty: bool, (datace
         (_, WriteAnswer::Boolean | WriteAnswer::Id | WriteAnswer::Key | WriteAnswer::Results | WriteAnswer::Acl(_)) => {
             boolean(true, pretty)
         }
+    }
+}
+
+/// The reply to a command that the servers refused.
+pub(super) fn refused_write(refusal: &Refusal) -> Reply {
+    let text = refusal::prefix(refusal).to_owned() + &refusal::text(refusal);
+    let reply = Reply::text(refusal::status(refusal), text);
+    match refusal {
+        Refusal::Denied { rule, .. } if !rule.is_empty() => reply.with(acl::MISSING_RULE, rule.clone()),
+        _ => reply,
     }
 }
 
@@ -273,12 +276,15 @@ pub fn local_reply(result: Result<(), Refused>) -> Reply {
         Err(refused) => {
             let status = match &refused {
                 Refused::UnknownService(_) | Refused::UnknownCheck(_) | Refused::NoSuchServiceForCheck(_) => 404,
+                Refused::DrainRefused(refusal) => return refused_write(refusal),
+                Refused::InMaintenance(_) => 409,
                 Refused::Busy(_) => 429,
                 Refused::NotTtl(_)
                 | Refused::NotRun(_)
                 | Refused::ScriptsDisabled
                 | Refused::RemoteScriptsDisabled
-                | Refused::NotPersisted(_) => 500,
+                | Refused::NotPersisted(_)
+                | Refused::DrainUnconfirmed => 500,
             };
             Reply::text(status, refused.to_string())
         }

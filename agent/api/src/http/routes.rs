@@ -39,6 +39,11 @@ const fn put(pattern: &'static str, permission: Permission, body: Body, handler:
     Entry { method: Method::Put, pattern, permission, body, served_by: Agent, handler }
 }
 
+/// A DELETE that the agent answers itself.
+const fn delete(pattern: &'static str, permission: Permission, handler: Handler) -> Entry {
+    Entry { method: Method::Delete, pattern, permission, body: Body::None, served_by: Agent, handler }
+}
+
 const fn change(method: Method, pattern: &'static str, permission: Permission, body: Body, handler: Handler) -> Entry {
     Entry { method, pattern, permission, body, served_by: Catalog, handler }
 }
@@ -75,6 +80,9 @@ const UNWELL_SEVERAL: &[Other] = &[
 ];
 const UNRUNNABLE: Other = words(500, "Scripts are disabled, or the definition cannot be stored.");
 const TTL: &[Other] = &[ABSENT, words(500, "It is not a TTL check.")];
+const DRAIN_CONFLICT: Other = words(409, "Too few instances would remain, or `for` would end other maintenance.");
+const DRAIN_FAILED: Other = words(500, "The servers could not decide `min-available`, or the drain cannot be stored.");
+const NOT_A_DRAIN: Other = words(409, "It is in maintenance that no drain began.");
 const STALE_SEQUENCER: Other = words(409, "The lock of the sequencer is no longer held; the text names the holder.");
 
 const UNDONE: Other = Other {
@@ -518,6 +526,18 @@ pub static ROUTES: &[Route] = &[
         &[p::MAINTENANCE],
         &[],
     ),
+    put("/v1/agent/drain/node", Write(R::Node), Body::None, agent::drain::node)
+        .says("Drains this node", &[p::DRAIN], &[])
+        .or(&[DRAIN_CONFLICT, DRAIN_FAILED]),
+    delete("/v1/agent/drain/node", Write(R::Node), agent::drain::undo_node)
+        .says("Ends the drain of this node", &[], &[])
+        .or(&[NOT_A_DRAIN]),
+    put("/v1/agent/drain/service/{id}", Filtered, Body::None, agent::drain::service)
+        .says("Drains a service of this agent", &[p::DRAIN], &[])
+        .or(&[ABSENT, DRAIN_CONFLICT, DRAIN_FAILED]),
+    delete("/v1/agent/drain/service/{id}", Filtered, agent::drain::undo_service)
+        .says("Ends the drain of a service of this agent", &[], &[])
+        .or(&[ABSENT, NOT_A_DRAIN]),
     get("/v1/agent/services", Filtered, Agent, agent::services::list).says(
         "This agent's services by id",
         &[p::FILTER],

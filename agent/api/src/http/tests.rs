@@ -3,6 +3,7 @@
 mod autopilot;
 mod catalog;
 mod connect;
+mod drain;
 mod locks;
 mod paths;
 mod prepared;

@@ -4,6 +4,7 @@
 mod bugs;
 mod cluster;
 mod disk;
+mod drain;
 mod failover;
 mod invariants;
 mod leave;

@@ -343,6 +343,12 @@ pub const MAINTENANCE: &[Param] = &[
     Param::new("enable", Boolean, "Whether maintenance begins or ends.").required().refused(400),
     Param::new("reason", Text, "The reason, for other users."),
 ];
+pub const DRAIN: &[Param] = &[
+    Param::new("reason", Text, "The reason, for other users."),
+    Param::new("for", Span, "The drain ends by itself after this time.").refused(400),
+    Param::new("min-available", Number, "Number of passing instances that must remain of each service that loses one.")
+        .refused(400),
+];
 pub const REGISTER: &[Param] = &[
     Param::new("replace-existing-checks", Text, "Empty or `true`: checks that are not in this definition are removed."),
     Param::new("token", Text, "Stored with the service, for the agent to register it with."),

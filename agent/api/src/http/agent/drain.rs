@@ -1,0 +1,62 @@
+//! Begins and ends a drain of the node, or of a service.
+
+use crate::call::{Call, Plan, Reply};
+use crate::http::{Context, answer, named, options};
+use lictor_base::time::{NOTATION, parse_duration};
+use lictor_catalog::Refusal;
+use lictor_catalog::command::DRAIN_LEVEL;
+use lictor_catalog::model::{Secret, ServiceId};
+use lictor_core::server::offered_level;
+use lictor_local::{Change, Drain};
+use std::time::Duration;
+
+const DEFAULT_REASON: &str = "Drained, but no reason was provided.";
+
+pub(in crate::http) fn node(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    begin(context, call, ServiceId::default())
+}
+
+pub(in crate::http) fn service(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    begin(context, call, service_id(id)?)
+}
+
+pub(in crate::http) fn undo_node(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
+    Ok(Plan::local(Change::EndDrain(ServiceId::default())))
+}
+
+pub(in crate::http) fn undo_service(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
+    Ok(Plan::local(Change::EndDrain(service_id(id)?)))
+}
+
+/// The empty id would mean the node.
+fn service_id(id: &str) -> Result<ServiceId, Reply> {
+    named(id, "Missing service ID").map(ServiceId::from)
+}
+
+fn begin(context: &Context<'_>, call: &Call, service_id: ServiceId) -> Result<Plan, Reply> {
+    let (duration, min_available) = (duration(call)?, min_available(call)?);
+    // A server of an earlier release could not even decode the command, and so could not say why it refuses.
+    let offered = offered_level(&context.local.members, &context.facts.config.datacenter);
+    if let Some(cluster) = offered.filter(|level| min_available > 0 && *level < DRAIN_LEVEL) {
+        return Err(answer::refused_write(&Refusal::Level { needed: DRAIN_LEVEL, cluster }));
+    }
+    let reason = call.params.get("reason").filter(|reason| !reason.is_empty()).unwrap_or(DEFAULT_REASON).to_owned();
+    let token = Secret::from(call.secret().to_owned());
+    Ok(Plan::local(Change::Drain(Drain { service_id, reason, duration, min_available, token })))
+}
+
+fn duration(call: &Call) -> Result<Option<Duration>, Reply> {
+    let Some(text) = call.params.get("for") else { return Ok(None) };
+    match parse_duration(text) {
+        Ok(duration) if !duration.is_zero() => Ok(Some(duration)),
+        _ => Err(Reply::text(400, format!("Invalid duration {text:?}: it must be above 0; {NOTATION}"))),
+    }
+}
+
+/// An empty value is refused: it may be an unset variable of a script that relies on the condition.
+fn min_available(call: &Call) -> Result<u64, Reply> {
+    let Some(text) = call.params.get("min-available") else { return Ok(0) };
+    let invalid =
+        || Reply::text(400, format!("Invalid value for min-available: {text:?}; write a number of instances"));
+    options::go_u64(text).ok_or_else(invalid)
+}
