@@ -50,10 +50,14 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
             Format::Json => format::json(&found),
         });
     }
-    if enable && let Some(standing) = standing(look(&client)?, text("service")) {
-        return Ok(Output::line(standing));
-    }
-    turn(&client, enable, text("service"), text("reason"))
+    let current = || look(&client).map(|found| standing(found, text("service")));
+    let before = if enable { current()? } else { None };
+    // Also sent if there is maintenance: it may be a drain, which this replaces.
+    let turned = turn(&client, enable, text("service"), text("reason"))?;
+    Ok(match before {
+        Some(before) if current()?.as_ref() == Some(&before) => Output::line(before),
+        _ => turned,
+    })
 }
 
 /// A message if it is in maintenance already: the agent keeps the first reason, and a new one would be ignored.

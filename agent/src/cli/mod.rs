@@ -15,6 +15,7 @@ mod child;
 mod client;
 mod data;
 mod debug;
+mod drain;
 mod event;
 mod explain;
 mod force_leave;
@@ -97,6 +98,12 @@ const VERBS: &[Verb] = &[
         ],
     ),
     Verb::Leaf("debug", "Records for a while what the agent does, into an archive", debug::arguments, debug::run),
+    Verb::Leaf(
+        "drain",
+        "Takes a service or the node out of all answers, if enough remain",
+        drain::arguments,
+        drain::run,
+    ),
     Verb::Leaf("event", "Fires a user event at every agent", event::arguments, event::run),
     Verb::Leaf("force-leave", "Forces a failed member into the left state", force_leave::arguments, force_leave::run),
     Verb::Leaf("info", "Shows what the agent tells about itself", info::arguments, info::run),

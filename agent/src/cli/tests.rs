@@ -72,6 +72,9 @@ fn arguments_are_checked_before_anybody_is_asked() {
     check("rtt a b c", 1, "", "One or two node names must be specified");
     check("rtt -wan a.dc1", 1, "", "several datacenters are not here yet");
     check("members -wan", 1, "", "several datacenters are not here yet");
+    check("drain", 1, "", "Exactly one of -service or -node must be provided");
+    check("drain -node -service web", 1, "", "Exactly one of -service or -node must be provided");
+    check("drain -node -undo -for 1m", 1, "", "-for may not be provided with -undo");
     check("maint -enable -disable", 1, "", "Only one of -enable or -disable may be provided");
     check("maint -disable -reason=x", 1, "", "Reason may only be provided with -enable");
     check("maint -service=web", 1, "", "Service requires either -enable or -disable");

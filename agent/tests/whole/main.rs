@@ -22,6 +22,7 @@ mod debug;
 mod dev;
 mod dig;
 mod discovery;
+mod drain;
 mod endpoint;
 mod enrolment;
 mod events;
