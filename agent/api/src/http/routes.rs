@@ -219,7 +219,7 @@ pub static ROUTES: &[Route] = &[
             &[p::FRESH],
             one::<Told<WireExplained<'_>>>(),
         )
-        .or(&[ABSENT]),
+        .or(&[ABSENT, SENSELESS]),
     change(Method::Put, "/v1/txn", Filtered, Body::Transaction, txn::put)
         .says("Applies several operations, all or none", &[p::FRESH, p::FENCE], one::<WireTxn<'_>>())
         .reads(json::<Vec<b::Operation>>())
