@@ -147,6 +147,11 @@ impl Owned {
     }
 
     pub fn change(&mut self, now: Instant, ticket: Ticket, change: Change) {
+        match &change {
+            Change::EndDrain(id) | Change::ServiceMaintenance(id, None) => self.cancel_undecided(id),
+            Change::NodeMaintenance(None) => self.cancel_undecided(&ServiceId::default()),
+            _ => {}
+        }
         let Change::Drain(drain) = &change else { return self.apply(now, ticket, change) };
         let Some(command) = self.local.drain_command(now, drain) else { return self.apply(now, ticket, change) };
         if self.silent || self.undecided.len() >= UNTOLD_MAX {
@@ -168,11 +173,18 @@ impl Owned {
         self.answers.push((drain.ticket, Err(refused)));
     }
 
-    fn expire_undecided(&mut self, now: Instant) {
-        while let Some(oldest) = self.undecided.first_entry().filter(|oldest| oldest.get().until <= now) {
-            let (push, drain) = oldest.remove_entry();
+    /// A drain must not begin after the request to end it.
+    fn cancel_undecided(&mut self, service_id: &ServiceId) {
+        let key = service_id.folded();
+        self.abandon_undecided(
+            |undecided| matches!(&undecided.change, Change::Drain(drain) if drain.service_id.folded() == key),
+        );
+    }
+
+    fn abandon_undecided(&mut self, is_abandoned: impl Fn(&Undecided) -> bool) {
+        for (push, drain) in self.undecided.extract_if(.., |_, drain| is_abandoned(drain)) {
             self.sync.cancel(push);
-            self.decided(now, drain, &Pushed::Failed);
+            self.answers.push((drain.ticket, Err(Refused::DrainUnconfirmed)));
         }
     }
 
@@ -325,7 +337,7 @@ impl Owned {
             self.local.timer(now, &mut self.local_effects);
         }
         self.answer_in_vain();
-        self.expire_undecided(now);
+        self.abandon_undecided(|drain| drain.until <= now);
         for effect in std::mem::take(&mut self.local_effects) {
             match effect {
                 LocalEffect::Persist { ticket, writes } => effects.push(Effect::Persist { ticket, writes }),

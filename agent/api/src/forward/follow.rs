@@ -1,5 +1,6 @@
 //! Requests at a client agent: when the client cache serves them, and when the response of a cut-off server does not count.
 
+use super::blocking::Wait;
 use super::host::Host;
 use super::walk::{Way, ask_each, pass_to, servers};
 use super::{Attempt, doors};
@@ -69,7 +70,9 @@ pub(super) async fn ask_servers<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Rep
         Err(Failed::NotSent)
     };
     let asked = ask_each(servers(host), way.operation(), ask).await;
-    let needs_leader = !way.call.params.has("stale") && !way.call.params.has("cached");
+    let is_stale = way.call.params.has("stale") || way.call.params.has("cached");
+    // A server without a leader also hands a stale blocking query back, after it has accepted the token.
+    let needs_leader = !is_stale || Wait::of(host, way).is_some();
     let refusal = refusal.lock().unwrap_or_else(PoisonError::into_inner).take();
     match (asked, refusal) {
         // Another server may know the token, and only wait for an election.

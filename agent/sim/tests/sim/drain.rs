@@ -81,6 +81,19 @@ fn without_a_leader_only_a_drain_without_a_minimum_is_made() {
 }
 
 #[test]
+fn an_undo_cancels_a_drain_that_waits_for_a_leader() {
+    replay::each(3, "drain", |seed| {
+        let mut world = cluster(seed);
+        world.crash(world.leader().expect("a leader"), false);
+        let waiting = world.answer(3, Method::Put, &format!("{WEB}?min-available=1"), "", SECOND / 10);
+        assert!(waiting.is_none(), "seed {seed}: {waiting:?}");
+        assert_eq!(status(&mut world, 3, Method::Delete, WEB), 200);
+        world.run(10 * SECOND);
+        assert!(world.run_until(120 * SECOND, |world| everywhere(world, &[])), "seed {seed}");
+    });
+}
+
+#[test]
 fn a_drain_expires_after_a_restart_of_its_agent() {
     replay::each(3, "drain", |seed| {
         let mut world = cluster(seed);

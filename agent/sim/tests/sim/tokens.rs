@@ -69,8 +69,10 @@ fn a_cut_off_server_neither_refuses_a_new_token_nor_accepts_a_deleted_one() {
         // Without a leader, the newest state decides.
         world.net.partition(&[&[leader], &[second]]);
         world.run(5 * SECOND);
-        expect(&mut world, Get, STALE, NEW, 200);
-        expect(&mut world, Get, STALE, OLD, 403);
+        for target in [STALE, "/v1/kv/key?stale&index=999999&wait=8s"] {
+            expect(&mut world, Get, target, NEW, 200);
+            expect(&mut world, Get, target, OLD, 403);
+        }
     });
 }
 
