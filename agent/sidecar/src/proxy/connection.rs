@@ -1,7 +1,8 @@
 //! Serves one HTTP connection of the program.
 //!
-//! hyper keeps 16 KiB of buffers for an HTTP/1 connection. So that idle connections cost little, the socket is taken
-//! back from hyper after each response, and handed over again when the next request arrives.
+//! hyper keeps at least 16 KiB of buffers for an HTTP/1 connection. So that thousands of idle connections cost little,
+//! only a limited number stays with hyper. Any other socket is taken back after each response, and handed over again
+//! when the next request arrives.
 
 use super::body::Body;
 use super::forward::{RefusedStream, forward};
@@ -23,12 +24,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 
 /// How the preface of HTTP/2 begins. No HTTP/1 request has this method.
 const HTTP2_START: &[u8] = b"PRI ";
 const READ_SIZE: usize = 8 << 10;
 
-pub(super) async fn serve(stream: TcpStream, upstream: Arc<Upstream>) {
+/// `buffers` has a permit for each connection that may stay with hyper.
+pub(super) async fn serve(stream: TcpStream, upstream: Arc<Upstream>, buffers: Arc<Semaphore>) {
     let mut client = Client { stream, unread: Bytes::new(), activity: Arc::default() };
     while client.unread.len() < HTTP2_START.len() {
         if !client.receive().await {
@@ -39,7 +42,7 @@ pub(super) async fn serve(stream: TcpStream, upstream: Arc<Upstream>) {
     if client.unread.starts_with(HTTP2_START) {
         return Box::pin(serve_http2(client, upstream)).await;
     }
-    while let Some(idle) = Box::pin(serve_http1(client, &upstream)).await {
+    while let Some(idle) = Box::pin(serve_http1(client, &upstream, &buffers)).await {
         client = idle;
         if client.unread.is_empty() && !client.receive().await {
             return;
@@ -65,8 +68,9 @@ async fn serve_http2(client: Client, upstream: Arc<Upstream>) {
     let _ = builder.serve_connection(TokioIo::new(client), service).await;
 }
 
-/// Returns the connection once it is idle, or `None` if it has ended or become a tunnel.
-async fn serve_http1(client: Client, upstream: &Arc<Upstream>) -> Option<Client> {
+/// Returns the connection once it is idle without a permit, or `None` if it has ended or become a tunnel.
+async fn serve_http1(client: Client, upstream: &Arc<Upstream>, buffers: &Semaphore) -> Option<Client> {
+    let permit = buffers.try_acquire().ok();
     let activity = Arc::clone(&client.activity);
     activity.is_reusable.store(false, Relaxed);
     let service = service_fn(|request| {
@@ -82,7 +86,7 @@ async fn serve_http1(client: Client, upstream: &Arc<Upstream>) -> Option<Client>
         http1::Builder::new().auto_date_header(false).serve_connection(TokioIo::new(client), service).with_upgrades();
     let is_idle = std::future::poll_fn(|context| match Pin::new(&mut connection).poll(context) {
         Poll::Ready(_) => Poll::Ready(false),
-        Poll::Pending if activity.is_idle() => Poll::Ready(true),
+        Poll::Pending if permit.is_none() && activity.is_idle() => Poll::Ready(true),
         Poll::Pending => Poll::Pending,
     });
     if !is_idle.await {

@@ -1,6 +1,6 @@
 //! Removes the headers that concern only one connection (RFC 9110, section 7.6.1).
 
-use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, GetAll, HOST, TE, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version, request, response};
 use hyper::upgrade::OnUpgrade;
 
@@ -42,13 +42,14 @@ pub(super) fn prepare_response(head: &mut response::Parts) {
 
 /// `Transfer-Encoding` stays: hyper encodes the body according to it.
 fn strip(headers: &mut HeaderMap, is_upgrade: bool) {
-    let is_hop_by_hop = |name: &HeaderName| match name.as_str() {
+    let connection = headers.get_all(CONNECTION);
+    let is_hop_by_hop = |name: &&HeaderName| match name.as_str() {
         "connection" | "keep-alive" | "proxy-connection" | "te" => true,
         "upgrade" => !is_upgrade,
         "host" | "content-length" | "transfer-encoding" => false,
-        name => has_token(headers, CONNECTION, name),
+        name => tokens(&connection).any(|token| token.eq_ignore_ascii_case(name.as_bytes())),
     };
-    let names: Vec<HeaderName> = headers.keys().filter(|name| is_hop_by_hop(name)).cloned().collect();
+    let names: Vec<HeaderName> = headers.keys().filter(is_hop_by_hop).cloned().collect();
     for name in names {
         headers.remove(name);
     }
@@ -58,6 +59,9 @@ fn strip(headers: &mut HeaderMap, is_upgrade: bool) {
 }
 
 fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
-    let mut tokens = headers.get_all(name).into_iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
-    tokens.any(|other| other.trim_ascii().eq_ignore_ascii_case(token.as_bytes()))
+    tokens(&headers.get_all(name)).any(|other| other.eq_ignore_ascii_case(token.as_bytes()))
+}
+
+fn tokens<'a>(values: &GetAll<'a, HeaderValue>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    values.iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }

@@ -26,12 +26,16 @@ use lictor_runtime::net::listener::next_client;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{Semaphore, oneshot};
 
 const BACKLOG: u32 = 4096;
+/// HTTP/1 connections per upstream that keep their buffers while they are idle.
+const BUFFERED_MAX: usize = 256;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 // The settings of HTTP/2.
@@ -46,17 +50,15 @@ pub(crate) struct Proxy {
     /// One for each upstream.
     listeners: Vec<Arc<TcpListener>>,
     metrics: Option<Arc<TcpListener>>,
-    /// `None` only while the proxy is dropped.
-    runtime: Option<Runtime>,
+    runtime: Handle,
+    /// Dropping it stops the runtime.
+    _stop: oneshot::Sender<()>,
 }
 
 impl Proxy {
     /// Opens the ports. Connections wait in the backlog until [`Self::start`].
     pub(crate) fn bind(settings: &Settings) -> Result<Self, Error> {
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        // Only host names of instances need blocking threads.
-        builder.worker_threads(settings.threads.get()).max_blocking_threads(16).thread_name("proxy").enable_all();
-        let runtime = builder.build().map_err(Error::system("start the proxy's threads"))?;
+        let (runtime, stop) = spawn_runtime(settings.threads).map_err(Error::system("start the proxy's threads"))?;
         let open = |purpose: String, address| {
             let _context = runtime.enter();
             listen(address).map(Arc::new).map_err(|source| Error::Listen { purpose, address, source })
@@ -67,7 +69,7 @@ impl Proxy {
             upstreams.push(Arc::new(Upstream::new(spec.clone(), settings.slow_start, settings.response_timeout)));
         }
         let metrics = settings.metrics.map(|address| open("-metrics".to_owned(), address)).transpose()?;
-        Ok(Self { upstreams, listeners, metrics, runtime: Some(runtime) })
+        Ok(Self { upstreams, listeners, metrics, runtime, _stop: stop })
     }
 
     pub(crate) fn upstreams(&self) -> &[Arc<Upstream>] {
@@ -75,9 +77,9 @@ impl Proxy {
     }
 
     pub(crate) fn start(&self) {
-        let Some(runtime) = &self.runtime else { return };
+        let runtime = &self.runtime;
         for (upstream, listener) in self.upstreams.iter().zip(&self.listeners) {
-            runtime.spawn(serve_upstream(Arc::clone(listener), Arc::clone(upstream)));
+            runtime.spawn(serve_upstream(Arc::clone(listener), Arc::clone(upstream), BUFFERED_MAX));
             if upstream.spec.protocol == Protocol::Http {
                 runtime.spawn(sweep(Arc::clone(upstream)));
             }
@@ -88,13 +90,15 @@ impl Proxy {
     }
 }
 
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        // Dropping a runtime would wait for name lookups that hang.
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
-    }
+fn spawn_runtime(threads: NonZeroUsize) -> io::Result<(Handle, oneshot::Sender<()>)> {
+    // The scheduler for one thread runs tasks in order, which batches their I/O and saves a fifth of the CPU time.
+    let mut builder = if threads.get() == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
+    // Only host names of instances need blocking threads.
+    builder.worker_threads(threads.get()).max_blocking_threads(16).thread_name("proxy").enable_all();
+    let (runtime, (stop, stopped)) = (builder.build()?, oneshot::channel());
+    let handle = runtime.handle().clone();
+    std::thread::Builder::new().name("proxy".to_owned()).spawn(move || runtime.block_on(stopped))?;
+    Ok((handle, stop))
 }
 
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
@@ -106,13 +110,14 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-async fn serve_upstream(listener: Arc<TcpListener>, upstream: Arc<Upstream>) {
+async fn serve_upstream(listener: Arc<TcpListener>, upstream: Arc<Upstream>, buffered_max: usize) {
+    let buffers = Arc::new(Semaphore::new(buffered_max));
     loop {
         let (client, _) = next_client(|| listener.accept()).await;
         upstream.count(|counters| counters.connections += 1);
         match upstream.spec.protocol {
             Protocol::Tcp => tokio::spawn(tcp::serve(client, Arc::clone(&upstream))),
-            Protocol::Http => tokio::spawn(connection::serve(client, Arc::clone(&upstream))),
+            Protocol::Http => tokio::spawn(connection::serve(client, Arc::clone(&upstream), Arc::clone(&buffers))),
         };
     }
 }

@@ -75,7 +75,8 @@ fn proxy(protocol: Protocol, instances: &[SocketAddr]) -> (SocketAddr, Arc<Upstr
     });
     upstream.update(Listing { index: 1, instances: instances.collect(), ..Listing::default() });
     upstream.set_zone("0");
-    tokio::spawn(serve_upstream(Arc::new(listener), Arc::clone(&upstream)));
+    // No connection may stay with hyper; the tests of the whole binary cover those that do.
+    tokio::spawn(serve_upstream(Arc::new(listener), Arc::clone(&upstream), 0));
     (listen, upstream)
 }
 
