@@ -69,10 +69,11 @@ fn a_cut_off_server_neither_refuses_a_new_token_nor_accepts_a_deleted_one() {
         // Without a leader, the newest state decides.
         world.net.partition(&[&[leader], &[second]]);
         world.run(5 * SECOND);
-        for target in [STALE, "/v1/kv/key?stale&index=999999&wait=8s"] {
-            expect(&mut world, Get, target, NEW, 200);
-            expect(&mut world, Get, target, OLD, 403);
-        }
+        expect(&mut world, Get, STALE, NEW, 200);
+        expect(&mut world, Get, STALE, OLD, 403);
+        // Long enough for every server to hand it back once. Only two queries, since simulated certificates expire soon.
+        let blocking = "/v1/kv/key?stale&index=999999&wait=8s";
+        assert_eq!([NEW, OLD].map(|secret| status(&mut world, CLIENT, Get, blocking, secret)), [200, 403]);
     });
 }
 
