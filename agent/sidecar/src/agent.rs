@@ -124,7 +124,9 @@ impl Retry {
     /// Returns the delay before the next attempt.
     pub(crate) fn failed(&mut self, error: AgentError) -> Duration {
         if self.error.as_ref() != Some(&error) {
-            tracing::warn!("{} fails and is retried: {error}", self.task);
+            let is_denial = matches!(error, AgentError::Denied { .. });
+            let note = if is_denial { " (an agent that reaches no server denies valid tokens too)" } else { "" };
+            tracing::warn!("{} fails and is retried: {error}{note}", self.task);
             self.error = Some(error);
         }
         self.backoff.delay(&mut self.rng)

@@ -39,6 +39,8 @@ pub enum DefinitionError {
     Invalid(#[from] SpecError),
     #[error("-check={0}: write an http:// or https:// URL, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE], or none")]
     Check(String),
+    #[error("the address {0:?} is no IP address or host name; give the port in -port")]
+    Address(String),
 }
 
 /// A valid definition.
@@ -46,8 +48,8 @@ pub enum DefinitionError {
 pub struct Definition {
     pub(crate) id: String,
     pub(crate) name: String,
-    /// Where the program listens; the loopback address if the service has none.
-    pub(crate) host: String,
+    /// Empty for the node's address.
+    pub(crate) address: String,
     pub(crate) port: u16,
     /// The id of the TTL check that the sidecar updates.
     pub(crate) heartbeat: String,
@@ -69,7 +71,10 @@ impl Definition {
         let id = given_id.unwrap_or_else(|| default_id(&service.name, address.unwrap_or(hostname), service.port));
         fields.set("ID", id.clone());
 
-        let host = address.unwrap_or("127.0.0.1").to_owned();
+        let host = address.unwrap_or("127.0.0.1");
+        if host.contains(':') && host.parse::<Ipv6Addr>().is_err() {
+            return Err(DefinitionError::Address(service.address));
+        }
         for url in options.checks.iter().filter(|url| *url != "none") {
             fields.push("Checks", check(url, options.check_interval)?);
         }
@@ -82,7 +87,14 @@ impl Definition {
         }
         let heartbeat = format!("sidecar:{id}");
         fields.add_heartbeat(&heartbeat)?;
-        Ok(Self { id, name: service.name.to_string(), host, port: service.port, heartbeat, body: fields.0.into() })
+        Ok(Self {
+            id,
+            name: service.name.to_string(),
+            address: service.address,
+            port: service.port,
+            heartbeat,
+            body: fields.0.into(),
+        })
     }
 }
 

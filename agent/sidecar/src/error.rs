@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("the program {0:?} is not in PATH; give its path, such as ./{0}")]
+    #[error("the program {0:?} is not in PATH; give its path, and its arguments as separate words")]
     ProgramNotFound(String),
     #[error("the program {program:?} cannot be run: {}; check its path and permissions", cause(.source))]
     Program { program: String, source: io::Error },
@@ -17,6 +17,8 @@ pub enum Error {
     Listen { purpose: String, address: SocketAddr, source: io::Error },
     #[error("the service's port {0} is in use before the program has started; stop its user, or choose another -port")]
     ServicePortInUse(u16),
+    #[error("the service's port {0} is also that of an upstream or of -metrics; give each its own")]
+    ServicePortGivenTwice(u16),
     #[error("the service {service:?} cannot be registered: {source}")]
     Registration { service: String, source: AgentError },
     #[error("the upstream {upstream:?} cannot be looked up: {source}")]

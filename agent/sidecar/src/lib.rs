@@ -51,7 +51,7 @@ impl Sidecar {
         let program = Program::find(&settings.command, OpenFiles::raise())?;
         let proxy = Proxy::bind(&settings)?;
         if let (Some(_), Some(service)) = (&program, &settings.service) {
-            startup::check_port(service)?;
+            startup::check_port(service, &settings)?;
         }
         Ok(Self { settings, program, proxy })
     }

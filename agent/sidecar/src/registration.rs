@@ -37,25 +37,43 @@ pub(crate) struct Registration<'a, A> {
     is_current: bool,
     /// A registration was sent, whether or not its response arrived.
     was_sent: bool,
+    /// As it was last logged.
+    is_healthy: Option<bool>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct LocalHealth {
+    service: LocalService,
     checks: Vec<LocalCheck>,
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct LocalService {
+    address: String,
+    port: u16,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
 struct LocalCheck {
     #[serde(rename = "CheckID")]
     id: CheckId,
-    #[serde(rename = "Notes")]
+    status: String,
     notes: String,
+    output: String,
+}
+
+impl LocalCheck {
+    fn reason(&self) -> &str {
+        if self.id.is_maintenance() { &self.notes } else { &self.output }
+    }
 }
 
 impl<'a, A: Agent> Registration<'a, A> {
     pub(crate) const fn new(agent: &'a A, service: &'a Definition) -> Self {
-        Self { agent, service, is_current: false, was_sent: false }
+        Self { agent, service, is_current: false, was_sent: false, is_healthy: None }
     }
 
     /// Follows the phases, and returns after the last.
@@ -101,7 +119,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                     self.register().await?;
                     self.heartbeat().await?;
                 }
-                Ok(())
+                self.log_health().await
             }
             Phase::Draining => {
                 let request = Request::new(Method::PUT, "/v1/agent/service/maintenance/", &self.service.id);
@@ -120,7 +138,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         self.was_sent = true;
         let request = Request::new(Method::PUT, "/v1/agent/service/register", "");
         self.agent.send(request.query("replace-existing-checks", true).json(&self.service.body)).await?.success()?;
-        self.is_current = true;
+        (self.is_current, self.is_healthy) = (true, None);
         tracing::info!("registered {:?} as an instance of {:?}", self.service.id, self.service.name);
         Ok(())
     }
@@ -128,15 +146,45 @@ impl<'a, A: Agent> Registration<'a, A> {
     /// Removes the registration of an earlier run, whose checks may still pass. If an operator has put the instance into
     /// maintenance, it stays: it gets no traffic, and a crash must not return it to service.
     async fn remove_previous(&self) -> Result<(), AgentError> {
-        let request = Request::new(Method::GET, "/v1/agent/health/service/id/", &self.service.id);
-        let response = self.agent.send(request).await?;
-        // The status of this response reports the instance's health.
-        let Ok(health) = response.json::<LocalHealth>() else { return response.found().map(drop) };
+        let Some(health) = self.health().await? else { return Ok(()) };
+        let Definition { id, address, port, heartbeat, .. } = self.service;
+        let has_sidecar = health.checks.iter().any(|check| *check.id == **heartbeat && check.status == "passing");
+        if has_sidecar && (&health.service.address, &health.service.port) != (address, port) {
+            let port = health.service.port;
+            return Err(AgentError::Invalid(format!(
+                "another sidecar uses the id {id:?}, for port {port}; change -id"
+            )));
+        }
         let maintenance = CheckId::maintenance_of(&self.service.id);
         if health.checks.iter().any(|check| check.id == maintenance && check.notes != DRAIN_REASON) {
             return Ok(());
         }
         self.deregister().await
+    }
+
+    /// `None` if the agent does not have the service.
+    async fn health(&self) -> Result<Option<LocalHealth>, AgentError> {
+        let request = Request::new(Method::GET, "/v1/agent/health/service/id/", &self.service.id);
+        let response = self.agent.send(request).await?;
+        // The status of this response reports the instance's health, so the body tells whether it is an error.
+        response.json().map(Some).or_else(|_| response.found().map(|_| None))
+    }
+
+    async fn log_health(&mut self) -> Result<(), AgentError> {
+        let Some(health) = self.health().await? else { return Ok(()) };
+        // A check that has not run yet is critical, and has nothing to say.
+        let failure =
+            health.checks.iter().filter(|check| check.status == "critical").max_by_key(|check| check.reason().len());
+        let is_healthy = Some(failure.is_none());
+        if is_healthy == self.is_healthy || failure.is_some_and(|check| check.reason().is_empty()) {
+            return Ok(());
+        }
+        self.is_healthy = is_healthy;
+        match failure {
+            Some(check) => tracing::info!("{:?} gets no traffic: {}: {}", self.service.id, &*check.id, check.reason()),
+            None => tracing::info!("{:?} is healthy", self.service.id),
+        }
+        Ok(())
     }
 
     /// Returns whether the agent has the check.

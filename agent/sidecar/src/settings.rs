@@ -52,6 +52,8 @@ pub enum UpstreamError {
     Form,
     #[error("{0:?} is not a port from 1 to 65535")]
     Port(String),
+    #[error("write the service's name, not its DNS name")]
+    DnsName,
 }
 
 impl UpstreamSpec {
@@ -64,6 +66,9 @@ impl UpstreamSpec {
         let (tag, service) = name.rsplit_once('.').map_or((None, name), |(tag, service)| (Some(tag), service));
         if service.is_empty() || tag == Some("") {
             return Err(UpstreamError::Form);
+        }
+        if tag.is_some_and(|tag| tag.ends_with(".service")) {
+            return Err(UpstreamError::DnsName);
         }
         let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(|| UpstreamError::Port(port.to_owned()))?;
         let listen = SocketAddr::new(bind, port);
@@ -96,6 +101,7 @@ mod tests {
         for text in ["db", ":1", ".db:1", "db.:1", ""] {
             assert_eq!(parse(text), Err(UpstreamError::Form), "{text}");
         }
+        assert_eq!(parse("db.service.consul:1"), Err(UpstreamError::DnsName));
         for text in ["db:0", "db:65536", "db:", "db:host:1"] {
             assert!(matches!(parse(text), Err(UpstreamError::Port(_))), "{text}");
         }

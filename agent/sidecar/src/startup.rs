@@ -18,8 +18,12 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// If another process has the service's port, the health check would pass although the program cannot serve.
-pub(crate) fn check_port(service: &Definition) -> Result<(), Error> {
-    let ip = service.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+pub(crate) fn check_port(service: &Definition, settings: &Settings) -> Result<(), Error> {
+    let ip = service.address.trim_matches(['[', ']']).parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let mut own = settings.upstreams.iter().map(|upstream| upstream.listen).chain(settings.metrics);
+    if own.any(|listen| listen.port() == service.port && (listen.ip() == ip || listen.ip().is_unspecified())) {
+        return Err(Error::ServicePortGivenTwice(service.port));
+    }
     match TcpListener::bind((ip, service.port)) {
         Err(error) if error.kind() == ErrorKind::AddrInUse => Err(Error::ServicePortInUse(service.port)),
         // The address may belong to a NAT, or the port may need a privilege that only the program has.
@@ -54,7 +58,10 @@ pub(crate) async fn check<A: Agent>(
             sleep(RETRY_INTERVAL).await;
         }
     };
-    timeout(TIMEOUT, attempts).await.unwrap_or(Ok(()))
+    timeout(TIMEOUT, attempts).await.unwrap_or_else(|_elapsed| {
+        tracing::warn!("the agent is not ready after {TIMEOUT:?}; starting without it");
+        Ok(())
+    })
 }
 
 /// The registration comes last, so that an error leaves none behind.

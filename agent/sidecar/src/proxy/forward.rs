@@ -26,7 +26,7 @@ enum Failure {
     NoInstance(#[from] NoInstance),
     #[error(transparent)]
     Connect(#[from] ConnectError),
-    #[error("the request to {address} failed: {source}")]
+    #[error("the request to {address} failed: {}", innermost(.source))]
     Broken { address: Address, source: hyper::Error },
     #[error("{0} has refused the request without processing it")]
     Refused(Address),
@@ -36,6 +36,12 @@ enum Failure {
     RequestBody(hyper::Error),
     #[error("CONNECT is not supported; use -upstream for TCP")]
     Tunnel,
+}
+
+/// hyper's own texts are general, such as "connection error".
+fn innermost(error: &hyper::Error) -> String {
+    let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
+    causes.last().map(ToString::to_string).unwrap_or_default()
 }
 
 /// Marks a response that is to be replaced by REFUSED_STREAM, so that the client knows that it may repeat its request.

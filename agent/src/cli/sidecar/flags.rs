@@ -1,7 +1,7 @@
 //! The flags of `sidecar`. Each can also be set by a variable: `-check-interval` by `LICTOR_SIDECAR_CHECK_INTERVAL`.
 
 use super::embedded;
-use crate::cli::args::{text, texts, words};
+use crate::cli::args::{is_on, text, texts, word, words};
 use crate::cli::verb::Failure;
 use crate::cli::{client, services};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -13,6 +13,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::{NonZeroU16, NonZeroUsize};
 use std::time::Duration;
 
+const VARIABLE_PREFIX: &str = "LICTOR_SIDECAR_";
 const THREADS_MAX: usize = 256;
 /// Flags that describe the service, and so need its name.
 const SERVICE_FLAGS: &[&str] = &["id", "address", "port", "tag", "meta", "weight", "check", "check-interval"];
@@ -23,8 +24,12 @@ const EXAMPLE: &str = "Example:\n  lictor sidecar -name web -port 8080 -check ht
     of a repeatable flag by commas.";
 
 pub(crate) fn arguments(command: Command) -> Command {
+    embedded::arguments(client::options(own_arguments(command))).after_help(EXAMPLE)
+}
+
+fn own_arguments(command: Command) -> Command {
     let program = Arg::new("program").value_name("PROGRAM").action(ArgAction::Append);
-    let command = command
+    command
         .arg(program.help("The program and its arguments, after --"))
         .next_help_heading("Service")
         .args([
@@ -55,8 +60,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             text("response-timeout", "DURATION", "Time limit for the header of a response; 0 for none [default: 60s]"),
             text("threads", "N", "Threads of the proxy [default: 1]"),
             text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics"),
-        ]);
-    embedded::arguments(client::options(command)).after_help(EXAMPLE)
+        ])
 }
 
 pub(super) struct Flags<'a> {
@@ -75,9 +79,22 @@ pub(super) fn usage(flag: &str, value: &str, remedy: impl std::fmt::Display) -> 
     Failure::Usage(format!("-{flag}={value}: {remedy}"))
 }
 
+fn variable_name(flag: &str) -> String {
+    format!("{VARIABLE_PREFIX}{}", flag.to_uppercase().replace('-', "_"))
+}
+
+/// The variables of this process that look like settings of the sidecar, and are none.
+pub(super) fn unknown_variables() -> Vec<String> {
+    let own = own_arguments(Command::new("sidecar"));
+    let flags = own.get_arguments().filter_map(Arg::get_long).chain(["join", "invitation"]);
+    let known: Vec<String> = flags.map(variable_name).collect();
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    names.filter(|name| name.starts_with(VARIABLE_PREFIX) && !known.contains(name)).collect()
+}
+
 impl Flags<'_> {
     fn variable(&self, flag: &str) -> Option<String> {
-        (self.env)(&format!("LICTOR_SIDECAR_{}", flag.to_uppercase().replace('-', "_")))
+        (self.env)(&variable_name(flag))
     }
 
     pub(super) fn one(&self, flag: &str) -> Option<String> {
@@ -196,8 +213,11 @@ impl Flags<'_> {
 
     /// The log of a sidecar without an embedded agent.
     pub(super) fn log(&self) -> Result<LogConfig, Failure> {
-        let level = self.parsed("log-level", "write trace, debug, info, warn or error", LogLevel::named)?;
-        let json = crate::cli::args::is_on(self.matches, "log-json");
+        let named = |name: String| {
+            LogLevel::named(&name).ok_or_else(|| usage("log-level", &name, "write trace, debug, info, warn or error"))
+        };
+        let level = word(self.matches, "log-level").map(named).transpose()?;
+        let json = is_on(self.matches, "log-json");
         Ok(LogConfig {
             level: level.unwrap_or(LogLevel::Info),
             json,

@@ -25,6 +25,9 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let log_config = config.as_ref().map_or_else(|| flags.log(), |config| Ok(config.resolved.log.clone()))?;
     let log = log::start_on_stderr(&log_config).map_err(Failure::Refused)?;
     file.warnings.lines().for_each(|warning| tracing::warn!("{warning}"));
+    for name in flags::unknown_variables() {
+        tracing::warn!("{name} is ignored: it names no flag that a variable can set; see lictor sidecar -h");
+    }
     if let Some(config) = &config {
         options.set_address(&config.http_address()?, false)?;
     }

@@ -45,6 +45,12 @@ async fn an_instance_gets_traffic_once_it_is_healthy_and_leaves_with_its_program
     let services = setup.cluster.json(&setup.agent, "/v1/agent/services").await;
     assert_eq!(services[format!("web-{ip}-8080")]["Port"], 8080, "{services}");
 
+    until("its health in the log", async || sidecar.stderr().contains("is healthy").then_some(())).await;
+
+    let mut second = setup.sidecar(&format!("-name=web -id=web-{ip}-8080 -address={ip} -port=8081"), &["true"]);
+    assert_eq!(second.exit_code().await, 1);
+    assert!(second.stderr().contains("another sidecar uses the id"), "{}", second.stderr());
+
     sidecar.type_line("exit 7");
     assert_eq!(sidecar.exit_code().await, 7);
     assert_eq!(setup.cluster.json(&setup.agent, "/v1/agent/services").await.to_string(), "{}");
@@ -91,6 +97,8 @@ async fn a_mistake_is_one_error_before_the_program_starts() {
         ("-name=web", &["./two.hcl"], "cannot be run: permission denied"),
         (&format!("-name=web -address={ip} -port=9000"), touch, "port 9000 is in use"),
         (&format!("-name=web -upstream-bind={ip} -upstream=db:9000"), touch, "\"db\" cannot listen on"),
+        (&format!("-name=web -address={ip} -port=9001 -metrics={ip}:9001"), touch, "port 9001 is also that of"),
+        ("-name=web -address=127.0.0.1:80", touch, "give the port in -port"),
         ("-name=web -upstream=db", touch, "-upstream=db: write NAME:PORT"),
         ("-name=web -check=/health", touch, "-check=/health: write an http://"),
         ("-name=web -address=0.0.0.0", touch, "Invalid service address"),
