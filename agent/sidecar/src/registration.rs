@@ -121,6 +121,8 @@ impl<'a, A: Agent> Registration<'a, A> {
                 }
                 self.log_health().await
             }
+            // The id may belong to another sidecar.
+            Phase::Draining if !self.was_sent => Ok(()),
             Phase::Draining => {
                 let request = Request::new(Method::PUT, "/v1/agent/service/maintenance/", &self.service.id);
                 self.agent.send(request.query("enable", true).query("reason", DRAIN_REASON)).await?.found()?;
