@@ -89,6 +89,7 @@ async fn no_request_fails_during_a_crash_a_deploy_a_drain_and_the_loss_of_all_se
     let mut secure = Secure::new(3).await;
     let (node_a, node_b) = (secure.client(11, "a").await, secure.client(12, "b").await);
     let (writer, reader) = (secure.service_token("web").await, secure.token("reader", RULES).await);
+    let uncached = secure.token("uncached", r#"service "web" { policy = "write" }"#).await;
     let mut instances: VecDeque<Sidecar> = (21..=23).map(|host| web(&secure, &at(&node_a), &writer, host)).collect();
     web_becomes(&secure, &["passing"; 3]).await;
     let ip = secure.cluster.ip(20);
@@ -131,7 +132,6 @@ async fn no_request_fails_during_a_crash_a_deploy_a_drain_and_the_loss_of_all_se
     load.reaches(&secure, &[25, 26]).await;
 
     // Without servers, an agent denies a token that it has not cached. That must not keep a program from starting.
-    let uncached = secure.root.clone();
     let late = web(&secure, &at(&node_b), &uncached, 27);
     late.prints("\n").await;
     secure.servers.iter_mut().for_each(Agent::start);
