@@ -41,7 +41,7 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::ForgetfulSync => (provoke::registered_without_a_leader, 9, "catalog"),
         Bug::VoteInsideLease => (provoke::restart_inside_a_lease, 3, "fresh_reads"),
         Bug::LeaseInTransfer => (provoke::cut_off_while_handing_over, 3, "fresh_reads"),
-        Bug::ElectionWhileInstalling => (storm, 4, "panic"),
+        Bug::ElectionWhileInstalling => (storm, 10, "panic"),
         Bug::SnapshotOfEarlier => (provoke::restarts_from_snapshots, 3, "state_machine"),
         Bug::RunawayClock => (provoke::wanted_lock, 5, "holders"),
         Bug::LostTakenForUnsent => (provoke::lost_answers, 3, "refused"),
