@@ -7,6 +7,7 @@ use crate::settings::{Settings, UpstreamSpec};
 use crate::upstream::Upstream;
 use http::Method;
 use lictor_base::time::{Instant, parse_duration};
+use lictor_catalog::acl::{Level, Resource, Rule};
 use lictor_catalog::model::CheckId;
 use lictor_runtime::os::clock;
 use serde::Deserialize;
@@ -27,7 +28,6 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 const RECOVERY_QUERY_INTERVAL: Duration = Duration::from_millis(500);
 /// A query with this index is answered at once, and by the leader.
 const LOWEST_INDEX: u64 = 1;
-const NODE_RULE: &str = r#"node_prefix "" { policy = "read" }"#;
 
 /// One response about an upstream.
 #[derive(Debug, Default, PartialEq)]
@@ -153,17 +153,19 @@ async fn fetch(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<Li
 
 /// Loads the first list. A health query silently omits what the token may not read, so the permission is checked too.
 pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), AgentError> {
-    let denied = |reason: &str, rule| Err(AgentError::Denied { reason: reason.to_owned(), missing_rule: Some(rule) });
+    let denied = |reason: &str, rule: Rule| {
+        Err(AgentError::Denied { reason: reason.to_owned(), missing_rule: Some(rule.to_string()) })
+    };
     let service = &upstream.spec.service;
     let permission = json!([{"Resource": "service", "Segment": service, "Access": "read"}]);
     let response = agent.send(Request::new(Method::POST, "/v1/internal/acl/authorize", "").json(&permission)).await?;
     // Without ACLs, this request fails.
     if response.status == 200 && response.json::<Value>()?[0]["Allow"] == false {
-        return denied("the token may not read it", format!("service {service:?} {{ policy = \"read\" }}"));
+        return denied("the token may not read it", Rule::exact(Resource::Service, service, Level::Read));
     }
     let listing = fetch(agent, &upstream.spec, 0).await?;
     if listing.filtered && listing.instances.is_empty() && listing.excluded.is_empty() {
-        return denied("the token may not read the nodes of its instances", NODE_RULE.to_owned());
+        return denied("the token may not read the nodes of its instances", Rule::every(Resource::Node, Level::Read));
     }
     upstream.update(listing);
     Ok(())
