@@ -8,13 +8,13 @@ use crate::cli::verb::Failure;
 use clap::Command;
 use clap::parser::ValueSource;
 use lictor_base::cause::cause;
-use lictor_config::{HttpAddr, Resolved, Sources, flags};
+use lictor_config::{Resolved, Sources, flags};
+use lictor_runtime::banner::own_address;
 use lictor_runtime::embedded::EmbeddedAgent;
 use lictor_runtime::storage::datadir::random_uuid;
 use lictor_runtime::telemetry::log::SetLevel;
 use lictor_runtime::telemetry::monitor::Monitor;
 use std::fs::DirBuilder;
-use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -101,22 +101,8 @@ impl AgentConfig {
 
     /// Where the sidecar reaches the agent.
     pub(super) fn http_address(&self) -> Result<String, Failure> {
-        match self.resolved.addresses.http.first() {
-            Some(HttpAddr::Unix(path)) => Ok(format!("unix://{}", path.display())),
-            Some(&HttpAddr::Tcp(mut address)) => {
-                if address.ip().is_unspecified() {
-                    address.set_ip(if address.is_ipv4() {
-                        Ipv4Addr::LOCALHOST.into()
-                    } else {
-                        Ipv6Addr::LOCALHOST.into()
-                    });
-                }
-                Ok(address.to_string())
-            }
-            None => Err(Failure::Usage(
-                "the embedded agent needs plain HTTP: set ports.http, or a unix socket in addresses.http".to_owned(),
-            )),
-        }
+        let remedy = "the embedded agent needs plain HTTP: set ports.http, or a unix socket in addresses.http";
+        own_address(&self.resolved).ok_or_else(|| Failure::Usage(remedy.to_owned()))
     }
 
     pub(super) fn spawn(self, log: (Arc<Monitor>, SetLevel)) -> Result<Embedded, Failure> {
