@@ -7,8 +7,22 @@ fn main() {
     println!("cargo::rerun-if-env-changed=LICTOR_REVISION");
     // The sources, not the commit: a commit alone must not cause everything to be compiled again. A program that was built
     // before its changes were committed says `+CHANGES`. A path that is missing, as in a package, would always count as changed.
-    let crates =
-        ["base", "gossip", "consensus", "local", "config", "core", "api", "runtime", "sidecar", "../catalog", "../dns"];
+    let crates = [
+        "base",
+        "gossip",
+        "consensus",
+        "local",
+        "config",
+        "core",
+        "pki",
+        "api",
+        "migrate",
+        "cloud",
+        "runtime",
+        "sidecar",
+        "../catalog",
+        "../dns",
+    ];
     let sources = crates.map(|name| format!("{name}/src"));
     for path in ["build.rs", "src", "../Cargo.lock", "../ui"].into_iter().chain(sources.iter().map(String::as_str)) {
         if Path::new(path).exists() {

@@ -1,0 +1,1 @@
+//! Finds the members of a lictor cluster at cloud providers.

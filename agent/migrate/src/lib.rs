@@ -1,0 +1,1 @@
+//! Reads the snapshots and data directories that Consul wrote, without I/O.

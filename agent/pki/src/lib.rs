@@ -1,0 +1,1 @@
+//! Private keys, signature algorithms and certificate checks for lictor, without I/O.

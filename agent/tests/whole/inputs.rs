@@ -1,0 +1,1 @@
+//! Ordinary input in the forms that Consul accepts.

@@ -1,0 +1,1 @@
+//! Logins whose proofs are checked with other servers.
