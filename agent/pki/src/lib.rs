@@ -1,1 +1,35 @@
 //! Private keys, signature algorithms and certificate checks for lictor, without I/O.
+//!
+//! [`provider`] is the cryptography of every TLS connection. [`PrivateKey`] and [`certificates`] read PEM, and an
+//! [`Issuer`] signs certificates. A [`TrustStore`] verifies a peer's chain, [`verify_name`] its name, and [`handshake`]
+//! that it holds the key. [`describe`] puts the errors into words.
+//!
+//! The aim is to accept what Go accepts. Paths are validated by webpki, and signatures by ring or RustCrypto.
+
+mod der;
+mod error;
+pub mod handshake;
+mod issuer;
+mod key;
+mod normalize;
+mod provider;
+mod secp521r1;
+mod trust;
+
+pub use error::{describe, explain, tls_error};
+pub use issuer::{IssueError, Issuer};
+pub use key::{KeyError, PrivateKey};
+pub use provider::{install_provider, provider};
+pub use trust::{TrustStore, Usage, verify_name};
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+/// The certificates in a PEM file. Other text, other blocks and damaged blocks are skipped.
+#[must_use]
+pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect()
+}
+
+#[cfg(test)]
+mod tests;

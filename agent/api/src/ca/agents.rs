@@ -3,18 +3,17 @@
 
 use super::authority::{PublicKey, date, generate, named, sec1, trust_domain};
 use super::pem;
+use lictor_pki::{IssueError, Issuer, PrivateKey, TrustStore, Usage};
 use rcgen::string::Ia5String;
 use rcgen::{
-    BasicConstraints, CertificateParams, Error, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyPair,
+    BasicConstraints, CertificateParams, Error, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair,
     KeyUsagePurpose, NameConstraints, PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
 };
 use ring::rand::{SecureRandom as _, SystemRandom};
+use rustls::InconsistentKeys;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, crypto};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 use x509_parser::extensions::GeneralName;
@@ -81,10 +80,11 @@ impl NewCertificate {
 pub enum NotSigned {
     #[error("the authority's certificate cannot be read: it must be in PEM form")]
     Certificate,
-    #[error("the authority's key cannot be read: it must be an ECDSA, Ed25519 or RSA key in PEM form")]
+    #[error("the authority's key cannot be read: it must be an unencrypted ECDSA, Ed25519 or RSA key in PEM form")]
     Key,
     #[error(
-        "the authority's own certificate does not cover it ({0}): does the key belong to it, and are these names allowed?"
+        "the authority's own certificate does not cover it ({}): does the key belong to it, and are these names allowed?",
+        lictor_pki::describe(.0)
     )]
     NotCovered(rustls::Error),
     #[error("{0:?} cannot stand in a certificate")]
@@ -137,13 +137,22 @@ pub fn found(new: &NewAuthority, unix_s: u64) -> Result<Pair, NotSigned> {
 /// # Errors
 /// [`NotSigned`], also when the authority may not sign for these names.
 pub fn certify(new: &NewCertificate, authority: &Pair, unix_s: u64) -> Result<Pair, NotSigned> {
-    let roots = CertificateDer::pem_slice_iter(authority.certificate.as_bytes()).map_while(Result::ok);
-    let attempts = roots.map(|root| sign(new, root, &authority.key, unix_s));
+    let key = PrivateKey::from_pem(&authority.key).or(Err(NotSigned::Key))?;
+    let roots = lictor_pki::certificates(authority.certificate.as_bytes());
+    let attempts = roots.iter().map(|root| sign(new, root, &key, unix_s));
     attempts.min_by_key(Result::is_err).unwrap_or(Err(NotSigned::Certificate))
 }
 
-fn sign(new: &NewCertificate, root: CertificateDer<'_>, ca_key: &str, unix_s: u64) -> Result<Pair, NotSigned> {
-    let issuer = Issuer::from_ca_cert_der(&root, signing_key(ca_key)?).or(Err(NotSigned::Certificate))?;
+fn sign(
+    new: &NewCertificate,
+    root: &CertificateDer<'static>,
+    ca_key: &PrivateKey,
+    unix_s: u64,
+) -> Result<Pair, NotSigned> {
+    let issuer = Issuer::new(root, ca_key).map_err(|error| match error {
+        IssueError::Certificate => NotSigned::Certificate,
+        IssueError::KeyMismatch => NotSigned::NotCovered(InconsistentKeys::KeyMismatch.into()),
+    })?;
     let mut params = CertificateParams::default();
     valid_for(&mut params, new.days, unix_s);
     params.serial_number = Some(SerialNumber::from_slice(&serial()?));
@@ -157,50 +166,16 @@ fn sign(new: &NewCertificate, root: CertificateDer<'_>, ca_key: &str, unix_s: u6
     if new.for_agents {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     }
-    params.use_authority_key_identifier_extension = true;
     let key = generate()?;
-    let certificate = params.signed_by(&PublicKey(&key.public), &issuer)?;
-    covered(root, certificate.der(), unix_s)?;
-    Ok(Pair { certificate: pem::certificate(certificate.der()), key: pem::key(&key.private) })
+    let certificate = issuer.sign(params, &PublicKey(&key.public))?;
+    covered(root, &certificate, unix_s)?;
+    Ok(Pair { certificate: pem::certificate(&certificate), key: pem::key(&key.private) })
 }
 
 /// Whether those who trust the root accept the certificate.
-fn covered(root: CertificateDer<'_>, signed: &CertificateDer<'_>, unix_s: u64) -> Result<(), NotSigned> {
-    let mut roots = RootCertStore::empty();
-    roots.add(root).map_err(NotSigned::NotCovered)?;
-    let provider = Arc::new(crypto::ring::default_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-    let verifier = verifier.or(Err(NotSigned::Certificate))?;
+fn covered(root: &CertificateDer<'static>, signed: &CertificateDer<'_>, unix_s: u64) -> Result<(), NotSigned> {
     let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
-    verifier.verify_client_cert(signed, &[], now).map(drop).map_err(NotSigned::NotCovered)
-}
-
-/// Reads a private key in PKCS #8 or SEC 1 form.
-fn signing_key(text: &str) -> Result<KeyPair, NotSigned> {
-    let key = PrivateKeyDer::from_pem_slice(text.as_bytes()).or(Err(NotSigned::Key))?;
-    let envelope = match &key {
-        PrivateKeyDer::Sec1(key) => PrivatePkcs8KeyDer::from(enveloped(key.secret_sec1_der())),
-        PrivateKeyDer::Pkcs8(key) => key.clone_key(),
-        _ => return Err(NotSigned::Key),
-    };
-    KeyPair::try_from(&envelope).or(Err(NotSigned::Key))
-}
-
-/// A P-256 key in its PKCS #8 envelope, made of its SEC 1 form.
-fn enveloped(key: &[u8]) -> Vec<u8> {
-    /// Public keys on elliptic curves, and the curve.
-    const ALGORITHM: [&[u64]; 2] = [&[1, 2, 840, 10045, 2, 1], &[1, 2, 840, 10045, 3, 1, 7]];
-    yasna::construct_der(|writer| {
-        writer.write_sequence(|writer| {
-            writer.next().write_u8(0);
-            writer.next().write_sequence(|writer| {
-                for name in ALGORITHM {
-                    writer.next().write_oid(&yasna::models::ObjectIdentifier::from_slice(name));
-                }
-            });
-            writer.next().write_bytes(key);
-        });
-    })
+    TrustStore::new([root]).verify(signed, &[], Usage::Client, now).map_err(NotSigned::NotCovered)
 }
 
 /// From when to when a certificate in DER is valid, in seconds since 1970; `None` if it cannot be read.
@@ -213,8 +188,8 @@ pub fn validity(certificate: &[u8]) -> Option<(u64, u64)> {
 
 /// Whole days until the last of these certificates in PEM expires.
 pub fn days_left(certificates: &str, unix_s: u64) -> u64 {
-    let certificates = CertificateDer::pem_slice_iter(certificates.as_bytes()).map_while(Result::ok);
-    let expiry = certificates.filter_map(|certificate| Some(validity(&certificate)?.1)).max();
+    let certificates = lictor_pki::certificates(certificates.as_bytes());
+    let expiry = certificates.iter().filter_map(|certificate| Some(validity(certificate)?.1)).max();
     expiry.unwrap_or_default().saturating_sub(unix_s) / DAY
 }
 
@@ -239,8 +214,8 @@ mod tests {
         let ca = authority(&[]);
         let signed = certify(&server(&["a"]), &ca, NOW).expect("signed");
         let der = |pair: &Pair| CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("PEM");
-        assert!(covered(der(&ca), &der(&signed), NOW - SKEW).is_ok());
-        assert!(covered(der(&ca), &der(&signed), NOW - SKEW - 1).is_err());
+        assert!(covered(&der(&ca), &der(&signed), NOW - SKEW).is_ok());
+        assert!(covered(&der(&ca), &der(&signed), NOW - SKEW - 1).is_err());
     }
 
     #[test]

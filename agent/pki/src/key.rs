@@ -1,0 +1,146 @@
+//! Private keys in the encodings that openssl, cfssl and Vault write.
+
+use crate::{der, handshake, secp521r1};
+use p256::pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _};
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, alg_id};
+use rustls::sign::{CertifiedKey, SigningKey};
+use rustls::{InconsistentKeys, SignatureAlgorithm};
+use std::fmt;
+use std::sync::Arc;
+use x509_parser::prelude::FromDer as _;
+use x509_parser::x509::SubjectPublicKeyInfo;
+
+/// Why a private key cannot be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeyError {
+    #[error("holds no private key in PEM form")]
+    Missing,
+    #[error("the private key is encrypted with a passphrase; decrypt it with `openssl pkey -in OLD -out NEW`")]
+    Encrypted,
+    #[error(
+        "the private key is damaged or of an unsupported kind; use ECDSA on P-256, P-384 or P-521, Ed25519, or RSA with \
+         2048, 3072 or 4096 bits"
+    )]
+    Unsupported,
+}
+
+/// An ECDSA, Ed25519 or RSA key.
+#[derive(Clone)]
+pub struct PrivateKey {
+    pkcs8: Vec<u8>,
+    kind: (&'static str, u32),
+    pub(crate) signer: Arc<dyn SigningKey>,
+}
+
+impl fmt::Debug for PrivateKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PrivateKey").field("kind", &self.kind).finish_non_exhaustive()
+    }
+}
+
+/// An ECDSA key on this curve in PKCS #8, with the public key: it is optional in the input, but ring requires it.
+macro_rules! reencoded {
+    ($curve:ident, $key:expr) => {
+        match $key {
+            PrivateKeyDer::Sec1(key) => $curve::SecretKey::from_sec1_der(key.secret_sec1_der()).ok(),
+            key => $curve::SecretKey::from_pkcs8_der(key.secret_der()).ok(),
+        }
+        .and_then(|key| Some(key.to_pkcs8_der().ok()?.as_bytes().to_vec()))
+    };
+}
+
+impl PrivateKey {
+    /// Reads the first key of a PEM file, in PKCS #8, SEC 1 or PKCS #1. Other text and other blocks are skipped.
+    ///
+    /// # Errors
+    /// [`KeyError`].
+    pub fn from_pem(text: &str) -> Result<Self, KeyError> {
+        let is_encrypted = || text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED");
+        match PrivateKeyDer::pem_slice_iter(text.as_bytes()).find_map(Result::ok) {
+            Some(key) => Self::from_unlabelled(key.secret_der()),
+            None if is_encrypted() => Err(KeyError::Encrypted),
+            None => Err(KeyError::Missing),
+        }
+    }
+
+    /// # Errors
+    /// [`KeyError::Unsupported`].
+    pub fn from_pkcs8(der: &[u8]) -> Result<Self, KeyError> {
+        Self::from_der(&PrivateKeyDer::Pkcs8(der.into()))
+    }
+
+    /// The content decides the encoding, as in Go: some tools write a PEM label that does not match it.
+    pub(crate) fn from_unlabelled(der: &[u8]) -> Result<Self, KeyError> {
+        Self::from_der(&PrivateKeyDer::try_from(der).or(Err(KeyError::Unsupported))?)
+    }
+
+    fn from_der(key: &PrivateKeyDer<'_>) -> Result<Self, KeyError> {
+        if let Some(pkcs8) = reencoded!(p256, key) {
+            return Self::with_ring(pkcs8, Some(256));
+        }
+        if let Some(pkcs8) = reencoded!(p384, key) {
+            return Self::with_ring(pkcs8, Some(384));
+        }
+        if let Some(pkcs8) = reencoded!(p521, key) {
+            let signer = secp521r1::Key::from_pkcs8(&pkcs8).ok_or(KeyError::Unsupported)?;
+            return Ok(Self { pkcs8, kind: ("ec", 521), signer: Arc::new(signer) });
+        }
+        match key {
+            PrivateKeyDer::Pkcs1(key) => Self::with_ring(rsa_pkcs8(key.secret_pkcs1_der()), None),
+            key => Self::with_ring(key.secret_der().to_vec(), None),
+        }
+    }
+
+    fn with_ring(pkcs8: Vec<u8>, curve_bits: Option<u32>) -> Result<Self, KeyError> {
+        let signer = any_supported_type(&PrivateKeyDer::Pkcs8(pkcs8[..].into())).or(Err(KeyError::Unsupported))?;
+        let kind = match signer.algorithm() {
+            SignatureAlgorithm::RSA => rsa_bits(&*signer).map(|bits| ("rsa", bits)),
+            SignatureAlgorithm::ED25519 => Some(("ed25519", 256)),
+            _ => curve_bits.map(|bits| ("ec", bits)),
+        };
+        Ok(Self { pkcs8, kind: kind.ok_or(KeyError::Unsupported)?, signer })
+    }
+
+    /// The key in PKCS #8, DER.
+    #[must_use]
+    pub fn pkcs8(&self) -> &[u8] {
+        &self.pkcs8
+    }
+
+    /// The type (`ec`, `rsa` or `ed25519`) and the size in bits.
+    #[must_use]
+    pub const fn kind(&self) -> (&'static str, u32) {
+        self.kind
+    }
+
+    /// Pairs the key with its certificate chain for TLS.
+    ///
+    /// # Errors
+    /// When the first certificate is unusable, or is for another key.
+    pub fn certified(&self, chain: Vec<CertificateDer<'static>>) -> Result<CertifiedKey, rustls::Error> {
+        let public = handshake::public_key(chain.first().ok_or(rustls::Error::NoCertificatesPresented)?)?;
+        if !self.has_public_key(&public) {
+            return Err(InconsistentKeys::KeyMismatch.into());
+        }
+        Ok(CertifiedKey::new(chain, Arc::clone(&self.signer)))
+    }
+
+    /// `info`: a SubjectPublicKeyInfo in DER.
+    pub(crate) fn has_public_key(&self, info: &[u8]) -> bool {
+        self.signer.public_key().is_some_and(|own| *own == *info)
+    }
+}
+
+fn rsa_pkcs8(pkcs1: &[u8]) -> Vec<u8> {
+    let version = yasna::construct_der(|writer| writer.write_u8(0));
+    let key = yasna::construct_der(|writer| writer.write_bytes(pkcs1));
+    der::sequence(&[version, der::sequence(&[alg_id::RSA_ENCRYPTION]), key])
+}
+
+fn rsa_bits(key: &dyn SigningKey) -> Option<u32> {
+    let info = key.public_key()?;
+    let (_, info) = SubjectPublicKeyInfo::from_der(&info).ok()?;
+    info.parsed().ok()?.key_size().try_into().ok()
+}

@@ -1,0 +1,138 @@
+//! Verifies a peer's certificate chain and name.
+
+use crate::error::from_webpki;
+use crate::normalize::{Normalized, OriginalSignature, Role};
+use crate::provider::ALGORITHMS;
+use rustls::client::verify_server_name;
+use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{DistinguishedName, Error};
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter};
+use x509_parser::extensions::GeneralName;
+use x509_parser::parse_x509_certificate;
+
+/// The side of a connection that presents a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Usage {
+    Server,
+    Client,
+}
+
+impl ExtendedKeyUsageValidator for Usage {
+    fn validate(&self, purposes: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        const ANY: KeyPurposeId<'_> = KeyPurposeId::new(&[0x55, 0x1d, 37, 0]);
+        let required = KeyPurposeId::new(match self {
+            Self::Server => &[0x2b, 6, 1, 5, 5, 7, 3, 1],
+            Self::Client => &[0x2b, 6, 1, 5, 5, 7, 3, 2],
+        });
+        let purposes = purposes.collect::<Result<Vec<_>, _>>()?;
+        if purposes.is_empty() || purposes.contains(&required) || purposes.contains(&ANY) {
+            return Ok(());
+        }
+        Err(webpki::Error::RequiredEkuNotFoundContext(webpki::RequiredEkuNotFoundContext {
+            required: match self {
+                Self::Server => webpki::KeyUsage::server_auth(),
+                Self::Client => webpki::KeyUsage::client_auth(),
+            },
+            present: purposes.iter().map(KeyPurposeId::to_decoded_oid).collect(),
+        }))
+    }
+}
+
+/// Trusted certificates. Each is accepted itself (pinning), and as an issuer unless it says `CA:FALSE`.
+#[derive(Clone, Debug, Default)]
+pub struct TrustStore {
+    certificates: Vec<CertificateDer<'static>>,
+    anchors: Vec<TrustAnchor<'static>>,
+    subjects: Vec<DistinguishedName>,
+}
+
+impl TrustStore {
+    /// Skips certificates that cannot be parsed, so that one in a bundle does not disable the others.
+    pub fn new<'a>(certificates: impl IntoIterator<Item = &'a CertificateDer<'static>>) -> Self {
+        let mut store = Self::default();
+        for certificate in certificates {
+            let Ok(anchor) = webpki::anchor_from_trusted_cert(certificate) else { continue };
+            store.subjects.push(DistinguishedName::in_sequence(&anchor.subject));
+            store.certificates.push(certificate.clone());
+            if !is_end_entity(certificate) {
+                store.anchors.push(anchor.to_owned());
+            }
+        }
+        store
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.certificates.is_empty()
+    }
+
+    /// The names by which a client chooses its certificate.
+    #[must_use]
+    pub fn subjects(&self) -> &[DistinguishedName] {
+        &self.subjects
+    }
+
+    /// Verifies everything but the name.
+    ///
+    /// # Errors
+    /// Why the certificate is not trusted.
+    pub fn verify(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: Usage,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        if !self.certificates.iter().any(|trusted| trusted[..] == certificate[..]) {
+            return verify_path(certificate, intermediates, &self.anchors, usage, now).map_err(from_webpki);
+        }
+        // A pinned certificate needs no issuer. webpki checks its validity and usage before it looks for one.
+        match verify_path(certificate, &[], &[], usage, now) {
+            Err(webpki::Error::UnknownIssuer) => Ok(()),
+            result => result.map_err(from_webpki),
+        }
+    }
+}
+
+fn is_end_entity(certificate: &[u8]) -> bool {
+    let Ok((_, parsed)) = parse_x509_certificate(certificate) else { return false };
+    matches!(parsed.basic_constraints(), Ok(Some(constraints)) if !constraints.value.ca)
+}
+
+fn verify_path(
+    certificate: &[u8],
+    intermediates: &[CertificateDer<'_>],
+    anchors: &[TrustAnchor<'_>],
+    usage: Usage,
+    now: UnixTime,
+) -> Result<(), webpki::Error> {
+    let mut chain = vec![Normalized::new(certificate, Role::EndEntity)];
+    chain.extend(intermediates.iter().map(|certificate| Normalized::new(certificate, Role::Intermediate)));
+    let intermediates: Vec<_> = chain[1..].iter().map(|one| CertificateDer::from(&one.der[..])).collect();
+    let wrapped: Vec<_> =
+        ALGORITHMS.all.iter().map(|&algorithm| OriginalSignature { algorithm, chain: &chain }).collect();
+    let algorithms: Vec<_> = wrapped.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
+    let end_entity = EndEntityCert::try_from(&chain[0].der)?;
+    end_entity.verify_for_usage(&algorithms, anchors, &intermediates, now, usage, None, None).map(drop)
+}
+
+/// # Errors
+/// When none of the certificate's subject alternative names matches.
+pub fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+    let normalized = Normalized::new(certificate, Role::EndEntity);
+    match verify_server_name(&ParsedCertificate::try_from(&normalized.der)?, name) {
+        Err(_) if has_short_wildcard(certificate, name) == Some(true) => Ok(()),
+        result => result,
+    }
+}
+
+/// Whether a wildcard over one label, such as `*.internal`, matches. webpki requires two labels.
+fn has_short_wildcard(certificate: &[u8], name: &ServerName<'_>) -> Option<bool> {
+    let ServerName::DnsName(name) = name else { return None };
+    let (_, domain) = name.as_ref().trim_end_matches('.').split_once('.').filter(|(_, rest)| !rest.contains('.'))?;
+    let (_, parsed) = parse_x509_certificate(certificate).ok()?;
+    let wildcard = format!("*.{domain}");
+    let mut names = parsed.subject_alternative_name().ok()??.value.general_names.iter();
+    Some(names.any(|name| matches!(name, GeneralName::DNSName(name) if name.eq_ignore_ascii_case(&wildcard))))
+}
