@@ -84,6 +84,15 @@ fn parse_bounded(
 
 /// Parses a text in HCL, or in JSON if it begins with a brace, in which each key may be written once.
 pub fn parse_once(text: &str) -> Result<Map<String, Value>, String> {
+    let (map, repeated) = parse_policy(text)?;
+    match repeated.first() {
+        Some(twice) => Err(twice.trim_start_matches(": ").to_owned()),
+        None => Ok(map),
+    }
+}
+
+/// As [`parse_once`], with a warning for each key that is written twice.
+pub fn parse_policy(text: &str) -> Result<(Map<String, Value>, Vec<String>), String> {
     /// Enough for 32,000 rules of a policy.
     const CONTAINERS_MAX: usize = 1 << 16;
     let format = if text.trim_start().starts_with('{') { Format::Json } else { Format::Hcl };
@@ -95,10 +104,7 @@ pub fn parse_once(text: &str) -> Result<Map<String, Value>, String> {
         ConfigError::Syntax { line, column, message, .. } => format!("At {line}:{column}: {message}"),
         error => error.to_string(),
     })?;
-    match warnings.first() {
-        Some(twice) => Err(twice.trim_start_matches(": ").to_owned()),
-        None => Ok(map),
-    }
+    Ok((map, warnings))
 }
 
 /// The blocks of one key, each with its label: `key "a" { … } key "b" { … }`. `None` if something else stands there.

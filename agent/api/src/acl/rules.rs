@@ -34,68 +34,129 @@ fn known() -> String {
     words.collect::<Vec<_>>().join(", ")
 }
 
-/// Reads the rules of a policy.
+/// Reads the rules of a policy, as [`Rules::parse`] does.
 ///
 /// # Errors
 /// [`BadRules`], at the first mistake.
 pub fn parse(text: &str) -> Result<Vec<Rule>, BadRules> {
-    let tree = config::file::parse_once(text).map_err(BadRules::Syntax)?;
-    let mut rules = Vec::new();
-    for (kind, value) in &tree {
-        let (word, prefix) = kind.strip_suffix("_prefix").map_or((kind.as_str(), false), |word| (word, true));
-        let resource = Resource::named(word).filter(|resource| *resource != Resource::Intention);
-        match resource.filter(|resource| resource.has_names() || !prefix) {
-            Some(resource) if resource.has_names() => {
-                let blocks = config::file::labelled(value)
-                    .ok_or_else(|| BadRules::Shape(kind.clone(), "a name and a block: { policy = \"read\" }"))?;
-                for (name, body) in blocks {
-                    rules.extend(rule_of(kind, resource, prefix, name, body)?);
-                }
-            }
-            Some(resource) => {
-                let level =
-                    value.as_str().ok_or_else(|| BadRules::Shape(kind.clone(), "a text: read, write or deny"))?;
-                // An empty one counts as none.
-                if !level.is_empty() {
-                    let known = Level::named(level).filter(|level| *level != Level::List);
-                    let level = known.ok_or_else(|| BadRules::Word(resource.word(), level.to_owned()))?;
-                    rules.push(Rule::exact(resource, "", level));
-                }
-            }
-            None => return Err(BadRules::Kind(kind.clone())),
-        }
-    }
-    Ok(rules)
+    Rules::parse(text).map(|parsed| parsed.rules)
 }
 
-/// The rule in one block, and for services the one about intentions.
-fn rule_of(
-    kind: &str,
-    resource: Resource,
-    prefix: bool,
-    name: &str,
-    body: &Map<String, Value>,
-) -> Result<Vec<Rule>, BadRules> {
-    let of_service = resource == Resource::Service;
-    if let Some(field) = body.keys().find(|field| *field != "policy" && !(of_service && *field == "intentions")) {
-        return Err(BadRules::Field { kind: kind.to_owned(), field: field.clone() });
+/// Words of other editions and releases of Consul, and of its guides, that its community edition ignores.
+const FOREIGN: [&str; 5] = ["coordinate", "identity", "namespace", "partition", "sentinel"];
+
+/// What the text of a policy says.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rules {
+    pub rules: Vec<Rule>,
+    pub ignored: Vec<Ignored>,
+}
+
+/// A part of a policy that grants and denies nothing.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Ignored {
+    #[error("the {0:?} rules are ignored, as by Consul's community edition: they grant and deny nothing")]
+    Kind(String),
+    #[error("{field:?} in the {kind:?} rules is ignored, as by Consul's community edition")]
+    Field { kind: String, field: String },
+}
+
+impl Rules {
+    /// Reads a new policy. A word that no edition of Consul knows is refused: misspelt, it would protect nothing.
+    ///
+    /// # Errors
+    /// [`BadRules`].
+    pub fn parse(text: &str) -> Result<Self, BadRules> {
+        let parsed = Self::from_tree(&config::file::parse_once(text).map_err(BadRules::Syntax)?)?;
+        let is_foreign = |word: &str| FOREIGN.contains(&word.to_lowercase().trim_end_matches("_prefix"));
+        for ignored in &parsed.ignored {
+            match ignored.clone() {
+                Ignored::Kind(kind) if !is_foreign(&kind) => return Err(BadRules::Kind(kind)),
+                Ignored::Field { kind, field } if !is_foreign(&field) => return Err(BadRules::Field { kind, field }),
+                Ignored::Kind(_) | Ignored::Field { .. } => {}
+            }
+        }
+        Ok(parsed)
     }
-    let text = |field: &str| body.get(field).and_then(Value::as_str).unwrap_or_default();
-    let level = text("policy");
-    let known = Level::named(level).filter(|level| *level != Level::List || resource == Resource::Key);
-    let level = known.ok_or_else(|| {
-        let (rule, named) = in_consul(resource);
-        BadRules::Named { kind: kind.to_owned(), rule, named, name: name.to_owned(), level: level.to_owned() }
-    })?;
-    let mut rules = vec![Rule { resource, name: name.to_owned(), prefix, level }];
-    let intentions = text("intentions");
-    if !intentions.is_empty() {
-        let known = Level::named(intentions).filter(|level| *level != Level::List);
-        let level =
-            known.ok_or_else(|| BadRules::Intentions { name: name.to_owned(), level: intentions.to_owned() })?;
-        rules.push(Rule { resource: Resource::Intention, name: name.to_owned(), prefix, level });
+
+    /// Reads a policy that Consul has stored, as Consul does: unknown words are ignored, and of a key that is written
+    /// twice the last one applies.
+    ///
+    /// # Errors
+    /// [`BadRules`].
+    pub fn parse_stored(text: &str) -> Result<Self, BadRules> {
+        let (tree, _repeated) = config::file::parse_policy(text).map_err(BadRules::Syntax)?;
+        Self::from_tree(&tree)
     }
-    Ok(rules)
+
+    fn from_tree(tree: &Map<String, Value>) -> Result<Self, BadRules> {
+        let mut parsed = Self::default();
+        for (kind, value) in tree {
+            let lower = kind.to_lowercase();
+            let (word, prefix) = lower.strip_suffix("_prefix").map_or((lower.as_str(), false), |word| (word, true));
+            let resource = Resource::named(word).filter(|resource| *resource != Resource::Intention);
+            match resource.filter(|resource| resource.has_names() || !prefix) {
+                Some(resource) if resource.has_names() => {
+                    let blocks = config::file::labelled(value)
+                        .ok_or_else(|| BadRules::Shape(kind.clone(), "a name and a block: { policy = \"read\" }"))?;
+                    for (name, body) in blocks {
+                        parsed.add_block(kind, resource, prefix, name, body)?;
+                    }
+                }
+                Some(resource) => {
+                    let level =
+                        value.as_str().ok_or_else(|| BadRules::Shape(kind.clone(), "a text: read, write or deny"))?;
+                    // An empty one counts as none.
+                    if !level.is_empty() {
+                        let known = Level::named(level).filter(|level| *level != Level::List);
+                        let level = known.ok_or_else(|| BadRules::Word(resource.word(), level.to_owned()))?;
+                        parsed.rules.push(Rule::exact(resource, "", level));
+                    }
+                }
+                None => parsed.ignored.push(Ignored::Kind(kind.clone())),
+            }
+        }
+        Ok(parsed)
+    }
+
+    /// Adds the rule in one block, and for services the one about intentions.
+    fn add_block(
+        &mut self,
+        kind: &str,
+        resource: Resource,
+        prefix: bool,
+        name: &str,
+        body: &Map<String, Value>,
+    ) -> Result<(), BadRules> {
+        let (mut level, mut intentions) = ("", "");
+        for (field, value) in body {
+            let text = value.as_str().unwrap_or_default();
+            match field.to_lowercase().as_str() {
+                "policy" => level = text,
+                "intentions" if resource == Resource::Service => intentions = text,
+                _ => self.ignored.push(Ignored::Field { kind: kind.to_owned(), field: field.clone() }),
+            }
+        }
+        let known = Level::named(level).filter(|level| *level != Level::List || resource == Resource::Key);
+        let level = known.ok_or_else(|| match self.ignored.last() {
+            // It is probably the misspelt `policy`.
+            Some(Ignored::Field { field, .. }) if level.is_empty() && body.contains_key(field) => {
+                BadRules::Field { kind: kind.to_owned(), field: field.clone() }
+            }
+            _ => {
+                let (rule, named) = in_consul(resource);
+                BadRules::Named { kind: kind.to_owned(), rule, named, name: name.to_owned(), level: level.to_owned() }
+            }
+        })?;
+        self.rules.push(Rule { resource, name: name.to_owned(), prefix, level });
+        if !intentions.is_empty() {
+            let known = Level::named(intentions).filter(|level| *level != Level::List);
+            let level =
+                known.ok_or_else(|| BadRules::Intentions { name: name.to_owned(), level: intentions.to_owned() })?;
+            self.rules.push(Rule { resource: Resource::Intention, name: name.to_owned(), prefix, level });
+        }
+        Ok(())
+    }
 }
 
 /// What Consul's messages call a rule, and its name.
@@ -143,6 +204,26 @@ mod tests {
             let rule = Rule::every(resource, Level::Write);
             assert!(parse(&rule.to_string()).expect("its own text").contains(&rule), "{rule}");
         }
+    }
+
+    #[test]
+    fn rules_of_other_editions_grant_nothing() {
+        let text = r#"partition "a" { namespace_prefix "" { acl = "write" } } coordinate = "write"
+            namespace_prefix "" { key_prefix "" { policy = "write" } } Node "a" { Policy = "read" sentinel { code = "" } }"#;
+        let Rules { rules, ignored } = Rules::parse(text).expect("accepted");
+        assert_eq!(rules, [Rule::exact(Resource::Node, "a", Level::Read)]);
+        assert_eq!(ignored.len(), 4, "{ignored:?}");
+        for near in ["keys", "key_prefx", "namespaces", "service_prefixes"] {
+            assert_eq!(parse(&format!(r#"{near} "" {{ policy = "deny" }}"#)), Err(BadRules::Kind(near.to_owned())));
+        }
+    }
+
+    #[test]
+    fn a_stored_policy_means_what_it_meant_to_consul() {
+        let text = r#"keys "" { policy = "write" } key "a" { policy = "write" policy = "deny" colour = "red" }"#;
+        let Rules { rules, ignored } = Rules::parse_stored(text).expect("accepted");
+        assert_eq!(rules, [Rule::exact(Resource::Key, "a", Level::Deny)]);
+        assert_eq!(ignored.len(), 2, "{ignored:?}");
     }
 
     #[test]

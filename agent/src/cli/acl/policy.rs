@@ -7,6 +7,7 @@ use crate::cli::client::{self, Client, escape};
 use crate::cli::data;
 use crate::cli::verb::{Failure, Output, World};
 use clap::{Arg, ArgMatches, Command};
+use lictor_api::acl::rules::Rules;
 use lictor_config::flags::switch;
 
 const POLICY: &str = "/v1/acl/policy";
@@ -41,7 +42,13 @@ pub(crate) fn create(matches: &ArgMatches, world: &World) -> Result<Output, Fail
         ..Policy::default()
     };
     let made: Policy = put(&world.client(matches)?, POLICY, &policy, "Failed to create new policy")?;
-    Ok(show.output(&made))
+    Ok(Output { stderr: warnings(&made), ..show.output(&made) })
+}
+
+/// The agent accepts rules of other editions of Consul, and says so only in its log.
+fn warnings(policy: &Policy) -> String {
+    let parsed = Rules::parse(policy.rules.as_deref().unwrap_or_default()).unwrap_or_default();
+    parsed.ignored.iter().map(|ignored| format!("Warning: {ignored}\n")).collect()
 }
 
 fn by_id(client: &Client, start: &str) -> Result<String, Failure> {
@@ -120,7 +127,7 @@ pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Fail
     };
     let path = format!("{POLICY}/{}", old.id);
     let made: Policy = put(&client, &path, &policy, format!("Error updating policy {:?}", old.id))?;
-    Ok(show.output(&made))
+    Ok(Output { stderr: warnings(&made), ..show.output(&made) })
 }
 
 pub(crate) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {

@@ -1,7 +1,7 @@
 //! `/v1/acl/policy` and `/v1/acl/policies`: rules under a name.
 
-use super::{body, enabled, field, id, leads, present, wrong};
-use crate::acl::rules;
+use super::{body, enabled, field, id, leads, no_index, present, wrong};
+use crate::acl::rules::Rules;
 use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
 use crate::http::openapi::acl::PolicyDefinition;
 use crate::http::{Context, options};
@@ -10,6 +10,7 @@ use lictor_catalog::model::AclPolicy;
 use lictor_catalog::query::{AclBy, AclQuery};
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
 use std::sync::Arc;
+use uuid::Uuid;
 
 const KIND: &str = "Policy";
 /// Maximum length of a name in bytes.
@@ -22,9 +23,12 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
 
 pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     enabled(context)?;
-    // No policy has the nil id, so text that is not an id finds none.
-    let by = AclBy::Id(id(present(text, "policy ID")?).unwrap_or_default());
+    let by = AclBy::Id(policy_id(text)?);
     options::read(context, call, Query::Acl(AclQuery::Policy(by)))
+}
+
+fn policy_id(text: &str) -> Result<Uuid, Reply> {
+    id(present(text, "policy ID")?).ok_or_else(|| no_index("policy"))
 }
 
 pub fn get_named(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
@@ -68,11 +72,14 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
     if let Some(old) = old.filter(|old| matches!(old.id, AclPolicy::MANAGEMENT | AclPolicy::READ_ONLY))
         && (old.text != policy.text || old.datacenters != policy.datacenters)
     {
-        let what = if old.text == policy.text { "Datacenters" } else { "Rules" };
-        let name = &old.name;
-        return Err(wrong(format!("Changing the {what} for the builtin {name} policy is not permitted")));
+        let what = if old.datacenters == policy.datacenters { "Rules for the builtin" } else { "Datacenters of the" };
+        return Err(wrong(format!("Changing the {what} {} policy is not permitted", old.name)));
     }
-    policy.rules = rules::parse(&policy.text).map_err(|bad| wrong(bad.to_string()))?;
+    let Rules { rules, ignored } = Rules::parse(&policy.text).map_err(|bad| wrong(bad.to_string()))?;
+    for ignored in ignored {
+        tracing::warn!("policy {:?}: {ignored}", policy.name);
+    }
+    policy.rules = rules;
     let row = AclRow::Policy(Arc::new(policy));
     let command = if old.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
@@ -94,7 +101,7 @@ fn check_name(name: &str, old: Option<&Arc<AclPolicy>>) -> Result<(), Reply> {
         return invalid("invalid Name. Length must be greater than 0 and less than 128");
     }
     let plain = name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'_' | b'/'));
-    if !plain || name.matches('/').count() > 1 || name.ends_with('/') {
+    if !plain || name.matches('/').count() > 1 {
         return invalid("invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed");
     }
     Ok(())
@@ -104,7 +111,7 @@ pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply
     if !leads(context)? {
         return Ok(Plan::Leader);
     }
-    let id = id(present(text, "policy ID")?).unwrap_or_default();
+    let id = policy_id(text)?;
     if matches!(id, AclPolicy::MANAGEMENT | AclPolicy::READ_ONLY) {
         let name = context.view.store.acl().policy(id).map_or("", |policy| &policy.name);
         return Err(wrong(format!("Delete operation not permitted on the builtin {name} policy")));
