@@ -6,6 +6,7 @@
 use crate::model::{
     AclPolicy, AclRole, AuthMethod, Authority, Autopilot, BindingRule, Check, CheckId, Dependency, Index, Node,
     NodeCoordinate, NodeName, PreparedQuery, Sequencer, ServerState, Service, ServiceId, Session, Signing, Token,
+    TokenSpelling,
 };
 use crate::txn::{Txn, TxnOp, TxnPut};
 use bytes::Bytes;
@@ -17,14 +18,18 @@ use uuid::Uuid;
 /// The highest feature level that this release reads and, once every server offers it, writes.
 ///
 /// Level 2 adds services with named ports, the log's clock, and with it the history of checks; level 3 access control; level 4
-/// the journal, and which services are asked for from where; level 5 drains that keep a minimum of instances.
-pub const FEATURE_LEVEL: u32 = 5;
+/// the journal, and which services are asked for from where; level 5 drains that keep a minimum of instances;
+/// level 6 the spelling of tokens, and imported catalogs.
+pub const FEATURE_LEVEL: u32 = 6;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
 
 /// The feature level of [`Command::Drain`].
 pub const DRAIN_LEVEL: u32 = 5;
+
+/// The feature level of [`AclRow::SpelledToken`].
+pub const SPELLING_LEVEL: u32 = 6;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -118,6 +123,9 @@ impl Command {
             }
             // The catalog in a backup comes with the level of the cluster that it was taken from.
             Self::Restore(RestoreCommand::Stage { number: 0, rows, .. }) => return crate::store::level_of(rows),
+            Self::Acl(AclCommand::Create(AclRow::SpelledToken(..)) | AclCommand::Update(AclRow::SpelledToken(..))) => {
+                return SPELLING_LEVEL;
+            }
             Self::Acl(_) => return crate::store::Acl::LEVEL,
             Self::Server { .. } | Self::Depend { .. } => return JOURNAL_LEVEL,
             Self::Drain { .. } => return DRAIN_LEVEL,
@@ -312,6 +320,9 @@ pub enum AclRow {
     Method(Arc<AuthMethod>),
     /// A binding rule.
     Binding(Arc<BindingRule>),
+    /// A token with its spelling, which stays until the token is deleted. [`Token`] is a released format without a
+    /// field for it.
+    SpelledToken(Arc<Token>, Arc<TokenSpelling>),
 }
 
 /// What identifies an [`AclRow`].
@@ -330,13 +341,31 @@ pub enum AclKey {
 }
 
 impl AclRow {
+    /// The row of a token, which is a plain one if nothing is spelled in an unusual way.
+    #[must_use]
+    pub fn spelled(token: Token, spelling: TokenSpelling) -> Self {
+        if spelling == TokenSpelling::default() {
+            return Self::Token(Arc::new(token));
+        }
+        Self::SpelledToken(Arc::new(token), Arc::new(spelling))
+    }
+
+    /// The token, if it is one.
+    #[must_use]
+    pub const fn token(&self) -> Option<&Arc<Token>> {
+        match self {
+            Self::Token(token) | Self::SpelledToken(token, _) => Some(token),
+            Self::Policy(_) | Self::Role(_) | Self::Method(_) | Self::Binding(_) => None,
+        }
+    }
+
     /// What identifies it.
     #[must_use]
     pub fn key(&self) -> AclKey {
         match self {
             Self::Policy(policy) => AclKey::Policy(policy.id),
             Self::Role(role) => AclKey::Role(role.id),
-            Self::Token(token) => AclKey::Token(token.accessor),
+            Self::Token(token) | Self::SpelledToken(token, _) => AclKey::Token(token.accessor),
             Self::Method(method) => AclKey::Method(method.name.clone()),
             Self::Binding(binding) => AclKey::Binding(binding.id),
         }
@@ -347,7 +376,7 @@ impl AclRow {
         match self {
             Self::Policy(row) => (row.create_index, row.modify_index),
             Self::Role(row) => (row.create_index, row.modify_index),
-            Self::Token(row) => (row.create_index, row.modify_index),
+            Self::Token(row) | Self::SpelledToken(row, _) => (row.create_index, row.modify_index),
             Self::Method(row) => (row.create_index, row.modify_index),
             Self::Binding(row) => (row.create_index, row.modify_index),
         }
@@ -359,6 +388,10 @@ impl AclRow {
             Self::Policy(row) => Self::Policy(Arc::new(AclPolicy { create_index, modify_index, ..(**row).clone() })),
             Self::Role(row) => Self::Role(Arc::new(AclRole { create_index, modify_index, ..(**row).clone() })),
             Self::Token(row) => Self::Token(Arc::new(Token { create_index, modify_index, ..(**row).clone() })),
+            Self::SpelledToken(row, spelling) => {
+                let token = Token { create_index, modify_index, ..(**row).clone() };
+                Self::SpelledToken(Arc::new(token), Arc::clone(spelling))
+            }
             Self::Method(row) => Self::Method(Arc::new(AuthMethod { create_index, modify_index, ..(**row).clone() })),
             Self::Binding(row) => {
                 Self::Binding(Arc::new(BindingRule { create_index, modify_index, ..(**row).clone() }))

@@ -9,7 +9,7 @@ use lictor_catalog::command::{
 use lictor_catalog::model::{
     AclPolicy, AclRole, AuthMethod, Behavior, BindingRule, Dependency, Extension, Failover, FailoverTarget, Grants,
     Node, NodeIdentity, Secret, Sequencer, ServerState, Service, ServiceCheck, ServiceIdentity, ServicePort,
-    ServiceQuery, Session, Signing, Status, Template, TemplatedPolicy, Token, Ttl,
+    ServiceQuery, Session, Signing, Status, Template, TemplatedPolicy, Token, TokenSpelling, Ttl,
 };
 use lictor_catalog::{
     AllowAll, Authority, Autopilot, Check, Coordinate, Damaged, Index, NodeCoordinate, PreparedQuery, Query, Restore,
@@ -410,6 +410,21 @@ fn feature_level_5_is_pinned() {
 }
 
 #[test]
+fn feature_level_6_is_pinned() {
+    let token = Token { accessor: Uuid::from_u128(0xa), ..Token::default() };
+    let spelling = TokenSpelling { accessor: "A".to_owned(), expiry: "E".to_owned() };
+    let command = Command::Acl(AclCommand::Create(AclRow::spelled(token, spelling)));
+    let entry = Entry { time_ms: 2000, id: 7, command };
+    let stored = unhex(include_str!("entries.6.hex"));
+    assert_eq!(hex(&entry.encode()), hex(&stored));
+    assert_eq!((Entry::decode(&stored), entry.command.level()), (Ok(entry.clone()), 6));
+    let store = store_of(&[Entry { time_ms: 2000, id: 0, command: Command::FeatureLevel(6) }, entry]);
+    let stored = unhex(include_str!("snapshot.5.hex"));
+    assert_eq!(hex(&encoded(&store)), hex(&stored));
+    assert!(stored[8] == 5 && restore(&stored, 7).expect("sound") == store);
+}
+
+#[test]
 fn a_part_for_an_older_agent_is_in_format_1() {
     let store = store_of(&sample_4());
     assert_eq!(encoded(&store.part(&Scope::Service("web".to_owned())))[8], 1, "the journal is no part of it");
@@ -543,7 +558,7 @@ proptest! {
 
     /// Rows of any bytes under sound checksums: what a broken release might write.
     #[test]
-    fn restore_survives_any_rows(kinds in prop::collection::vec((0u8..23, prop::collection::vec(any::<u8>(), 0..80)), 0..6)) {
+    fn restore_survives_any_rows(kinds in prop::collection::vec((0u8..24, prop::collection::vec(any::<u8>(), 0..80)), 0..6)) {
         let mut bytes = encoded(&Store::default());
         // Keep the prologue and the header's frame, then follow with made-up frames.
         let header = 12 + 12 + u32::from_le_bytes(bytes[12..16].try_into().expect("four")) as usize;

@@ -395,3 +395,28 @@ async fn tokens_that_were_set_outlive_a_restart_in_a_private_file() {
     agent.start();
     works(&agent).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_token_reads_back_as_it_was_written() {
+    let mut secure = Secure::new(1).await;
+    let client = secure.client(2, "client").await;
+    let (accessor, secret) = ("ABCDEF01-2345-4678-9abc-DEF012345678", "FEDCBA01-2345-4678-9ABC-DEF012345678");
+    let written =
+        json!({"AccessorID": accessor, "SecretID": secret, "ExpirationTime": "2099-01-02T03:04:05.000006-02:30"});
+    secure.put(&client, &secure.root, "/v1/acl/token", written.clone()).await;
+    let path = format!("/v1/acl/token/{}", accessor.to_lowercase());
+    secure.put(&client, &secure.root, &path, json!({"AccessorID": accessor, "Description": "changed"})).await;
+    secure.servers[0].kill();
+    secure.servers[0].start();
+    secure.healthy().await;
+    for (token, path) in [(secret, "/v1/acl/token/self"), (&secure.root, &path)] {
+        let (_, token) = secure.ask(&client, token, "GET", path, Value::Null).await;
+        let token: Value = serde_json::from_str(&token).unwrap();
+        for (field, text) in written.as_object().unwrap() {
+            assert_eq!(&token[field], text, "{path}");
+        }
+    }
+    secure.order("DELETE", &path, Value::Null).await;
+    let again = secure.order("PUT", "/v1/acl/token", json!({"AccessorID": accessor.to_lowercase()})).await;
+    assert!(again.contains(&accessor.to_lowercase()), "the spelling went with its token: {again}");
+}

@@ -158,6 +158,15 @@ impl Token {
     }
 }
 
+/// The texts of a token as its creator wrote them, for clients that compare texts. Each is empty if it is the usual one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenSpelling {
+    /// The accessor, with capital letters.
+    pub accessor: String,
+    /// The time of expiry, with its zone and precision.
+    pub expiry: String,
+}
+
 /// How clients that are known elsewhere get tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuthMethod {

@@ -17,6 +17,7 @@ mod template;
 
 pub use acl::{
     AclPolicy, AclRole, AuthMethod, BindingRule, Grants, NodeIdentity, Secret, ServiceIdentity, TemplatedPolicy, Token,
+    TokenSpelling,
 };
 pub use authority::{Authority, Signing};
 pub use autopilot::Autopilot;

@@ -89,11 +89,12 @@ impl Linked {
         let none = Grants::default();
         let grants = match &row {
             AclRow::Role(role) => &role.grants,
-            AclRow::Token(token) => &token.grants,
+            AclRow::Token(token) | AclRow::SpelledToken(token, _) => &token.grants,
             AclRow::Policy(_) | AclRow::Method(_) | AclRow::Binding(_) => &none,
         };
         let policies = grants.policies.iter().filter_map(|id| Some((*id, acl.policy(*id)?.name.clone()))).collect();
         let roles = grants.roles.iter().filter_map(|id| Some((*id, acl.role(*id)?.name.clone()))).collect();
+        let row = if let AclRow::Token(token) = row { acl.token_row(token) } else { row };
         Self { row, policies, roles }
     }
 }

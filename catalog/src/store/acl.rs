@@ -4,7 +4,7 @@ use super::apply::Change;
 use super::{Outcome, Refusal, Store, Watch};
 use crate::acl::{Level, Resource, Rights, Rule};
 use crate::command::{AclCommand, AclKey, AclRow};
-use crate::model::{AclPolicy, AclRole, AuthMethod, BindingRule, Grants, Index, Secret, Token};
+use crate::model::{AclPolicy, AclRole, AuthMethod, BindingRule, Grants, Index, Secret, Token, TokenSpelling};
 use imbl::OrdMap;
 use std::fmt;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ pub struct Acl {
     pub(super) roles: OrdMap<Uuid, Arc<AclRole>>,
     role_names: OrdMap<Arc<str>, Uuid>,
     pub(super) tokens: OrdMap<Uuid, Arc<Token>>,
+    pub(super) spellings: OrdMap<Uuid, Arc<TokenSpelling>>,
     digests: OrdMap<[u8; 32], Uuid>,
     /// Those that end, by when.
     ends: OrdMap<(u64, Uuid), ()>,
@@ -143,6 +144,14 @@ impl Acl {
         self.digests.get(digest).and_then(|accessor| self.tokens.get(accessor))
     }
 
+    /// The row of a token, with its spelling if it has one.
+    pub(crate) fn token_row(&self, token: Arc<Token>) -> AclRow {
+        match self.spellings.get(&token.accessor) {
+            Some(spelling) => AclRow::SpelledToken(token, Arc::clone(spelling)),
+            None => AclRow::Token(token),
+        }
+    }
+
     /// An auth method.
     #[must_use]
     pub fn method(&self, name: &str) -> Option<&Arc<AuthMethod>> {
@@ -198,10 +207,14 @@ impl Acl {
                 self.roles.insert(role.id, role);
             }
             AclRow::Token(token) => {
-                self.remove(&AclKey::Token(token.accessor));
+                self.remove_token(token.accessor);
                 self.digests.insert(token.digest, token.accessor);
                 self.ends.extend(token.expires_ms.map(|end| ((end, token.accessor), ())));
                 self.tokens.insert(token.accessor, token);
+            }
+            AclRow::SpelledToken(token, spelling) => {
+                self.spellings.insert(token.accessor, spelling);
+                self.insert(AclRow::Token(token));
             }
             AclRow::Method(method) => drop(self.methods.insert(Arc::from(&*method.name), method)),
             AclRow::Binding(binding) => drop(self.bindings.insert(binding.id, binding)),
@@ -222,16 +235,20 @@ impl Acl {
                 old.is_some()
             }
             AclKey::Token(accessor) => {
-                let old = self.tokens.remove(accessor);
-                if let Some(token) = &old {
-                    self.digests.remove(&token.digest);
-                    token.expires_ms.map(|end| self.ends.remove(&(end, *accessor)));
-                }
-                old.is_some()
+                self.spellings.remove(accessor);
+                self.remove_token(*accessor)
             }
             AclKey::Method(name) => self.methods.remove(&**name).is_some(),
             AclKey::Binding(id) => self.bindings.remove(id).is_some(),
         }
+    }
+
+    /// Leaves its spelling. Returns whether it was there.
+    fn remove_token(&mut self, accessor: Uuid) -> bool {
+        let Some(token) = self.tokens.remove(&accessor) else { return false };
+        self.digests.remove(&token.digest);
+        token.expires_ms.map(|end| self.ends.remove(&(end, accessor)));
+        true
     }
 
     /// The row that a new one takes the place of.
@@ -254,7 +271,7 @@ impl Acl {
             AclRow::Role(role) if self.role_named(&role.name).is_some_and(|other| other.id != role.id) => {
                 Err(AclRefusal::RoleNameTaken(role.name.clone()))
             }
-            AclRow::Token(token)
+            AclRow::Token(token) | AclRow::SpelledToken(token, _)
                 if self.token_by(&token.digest).is_some_and(|other| other.accessor != token.accessor) =>
             {
                 Err(AclRefusal::SecretTaken)
@@ -289,6 +306,14 @@ fn unwritten(grants: &Grants) -> impl Iterator<Item = Arc<AclPolicy>> {
 #[must_use]
 pub fn written(rules: &[Rule]) -> String {
     rules.iter().map(|rule| format!("{rule}\n")).collect()
+}
+
+/// The policies that every datacenter has.
+pub(super) fn built_in() -> [AclPolicy; 2] {
+    [
+        for_everything(AclPolicy::MANAGEMENT, "global-management", Level::Write),
+        for_everything(AclPolicy::READ_ONLY, "builtin/global-read-only", Level::Read),
+    ]
 }
 
 /// A policy that gives the same for everything.
@@ -336,10 +361,6 @@ impl Store {
 
     /// What every datacenter has. What is there already stays.
     fn found_acl(&mut self, anonymous: [u8; 32], now_ms: u64, change: &mut Change) {
-        let policies = [
-            for_everything(AclPolicy::MANAGEMENT, "global-management", Level::Write),
-            for_everything(AclPolicy::READ_ONLY, "builtin/global-read-only", Level::Read),
-        ];
         let token = Token {
             accessor: Token::ANONYMOUS,
             secret: Secret::from("anonymous".to_owned()),
@@ -348,7 +369,7 @@ impl Store {
             created_ms: now_ms,
             ..Token::default()
         };
-        let rows = policies.map(|policy| AclRow::Policy(Arc::new(policy))).into_iter();
+        let rows = built_in().map(|policy| AclRow::Policy(Arc::new(policy))).into_iter();
         for row in rows.chain([AclRow::Token(Arc::new(token))]) {
             // Refused if it is there.
             let _ = self.put_acl(&row, true, change);
@@ -366,7 +387,7 @@ impl Store {
             _ => {}
         }
         let method = match row {
-            AclRow::Token(token) => &token.method,
+            AclRow::Token(token) | AclRow::SpelledToken(token, _) => &token.method,
             AclRow::Binding(rule) => &rule.method,
             AclRow::Policy(_) | AclRow::Role(_) | AclRow::Method(_) => "",
         };

@@ -11,6 +11,7 @@ mod delays;
 mod dependencies;
 mod drain;
 mod history;
+mod import;
 mod journal;
 mod key;
 mod kv;
@@ -29,6 +30,7 @@ mod tables;
 mod txn;
 
 pub use acl::{Acl, AclRefusal, written};
+pub use import::{Import, ImportRow};
 pub use part::Scope;
 pub use restore::{Census, Damaged, Restore};
 pub(crate) use staging::level_of;

@@ -25,7 +25,7 @@ pub(super) const PROLOGUE_LEN: usize = MAGIC.len() + size_of::<u32>();
 pub(super) const FRAME_HEAD_LEN: usize = 3 * size_of::<u32>();
 
 /// Maximum index that is accepted: no log reaches so far, and sums of smaller indexes do not overflow.
-const INDEX_MAX: u64 = 1 << 62;
+pub(super) const INDEX_MAX: u64 = 1 << 62;
 
 /// What a frame holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -265,6 +265,16 @@ pub(super) static TABLES: &[Table] = &[
         decode: |store, rows| each(rows, |(names, told_ms)| store.dependencies.insert(names, told_ms)),
         on_restore: Some(|store, live| store.dependencies = live.dependencies.clone()),
     },
+    Table {
+        number: 23,
+        name: "ACLTokenSpelling",
+        format: 5,
+        header: &[],
+        len: |store| store.acl.spellings.len(),
+        encode: |store| entries(&store.acl.spellings, |out, accessor, row| encode(out, &(accessor, row))),
+        decode: |store, rows| each(rows, |(accessor, row)| drop(store.acl.spellings.insert(accessor, row))),
+        on_restore: None,
+    },
 ];
 
 /// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.
@@ -272,13 +282,13 @@ fn time_shift(from_ms: u64, to_ms: u64) -> impl Fn(u64) -> u64 {
     move |time_ms| to_ms.saturating_add(time_ms).saturating_sub(from_ms)
 }
 
-fn insert_service(store: &mut Store, mut service: Service) {
+pub(super) fn insert_service(store: &mut Store, mut service: Service) {
     share_node(store, &mut service.node);
     service.name = store.services.shared(&service.name);
     store.services.insert(Arc::new(service));
 }
 
-fn insert_check(store: &mut Store, mut check: Check) {
+pub(super) fn insert_check(store: &mut Store, mut check: Check) {
     share_node(store, &mut check.node);
     let service = store.services.get(&folded(&check.node), &folded(&check.service_id));
     if let Some(service) = service.filter(|s| s.id == check.service_id && s.name == check.service_name) {
@@ -288,12 +298,12 @@ fn insert_check(store: &mut Store, mut check: Check) {
     store.checks.insert(Arc::new(check));
 }
 
-fn insert_coordinate(store: &mut Store, mut coordinate: NodeCoordinate) {
+pub(super) fn insert_coordinate(store: &mut Store, mut coordinate: NodeCoordinate) {
     share_node(store, &mut coordinate.node);
     store.coordinates.insert(Arc::new(coordinate));
 }
 
-fn insert_session(store: &mut Store, mut session: Session, renewed_ms: u64) {
+pub(super) fn insert_session(store: &mut Store, mut session: Session, renewed_ms: u64) {
     share_node(store, &mut session.node);
     store.sessions.insert(SessionRow { session: Arc::new(session), renewed_ms });
 }

@@ -44,7 +44,7 @@ pub fn draw(command: &mut AclCommand, next: impl Fn() -> Uuid) {
         }
         AclRow::Role(role) if role.id.is_nil() => *role = Arc::new(AclRole { id: next(), ..(**role).clone() }),
         AclRow::Binding(rule) if rule.id.is_nil() => *rule = Arc::new(BindingRule { id: next(), ..(**rule).clone() }),
-        AclRow::Token(token) => draw_token(token, next),
+        AclRow::Token(token) | AclRow::SpelledToken(token, _) => draw_token(token, next),
         AclRow::Policy(_) | AclRow::Role(_) | AclRow::Binding(_) | AclRow::Method(_) => {}
     }
 }

@@ -9,7 +9,8 @@ use crate::http::wire::{self, UNKNOWN_TOKEN, WireExpanded};
 use crate::http::{Context, answer, options, value};
 use lictor_base::json::Object;
 use lictor_base::time::{format_duration, parse_duration};
-use lictor_catalog::model::{AclPolicy, Grants, Secret, Token};
+use lictor_catalog::command::SPELLING_LEVEL;
+use lictor_catalog::model::{AclPolicy, Grants, Secret, Token, TokenSpelling};
 use lictor_catalog::query::{AclQuery, Linked, WantedTokens};
 use lictor_catalog::store::Acl;
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
@@ -59,7 +60,7 @@ fn expanded(context: &Context<'_>, call: &Call, accessor: Uuid) -> Result<Plan, 
     let (_, found) = found.run(&context.view.store, &context.speaker.may);
     let lictor_catalog::Rows::Acl(found) = found else { return Err(unknown()) };
     let token = found.first().ok_or_else(unknown)?;
-    let AclRow::Token(row) = &token.row else { return Err(unknown()) };
+    let row = token.row.token().ok_or_else(unknown)?;
     let (acl, config) = (context.view.store.acl(), &context.facts.config.acl);
     let roles = row.grants.roles.iter().filter_map(|id| acl.role(*id));
     let roles: Vec<Linked> = roles.map(|role| Linked::of(acl, AclRow::Role(Arc::clone(role)))).collect();
@@ -99,31 +100,51 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
     let object = Object::of(&value).map_err(field(KIND))?;
     let acl = context.view.store.acl();
     let command = if text.is_empty() {
-        AclCommand::Create(AclRow::Token(Arc::new(created(context, acl, &object)?)))
+        AclCommand::Create(created(context, acl, &object)?)
     } else {
         AclCommand::Update(AclRow::Token(Arc::new(changed(context, acl, &object, text)?)))
     };
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
 }
 
-fn created(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<Token, Reply> {
+fn created(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<AclRow, Reply> {
     let string = |name| object.string(name).map_err(field(KIND));
-    let accessor = given_id(acl, &string("AccessorID")?, "AccessorID")?;
-    let secret = given_id(acl, &string("SecretID")?, "SecretID")?;
+    let (written_accessor, secret) = (string("AccessorID")?, string("SecretID")?);
+    let accessor = given_id(acl, &written_accessor, "AccessorID")?;
+    given_id(acl, &secret, "SecretID")?;
     if !string("AuthMethod")?.is_empty() {
         return Err(wrong("AuthMethod field is disallowed outside of login"));
     }
     let local = object.boolean("Local").map_err(field(KIND))?;
-    Ok(Token {
+    let token = Token {
         accessor: accessor.unwrap_or_default(),
-        secret: Secret::from(secret.map(|secret| secret.to_string()).unwrap_or_default()),
+        secret: Secret::from(secret),
         description: string("Description")?,
         grants: grants::read(acl, object, Of::Token { local })?,
         local,
         created_ms: context.unix_ms,
         expires_ms: expiry(object, context.unix_ms)?,
         ..Token::default()
-    })
+    };
+    // While a server of an earlier release could not store the spelling, the token is worth more without it.
+    if context.view.store.feature_level() < SPELLING_LEVEL {
+        return Ok(AclRow::Token(Arc::new(token)));
+    }
+    Ok(spelled(token, &written_accessor, &end(object)?))
+}
+
+/// The row of a token whose accessor and time of expiry were written as these texts, which may be empty.
+#[must_use]
+pub fn spelled(token: Token, accessor: &str, expiry: &str) -> AclRow {
+    /// RFC 3339 allows any number of digits; Go writes at most 35 bytes.
+    const TEXT_MAX: usize = 64;
+    let unusual = |text: &str, usual: Option<String>| match usual {
+        Some(usual) if usual != text && text.len() <= TEXT_MAX => text.to_owned(),
+        _ => String::new(),
+    };
+    let accessor = unusual(accessor, Some(token.accessor.to_string()));
+    let expiry = unusual(expiry, token.expires_ms.map(wire::rfc3339_exact));
+    AclRow::spelled(token, TokenSpelling { accessor, expiry })
 }
 
 /// An accessor or a secret that the client chose. None may serve as the other, even of another token.
@@ -136,7 +157,8 @@ fn given_id(acl: &Acl, text: &str, name: &str) -> Result<Option<Uuid>, Reply> {
         let why = format!("UUIDs with the prefix {RESERVED:?} are reserved");
         return Err(wrong(format!("Invalid Token: {name} - {why}")));
     }
-    if acl.token(given).is_some() || acl.token_by(&digest(&given.to_string())).is_some() {
+    let is_secret = |text: &str| acl.token_by(&digest(text)).is_some();
+    if acl.token(given).is_some() || is_secret(text) || is_secret(&given.to_string()) {
         return Err(wrong(format!("Invalid Token: {name} is already in use")));
     }
     Ok(Some(given))
@@ -184,13 +206,14 @@ fn changed(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &str) ->
     let accessor = id(text).ok_or_else(|| wrong("AccessorID is not a valid UUID"))?;
     let string = |name| object.string(name).map_err(field(KIND));
     let given = string("AccessorID")?;
-    if !given.is_empty() && given != text {
+    if !given.is_empty() && !given.eq_ignore_ascii_case(text) {
         return Err(Reply::text(400, "Token Accessor ID in URL and payload do not match"));
     }
     let old = acl.token(accessor).filter(|token| !token.has_expired(context.unix_ms));
     let old = old.ok_or_else(|| wrong(format!("Cannot find token {text:?}")))?;
     let secret = string("SecretID")?;
-    if !secret.is_empty() && digest(&secret) != old.digest {
+    // Earlier releases stored a secret in lower case, whatever its client wrote.
+    if !secret.is_empty() && digest(&secret) != old.digest && digest(&secret.to_lowercase()) != old.digest {
         return Err(wrong("Changing a token's SecretID is not permitted"));
     }
     if object.boolean("Local").map_err(field(KIND))? != old.local {
@@ -199,7 +222,7 @@ fn changed(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &str) ->
     let time = end(object)?;
     let given_ms = if time.is_empty() { old.expires_ms } else { Some(given_time(&time)?) };
     let ttl = object.duration("ExpirationTTL").map_err(field(KIND))?.filter(|ttl| !ttl.is_zero());
-    // Times are shown in whole seconds.
+    // Earlier releases showed times in whole seconds.
     if ttl.is_some() || given_ms.map(|ms| ms / 1000) != old.expires_ms.map(|ms| ms / 1000) {
         return Err(wrong(format!("Cannot change expiration time of {text}")));
     }

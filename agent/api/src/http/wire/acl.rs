@@ -1,6 +1,6 @@
 //! Policies, roles, tokens, auth methods and binding rules.
 
-use super::date::rfc3339;
+use super::date::rfc3339_exact;
 use super::{Each, Encoded, go};
 use crate::acl::digest;
 use crate::call::Shown;
@@ -216,7 +216,8 @@ pub(in crate::http) struct WireToken<'a> {
     #[serde(rename = "ID", skip_serializing_if = "Option::is_none")]
     id: Option<&'a str>,
     #[serde(rename = "AccessorID")]
-    accessor: Uuid,
+    #[schemars(with = "Uuid")]
+    accessor: String,
     #[serde(rename = "SecretID")]
     secret: &'a str,
     description: &'a str,
@@ -249,17 +250,22 @@ impl<'a> WireToken<'a> {
             modify_index,
         } = token;
         let grants = WireGrants::of(grants, linked);
+        let (written_accessor, written_expiry) = match &linked.row {
+            AclRow::SpelledToken(_, spelling) => (spelling.accessor.as_str(), spelling.expiry.as_str()),
+            _ => ("", ""),
+        };
+        let prefer = |written: &str, usual| if written.is_empty() { usual } else { written.to_owned() };
         Self {
             id: None,
-            accessor: *accessor,
+            accessor: prefer(written_accessor, accessor.to_string()),
             secret: secret.reveal(),
             description,
             hash: hash(&(description, &grants, local)),
             grants,
             local: *local,
             auth_method: method,
-            expiration_time: expires_ms.map(rfc3339),
-            create_time: rfc3339(*created_ms),
+            expiration_time: expires_ms.map(|ms| prefer(written_expiry, rfc3339_exact(ms))),
+            create_time: rfc3339_exact(*created_ms),
             create_index: create_index.0,
             modify_index: modify_index.0,
         }
@@ -406,7 +412,7 @@ pub fn acl_row(linked: &Linked, shown: Shown, pretty: bool) -> Vec<u8> {
     match &linked.row {
         AclRow::Policy(policy) => go::to_vec(&WirePolicy::from(&**policy), pretty, ROW),
         AclRow::Role(role) => go::to_vec(&WireRole::of(role, linked), pretty, ROW),
-        AclRow::Token(token) => {
+        AclRow::Token(token) | AclRow::SpelledToken(token, _) => {
             let id = (shown == Shown::WithId).then_some(token.secret.reveal());
             go::to_vec(&WireToken { id, ..WireToken::of(token, linked) }, pretty, ROW)
         }
@@ -458,7 +464,7 @@ impl<'a> WireRow<'a> {
         match &linked.row {
             AclRow::Policy(policy) => Self::Policy((&**policy).into()),
             AclRow::Role(role) => Self::Role(WireRole::of(role, linked)),
-            AclRow::Token(token) => Self::Token(WireToken::of(token, linked)),
+            AclRow::Token(token) | AclRow::SpelledToken(token, _) => Self::Token(WireToken::of(token, linked)),
             AclRow::Method(method) => Self::Method(WireMethod { config: None, ..(&**method).into() }),
             AclRow::Binding(rule) => Self::Binding((&**rule).into()),
         }
@@ -478,7 +484,7 @@ impl<'a> WireExpanded<'a> {
         policies: &'a [std::sync::Arc<AclPolicy>],
         (default_policy, down_policy, resolved_by_agent): (&'static str, &'static str, &'a str),
     ) -> Option<Self> {
-        let AclRow::Token(row) = &token.row else { return None };
+        let row = token.row.token()?;
         let role = |linked: &'a Linked| match &linked.row {
             AclRow::Role(role) => Some(WireRole::of(role, linked)),
             _ => None,
