@@ -56,7 +56,7 @@ pub fn troubles(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
 /// All checks in a state.
 pub fn state(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     let word = named(rest, "Missing check state")?;
-    let state = match word.as_str() {
+    let state = match word.to_lowercase().as_str() {
         "any" => None,
         other => Some(Status::parse(other).ok_or_else(|| {
             Reply::text(400, format!("Invalid check state {other:?}: use any, passing, warning or critical"))

@@ -21,6 +21,7 @@ use super::args::{is_on, required, text, texts, word, words};
 use super::client::{Client, ClientError};
 use super::verb::{Failure, Output};
 use clap::Arg;
+use lictor_catalog::model::{self, AclPolicy};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -144,10 +145,20 @@ fn find<T: DeserializeOwned>(client: &Client, path: &str) -> Result<Option<T>, C
     }
 }
 
-/// The whole id of the one row that begins with `start`. `list` has the rows, and `field` their ids.
+/// The whole id of the built-in row called `start`, or of the one row that begins with it.
+/// `list` has the rows, and `field` their ids.
 fn whole_id(client: &Client, list: &str, field: &str, kind: &str, start: &str) -> Result<String, Failure> {
     if start.len() == ID {
         return Ok(start.to_owned());
+    }
+    let built_in = match (kind, start) {
+        ("token", "anonymous") => Some(model::Token::ANONYMOUS),
+        ("policy", "global-management") => Some(AclPolicy::MANAGEMENT),
+        ("policy", "builtin/global-read-only") => Some(AclPolicy::READ_ONLY),
+        _ => None,
+    };
+    if let Some(id) = built_in {
+        return Ok(id.to_string());
     }
     let doing = format!("Error determining {kind} ID");
     let rows: Vec<Map<String, Value>> = client.get(list, &[]).map_err(Failure::doing(doing.clone()))?;

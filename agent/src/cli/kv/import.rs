@@ -67,7 +67,7 @@ fn entries(data: &[u8], prefix: &str) -> Result<Vec<Entry>, Failure> {
         let mut entry = entry(row).map_err(|problem| refuse(format!("entry {}: {problem}", place + 1)))?;
         match prefix.trim_matches('/') {
             "" => {}
-            prefix => entry.key = format!("{prefix}/{}", entry.key),
+            prefix => entry.key = format!("{prefix}/{}", entry.key.trim_start_matches('/')),
         }
         match STANDARD.decode(&entry.value) {
             Ok(_) => Ok(entry),

@@ -7,11 +7,12 @@ use crate::http::wire::{self, WirePolicy, WireTemplate};
 use crate::http::{Context, value};
 use lictor_base::json::Object;
 use lictor_catalog::acl::PolicyTemplate;
-use lictor_catalog::model::{Grants, TemplatedPolicy};
+use lictor_catalog::model::{AclPolicy, Grants, TemplatedPolicy};
 use std::collections::BTreeMap;
 
 /// The template with this name.
-pub(super) fn named(name: &str) -> Option<PolicyTemplate> {
+#[must_use]
+pub fn named(name: &str) -> Option<PolicyTemplate> {
     PolicyTemplate::ALL.into_iter().find(|template| template.name() == name)
 }
 
@@ -43,7 +44,9 @@ pub fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, R
     let grants = Grants { templates: vec![of], ..Grants::default() };
     let policies = context.view.store.acl().expanded(&grants, &context.facts.config.datacenter);
     let policy = policies.first().ok_or_else(unknown)?;
-    Ok(Plan::Answer(wire::reply(context, call, &WirePolicy::from(&**policy))))
+    // Clients of Consul recognize a preview by this prefix.
+    let policy = AclPolicy { name: format!("synthetic-policy-{}", policy.name), ..(**policy).clone() };
+    Ok(Plan::Answer(wire::reply(context, call, &WirePolicy::from(&policy))))
 }
 
 /// Whether a template can be filled in with this name.
