@@ -1,22 +1,24 @@
 //! Certificates: the root of a cluster, and what it signs for services and client agents. Private keys are
 //! generated only here, with the system's randomness; the results are plain values.
 //!
-//! Everything is ECDSA over P-256, the default of Consul's own authority.
+//! Generated keys are ECDSA over P-256, the default of Consul's own authority. An imported root may have any key.
 
 use super::identity::{AgentIdentity, Identity, ROOT_NAME};
 use bytes::Bytes;
 use lictor_catalog::model::Signing;
 use lictor_catalog::{Authority, Index};
+use lictor_pki::{IssueError, Issuer, KeyError, PrivateKey};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rcgen::string::Ia5String;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, Error, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber, SignatureAlgorithm,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, Error, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber, SignatureAlgorithm,
 };
 use ring::digest;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use time::OffsetDateTime;
 use uuid::Uuid;
+use x509_parser::extensions::ParsedExtension;
 
 /// Allowed clock difference between two machines, in seconds.
 const SKEW: u64 = 60;
@@ -65,10 +67,9 @@ pub fn found(trust_domain: Uuid, signing: Signing, unix_s: u64) -> Result<Author
     (params.not_before, params.not_after) = (date(not_before), date(not_after));
     params.serial_number = Some(serial.into());
     let certificate = params.self_signed(&key)?;
-    let fingerprint = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, certificate.der());
     Ok(Authority {
         trust_domain,
-        id: Bytes::copy_from_slice(fingerprint.as_ref()),
+        id: fingerprint(certificate.der()),
         key_id: params.key_identifier(&key).into(),
         serial,
         not_before,
@@ -81,7 +82,45 @@ pub fn found(trust_domain: Uuid, signing: Signing, unix_s: u64) -> Result<Author
     })
 }
 
-/// Parameters shared by the root certificate and the issuer of leaf certificates.
+/// Why a root cannot be imported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ImportError {
+    #[error("its private key cannot be used: {0}")]
+    Key(#[from] KeyError),
+    #[error(transparent)]
+    Issuer(#[from] IssueError),
+}
+
+/// An existing root with its key, both in PEM. It has the default settings, and neither serial number nor indexes.
+///
+/// # Errors
+/// [`ImportError`].
+pub fn import(trust_domain: Uuid, certificate: &str, key: &str) -> Result<Authority, ImportError> {
+    let certificates = lictor_pki::certificates(certificate.as_bytes());
+    let (certificate, key) = (certificates.first().ok_or(IssueError::Certificate)?, PrivateKey::from_pem(key)?);
+    Issuer::new(certificate, &key)?;
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).or(Err(IssueError::Certificate))?;
+    let key_id = parsed.iter_extensions().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::SubjectKeyIdentifier(id) => Some(Bytes::copy_from_slice(id.0)),
+        _ => None,
+    });
+    let (not_before, not_after) = super::agents::validity(certificate).unwrap_or_default();
+    Ok(Authority {
+        trust_domain,
+        id: fingerprint(certificate),
+        key_id: key_id.unwrap_or_default(),
+        not_before,
+        not_after,
+        certificate: Bytes::copy_from_slice(certificate),
+        key: Bytes::copy_from_slice(key.pkcs8()),
+        ..Authority::default()
+    })
+}
+
+fn fingerprint(certificate: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, certificate).as_ref())
+}
+
 fn root(trust_domain: Uuid) -> Result<CertificateParams, Error> {
     let uri = format!("spiffe://{}", self::trust_domain(trust_domain));
     let mut params = CertificateParams::default();
@@ -194,10 +233,9 @@ fn sign(authority: &Authority, mut params: CertificateParams, key: &[u8], unix_s
     params.serial_number = Some(SerialNumber::from_slice(&serial));
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
-    params.use_authority_key_identifier_extension = true;
-    let signing = KeyPair::from_pkcs8_der_and_sign_algo(&authority.key[..].into(), &PKCS_ECDSA_P256_SHA256)?;
-    let issuer = Issuer::new(root(authority.trust_domain)?, signing);
-    let der = params.signed_by(&PublicKey(key), &issuer)?.der().to_vec();
+    let signing = PrivateKey::from_pkcs8(&authority.key).or(Err(Error::CouldNotParseKeyPair))?;
+    let issuer = Issuer::new(&authority.certificate, &signing).or(Err(Error::CouldNotParseCertificate))?;
+    let der = issuer.sign(params, &PublicKey(key))?.to_vec();
     Ok(Signed { serial, der, not_before, not_after })
 }
 
@@ -308,6 +346,26 @@ mod tests {
         let agent = certify_agent(&authority, "dc1", "n1", (&names, &[]), &key, NOW).expect("signed");
         assert_eq!((holder(&service.der), holder(&agent)), (Holder::Service, Holder::Agent));
         assert_eq!((holder(&authority.certificate), holder(b"rubbish")), (Holder::Other, Holder::Service));
+    }
+
+    #[test]
+    fn an_imported_root_signs_for_services_and_not_for_servers() {
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).expect("a key");
+        let mut params = root(Uuid::from_u128(7)).expect("a URI");
+        params.distinguished_name = named("pri-abc.consul.ca.00000000.consul");
+        let certificate = super::super::pem::certificate(params.self_signed(&key).expect("signed").der());
+        let pem = |key: &KeyPair| super::super::pem::wrapped("PRIVATE KEY", key.serialized_der());
+        let authority = import(Uuid::from_u128(7), &certificate, &pem(&key)).expect("imported");
+        let leaf = certify(&authority, "dc1", "web", &generate().expect("a key").public, NOW).expect("signed");
+        let verifier = WebPkiClientVerifier::builder_with_provider(trusting(&authority), lictor_pki::provider().into());
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW));
+        verifier.build().expect("a verifier").verify_client_cert(&leaf.der.clone().into(), &[], now).expect("valid");
+        assert_eq!(
+            (Identity::of(&leaf.der), Identity::of(&authority.certificate)),
+            (Identity::Service, Identity::Root)
+        );
+        let other = pem(&KeyPair::generate().expect("a key"));
+        assert_eq!(import(Uuid::nil(), &certificate, &other), Err(IssueError::KeyMismatch.into()));
     }
 
     #[test]

@@ -63,9 +63,7 @@ impl AgentIdentity {
     }
 
     fn read(certificate: &X509Certificate<'_>) -> Option<Self> {
-        let names = &certificate.subject_alternative_name().ok()??.value.general_names;
-        let uri = names.iter().find_map(|name| if let GeneralName::URI(uri) = name { Some(uri) } else { None })?;
-        let (_, path) = uri.strip_prefix("spiffe://")?.split_once('/')?;
+        let (_, path) = uris(certificate).next()?.strip_prefix("spiffe://")?.split_once('/')?;
         let (_, node) = path.strip_prefix("agent/client/")?.rsplit_once('/')?;
         let mut units = certificate.subject().iter_organizational_unit();
         let token = units.find_map(|unit| TokenBinding::parse(unit.as_str().ok()?));
@@ -79,6 +77,8 @@ impl Identity {
         let Ok((_, certificate)) = x509_parser::parse_x509_certificate(certificate) else { return Self::Service };
         let issuer = certificate.issuer().iter_common_name().find_map(|name| name.as_str().ok());
         let trust_domain = issuer.and_then(|issuer| issuer.strip_prefix(ROOT_NAME)?.parse::<Uuid>().ok());
+        // A root that was imported from Consul has any name, but all that it signs is in its trust domain.
+        let trust_domain = trust_domain.or_else(|| uris(&certificate).find_map(trust_domain_of));
         match AgentIdentity::read(&certificate) {
             Some(agent) => Self::Agent(agent),
             None if trust_domain.is_some() && certificate.is_ca() => Self::Root,
@@ -86,6 +86,18 @@ impl Identity {
             None => Self::External,
         }
     }
+}
+
+fn uris<'a>(certificate: &'a X509Certificate<'_>) -> impl Iterator<Item = &'a str> {
+    let names = certificate.subject_alternative_name().ok().flatten().into_iter();
+    let names = names.flat_map(|names| &names.value.general_names);
+    names.filter_map(|name| if let GeneralName::URI(uri) = name { Some(*uri) } else { None })
+}
+
+/// The cluster of a URI such as `spiffe://<uuid>.consul/…`.
+fn trust_domain_of(uri: &str) -> Option<Uuid> {
+    let uri = uri.to_lowercase();
+    uri.strip_prefix("spiffe://")?.split('/').next()?.strip_suffix(".consul")?.parse().ok()
 }
 
 /// When a certificate in DER expires, in seconds since 1970.

@@ -6,6 +6,7 @@ use crate::ca::pem;
 use lictor_base::time::format_duration;
 use lictor_catalog::Authority;
 use lictor_catalog::model::Signing;
+use lictor_pki::PrivateKey;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -94,7 +95,7 @@ struct WireRoot {
     intermediate_certs: Option<[(); 0]>,
     active: bool,
     private_key_type: &'static str,
-    private_key_bits: u16,
+    private_key_bits: u32,
     create_index: u64,
     modify_index: u64,
 }
@@ -109,11 +110,12 @@ impl From<&Authority> for WireRoot {
             not_before,
             not_after,
             certificate,
-            key: _,
+            key,
             signing: _,
             create_index,
             modify_index: _,
         } = authority;
+        let (private_key_type, private_key_bits) = PrivateKey::from_pkcs8(key).map_or(("ec", 256), |key| key.kind());
         Self {
             id: hexadecimal(id),
             name: "Consul CA Root Cert",
@@ -125,8 +127,8 @@ impl From<&Authority> for WireRoot {
             root_cert: pem::certificate(certificate),
             intermediate_certs: None,
             active: true,
-            private_key_type: "ec",
-            private_key_bits: 256,
+            private_key_type,
+            private_key_bits,
             create_index: create_index.0,
             modify_index: create_index.0,
         }
