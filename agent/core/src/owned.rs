@@ -147,10 +147,8 @@ impl Owned {
     }
 
     pub fn change(&mut self, now: Instant, ticket: Ticket, change: Change) {
-        match &change {
-            Change::EndDrain(id) | Change::ServiceMaintenance(id, None) => self.cancel_undecided(id),
-            Change::NodeMaintenance(None) => self.cancel_undecided(&ServiceId::default()),
-            _ => {}
+        if let Some(service_id) = change.resumes() {
+            self.cancel_undecided(&ServiceId::from(service_id));
         }
         let Change::Drain(drain) = &change else { return self.apply(now, ticket, change) };
         let Some(command) = self.local.drain_command(now, drain) else { return self.apply(now, ticket, change) };

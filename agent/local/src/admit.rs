@@ -3,7 +3,8 @@
 use super::change::{Change, Refused};
 use super::effect::Write;
 use super::maintenance::{self, Drain, Mode};
-use super::record::{Record, RecordKey, RecordKind};
+use super::record::{RecordKey, RecordKind};
+use super::records;
 use super::spec::ServiceSpec;
 use super::state::{Key, Local};
 use crate::checks::{CheckSpec, Placement};
@@ -78,10 +79,9 @@ impl Local {
             // Registering an unchanged service again needs no disk, but still takes effect: TTLs start anew.
             return Ok(Admitted::Writes(Vec::new()));
         }
-        let record = Record::Service { service: Box::new(spec.service.clone()), token: spec.token.clone() };
-        let mut writes = vec![put(RecordKind::Service, &spec.service.id, &record)];
+        let mut writes = vec![records::service(spec.service.clone(), spec.token.clone())];
         for check in &spec.checks {
-            writes.push(put_check(check, Placement::Embedded));
+            writes.push(records::check(check, Placement::Embedded));
         }
         dropped.iter().filter(|check| !self.is_maintenance(check)).for_each(|check| writes.extend(removal(check)));
         Ok(Admitted::Writes(writes))
@@ -95,7 +95,7 @@ impl Local {
         if self.staged.is_empty() && self.holds_check(spec, Placement::Standalone) {
             return Ok(Admitted::Writes(Vec::new()));
         }
-        Ok(Admitted::Writes(vec![put_check(spec, Placement::Standalone)]))
+        Ok(Admitted::Writes(vec![records::check(spec, Placement::Standalone)]))
     }
 
     /// Whether exactly this service with exactly these checks is registered.
@@ -170,14 +170,6 @@ impl Local {
 pub(super) fn second_of<'a>(pairs: &'a BTreeSet<(Key, Key)>, first: &Key) -> impl Iterator<Item = &'a Key> + use<'a> {
     let (from, first) = ((Arc::clone(first), Key::from("")), Arc::clone(first));
     pairs.range(from..).take_while(move |(of, _)| *of == first).map(|(_, second)| second)
-}
-
-pub(super) fn put(kind: RecordKind, id: &str, record: &Record) -> Write {
-    Write::Put { key: RecordKey::new(kind, id), content: record.encode() }
-}
-
-fn put_check(spec: &CheckSpec, placement: Placement) -> Write {
-    put(RecordKind::Check, &spec.id, &Record::Check { spec: Box::new(spec.clone()), placement })
 }
 
 /// Removes a check and its stored status.

@@ -19,6 +19,7 @@ mod maintenance;
 pub mod malformed;
 pub mod meta;
 mod record;
+pub mod records;
 mod remote;
 mod restore;
 mod retry;

@@ -3,10 +3,11 @@
 //! A drain is maintenance that may have a deadline, and that another drain replaces. Other maintenance takes precedence:
 //! a drain never changes or ends it, and it replaces a drain.
 
-use super::admit::{Admitted, put, removal};
+use super::admit::{Admitted, removal};
 use super::change::{Change, Refused};
 use super::effect::{Effect, Write};
-use super::record::{DrainEnd, Record, RecordKind};
+use super::record::DrainEnd;
+use super::records;
 use super::state::{Key, Local};
 use lictor_base::time::Instant;
 use lictor_catalog::Command;
@@ -45,8 +46,7 @@ pub(super) fn key(service_id: &str) -> Key {
 }
 
 fn stored(service_id: &ServiceId, reason: &str, drain: Option<DrainEnd>) -> Admitted {
-    let record = Record::Maintenance { service_id: service_id.to_string(), reason: reason.to_owned(), drain };
-    Admitted::Writes(vec![put(RecordKind::Check, &CheckId::maintenance_of(service_id), &record)])
+    Admitted::Writes(vec![records::drain(service_id, reason, drain)])
 }
 
 fn in_maintenance(service_id: &str) -> Refused {
@@ -62,6 +62,13 @@ pub(super) enum Mode {
 }
 
 impl Change {
+    /// The service (empty for the node) whose maintenance or drain this change ends.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn resumes(&self) -> Option<&str> {
+        self.mode().filter(|(_, mode)| *mode == Mode::Serving).map(|(service_id, _)| service_id)
+    }
+
     /// The service (empty for the node) whose mode this change sets, and that mode.
     pub(super) fn mode(&self) -> Option<(&str, Mode)> {
         let of = |reason: Option<&String>| reason.map_or(Mode::Serving, |_| Mode::Maintenance);

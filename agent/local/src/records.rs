@@ -1,0 +1,40 @@
+//! The writes that store each kind of record. [`Local::restore`](super::Local::restore) reads them at the next start.
+
+use super::effect::Write;
+use super::record::{DrainEnd, Record, RecordKey, RecordKind, State};
+use crate::checks::{CheckSpec, Placement};
+use lictor_catalog::model::CheckId;
+use lictor_catalog::{Service, Status};
+
+#[must_use]
+pub fn service(service: Service, token: String) -> Write {
+    let id = service.id.clone();
+    put(RecordKind::Service, &id, &Record::Service { service: Box::new(service), token })
+}
+
+#[must_use]
+pub fn check(spec: &CheckSpec, placement: Placement) -> Write {
+    put(RecordKind::Check, &spec.id, &Record::Check { spec: Box::new(spec.clone()), placement })
+}
+
+/// Maintenance of a service, or of the node if the ID is empty.
+#[must_use]
+pub fn maintenance(service_id: &str, reason: &str) -> Write {
+    drain(service_id, reason, None)
+}
+
+pub(super) fn drain(service_id: &str, reason: &str, drain: Option<DrainEnd>) -> Write {
+    let record = Record::Maintenance { service_id: service_id.to_owned(), reason: reason.to_owned(), drain };
+    put(RecordKind::Check, &CheckId::maintenance_of(service_id), &record)
+}
+
+/// The last report of a TTL check, which is valid until the Unix time `expires_ms`.
+#[must_use]
+pub fn ttl_state(id: String, status: Status, output: String, expires_ms: u64) -> Write {
+    let state = State { id: id.clone(), status, output, expires_ms: Some(expires_ms), boot: String::new() };
+    put(RecordKind::CheckState, &id, &Record::State(state))
+}
+
+fn put(kind: RecordKind, id: &str, record: &Record) -> Write {
+    Write::Put { key: RecordKey::new(kind, id), content: record.encode() }
+}
