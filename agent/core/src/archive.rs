@@ -52,9 +52,14 @@ pub struct Configuration {
 pub struct Server {
     /// 0: voter, 1: non-voter.
     pub suffrage: u8,
-    #[serde(rename = "ID")]
+    /// Nil for a server of Consul that was known by its address.
+    #[serde(rename = "ID", deserialize_with = "lenient_id")]
     pub id: Uuid,
     pub address: String,
+}
+
+fn lenient_id<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Uuid, D::Error> {
+    Ok(String::deserialize(deserializer)?.parse().unwrap_or_default())
 }
 
 /// A complete and undamaged backup.
@@ -63,6 +68,17 @@ pub struct Backup {
     pub meta: Meta,
     pub store: Store,
     pub census: Census,
+}
+
+impl Backup {
+    /// The backup with this `meta.json` and this `state.bin`.
+    #[doc(hidden)]
+    pub fn new(meta: Meta, state: Restore) -> Result<Self, Unfit> {
+        let census = state.census();
+        let store = state.finish()?.without_staging();
+        store.is_whole()?;
+        Ok(Self { meta, store, census })
+    }
 }
 
 /// Why a file is not a backup.
@@ -75,7 +91,7 @@ pub enum Unfit {
     TooLarge,
     #[error("the snapshot has no {0}, as Consul's and lictor's have")]
     Missing(&'static str),
-    #[error("the snapshot holds {0:?}, or holds it twice: it was not written by lictor")]
+    #[error("the snapshot holds {0:?}, or holds it twice: it was written by neither Consul nor lictor")]
     Unexpected(String),
     #[error("{0} of the snapshot does not have the checksum that SHA256SUMS names: it is damaged")]
     Checksum(&'static str),
@@ -136,6 +152,15 @@ fn append<W: Write>(tar: &mut tar::Builder<W>, name: &str, size: u64, content: i
 /// # Errors
 /// [`Unfit`].
 pub fn unpack(input: impl Read) -> Result<Backup, Unfit> {
+    let (meta, state) = read(input, read_state)?;
+    Backup::new(meta, state)
+}
+
+/// Reads an archive, and passes `state.bin` to `decode`. The result is returned once all checksums were verified.
+///
+/// # Errors
+/// [`Unfit`].
+pub fn read<T>(input: impl Read, decode: impl Fn(&mut dyn Read) -> Result<T, Unfit>) -> Result<(Meta, T), Unfit> {
     let mut tar = tar::Archive::new(GzDecoder::new(input).take(ARCHIVE_MAX));
     let (mut meta, mut state, mut sums) = (None, None, None);
     for entry in tar.entries()? {
@@ -144,7 +169,12 @@ pub fn unpack(input: impl Read) -> Result<Backup, Unfit> {
         match name.as_str() {
             META if meta.is_none() => meta = Some(text(&mut entry)?),
             SUMS if sums.is_none() => sums = Some(text(&mut entry)?.0),
-            STATE if state.is_none() => state = Some(read_state(&mut entry)?),
+            STATE if state.is_none() => {
+                let mut entry = Summed::new(entry);
+                let decoded = decode(&mut entry)?;
+                io::copy(&mut entry, &mut io::sink())?;
+                state = Some((decoded, entry.sum()));
+            }
             _ => return Err(Unfit::Unexpected(name)),
         }
     }
@@ -165,10 +195,7 @@ pub fn unpack(input: impl Read) -> Result<Backup, Unfit> {
             return Err(Unfit::Checksum(name));
         }
     }
-    let census = state.census();
-    let store = state.finish()?.without_staging();
-    store.is_whole()?;
-    Ok(Backup { meta: serde_json::from_slice(&meta)?, store, census })
+    Ok((serde_json::from_slice(&meta)?, state))
 }
 
 fn text(entry: &mut impl Read) -> Result<(Vec<u8>, Digest), Unfit> {
@@ -181,13 +208,16 @@ fn text(entry: &mut impl Read) -> Result<(Vec<u8>, Digest), Unfit> {
     Ok((text, entry.sum()))
 }
 
-fn read_state(entry: &mut impl Read) -> Result<(Restore, Digest), Unfit> {
+/// Decodes lictor's own `state.bin`.
+///
+/// # Errors
+/// [`Unfit`].
+pub fn read_state(entry: &mut dyn Read) -> Result<Restore, Unfit> {
     let mut restore = Restore::new();
-    let mut entry = Summed::new(entry);
     let mut piece = vec![0; PIECE];
     loop {
         match entry.read(&mut piece)? {
-            0 => return Ok((restore, entry.sum())),
+            0 => return Ok(restore),
             len => restore.feed(&piece[..len])?,
         }
     }

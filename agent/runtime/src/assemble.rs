@@ -25,7 +25,7 @@ use crate::storage::disk::{self, Reopen};
 use crate::storage::files::Files;
 use crate::storage::records::Records;
 use crate::storage::tokens::Kept as KeptTokens;
-use crate::storage::{keyring, log_store as storage};
+use crate::storage::{keyring, log_store as storage, takeover};
 use crate::telemetry::audit::Audit;
 use crate::telemetry::log::SetLevel;
 use crate::telemetry::monitor::Monitor;
@@ -218,7 +218,8 @@ type Kept = Vec<(String, Vec<u8>)>;
 /// The records of local state with their directory, and what they hold; none under `-dev`.
 fn open_records(data_dir: Option<&DataDir>) -> Result<(Option<(PathBuf, Records)>, Kept), String> {
     let Some(dir) = data_dir else { return Ok((None, Vec::new())) };
-    let (records, kept) = Records::open(dir.records()).map_err(|error| error.to_string())?;
+    let (mut records, mut kept) = Records::open(dir.records()).map_err(|error| error.to_string())?;
+    kept.extend(takeover::registrations(dir.path(), &mut records).map_err(|error| error.to_string())?);
     Ok((Some((dir.path().to_owned(), records)), kept))
 }
 

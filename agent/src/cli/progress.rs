@@ -1,7 +1,7 @@
 //! Shows the progress of long operations on standard error, if that is a terminal.
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Read};
 
 /// A progress bar, or nothing.
 #[derive(Clone, Debug)]
@@ -30,6 +30,11 @@ impl Progress {
 
     pub(crate) fn inc(&self, by: u64) {
         self.0.inc(by);
+    }
+
+    /// Counts the bytes that are read from `input`.
+    pub(crate) fn reader(&self, input: impl Read) -> impl Read {
+        self.0.wrap_read(input)
     }
 
     /// Clears the line.

@@ -7,7 +7,9 @@ use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_config::flags::switch;
-use lictor_core::archive::{self, Backup};
+use lictor_core::archive;
+use lictor_migrate::report::Report;
+use lictor_migrate::snapshot::{self, Snapshot, Target};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -158,7 +160,7 @@ pub(crate) fn save(matches: &ArgMatches, world: &World) -> Result<Output, Failur
 pub(crate) fn restore_arguments(command: Command) -> Command {
     client::server_options(
         command
-            .after_help("What was written since is lost. A damaged file is refused, and an interrupted restore changes nothing.")
+            .after_help("Reads snapshots of lictor and of Consul. What was written since is lost. A damaged file is refused, and an interrupted restore changes nothing.")
             .arg(file_argument()),
     )
 }
@@ -168,8 +170,10 @@ pub(crate) fn restore(matches: &ArgMatches, world: &World) -> Result<Output, Fai
     let progress = Progress::of("restoring", size);
     let restored = world.client(matches)?.send_file("/v1/snapshot", file, size, progress.clone());
     progress.finish();
-    restored.map_err(Failure::doing("Error restoring snapshot"))?;
-    Ok(Output::line("Restored snapshot"))
+    let response = restored.map_err(Failure::doing("Error restoring snapshot"))?;
+    // There is a report only for a snapshot of Consul.
+    let report: Report = serde_json::from_slice(&response).unwrap_or_default();
+    Ok(Output::text(format!("Restored snapshot\n{report}")))
 }
 
 pub(crate) fn inspect_arguments(command: Command) -> Command {
@@ -203,12 +207,15 @@ pub(crate) fn inspect(matches: &ArgMatches, _: &World) -> Result<Output, Failure
     })
 }
 
-fn read(file: File) -> Result<Backup, archive::Unfit> {
-    archive::unpack(BufReader::new(file))
+fn read(file: File) -> Result<Snapshot, snapshot::Error> {
+    let progress = Progress::of("reading", file.metadata().map_or(0, |metadata| metadata.len()));
+    let snapshot = snapshot::unpack(BufReader::new(progress.reader(file)), Target::default());
+    progress.finish();
+    snapshot
 }
 
 /// Number and total size of the keys under each prefix.
-fn prefixes(backup: &Backup, depth: usize, filter: &str) -> BTreeMap<String, (u64, u64)> {
+fn prefixes(backup: &Snapshot, depth: usize, filter: &str) -> BTreeMap<String, (u64, u64)> {
     let mut found = BTreeMap::<String, (u64, u64)>::new();
     for row in backup.store.keys_under(filter) {
         let entry = row.entry();
@@ -219,7 +226,7 @@ fn prefixes(backup: &Backup, depth: usize, filter: &str) -> BTreeMap<String, (u6
     found
 }
 
-fn pretty(backup: &Backup, kv: Option<&BTreeMap<String, (u64, u64)>>) -> String {
+fn pretty(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> String {
     let archive::Meta { version, id, index, term, size, .. } = &backup.meta;
     let mut text = format!(
         " ID           {id}\n Size         {size}\n Index        {index}\n Term         {term}\n Version      {version}\n\n"
@@ -235,7 +242,7 @@ fn pretty(backup: &Backup, kv: Option<&BTreeMap<String, (u64, u64)>>) -> String 
         lines.push(["Total".to_owned(), String::new(), human(total)]);
         lines.iter().map(|[a, b, c]| format!(" {}\n", format!("{a:<28} {b:<10} {c}").trim_end())).collect::<String>()
     };
-    let all = backup.census.rows().map(|(name, count, bytes)| (name.to_owned(), count, bytes));
+    let all = backup.census.iter().map(|count| (count.name.to_owned(), count.records, count.bytes));
     text += &rows(["Type", "Count", "Size"], &mut { all });
     if let Some(kv) = kv {
         text.push('\n');
@@ -244,6 +251,9 @@ fn pretty(backup: &Backup, kv: Option<&BTreeMap<String, (u64, u64)>>) -> String 
             &mut kv.iter().map(|(name, (count, bytes))| (name.clone(), *count, *bytes)),
         );
     }
+    if let Some(report) = backup.report.as_ref().filter(|report| !report.notes.is_empty()) {
+        text += &format!("\nA restore of this Consul snapshot differs from it.\n{report}");
+    }
     text
 }
 
@@ -251,13 +261,13 @@ fn human(bytes: u64) -> String {
     indicatif::BinaryBytes(bytes).to_string()
 }
 
-fn json(backup: &Backup, kv: Option<&BTreeMap<String, (u64, u64)>>) -> serde_json::Value {
+fn json(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> serde_json::Value {
     let row = |name: &str, count: u64, bytes: u64| serde_json::json!({"Name": name, "Count": count, "Sum": bytes});
-    let stats: Vec<_> = backup.census.rows().map(|(name, count, bytes)| row(name, count, bytes)).collect();
+    let stats: Vec<_> = backup.census.iter().map(|count| row(count.name, count.records, count.bytes)).collect();
     let of_keys: u64 = kv.into_iter().flatten().map(|(_, (_, bytes))| bytes).sum();
     let kv: Vec<_> = kv.into_iter().flatten().map(|(name, (count, bytes))| row(name, *count, *bytes)).collect();
-    let total: u64 = backup.census.rows().map(|(_, _, bytes)| bytes).sum();
-    serde_json::json!({
+    let total: u64 = backup.census.iter().map(|count| count.bytes).sum();
+    let mut shown = serde_json::json!({
         "Meta": {
             "ID": backup.meta.id, "Size": backup.meta.size, "Index": backup.meta.index, "Term": backup.meta.term,
             "Version": backup.meta.version,
@@ -266,7 +276,11 @@ fn json(backup: &Backup, kv: Option<&BTreeMap<String, (u64, u64)>>) -> serde_jso
         "StatsKV": kv,
         "TotalSize": total,
         "TotalSizeKV": of_keys,
-    })
+    });
+    if let Some(report) = &backup.report {
+        shown["Notes"] = serde_json::json!(report.notes);
+    }
+    shown
 }
 
 #[cfg(test)]

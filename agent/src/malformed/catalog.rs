@@ -216,7 +216,7 @@ pub(super) fn snapshot(bytes: &[u8]) -> Verdict {
     verdict.map(sound).map_err(|damaged| damaged.to_string())
 }
 
-fn sound(store: Store) {
+pub(super) fn sound(store: Store) {
     let restored = restore(store.chunks()).expect("a store's own snapshot is sound");
     assert!(restored == store, "a snapshot carries the store whole");
 }

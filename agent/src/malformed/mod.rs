@@ -13,6 +13,7 @@
 mod access;
 mod cache;
 pub(crate) mod catalog;
+mod consul;
 mod dns;
 mod request;
 mod rpc;
@@ -87,6 +88,8 @@ pub static DECODERS: &[Decoder] = &[
     decoder("config_file", config::malformed::file, by_hand, 8192, 1024),
     decoder("config_hcl", config::malformed::hcl, by_hand, 64, 512),
     decoder("config_json", config::malformed::json, by_hand, 64, 1024),
+    decoder("consul_file", consul::file, by_hand, 64, 1024),
+    decoder("consul_snapshot", consul::snapshot, by_hand, 1024, 1024),
     decoder("dns_catalog", dns::catalog, by_hand, 4096, 1024),
     decoder("dns_message", dns::message, dns::messages, 256, 256),
     decoder("dns_recursor", dns::recursor, by_hand, 256, 1024),

@@ -83,7 +83,8 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
     Ok(Plan::Write(Command::Autopilot { settings: Box::new(settings), cas }, WriteAnswer::Boolean))
 }
 
-fn settings(object: &Object<'_>) -> Result<Autopilot, BadField> {
+/// Decodes the settings, without their indexes.
+pub fn settings(object: &Object<'_>) -> Result<Autopilot, BadField> {
     let default = Autopilot::default();
     object.returned()?;
     let min_quorum = object.number("MinQuorum", u32::MAX.into())?.and_then(|number| u32::try_from(number).ok());

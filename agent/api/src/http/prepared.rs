@@ -169,7 +169,7 @@ fn judged(service: &ServiceQuery, nearest: i64) -> Result<u32, Reply> {
 }
 
 /// The type of the template, and its other settings.
-fn template(object: &Object<'_>) -> Result<(String, Template), BadField> {
+pub fn template(object: &Object<'_>) -> Result<(String, Template), BadField> {
     let Some(object) = object.object("Template")? else { return Ok(Default::default()) };
     let (regexp, remove_empty_tags) = (object.string("Regexp")?, object.boolean("RemoveEmptyTags")?);
     let kind = object.string("Type")?;
@@ -178,7 +178,7 @@ fn template(object: &Object<'_>) -> Result<(String, Template), BadField> {
 }
 
 /// The service, and `NearestN` as given.
-fn service(object: &Object<'_>) -> Result<(ServiceQuery, i64), BadField> {
+pub fn service(object: &Object<'_>) -> Result<(ServiceQuery, i64), BadField> {
     let Some(object) = object.object("Service")? else { return Ok(Default::default()) };
     let (failover, nearest) = failover(&object)?;
     let service = ServiceQuery {

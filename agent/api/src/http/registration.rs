@@ -148,7 +148,7 @@ pub(super) fn node(object: &Object<'_>) -> Result<Node, Bad> {
 }
 
 /// The id of a node, if it has one.
-pub(super) fn node_id(object: &Object<'_>) -> Result<Option<Uuid>, Bad> {
+pub fn node_id(object: &Object<'_>) -> Result<Option<Uuid>, Bad> {
     let id = object.string("ID")?;
     if id.is_empty() {
         return Ok(None);
@@ -159,7 +159,7 @@ pub(super) fn node_id(object: &Object<'_>) -> Result<Option<Uuid>, Bad> {
 }
 
 /// A node without its id, which is validated later.
-fn read_node(object: &Object<'_>, meta: &str) -> Result<Node, Bad> {
+pub fn read_node(object: &Object<'_>, meta: &str) -> Result<Node, Bad> {
     Ok(Node {
         name: object.string("Node")?.into(),
         address: object.string("Address")?,
@@ -170,7 +170,7 @@ fn read_node(object: &Object<'_>, meta: &str) -> Result<Node, Bad> {
 }
 
 /// Decodes a service, without validating it.
-pub(super) fn read_service(object: &Object<'_>) -> Result<Service, Bad> {
+pub fn read_service(object: &Object<'_>) -> Result<Service, Bad> {
     // Only transactions use it, but it must be a number everywhere.
     object.number("ModifyIndex", u64::MAX)?;
     let word = object.string("Kind")?;
@@ -222,7 +222,7 @@ pub(super) fn complete_service(service: Service, node: &NodeName) -> Result<Serv
 }
 
 /// Decodes a check, without validating it.
-pub(super) fn read_check(object: &Object<'_>) -> Result<Check, Bad> {
+pub fn read_check(object: &Object<'_>) -> Result<Check, Bad> {
     // Only transactions use it, but it must be a number everywhere.
     object.number("ModifyIndex", u64::MAX)?;
     let status = match object.string("Status")?.as_str() {

@@ -384,7 +384,11 @@ pub static ROUTES: &[Route] = &[
         &[ARCHIVE],
     ),
     put("/v1/snapshot", Write(R::Acl), Body::Streamed, snapshot::restore)
-        .says("Replaces the catalog by an archive", &[p::BACKUP], &[])
+        .says(
+            "Replaces the catalog by an archive; for one of Consul, responds with what was skipped",
+            &[p::BACKUP],
+            &[],
+        )
         .reads(ARCHIVE)
         .or(&[words(500, "The archive is damaged, or no archive; nothing was changed.")]),
     get("/v1/status/leader", Open, Catalog, status::leader).says(

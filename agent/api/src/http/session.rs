@@ -124,7 +124,6 @@ fn behavior(word: &str) -> Result<Behavior, Reply> {
     found.ok_or_else(|| Reply::text(500, format!("Invalid Behavior setting '{word}'")))
 }
 
-/// Consul ends a session only after twice its TTL, and so does lictor unless configured otherwise.
 fn ttl(context: &Context<'_>, text: String) -> Result<Ttl, Reply> {
     if text.is_empty() {
         return Ok(Ttl::default());
@@ -135,6 +134,11 @@ fn ttl(context: &Context<'_>, text: String) -> Result<Ttl, Reply> {
         let (min, max, span) = (format_duration(min), format_duration(TTL_MAX), span.as_nanos());
         return Err(Reply::text(500, format!("Invalid Session TTL '{span}', must be between [{min}={max}]")));
     }
-    let lives = if context.facts.config.http_config.session_ttl_exact { 1 } else { 2 };
-    Ok(Ttl { span: span * lives, text })
+    Ok(Ttl { span: lifetime(span, context.facts.config.http_config.session_ttl_exact), text })
+}
+
+/// Consul ends a session only after twice its TTL, and so does lictor unless configured otherwise.
+#[must_use]
+pub fn lifetime(ttl: Duration, exact: bool) -> Duration {
+    if exact { ttl } else { ttl.saturating_mul(2) }
 }

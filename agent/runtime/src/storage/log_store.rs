@@ -26,6 +26,9 @@ pub(crate) fn open(
             let path = dir.log_store();
             let (log, found) = open_store(&path, StoreIdentity { fresh, node }).map_err(|error| error.to_string())?;
             let store = recover_state(&log, &path)?;
+            if found.log.is_empty() && store.index().0 == 0 {
+                super::takeover::warn_of_server_log(dir.path());
+            }
             (found, Box::new(log), store)
         }
     };

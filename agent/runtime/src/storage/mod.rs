@@ -6,4 +6,5 @@ pub mod files;
 pub mod keyring;
 pub(crate) mod log_store;
 pub mod records;
+pub(crate) mod takeover;
 pub mod tokens;

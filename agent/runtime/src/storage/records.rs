@@ -29,7 +29,7 @@ pub enum Unreadable {
 }
 
 /// Every record in the file, by name.
-type Found = Vec<(String, Vec<u8>)>;
+pub(crate) type Found = Vec<(String, Vec<u8>)>;
 
 /// The open file of records.
 pub struct Records {
@@ -38,6 +38,8 @@ pub struct Records {
     open: Option<(Database, Witness)>,
     /// Why nothing is written any more, after a failure.
     given_up: Option<String>,
+    /// No batch had ever been written when the file was opened.
+    unwritten: bool,
 }
 
 impl Records {
@@ -48,7 +50,11 @@ impl Records {
     pub fn open(path: PathBuf) -> Result<(Self, Found), Unreadable> {
         let open = open(&path)?;
         let all = read_all(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
-        Ok((Self { path, open: Some(open), given_up: None }, all))
+        Ok((Self { path, open: Some(open), given_up: None, unwritten: all.is_none() }, all.unwrap_or_default()))
+    }
+
+    pub(crate) const fn is_unwritten(&self) -> bool {
+        self.unwritten
     }
 
     /// Applies all writes durably, or none.
@@ -91,10 +97,10 @@ fn damaged(path: &Path, what: String) -> Unreadable {
     Unreadable::Damaged { path: path.to_owned(), what }
 }
 
-fn read_all(database: &Database) -> Result<Found, redb::Error> {
+/// `None` if nothing was ever stored.
+fn read_all(database: &Database) -> Result<Option<Found>, redb::Error> {
     let table = match database.begin_read()?.open_table(RECORDS) {
-        // Nothing was ever stored.
-        Err(redb::TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
+        Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
         table => table?,
     };
     let mut records = Vec::new();
@@ -102,7 +108,7 @@ fn read_all(database: &Database) -> Result<Found, redb::Error> {
         let (name, content) = row?;
         records.push((name.value().to_owned(), content.value().to_owned()));
     }
-    Ok(records)
+    Ok(Some(records))
 }
 
 fn transact<'w>(database: &Database, writes: impl Iterator<Item = &'w Write>) -> Result<(), redb::Error> {

@@ -29,7 +29,7 @@ impl Kept {
         let unusable = |why: String| {
             format!("{}: {why}; mend it, or remove it and set the tokens again: set-agent-token", path.display())
         };
-        let tokens = match std::fs::read(&path) {
+        let mut tokens: BTreeMap<String, String> = match std::fs::read(&path) {
             Ok(text) => serde_json::from_slice(&text).map_err(|error| {
                 // Not the error itself: it may show what it found.
                 unusable(format!("line {} is no list of tokens in JSON", error.line()))
@@ -37,6 +37,10 @@ impl Kept {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => BTreeMap::new(),
             Err(error) => return Err(unusable(error.to_string())),
         };
+        // Its name up to Consul 1.10.
+        if let Some(recovery) = tokens.remove("agent_master") {
+            tokens.entry("agent_recovery".to_owned()).or_insert(recovery);
+        }
         Ok(Self { path, tokens })
     }
 

@@ -211,12 +211,14 @@ impl Client {
         file: std::fs::File,
         size: u64,
         progress: Progress,
-    ) -> Result<(), ClientError> {
+    ) -> Result<Vec<u8>, ClientError> {
         let address = self.options.address();
         let body = reqwest::Body::wrap(Contents { file, left: size, progress });
         let request = self.request(reqwest::Method::PUT, path, &[]).timeout(FOREVER).body(body);
         self.runtime.block_on(async {
-            succeeded(request.send().await.map_err(|error| failure(&address, &error))?).await.map(drop)
+            let response = succeeded(request.send().await.map_err(|error| failure(&address, &error))?).await?;
+            // The status has told the outcome.
+            Ok(response.bytes().await.unwrap_or_default().into())
         })
     }
 

@@ -9,11 +9,13 @@ use lictor_api::call::{Consistency, Reply};
 use lictor_api::forward::walk::{CALL_TIMEOUT, ask_each, budget_ms, deadline, elsewhere, repeat, trusted};
 use lictor_api::forward::{self, Attempt, Host as _, Operation};
 use lictor_api::http::answer::Freshness;
+use lictor_api::http::wire;
 use lictor_api::rpc::{AskedToSave, Failed, Saved};
 use lictor_base::time::Instant;
-use lictor_core::archive::{self, ARCHIVE_MAX, Backup};
+use lictor_core::archive::{self, ARCHIVE_MAX};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
+use lictor_migrate::snapshot::{self, Snapshot, Target};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
@@ -90,16 +92,24 @@ impl Dispatcher {
     /// Replaces the catalog by the archive in a body, once all of it was found valid. `token`: that of the client.
     pub async fn restore(&self, body: Incoming, token: &str) -> Reply {
         let Some(_seat) = self.seat() else { return crowded() };
-        let read = pieces::read(body, ARCHIVE_MAX, archive::unpack).await;
-        let store = match read {
-            Ok(Ok(Backup { store, .. })) => store,
+        let facts = Arc::clone(&self.handle.facts);
+        let unpack = move |input| {
+            let (datacenter, http) = (Some(facts.config.datacenter.as_str()), &facts.config.http_config);
+            snapshot::unpack(input, Target { datacenter, session_ttl_exact: http.session_ttl_exact })
+        };
+        let (store, report) = match pieces::read(body, ARCHIVE_MAX, unpack).await {
+            Ok(Ok(Snapshot { store, report, .. })) => (store, report),
             Ok(Err(unfit)) => return Reply::text(500, format!("{unfit}; nothing was changed")),
             Err(lost) => return Reply::text(500, lost.to_string()),
         };
         match forward::restore::restore(self, &store, &self.speakers.secret_for(token)).await {
             Ok(()) => {
                 tracing::info!(index = %store.index(), "a snapshot was restored");
-                Reply::empty(200)
+                let Some(report) = report else { return Reply::empty(200) };
+                for note in &report.notes {
+                    tracing::warn!("{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
+                }
+                Reply::json(wire::shown(&report, false))
             }
             Err(reply) => reply,
         }

@@ -1,0 +1,110 @@
+//! The registrations in the data directory of a Consul agent: one JSON file for each service, check and TTL status.
+
+use lictor_api::http::registration::{self, read_service};
+use lictor_base::json::{BadField, Object};
+use lictor_catalog::Status;
+use lictor_catalog::model::CheckId;
+use lictor_local::checks::{CheckSpec, Placement, SpecError};
+use lictor_local::{Write, extension, records};
+use serde_json::Value;
+
+/// A folder of the data directory. Its files are named by hashes, which differ between releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Folder {
+    Services,
+    Checks,
+    CheckStates,
+}
+
+/// Why a file is not taken over.
+#[derive(Debug, thiserror::Error)]
+pub enum BadFile {
+    /// Without the text of the error, which may quote a token.
+    #[error("it is not valid JSON from line {}, column {} on; register again what it held", .0.line(), .0.column())]
+    Json(#[from] serde_json::Error),
+    #[error("{0}; register again what it held")]
+    Field(#[from] BadField),
+    #[error("{0}; register the service again")]
+    Service(#[from] registration::Bad),
+    #[error("{0}; register the check again")]
+    Check(#[from] SpecError),
+    #[error("it has no ID; register again what it held")]
+    NoId,
+    #[error("{0:?} is a sidecar proxy, and lictor has no service mesh")]
+    Sidecar(String),
+}
+
+impl Folder {
+    pub const ALL: [Self; 3] = [Self::Services, Self::Checks, Self::CheckStates];
+
+    /// Its path in the data directory.
+    #[must_use]
+    pub const fn path(self) -> &'static str {
+        match self {
+            Self::Services => "services",
+            Self::Checks => "checks",
+            Self::CheckStates => "checks/state",
+        }
+    }
+
+    /// The record that holds what a file of this folder holds.
+    ///
+    /// # Errors
+    /// [`BadFile`].
+    pub fn convert(self, content: &[u8]) -> Result<Write, BadFile> {
+        let value: Value = serde_json::from_slice(content)?;
+        let file = Object::of(&value)?;
+        match self {
+            Self::Services => service(&file),
+            Self::Checks => check(&file),
+            Self::CheckStates => state(&file),
+        }
+    }
+}
+
+fn service(file: &Object<'_>) -> Result<Write, BadFile> {
+    // The oldest releases stored the service without an envelope.
+    let mut service = read_service(&file.object("Service").ok().flatten().unwrap_or(*file))?;
+    if service.id.is_empty() || service.name.is_empty() {
+        return Err(BadFile::NoId);
+    }
+    if file.boolean("LocallyRegisteredAsSidecar")? {
+        return Err(BadFile::Sidecar(service.id.to_string()));
+    }
+    service.port = extension::port(service.port, &service.extension.ports).unwrap_or(service.port);
+    Ok(records::service(service, file.string("Token")?))
+}
+
+/// The check counts as registered over HTTP whatever its `Source`, so a script needs `enable_script_checks`.
+fn check(file: &Object<'_>) -> Result<Write, BadFile> {
+    let row = file.object("Check")?.ok_or(BadFile::NoId)?;
+    let (id, service_id) = (CheckId::from(id(&row)?), row.string("ServiceID")?);
+    let Some(definition) = file.get("ChkType") else {
+        if id == CheckId::maintenance_of(&service_id) {
+            return Ok(records::maintenance(&service_id, &row.string("Notes")?));
+        }
+        return Err(BadField::NotObject("null").into());
+    };
+    let spec = CheckSpec {
+        id,
+        name: row.string("Name")?,
+        notes: row.string("Notes")?,
+        service_id: service_id.into(),
+        // It applied to the time of the registration.
+        status: None,
+        token: file.string("Token")?,
+        ..CheckSpec::parse_inner(definition)?
+    };
+    let is_standalone = spec.service_id.is_empty() || row.string("Interval")? == "0s" || row.string("Timeout")? == "0s";
+    Ok(records::check(&spec, if is_standalone { Placement::Standalone } else { Placement::Embedded }))
+}
+
+fn state(file: &Object<'_>) -> Result<Write, BadFile> {
+    let status = Status::parse(&file.string("Status")?).unwrap_or_default();
+    let expires_ms = file.number("Expires", u64::MAX)?.unwrap_or_default().saturating_mul(1000);
+    Ok(records::ttl_state(id(file)?, status, file.string("Output")?, expires_ms))
+}
+
+fn id(object: &Object<'_>) -> Result<String, BadFile> {
+    Some(object.string("CheckID")?).filter(|id| !id.is_empty()).ok_or(BadFile::NoId)
+}

@@ -1,0 +1,214 @@
+//! Policies, roles, tokens, auth methods and binding rules. They come in no order of dependence, and link by ID.
+
+use super::state::{BadRow, State, indexes, uuid};
+use crate::report::Reason;
+use lictor_api::acl::digest;
+use lictor_api::acl::rules::Rules;
+use lictor_api::http::acl::{templates, tokens};
+use lictor_api::http::wire::read_rfc3339;
+use lictor_base::json::Object;
+use lictor_catalog::model::{
+    AclPolicy, AclRole, AuthMethod, BindingRule, Grants, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token,
+};
+use lictor_catalog::store::{Acl, ImportRow};
+use lictor_catalog::{AclRow, Index};
+use serde_json::Value;
+use std::sync::Arc;
+
+const METHODS: Reason = Reason::skipped("auth methods", "lictor cannot check their logins; their tokens still work");
+const BINDING_RULES: Reason = Reason::skipped("binding rules", "their auth method was skipped");
+const LEGACY_TOKENS: Reason =
+    Reason::changed("legacy tokens", "their own rules no longer apply; link a policy to each accessor");
+const IGNORED_RULES: Reason = Reason::changed("parts of policies", "they have no effect, as in Consul");
+const TEMPLATES: Reason = Reason::changed("templated policies", "lictor does not know them, so they grant nothing");
+const OTHER_DATACENTER: Reason = Reason::changed(
+    "policies, roles and tokens",
+    "they name the old datacenter but not this one, and do not apply there",
+);
+
+/// Rows that wait for later ones.
+#[derive(Debug, Default)]
+pub(super) struct Pending {
+    binding_rules: Vec<BindingRule>,
+}
+
+/// Of all indexes that Consul records, only this one cannot be derived from the rows.
+pub(super) fn bootstrap_index(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    if row.string("Key")? == "acl-token-bootstrap" {
+        let index = row.number("Value", u64::MAX)?.unwrap_or_default();
+        state.import.insert(ImportRow::AclBootstrap(Index(index)));
+    }
+    Ok(())
+}
+
+pub(super) fn policy(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    let (id, name, text) = (uuid(&row, "ID")?, row.string("Name")?, row.string("Rules")?);
+    let is_built_in = matches!(id, AclPolicy::MANAGEMENT | AclPolicy::READ_ONLY);
+    let Rules { rules, ignored } = if is_built_in { Rules::default() } else { Rules::parse_stored(&text)? };
+    for ignored in ignored {
+        state.report.add(IGNORED_RULES, format_args!("{name}: {ignored}"));
+    }
+    let (description, datacenters) = (row.string("Description")?, row.strings("Datacenters")?);
+    let (create_index, modify_index) = indexes(&row)?;
+    let policy = AclPolicy { id, name, description, text, rules, datacenters, create_index, modify_index };
+    state.import.insert(ImportRow::Acl(AclRow::Policy(Arc::new(policy))));
+    Ok(())
+}
+
+pub(super) fn role(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    let (create_index, modify_index) = indexes(&row)?;
+    let role = AclRole {
+        id: uuid(&row, "ID")?,
+        name: row.string("Name")?,
+        description: row.string("Description")?,
+        grants: grants(state, &row)?,
+        create_index,
+        modify_index,
+    };
+    state.import.insert(ImportRow::Acl(AclRow::Role(Arc::new(role))));
+    Ok(())
+}
+
+pub(super) fn token(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    let (secret, expiry) = (row.string("SecretID")?, row.string("ExpirationTime")?);
+    if secret.is_empty() {
+        return Err(BadRow::Invalid("SecretID"));
+    }
+    let expires_ms = (!expiry.is_empty()).then(|| read_rfc3339(&expiry).ok_or(BadRow::Invalid("ExpirationTime")));
+    let (create_index, modify_index) = indexes(&row)?;
+    let token = Token {
+        accessor: uuid(&row, "AccessorID")?,
+        digest: digest(&secret),
+        secret: secret.into(),
+        description: row.string("Description")?,
+        grants: grants(state, &row)?,
+        local: row.boolean("Local")?,
+        method: row.string("AuthMethod")?,
+        created_ms: read_rfc3339(&row.string("CreateTime")?).unwrap_or_default(),
+        expires_ms: expires_ms.transpose()?,
+        create_index,
+        modify_index,
+    };
+    if !row.string("Rules")?.is_empty() {
+        state.report.add(LEGACY_TOKENS, token.accessor);
+    }
+    state.import.insert(ImportRow::Acl(tokens::spelled(token, &row.string("AccessorID")?, &expiry)));
+    Ok(())
+}
+
+fn grants(state: &mut State, row: &Object<'_>) -> Result<Grants, BadRow> {
+    let links = |name| row.objects(name)?.iter().map(|link| uuid(link, "ID")).collect::<Result<Vec<_>, BadRow>>();
+    let mut grants = Grants { policies: links("Policies")?, roles: links("Roles")?, ..Grants::default() };
+    for identity in row.objects("ServiceIdentities")? {
+        let (service, datacenters) = (identity.string("ServiceName")?, identity.strings("Datacenters")?);
+        grants.services.push(ServiceIdentity { service, datacenters });
+    }
+    for identity in row.objects("NodeIdentities")? {
+        let (node, datacenter) = (identity.string("NodeName")?, identity.string("Datacenter")?);
+        grants.nodes.push(NodeIdentity { node, datacenter });
+    }
+    for policy in row.objects("TemplatedPolicies")? {
+        let template_name = policy.string("TemplateName")?;
+        let Some(template) = templates::named(&template_name) else {
+            state.report.add(TEMPLATES, template_name);
+            continue;
+        };
+        let name = variable(&policy, "TemplateVariables")?.filter(|_| template.takes_name()).unwrap_or_default();
+        grants.templates.push(TemplatedPolicy { template, name, datacenters: policy.strings("Datacenters")? });
+    }
+    Ok(grants)
+}
+
+/// The one variable that templates take.
+fn variable(row: &Object<'_>, field: &str) -> Result<Option<String>, BadRow> {
+    Ok(row.object(field)?.map(|variables| variables.string("Name")).transpose()?)
+}
+
+pub(super) fn auth_method(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    let (name, kind, config) = (row.string("Name")?, row.string("Type")?, &record["Config"]);
+    if let Err(cause) = lictor_api::acl::jwt::Trust::read(config) {
+        state.report.add(METHODS, format_args!("{name}: {cause}"));
+        return Ok(());
+    }
+    let (create_index, modify_index) = indexes(&row)?;
+    let method = AuthMethod {
+        name,
+        kind,
+        display_name: row.string("DisplayName")?,
+        description: row.string("Description")?,
+        max_token_ttl: row.duration("MaxTokenTTL")?.unwrap_or_default(),
+        locality: row.string("TokenLocality")?,
+        config: config.to_string(),
+        create_index,
+        modify_index,
+    };
+    state.import.insert(ImportRow::Acl(AclRow::Method(Arc::new(method))));
+    Ok(())
+}
+
+pub(super) fn binding_rule(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    let (create_index, modify_index) = indexes(&row)?;
+    state.acl.binding_rules.push(BindingRule {
+        id: uuid(&row, "ID")?,
+        description: row.string("Description")?,
+        method: row.string("AuthMethod")?,
+        selector: row.string("Selector")?,
+        kind: row.string("BindType")?,
+        name: row.string("BindName")?,
+        variable: variable(&row, "BindVars")?,
+        create_index,
+        modify_index,
+    });
+    Ok(())
+}
+
+/// Completes the tables once all records were read. `datacenter`: that of the new cluster.
+pub(super) fn finish(state: &mut State, datacenter: Option<&str>) {
+    for mut rule in std::mem::take(&mut state.acl.binding_rules) {
+        // Consul compares the names of auth methods regardless of case.
+        let acl = state.import.store().acl();
+        let method = acl.method(&rule.method);
+        match method.or_else(|| acl.methods().find(|method| method.name.eq_ignore_ascii_case(&rule.method))) {
+            Some(method) => {
+                rule.method.clone_from(&method.name);
+                state.import.insert(ImportRow::Acl(AclRow::Binding(Arc::new(rule))));
+            }
+            None => state.report.add(BINDING_RULES, rule.id),
+        }
+    }
+    let acl = state.import.store().acl().clone();
+    // A secondary datacenter has tokens but no record of a bootstrap. Without one, any caller could get a management
+    // token.
+    if acl.bootstrapped() == Index(0) && acl.tokens().any(|token| token.accessor != Token::ANONYMOUS) {
+        state.import.insert(ImportRow::AclBootstrap(state.last_index().max(Index(1))));
+    }
+    if acl.is_founded() {
+        // Releases before 1.17 lack the read-only policy.
+        state.import.complete_acl();
+    }
+    if let Some(new) = datacenter.filter(|new| *new != state.datacenter) {
+        for name in restricted(&acl, &state.datacenter, new) {
+            state.report.add(OTHER_DATACENTER, name);
+        }
+    }
+}
+
+/// The names of the rows that apply in the datacenter `old`, wholly or in part, but not in `new`.
+fn restricted(acl: &Acl, old: &str, new: &str) -> Vec<String> {
+    let is_lost = |names: &[String]| names.iter().any(|name| name == old) && !names.iter().any(|name| name == new);
+    let loses = |grants: &Grants| {
+        grants.services.iter().any(|identity| is_lost(&identity.datacenters))
+            || grants.nodes.iter().any(|identity| identity.datacenter == old)
+            || grants.templates.iter().any(|policy| is_lost(&policy.datacenters))
+    };
+    let policies = acl.policies().filter(|row| is_lost(&row.datacenters)).map(|row| format!("policy {}", row.name));
+    let roles = acl.roles().filter(|row| loses(&row.grants)).map(|row| format!("role {}", row.name));
+    let tokens = acl.tokens().filter(|row| loses(&row.grants)).map(|row| format!("token {}", row.accessor));
+    policies.chain(roles).chain(tokens).collect()
+}

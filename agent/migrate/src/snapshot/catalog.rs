@@ -1,0 +1,235 @@
+//! Nodes, services, checks, keys, sessions and prepared queries.
+
+use super::state::{BadRow, KeyRecord, State, indexes, uuid};
+use crate::report::Reason;
+use lictor_api::http::{autopilot, prepared, registration};
+use lictor_base::json::Object;
+use lictor_catalog::model::{Behavior, CheckId, DIMENSIONS, NodeName, ServiceCheck, ServiceKind, Ttl};
+use lictor_catalog::store::ImportRow;
+use lictor_catalog::{
+    Autopilot, Check, Coordinate, Index, KvEntry, Node, NodeCoordinate, PreparedQuery, Service, Session, Status,
+};
+use lictor_local::extension;
+use serde_json::Value;
+
+/// The service that servers register for themselves.
+const SERVERS_SERVICE: &str = "consul";
+
+const OF_PEERS: Reason = Reason::skipped("registrations of peers", "they belong to another cluster");
+const PEER_QUERIES: Reason = Reason::skipped("prepared queries of peers", "lictor has no cluster peering");
+const BINARY_KEYS: Reason = Reason::skipped("keys that are not UTF-8", "write their values under other keys");
+const PROXIES: Reason = Reason::changed("proxies and gateways", "they stay registered, but get no configuration");
+const STATUSES: Reason = Reason::changed("checks with an unknown status", "they are critical");
+const FAILOVERS: Reason = Reason::changed("prepared queries with failover", "lictor serves one datacenter");
+
+/// A node, and perhaps one of its services or checks.
+pub(super) fn registration(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    let (name, peer) = (row.string("Node")?, row.string("PeerName")?);
+    if !peer.is_empty() {
+        state.report.add(OF_PEERS, peer);
+        return Ok(());
+    }
+    if state.import.store().node(&name).is_none() {
+        node(state, &row)?;
+    }
+    let name = NodeName::from(name);
+    if let Some(row) = row.object("Service")? {
+        service(state, &name, &row)?;
+    }
+    row.get("Check").map_or(Ok(()), |record| check(state, &name, record))
+}
+
+fn node(state: &mut State, row: &Object<'_>) -> Result<(), BadRow> {
+    let (create_index, modify_index) = match indexes(row)? {
+        (Index(0), _) => (state.last_index(), state.last_index()),
+        indexes => indexes,
+    };
+    let node = Node {
+        id: registration::node_id(row)?,
+        create_index,
+        modify_index,
+        ..registration::read_node(row, "NodeMeta")?
+    };
+    if state.datacenter.is_empty() {
+        state.datacenter = row.string("Datacenter")?;
+    }
+    state.import.insert(ImportRow::Node(node));
+    Ok(())
+}
+
+fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), BadRow> {
+    let mut service = registration::read_service(row)?;
+    // Clients would be sent to the servers of the old cluster.
+    if *service.id == *SERVERS_SERVICE && *service.name == *SERVERS_SERVICE {
+        return Ok(());
+    }
+    if service.kind != ServiceKind::Typical {
+        state.report.add(PROXIES, &service.name);
+        service.proxy = row.get("Proxy").and_then(without_zeros).map(|proxy| proxy.to_string()).unwrap_or_default();
+    }
+    let (create_index, modify_index) = indexes(row)?;
+    let port = extension::port(service.port, &service.extension.ports).unwrap_or(service.port);
+    state.import.insert(ImportRow::Service(Service {
+        node: node.clone(),
+        port,
+        create_index,
+        modify_index,
+        ..service
+    }));
+    Ok(())
+}
+
+/// The fields that a client may have set: a snapshot has the others too. `Config` is stored as the client wrote it.
+fn without_zeros(value: &Value) -> Option<Value> {
+    let pruned = match value {
+        Value::Array(items) => items.iter().map(|item| without_zeros(item).unwrap_or_default()).collect(),
+        Value::Object(fields) => {
+            let field = |(name, value): (&String, &Value)| match (name.as_str(), value) {
+                ("Config", Value::Object(config)) if !config.is_empty() => Some((name.clone(), value.clone())),
+                _ => Some((name.clone(), without_zeros(value)?)),
+            };
+            fields.iter().filter_map(field).collect()
+        }
+        other => other.clone(),
+    };
+    let is_zero = match &pruned {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+    };
+    (!is_zero).then_some(pruned)
+}
+
+fn check(state: &mut State, node: &NodeName, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    let mut check = if Status::parse(&row.string("Status")?).is_some() {
+        registration::read_check(&row)?
+    } else {
+        // Consul's catalog takes any word.
+        let mut record = record.clone();
+        record["Status"] = Value::Null;
+        state.report.add(STATUSES, format_args!("{node}/{}", row.string("CheckID")?));
+        registration::read_check(&Object::of(&record)?)?
+    };
+    if !check.service_id.is_empty() {
+        let Some(service) = state.import.store().service(node, &check.service_id) else {
+            return if *check.service_id == *SERVERS_SERVICE { Ok(()) } else { Err(BadRow::Invalid("ServiceID")) };
+        };
+        (check.service_name, check.service_tags) = (service.name.clone(), service.tags.clone());
+    }
+    let (create_index, modify_index) = indexes(&row)?;
+    state.import.insert(ImportRow::Check(Check { node: node.clone(), create_index, modify_index, ..check }));
+    Ok(())
+}
+
+/// A coordinate that does not fit is dropped: its agent computes a new one.
+pub(super) fn coordinates(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    for update in record.as_array().ok_or(BadRow::Invalid("the list"))? {
+        let node = update["Node"].as_str().and_then(|name| state.import.store().node(name));
+        if let Some((node, coordinate)) = node.zip(coordinate(&update["Coord"])) {
+            let row = NodeCoordinate { node: node.name.clone(), coordinate };
+            state.import.insert(ImportRow::Coordinate(row));
+        }
+    }
+    Ok(())
+}
+
+fn coordinate(value: &Value) -> Option<Coordinate> {
+    let vector: Vec<f64> = value["Vec"].as_array()?.iter().map(Value::as_f64).collect::<Option<_>>()?;
+    let vector: [f64; DIMENSIONS] = vector.try_into().ok()?;
+    (vector, value["Height"].as_f64()?, value["Error"].as_f64()?, value["Adjustment"].as_f64()?).try_into().ok()
+}
+
+/// Sessions come before keys in a snapshot.
+pub(super) fn key(state: &mut State, record: &KeyRecord) {
+    let Ok(key) = str::from_utf8(&record.key.0) else {
+        return state.report.add(BINARY_KEYS, record.key.0.escape_ascii());
+    };
+    // A lock without a session could never be released.
+    let session = uuid::Uuid::try_parse_ascii(&record.session.0).ok();
+    let entry = KvEntry {
+        key,
+        value: &record.value.0,
+        flags: record.flags,
+        session: session.filter(|id| state.import.store().session(*id).is_some()),
+        lock_index: record.lock_index,
+        create_index: Index(record.create_index),
+        modify_index: Index(record.modify_index),
+    };
+    state.import.insert(ImportRow::Key(entry.into()));
+}
+
+pub(super) fn session(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    let ids = |name| row.strings(name).map(|ids| ids.into_iter().map(CheckId::from));
+    let mut service_checks = Vec::new();
+    for check in row.objects("ServiceChecks")? {
+        service_checks.push(ServiceCheck { id: check.string("ID")?.into(), namespace: check.string("Namespace")? });
+    }
+    service_checks.extend(ids("Checks")?.map(ServiceCheck::older));
+    let ttl = ttl(&row)?;
+    let session = Session {
+        id: uuid(&row, "ID")?,
+        name: row.string("Name")?,
+        node: state.import.store().node(&row.string("Node")?).ok_or(BadRow::Invalid("Node"))?.name.clone(),
+        node_checks: ids("NodeChecks")?.collect(),
+        service_checks,
+        // Consul takes a negative one for none.
+        lock_delay: row.duration("LockDelay").ok().flatten().unwrap_or_default(),
+        behavior: if row.string("Behavior")? == Behavior::Delete.as_str() {
+            Behavior::Delete
+        } else {
+            Behavior::Release
+        },
+        ttl: Ttl { span: lictor_api::http::session::lifetime(ttl.span, state.session_ttl_exact), ..ttl },
+        create_index: indexes(&row)?.0,
+    };
+    state.import.insert(ImportRow::Session(session));
+    Ok(())
+}
+
+fn ttl(row: &Object<'_>) -> Result<Ttl, BadRow> {
+    Ok(Ttl { span: row.duration("TTL")?.unwrap_or_default(), text: row.string("TTL")? })
+}
+
+pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    let name = row.string("Name")?;
+    if record["Service"]["Peer"].as_str().is_some_and(|peer| !peer.is_empty()) {
+        state.report.add(PEER_QUERIES, name);
+        return Ok(());
+    }
+    let (mut service, nearest) = prepared::service(&row)?;
+    service.failover.nearest = u32::try_from(nearest).unwrap_or(u32::MAX);
+    let (create_index, modify_index) = indexes(&row)?;
+    let query = PreparedQuery {
+        id: uuid(&row, "ID")?,
+        name,
+        session: if row.string("Session")?.is_empty() { None } else { Some(uuid(&row, "Session")?) },
+        token: row.string("Token")?,
+        template: prepared::template(&row)?.1,
+        service,
+        dns_ttl: row.object("DNS")?.map(|dns| ttl(&dns)).transpose()?.unwrap_or_default(),
+        create_index,
+        modify_index,
+    };
+    if query.rendered(&query.name).is_err() {
+        return Err(BadRow::Invalid("Template"));
+    }
+    if query.service.failover != lictor_catalog::model::Failover::default() {
+        state.report.add(FAILOVERS, &query.name);
+    }
+    state.import.insert(ImportRow::Prepared(query));
+    Ok(())
+}
+
+pub(super) fn autopilot(state: &mut State, record: &Value) -> Result<(), BadRow> {
+    let row = Object::of(record)?;
+    let (create_index, modify_index) = indexes(&row)?;
+    state.import.insert(ImportRow::Autopilot(Autopilot { create_index, modify_index, ..autopilot::settings(&row)? }));
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! Snapshot archives. Consul's and lictor's have the same layout, and differ in the format of `state.bin`.
+
+mod acl;
+mod authority;
+mod catalog;
+mod record;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use state::{State, StateError};
+
+use crate::report::Report;
+use lictor_catalog::{Index, Store};
+use lictor_core::archive::{self, Meta, Unfit};
+use std::io::Read;
+
+/// How Consul's `state.bin` begins: a map whose one key is `LastIndex`.
+const CONSUL_MAGIC: &[u8] = b"\x81\xa9LastIndex";
+
+/// The settings of the cluster that a snapshot of Consul is read for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Target<'a> {
+    /// `None` if it is not known.
+    pub datacenter: Option<&'a str>,
+    pub session_ttl_exact: bool,
+}
+
+/// A complete and undamaged snapshot.
+#[derive(Debug)]
+pub struct Snapshot {
+    pub meta: Meta,
+    pub store: Store,
+    pub census: Vec<Count>,
+    /// `None` if lictor wrote the snapshot.
+    pub report: Option<Report>,
+}
+
+/// The records of one type in a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Count {
+    pub name: &'static str,
+    pub records: u64,
+    pub bytes: u64,
+}
+
+/// Why a file cannot be restored.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Archive(#[from] Unfit),
+    #[error(transparent)]
+    State(#[from] StateError),
+}
+
+enum Content {
+    Lictor(Box<lictor_catalog::Restore>),
+    /// An error is reported only if the checksums show that damage has not caused it.
+    Consul(Box<Result<State, StateError>>),
+}
+
+/// Reads a snapshot of Consul or of lictor, and checks all of it before returning it.
+///
+/// # Errors
+/// [`Error`].
+pub fn unpack(input: impl Read, target: Target<'_>) -> Result<Snapshot, Error> {
+    let (meta, content) = archive::read(input, |state| {
+        let mut head = Vec::new();
+        (&mut *state).take(CONSUL_MAGIC.len() as u64).read_to_end(&mut head)?;
+        let mut whole = head.as_slice().chain(state);
+        Ok(match head == CONSUL_MAGIC {
+            true => Content::Consul(Box::new(State::read(&mut whole, target))),
+            false => Content::Lictor(Box::new(archive::read_state(&mut whole)?)),
+        })
+    })?;
+    match content {
+        Content::Lictor(restore) => {
+            let archive::Backup { meta, store, census } = archive::Backup::new(meta, *restore)?;
+            let census = census.rows().map(|(name, records, bytes)| Count { name, records, bytes }).collect();
+            Ok(Snapshot { meta, store, census, report: None })
+        }
+        Content::Consul(state) => {
+            let state = (*state)?;
+            let census = state.census();
+            let (store, report) = state.finish(Index(meta.index))?;
+            Ok(Snapshot { meta, store, census, report: Some(report) })
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! Consul's `state.bin`: a header, then records until the end, each one byte for its type and one msgpack value.
+
+use super::authority::Authorities;
+use super::record::{self, DecodeError, Raw};
+use super::{Count, Target, acl, catalog};
+use crate::report::{Reason, Report};
+use lictor_base::json::{BadField, Object};
+use lictor_catalog::store::{Import, ImportRow};
+use lictor_catalog::{Damaged, Index, Store};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io::{self, BufReader, Read};
+
+/// Maximum size of a record in bytes. A larger row would not pass through the log.
+const RECORD_MAX: u64 = 64 << 20;
+
+const NO_MESH: &str = "lictor has no service mesh, and does not enforce intentions";
+const CONFIG_ENTRIES: Reason = Reason::skipped("config entries", NO_MESH);
+const INTENTIONS: Reason = Reason::skipped("intentions", NO_MESH);
+const VIRTUAL_IPS: Reason = Reason::skipped("virtual IP addresses", NO_MESH);
+const PEERINGS: Reason = Reason::skipped("peerings", "lictor has no cluster peering");
+const UNREADABLE: Reason = Reason::skipped("invalid rows", "lictor cannot store them; write them again");
+
+/// Why an undamaged snapshot of Consul cannot be restored.
+#[derive(Debug, thiserror::Error)]
+pub enum StateError {
+    #[error(
+        "the snapshot has a record of the unknown type {0}: save it with Consul's community edition, release 1.7 to \
+         1.22, or move the keys with kv export"
+    )]
+    Type(u8),
+    #[error("the snapshot's {name} record at byte {offset} does not decode ({cause}); save the snapshot again")]
+    Record { name: &'static str, offset: u64, cause: DecodeError },
+    #[error(
+        "the snapshot has rows of the {0} {1:?}; lictor has only the default one, and merging them would mix their \
+         permissions. Move the keys with kv export"
+    )]
+    Tenant(&'static str, String),
+    #[error("{0} cannot be imported: {1}. Without it, tokens could gain access; correct it in Consul and save again")]
+    Acl(String, String),
+    #[error("the snapshot cannot be read: {0}")]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Damaged(#[from] Damaged),
+}
+
+/// Why a row is not imported.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BadRow {
+    #[error(transparent)]
+    Field(#[from] BadField),
+    #[error(transparent)]
+    Registration(#[from] lictor_api::http::registration::Bad),
+    #[error(transparent)]
+    Rules(#[from] lictor_api::acl::rules::BadRules),
+    #[error("{0} is not valid")]
+    Invalid(&'static str),
+}
+
+/// What is done with the records of a type.
+#[derive(Clone, Copy)]
+enum Handling {
+    /// A row that is skipped if it is invalid.
+    Row(fn(&mut State, &Value) -> Result<(), BadRow>),
+    /// A row that may deny access, so the snapshot is refused if it is invalid.
+    Guard(fn(&mut State, &Value) -> Result<(), BadRow>),
+    Key,
+    Tombstone,
+    ConfigEntry,
+    Skip(Reason),
+    /// Consul's own bookkeeping.
+    Ignore,
+}
+
+/// The types of the community edition, with the names that Consul shows.
+const TYPES: &[(u8, &str, Handling)] = &[
+    (0, "Register", Handling::Row(catalog::registration)),
+    (2, "KVS", Handling::Key),
+    (3, "Session", Handling::Row(catalog::session)),
+    (5, "Tombstone", Handling::Tombstone),
+    (6, "CoordinateBatchUpdate", Handling::Row(catalog::coordinates)),
+    (7, "PreparedQuery", Handling::Row(catalog::prepared_query)),
+    (9, "Autopilot", Handling::Row(catalog::autopilot)),
+    (12, "Intention", Handling::Skip(INTENTIONS)),
+    (13, "ConnectCA", Handling::Row(Authorities::root)),
+    (14, "ConnectCAProviderState", Handling::Row(Authorities::provider_state)),
+    (15, "ConnectCAConfig", Handling::Row(Authorities::config)),
+    (16, "Index", Handling::Guard(acl::bootstrap_index)),
+    (17, "ACLToken", Handling::Row(acl::token)),
+    (19, "ACLPolicy", Handling::Guard(acl::policy)),
+    (22, "ConfigEntry", Handling::ConfigEntry),
+    (23, "ACLRole", Handling::Guard(acl::role)),
+    (25, "ACLBindingRule", Handling::Guard(acl::binding_rule)),
+    (27, "ACLAuthMethod", Handling::Row(acl::auth_method)),
+    (29, "ChunkingState", Handling::Ignore),
+    (30, "FederationState", Handling::Ignore),
+    (31, "SystemMetadata", Handling::Ignore),
+    (32, "ServiceVirtualIP", Handling::Skip(VIRTUAL_IPS)),
+    (33, "FreeVirtualIP", Handling::Ignore),
+    (35, "Peering", Handling::Skip(PEERINGS)),
+    (38, "PeeringTrustBundle", Handling::Ignore),
+    (40, "PeeringSecret", Handling::Ignore),
+    (42, "Resource", Handling::Ignore),
+];
+
+/// The records that were read so far.
+#[derive(Debug, Default)]
+pub struct State {
+    pub(super) import: Import,
+    pub(super) report: Report,
+    pub(super) acl: acl::Pending,
+    pub(super) authorities: Authorities,
+    /// The name of the datacenter that wrote the snapshot.
+    pub(super) datacenter: String,
+    target_datacenter: Option<String>,
+    pub(super) session_ttl_exact: bool,
+    last_index: Index,
+    census: BTreeMap<u8, Count>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Header {
+    last_index: u64,
+}
+
+/// A key or a tombstone. Unlike other records it is not decoded into JSON, since its value is bytes.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct KeyRecord {
+    pub(super) key: Raw,
+    pub(super) value: Raw,
+    pub(super) flags: u64,
+    pub(super) lock_index: u64,
+    pub(super) session: Raw,
+    pub(super) create_index: u64,
+    pub(super) modify_index: u64,
+    namespace: Raw,
+    partition: Raw,
+}
+
+impl State {
+    /// Reads all records.
+    ///
+    /// # Errors
+    /// [`StateError`].
+    pub fn read(input: &mut dyn Read, target: Target<'_>) -> Result<Self, StateError> {
+        let mut input = BufReader::new(input).take(RECORD_MAX);
+        let header: Header =
+            record::typed(&mut input).map_err(|cause| StateError::Record { name: "header", offset: 0, cause })?;
+        let mut state = Self {
+            target_datacenter: target.datacenter.map(str::to_owned),
+            session_ttl_exact: target.session_ttl_exact,
+            last_index: Index(header.last_index),
+            ..Self::default()
+        };
+        let mut offset = RECORD_MAX - input.limit();
+        loop {
+            input.set_limit(RECORD_MAX);
+            let mut number = [0];
+            if input.read(&mut number)? == 0 {
+                return Ok(state);
+            }
+            let &(number, name, handling) =
+                TYPES.iter().find(|(known, ..)| *known == number[0]).ok_or(StateError::Type(number[0]))?;
+            state.record(&mut input, name, handling, offset)?;
+            let bytes = RECORD_MAX - input.limit();
+            let count = state.census.entry(number).or_insert(Count { name, records: 0, bytes: 0 });
+            (count.records, count.bytes, offset) = (count.records + 1, count.bytes + bytes, offset + bytes);
+        }
+    }
+
+    fn record(
+        &mut self,
+        input: &mut dyn Read,
+        name: &'static str,
+        handling: Handling,
+        offset: u64,
+    ) -> Result<(), StateError> {
+        let undecoded = |cause| StateError::Record { name, offset, cause };
+        match handling {
+            Handling::Row(import) | Handling::Guard(import) => {
+                let value = record::json(input).map_err(undecoded)?;
+                let row = [&value, &value["Service"], &value["Check"]];
+                for part in row {
+                    check_tenant(part["Namespace"].as_str(), part["Partition"].as_str())?;
+                }
+                match (import(self, &value), handling) {
+                    (Ok(()), _) => {}
+                    (Err(bad), Handling::Guard(_)) => {
+                        return Err(StateError::Acl(describe(name, &value), bad.to_string()));
+                    }
+                    (Err(bad), _) => self.report.add(UNREADABLE, format_args!("{}: {bad}", describe(name, &value))),
+                }
+            }
+            Handling::Key => {
+                let record: KeyRecord = record::typed(input).map_err(undecoded)?;
+                check_tenant(Some(&record.namespace.lossy()), Some(&record.partition.lossy()))?;
+                catalog::key(self, &record);
+            }
+            Handling::Tombstone => {
+                let KeyRecord { key, modify_index, .. } = record::typed(input).map_err(undecoded)?;
+                self.import.insert(ImportRow::Tombstone(key.lossy().into(), Index(modify_index)));
+            }
+            Handling::ConfigEntry => {
+                // The bytes hold the kind, and then the entry.
+                let entry: Raw = record::typed(input).map_err(undecoded)?;
+                let kind: Raw = record::typed(&mut entry.0.as_slice()).unwrap_or_default();
+                self.report.add(CONFIG_ENTRIES, kind.lossy());
+            }
+            Handling::Skip(reason) => {
+                record::typed::<IgnoredAny>(input).map_err(undecoded)?;
+                self.report.add(reason, "");
+            }
+            Handling::Ignore => drop(record::typed::<IgnoredAny>(input).map_err(undecoded)?),
+        }
+        Ok(())
+    }
+
+    /// The index of the header, for rows that have none.
+    pub(super) const fn last_index(&self) -> Index {
+        self.last_index
+    }
+
+    /// The records by type, the largest first.
+    pub(super) fn census(&self) -> Vec<Count> {
+        let mut census: Vec<Count> = self.census.values().copied().collect();
+        census.sort_by_key(|count| std::cmp::Reverse(count.bytes));
+        census
+    }
+
+    /// The store at `index` or later, and what it lacks.
+    ///
+    /// # Errors
+    /// [`StateError::Damaged`].
+    pub fn finish(mut self, index: Index) -> Result<(Store, Report), StateError> {
+        Authorities::finish(&mut self);
+        let target = self.target_datacenter.take();
+        acl::finish(&mut self, target.as_deref());
+        Ok((self.import.finish(index.max(self.last_index))?, self.report))
+    }
+}
+
+fn check_tenant(namespace: Option<&str>, partition: Option<&str>) -> Result<(), StateError> {
+    for (kind, name) in [("namespace", namespace), ("partition", partition)] {
+        if let Some(name) = name.filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case("default")) {
+            return Err(StateError::Tenant(kind, name.to_owned()));
+        }
+    }
+    Ok(())
+}
+
+/// Names a row in messages. The ID of a session or a query is a capability, so it is left out.
+fn describe(kind: &str, row: &Value) -> String {
+    let names = [&row["AccessorID"], &row["Node"], &row["Service"]["ID"], &row["Check"]["CheckID"], &row["Name"]];
+    let names: Vec<&str> = names.into_iter().filter_map(Value::as_str).filter(|name| !name.is_empty()).collect();
+    format!("{kind} {:?}", names.join("/"))
+}
+
+/// `CreateIndex` and `ModifyIndex`.
+pub(super) fn indexes(row: &Object<'_>) -> Result<(Index, Index), BadField> {
+    let index = |name| row.number(name, u64::MAX).map(|index| Index(index.unwrap_or_default()));
+    Ok((index("CreateIndex")?, index("ModifyIndex")?))
+}
+
+/// A field that holds a UUID.
+pub(super) fn uuid(row: &Object<'_>, name: &'static str) -> Result<uuid::Uuid, BadRow> {
+    row.string(name)?.parse().or(Err(BadRow::Invalid(name)))
+}
