@@ -34,6 +34,7 @@ mod maint;
 pub(crate) mod malformed;
 pub mod manual;
 mod members;
+mod migrate;
 mod monitor;
 mod operator;
 mod progress;
@@ -134,6 +135,7 @@ const VERBS: &[Verb] = &[
     Verb::Leaf("logout", "Gives back the token of a login", login::logout_arguments, login::logout),
     Verb::Leaf("maint", "Takes the node or a service out of service and back", maint::arguments, maint::run),
     Verb::Leaf("members", "Lists the members of the cluster", members::arguments, members::run),
+    Verb::Group("migrate", "Prepares and verifies a move from Consul", migrate::VERBS),
     Verb::Leaf("monitor", "Shows the agent's log as it is written, until Ctrl-C", monitor::arguments, monitor::run),
     Verb::Group(
         "operator",

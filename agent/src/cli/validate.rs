@@ -35,8 +35,14 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     check(&args, &host::gather(), matches.get_one::<bool>("quiet") == Some(&true))
 }
 
-/// Whether files are valid does not depend on the machine. Settings that only fail on this machine are warnings.
 fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, Failure> {
+    let stderr = warnings(args, here)?.iter().map(|warning| format!("Warning: {warning}\n")).collect();
+    let output = if quiet { Output::default() } else { Output::line("Configuration is valid!") };
+    Ok(Output { stderr, ..output })
+}
+
+/// Whether files are valid does not depend on the machine. Settings that only fail on this machine are warnings.
+pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, Failure> {
     let (resolved, amiss) = match (config::load(args, &Host::any()), config::load(args, here)) {
         (Ok(resolved), at_home) => (resolved, at_home.err()),
         // A template may fail for every address, and still work on this machine.
@@ -46,9 +52,7 @@ fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, Failure> 
     let mut warnings = resolved.warnings.clone();
     warnings.extend(amiss.map(|error| format!("on this machine no agent would start with it: {error}")));
     warnings.extend(watches::read(&resolved).err().map(|error| format!("no agent starts with it: {error}")));
-    let output = if quiet { Output::default() } else { Output::line("Configuration is valid!") };
-    let stderr = warnings.iter().map(|warning| format!("Warning: {warning}\n")).collect();
-    Ok(Output { stderr, ..output })
+    Ok(warnings)
 }
 
 #[cfg(test)]

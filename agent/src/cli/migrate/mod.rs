@@ -1,0 +1,26 @@
+//! `migrate`: says what will move from Consul, and compares both clusters afterwards. Neither command writes anything.
+
+mod check;
+mod verify;
+
+use super::Verb;
+use super::client::Client;
+use super::verb::{Failure, World};
+use clap::{Arg, ArgMatches};
+
+pub(super) const VERBS: &[Verb] = &[
+    Verb::Leaf("check", "Says what will move from Consul, and what will not", check::arguments, check::run),
+    Verb::Leaf("verify", "Compares this cluster with Consul after the move", verify::arguments, verify::run),
+];
+
+fn from_flag() -> Arg {
+    Arg::new("from").long("from").value_name("ADDRESS").help("The HTTP address of a Consul agent; https:// for TLS")
+}
+
+/// A client for Consul, with the token and the certificates of the other flags.
+fn consul(matches: &ArgMatches, world: &World) -> Result<Option<Client>, Failure> {
+    let Some(address) = matches.get_one::<String>("from") else { return Ok(None) };
+    let mut options = world.client_options(matches)?;
+    options.set_address(address, false)?;
+    Ok(Some(Client::new(options)?))
+}

@@ -1,0 +1,342 @@
+//! `migrate verify`: compares what both clusters show over HTTP. It shares no code with the import, so it would find
+//! a fault of the import too.
+
+use crate::cli::client::{self, Client, ClientError, escape};
+use crate::cli::format::{self, Format};
+use crate::cli::table;
+use crate::cli::verb::{Failure, Output, World};
+use clap::{ArgMatches, Command};
+use lictor_catalog::model::AclPolicy;
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+/// Maximum number of differences that are printed for a table. JSON has all of them.
+const SHOWN_MAX: usize = 20;
+/// The service of the servers, which are not meant to move.
+const SERVERS_SERVICE: &str = "consul";
+
+pub(super) fn arguments(command: Command) -> Command {
+    let help = "Both clusters are read with the same token, which must be able to read everything. Exits with 0 if lictor \
+                has all that Consul has, 2 if not, and 1 if they could not be compared.";
+    client::options(command.after_help(help).args([super::from_flag(), format::flag()]))
+}
+
+/// What is compared of one kind of row.
+struct Table {
+    name: &'static str,
+    source: Source,
+    /// The fields that identify a row.
+    key: &'static [&'static str],
+    fields: &'static [&'static str],
+}
+
+enum Source {
+    List(&'static str),
+    Keys,
+    Instances,
+    /// A list of abbreviated rows, and the path that has each in full under its key.
+    Details(&'static str, &'static str),
+    Roots,
+}
+
+const GRANTS: &[&str] = &[
+    "Name",
+    "SecretID",
+    "Description",
+    "Policies",
+    "Roles",
+    "ServiceIdentities",
+    "NodeIdentities",
+    "TemplatedPolicies",
+    "Local",
+    "AuthMethod",
+    "ExpirationTime",
+];
+
+const TABLES: &[Table] = &[
+    Table { name: "keys", source: Source::Keys, key: &["Key"], fields: &["Value", "Flags", "Session", "LockIndex"] },
+    Table {
+        name: "nodes",
+        source: Source::List("/v1/catalog/nodes"),
+        key: &["Node"],
+        fields: &["ID", "Address", "Meta"],
+    },
+    Table {
+        name: "service instances",
+        source: Source::Instances,
+        key: &["Node", "ServiceID"],
+        fields: &[
+            "ServiceName",
+            "ServiceKind",
+            "ServiceTags",
+            "ServiceAddress",
+            "ServicePort",
+            "ServiceMeta",
+            "ServiceWeights",
+        ],
+    },
+    Table {
+        name: "checks",
+        source: Source::List("/v1/health/state/any"),
+        key: &["Node", "CheckID"],
+        fields: &["Name", "ServiceID", "Notes", "Status"],
+    },
+    Table {
+        name: "sessions",
+        source: Source::List("/v1/session/list"),
+        key: &["ID"],
+        fields: &["Name", "Node", "Behavior", "TTL", "LockDelay"],
+    },
+    Table {
+        name: "prepared queries",
+        source: Source::List("/v1/query"),
+        key: &["ID"],
+        fields: &["Name", "Session", "Token", "Template", "Service", "DNS"],
+    },
+    Table {
+        name: "policies",
+        source: Source::Details("/v1/acl/policies", "/v1/acl/policy/"),
+        key: &["ID"],
+        fields: &["Name", "Description", "Rules", "Datacenters"],
+    },
+    Table { name: "roles", source: Source::List("/v1/acl/roles"), key: &["ID"], fields: GRANTS },
+    Table { name: "tokens", source: Source::List("/v1/acl/tokens"), key: &["AccessorID"], fields: GRANTS },
+    Table {
+        name: "auth methods",
+        source: Source::Details("/v1/acl/auth-methods", "/v1/acl/auth-method/"),
+        key: &["Name"],
+        fields: &["Type", "MaxTokenTTL", "TokenLocality", "Config"],
+    },
+    Table {
+        name: "binding rules",
+        source: Source::List("/v1/acl/binding-rules"),
+        key: &["ID"],
+        fields: &["AuthMethod", "Selector", "BindType", "BindName", "BindVars"],
+    },
+    Table { name: "CA roots", source: Source::Roots, key: &["ID"], fields: &["RootCert"] },
+];
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Comparison {
+    subject: &'static str,
+    equal: usize,
+    only_in_lictor: usize,
+    missing: Vec<String>,
+    /// The names of the fields that differ, by row. Values may be secrets.
+    different: BTreeMap<String, Vec<&'static str>>,
+}
+
+pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let format = Format::read(matches)?;
+    let consul = super::consul(matches, world)?;
+    let consul = consul.ok_or_else(|| Failure::Usage("Give the address of a Consul agent with -from".to_owned()))?;
+    let lictor = world.client(matches)?;
+    let servers = list(&consul, &format!("/v1/catalog/service/{SERVERS_SERVICE}"), &[]);
+    let servers = servers.map_err(Failure::doing("Error reading the servers of Consul"))?;
+    let servers: BTreeSet<&str> = servers.iter().filter_map(|server| server["Node"].as_str()).collect();
+    let mut comparisons = Vec::new();
+    for table in TABLES {
+        let reading = |side| Failure::doing(format!("Error reading the {} of {side}", table.name));
+        let mut old = table.read(&consul).map_err(reading("Consul"))?;
+        old.retain(|row| !is_of_server(table, row, &servers));
+        comparisons.push(table.compare(&old, &table.read(&lictor).map_err(reading("lictor"))?));
+    }
+    let is_complete = comparisons.iter().all(|table| table.missing.is_empty() && table.different.is_empty());
+    let output = match format {
+        Format::Json => format::json(&comparisons),
+        Format::Pretty => Output::table(pretty(&comparisons, is_complete, world.bold)),
+    };
+    Ok(Output { code: if is_complete { 0 } else { 2 }, ..output })
+}
+
+/// Whether a row only describes a server of Consul.
+fn is_of_server(table: &Table, row: &Value, servers: &BTreeSet<&str>) -> bool {
+    let is_own = table.key == ["Node"] || row["ServiceName"] == SERVERS_SERVICE || row["CheckID"] == "serfHealth";
+    is_own && row["Node"].as_str().is_some_and(|node| servers.contains(node))
+}
+
+impl Table {
+    fn read(&self, client: &Client) -> Result<Vec<Value>, ClientError> {
+        match self.source {
+            Source::List(path) => list(client, path, &[]),
+            Source::Keys => keys(client, ""),
+            Source::Instances => {
+                let names: BTreeMap<String, Value> = get(client, "/v1/catalog/services", &[])?.unwrap_or_default();
+                let instances =
+                    names.keys().map(|name| list(client, &format!("/v1/catalog/service/{}", escape(name)), &[]));
+                Ok(instances.collect::<Result<Vec<_>, _>>()?.concat())
+            }
+            Source::Details(all, one) => {
+                let rows = list(client, all, &[])?;
+                let details = rows.iter().map(|row| get(client, &format!("{one}{}", escape(&self.id(row))), &[]));
+                details.filter_map(Result::transpose).collect()
+            }
+            Source::Roots => {
+                let roots: Value = get(client, "/v1/connect/ca/roots", &[])?.unwrap_or_default();
+                let roots = roots["Roots"].as_array().into_iter().flatten();
+                Ok(roots.filter(|root| root["Active"] == true).cloned().collect())
+            }
+        }
+    }
+
+    fn id(&self, row: &Value) -> String {
+        self.key.iter().map(|field| row[field].as_str().unwrap_or_default()).collect::<Vec<_>>().join("/")
+    }
+
+    fn compare(&self, old: &[Value], new: &[Value]) -> Comparison {
+        let mut new: BTreeMap<String, &Value> = new.iter().map(|row| (self.id(row), row)).collect();
+        let mut comparison = Comparison { subject: self.name, ..Comparison::default() };
+        for old in old {
+            let id = self.id(old);
+            let Some(new) = new.remove(&id) else {
+                comparison.missing.push(id);
+                continue;
+            };
+            let fields: Vec<_> = self.fields.iter().copied().filter(|field| !is_preserved(field, old, new)).collect();
+            if fields.is_empty() {
+                comparison.equal += 1;
+            } else {
+                comparison.different.insert(id, fields);
+            }
+        }
+        Comparison { only_in_lictor: new.len(), ..comparison }
+    }
+}
+
+/// Whether a field of a row has moved as it should.
+fn is_preserved(field: &str, old_row: &Value, new_row: &Value) -> bool {
+    let (old, new) = (&old_row[field], &new_row[field]);
+    let is_built_in = || {
+        let id = old_row["ID"].as_str().and_then(|id| id.parse().ok());
+        matches!(id, Some(AclPolicy::MANAGEMENT | AclPolicy::READ_ONLY))
+    };
+    match field {
+        // Consul sees the agents that have moved as failed, and their checks as they were last.
+        "Status" => new == "passing" || old != "passing",
+        // Older releases leave it out of lists.
+        "SecretID" if old.is_null() => true,
+        "Rules" if is_built_in() => true,
+        "RootCert" => old.as_str().map(str::trim) == new.as_str().map(str::trim),
+        "Meta" => without_agent_keys(old).eq(without_agent_keys(new)),
+        _ => is_same(old, new),
+    }
+}
+
+/// The metadata of a node, except what each agent sets by itself.
+fn without_agent_keys(meta: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    meta.as_object().into_iter().flatten().filter(|(key, _)| !key.starts_with("consul-"))
+}
+
+/// Releases differ in which empty fields they leave out.
+fn is_same(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (Value::Object(a), Value::Object(b)) => a.keys().chain(b.keys()).all(|key| is_same(&old[key], &new[key])),
+        (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_same(a, b)),
+        _ => old == new || (is_empty(old) && is_empty(new)),
+    }
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(is_empty),
+    }
+}
+
+/// The keys under a prefix. If they are too large for one response, they are read folder by folder.
+fn keys(client: &Client, prefix: &str) -> Result<Vec<Value>, ClientError> {
+    let path = format!("/v1/kv/{}", escape(prefix));
+    match list(client, &path, &[("recurse", String::new())]) {
+        Err(ClientError::Form { .. }) => {}
+        rows => return rows,
+    }
+    let names = get::<Vec<String>>(client, &path, &[("keys", String::new()), ("separator", "/".to_owned())])?;
+    let mut rows = Vec::new();
+    for name in names.unwrap_or_default() {
+        rows.extend(if name != prefix && name.ends_with('/') {
+            keys(client, &name)?
+        } else {
+            list(client, &format!("/v1/kv/{}", escape(&name)), &[])?
+        });
+    }
+    Ok(rows)
+}
+
+fn list(client: &Client, path: &str, query: &[(&str, String)]) -> Result<Vec<Value>, ClientError> {
+    Ok(get::<Option<Vec<Value>>>(client, path, query)?.flatten().unwrap_or_default())
+}
+
+/// `None` if there are no such rows, or the feature is disabled.
+fn get<T: serde::de::DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    query: &[(&str, String)],
+) -> Result<Option<T>, ClientError> {
+    let answer = client.ask(reqwest::Method::GET, path, query, Vec::new())?;
+    match answer.status {
+        200 if answer.filtered => Err(ClientError::Option {
+            option: "-token",
+            problem: "it cannot read all of them; use a management token".to_owned(),
+        }),
+        200 => client.parse(&answer.body).map(Some),
+        401 if answer.body.starts_with(b"ACL support disabled") => Ok(None),
+        404 => Ok(None),
+        500 if answer.body.ends_with(b"Connect must be enabled in order to use this endpoint") => Ok(None),
+        _ => Err(answer.refused()),
+    }
+}
+
+fn pretty(comparisons: &[Comparison], is_complete: bool, bold: bool) -> String {
+    let row = |table: &Comparison| {
+        let counts = [table.equal, table.missing.len(), table.different.len(), table.only_in_lictor];
+        std::iter::once(table.subject.to_owned()).chain(counts.map(|count| count.to_string())).collect()
+    };
+    let heads = ["Subject", "Equal", "Missing", "Different", "Only in lictor"];
+    let mut text = table::render(&heads, &comparisons.iter().map(row).collect::<Vec<_>>(), bold);
+    for table in comparisons {
+        let missing = table.missing.iter().map(|id| format!("{id:?} is missing"));
+        let different = table.different.iter().map(|(id, fields)| format!("{id:?} differs in {}", fields.join(", ")));
+        for line in missing.chain(different).take(SHOWN_MAX) {
+            let _ = writeln!(text, "{}: {line}", table.subject);
+        }
+        if table.missing.len() + table.different.len() > SHOWN_MAX {
+            let _ = writeln!(text, "{}: there are more; -format=json lists all", table.subject);
+        }
+    }
+    text + if is_complete { "lictor has everything that Consul has.\n" } else { "The clusters differ.\n" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn compare(name: &str, old: &Value, new: &Value) -> Comparison {
+        let table = TABLES.iter().find(|table| table.name == name).expect("a table");
+        table.compare(old.as_array().expect("rows"), new.as_array().expect("rows"))
+    }
+
+    #[test]
+    fn rows_are_equal_missing_different_or_new() {
+        let old = json!([{"Key": "a", "Value": null}, {"Key": "b"}, {"Key": "c", "Value": "eA==", "Flags": 1}]);
+        let new = json!([{"Key": "a", "Flags": 0, "ModifyIndex": 9}, {"Key": "c", "Value": "eQ=="}, {"Key": "d"}]);
+        let different = BTreeMap::from([("c".to_owned(), vec!["Value", "Flags"])]);
+        let expected =
+            Comparison { subject: "keys", equal: 1, only_in_lictor: 1, missing: vec!["b".into()], different };
+        assert_eq!(compare("keys", &old, &new), expected);
+    }
+
+    #[test]
+    fn a_check_differs_only_if_it_stopped_passing() {
+        let check = |status: &str| json!([{"Node": "n", "CheckID": "c", "Status": status}]);
+        assert_eq!(compare("checks", &check("critical"), &check("passing")).equal, 1);
+        assert_eq!(compare("checks", &check("passing"), &check("warning")).different["n/c"], ["Status"]);
+    }
+}
