@@ -57,7 +57,8 @@ impl ServiceSpec {
             tagged_addresses: tagged_addresses(&object)?,
             meta: object.string_map("Meta")?,
             weights: weights(&object)?,
-            enable_tag_override: object.boolean("EnableTagOverride")?,
+            // Some clients send both spellings, one of them as a default.
+            enable_tag_override: object.boolean("EnableTagOverride")? || object.boolean("enable_tag_override")?,
             proxy: proxy(&object)?,
             connect: connect(&object)?,
             extension,
