@@ -1,1 +1,45 @@
-//! Finds the members of a lictor cluster at cloud providers.
+//! Cloud auto-join: asks AWS, Kubernetes or Google Compute Engine for the addresses of a cluster's members.
+//!
+//! [`discover`] takes an entry of `retry_join`, such as `provider=aws tag_key=role tag_value=server`. It parses the
+//! [`Arguments`], finds credentials where the provider's own tools look for them, and lists the matching machines.
+//! Nothing is cached between calls, so a retry sees new credentials. Time, pages and sizes are bounded, and an [`Error`]
+//! never quotes a credential or a response.
+//!
+//! All requests go through [`client::Client`], which logins also use to reach their identity providers. The process
+//! must have installed a default rustls provider.
+
+mod api;
+mod arguments;
+mod aws;
+pub mod client;
+mod error;
+mod gce;
+mod k8s;
+mod signing;
+mod system;
+
+pub use arguments::{Arguments, SyntaxError};
+pub use error::Error;
+
+use std::time::Duration;
+
+/// Maximum duration of one discovery, with its credentials and all pages.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The members that an entry of `retry_join` selects, as `ip` or `ip:port`. Never empty.
+///
+/// # Errors
+/// [`Error`], also if nothing matches.
+pub async fn discover(entry: &str) -> Result<Vec<String>, Error> {
+    let arguments = Arguments::parse(entry)?;
+    let search = async {
+        match arguments.get("provider") {
+            Some("aws") => aws::discover(&arguments).await,
+            Some("gce") => gce::discover(&arguments).await,
+            Some("k8s") => k8s::discover(&arguments).await,
+            _ => Err(Error::Argument("provider must be aws, gce, k8s or mdns")),
+        }
+    };
+    let addresses = tokio::time::timeout(TIMEOUT, search).await.or(Err(Error::Timeout(TIMEOUT)))??;
+    if addresses.is_empty() { Err(Error::NoMatch) } else { Ok(addresses) }
+}

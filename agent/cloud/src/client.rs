@@ -1,0 +1,137 @@
+//! An HTTP client for services outside the cluster, with limits on time, size and redirects.
+
+use bytes::Bytes;
+use http::{Request, Response};
+use reqwest::redirect::{Attempt, Policy};
+use reqwest::{Certificate, ClientBuilder, Identity, Url};
+use std::net::IpAddr;
+use std::time::Duration;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const REDIRECTS_MAX: usize = 3;
+
+/// How a [`Client`] connects. It may hold a private key, so it is not `Debug`.
+#[derive(Clone, Default)]
+pub struct Settings {
+    /// The only CAs to trust, in PEM; `None` for those of the system.
+    pub ca: Option<Vec<u8>>,
+    /// A client certificate and its key, in PEM.
+    pub identity: Option<Vec<u8>>,
+    /// Accept any server certificate.
+    pub insecure: bool,
+    /// Follow redirects, except from HTTPS to HTTP. Only for requests without credentials.
+    pub redirects: bool,
+}
+
+/// Limits of one request.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// For the whole exchange.
+    pub timeout: Duration,
+    /// For the response body, in bytes.
+    pub size: usize,
+}
+
+/// Why a request has no response. It never contains the URL, which may hold a password.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    #[error("the CA or client certificate is unusable: {0}")]
+    Tls(String),
+    #[error("the URL or a header is invalid")]
+    Invalid,
+    #[error("{0}")]
+    Transport(String),
+    #[error("the response is larger than {0} bytes")]
+    TooLarge(usize),
+}
+
+/// Uses the proxy of the environment, except for loopback and metadata services, which a proxy cannot reach.
+#[derive(Clone, Debug)]
+pub struct Client {
+    proxied: reqwest::Client,
+    direct: reqwest::Client,
+}
+
+impl Client {
+    /// # Errors
+    /// [`ClientError::Tls`].
+    pub fn new(settings: &Settings) -> Result<Self, ClientError> {
+        let build = |settings: &Settings| {
+            Ok(Self { proxied: builder(settings)?.build()?, direct: builder(settings)?.no_proxy().build()? })
+        };
+        // A system without CA certificates can still use plain HTTP.
+        let client = build(settings).or_else(|error: reqwest::Error| match settings.ca {
+            None => build(&Settings { ca: Some(Vec::new()), ..settings.clone() }),
+            Some(_) => Err(error),
+        });
+        client.map_err(|error| ClientError::Tls(cause(error)))
+    }
+
+    /// Sends a request and reads the response, whatever its status.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn send(&self, request: Request<Bytes>, limits: Limits) -> Result<Response<Bytes>, ClientError> {
+        let (head, body) = request.into_parts();
+        let url = Url::parse(&head.uri.to_string()).or(Err(ClientError::Invalid))?;
+        let client = if is_local(&url) { &self.direct } else { &self.proxied };
+        let request = client.request(head.method, url).headers(head.headers).timeout(limits.timeout);
+        let request = if body.is_empty() { request } else { request.body(body) };
+        let transport = |error| ClientError::Transport(cause(error));
+        let mut incoming = request.send().await.map_err(transport)?;
+        let mut body = Vec::new();
+        while let Some(chunk) = incoming.chunk().await.map_err(transport)? {
+            if body.len() + chunk.len() > limits.size {
+                return Err(ClientError::TooLarge(limits.size));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        let mut response = Response::new(Bytes::from(body));
+        *response.status_mut() = incoming.status();
+        *response.headers_mut() = std::mem::take(incoming.headers_mut());
+        Ok(response)
+    }
+}
+
+fn builder(settings: &Settings) -> reqwest::Result<ClientBuilder> {
+    let mut builder = reqwest::Client::builder()
+        .user_agent("lictor")
+        .connect_timeout(CONNECT_TIMEOUT)
+        .referer(false)
+        .redirect(if settings.redirects { Policy::custom(redirect) } else { Policy::none() })
+        .tls_danger_accept_invalid_certs(settings.insecure);
+    if let Some(ca) = &settings.ca {
+        builder = builder.tls_certs_only(Certificate::from_pem_bundle(ca)?);
+    }
+    if let Some(identity) = &settings.identity {
+        builder = builder.identity(Identity::from_pem(identity)?);
+    }
+    Ok(builder)
+}
+
+fn redirect(attempt: Attempt<'_>) -> reqwest::redirect::Action {
+    if attempt.previous().len() > REDIRECTS_MAX {
+        attempt.error("too many redirects")
+    } else if attempt.url().scheme() != "https" && attempt.previous().iter().any(|url| url.scheme() == "https") {
+        attempt.error("a redirect leads from HTTPS to HTTP")
+    } else {
+        attempt.follow()
+    }
+}
+
+fn is_local(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    match host.trim_matches(['[', ']']).parse() {
+        Ok(IpAddr::V4(ip)) => ip.is_loopback() || ip.is_link_local(),
+        // AWS has its metadata services in fd00:ec2::/32.
+        Ok(IpAddr::V6(ip)) => ip.is_loopback() || ip.segments()[..2] == [0xfd00, 0xec2],
+        Err(_) => matches!(host, "localhost" | "metadata.google.internal"),
+    }
+}
+
+/// The innermost error, since reqwest's own says only that sending failed.
+fn cause(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let chain = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
+    chain.last().map(ToString::to_string).unwrap_or_default()
+}

@@ -1,0 +1,117 @@
+//! The format of kubeconfig files. They hold credentials, so nothing here is `Debug`.
+
+use crate::{Error, system};
+use serde::Deserialize;
+use std::path::{Path, PathBuf};
+
+/// One or more files. Where they disagree, the first takes precedence.
+pub(super) struct Kubeconfig(Vec<File>);
+
+/// kubectl writes `null` for an empty list.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+struct File {
+    current_context: Option<String>,
+    contexts: Option<Vec<Named<Context>>>,
+    clusters: Option<Vec<Named<Cluster>>>,
+    users: Option<Vec<Named<User>>>,
+}
+
+#[derive(Deserialize)]
+struct Named<T> {
+    name: String,
+    #[serde(alias = "context", alias = "cluster", alias = "user")]
+    value: Option<T>,
+}
+
+#[derive(Deserialize)]
+struct Context {
+    cluster: String,
+    user: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub(super) struct Cluster {
+    pub(super) server: String,
+    pub(super) certificate_authority: Option<PathBuf>,
+    pub(super) certificate_authority_data: Option<String>,
+    pub(super) insecure_skip_tls_verify: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct User {
+    pub(super) token: Option<String>,
+    #[serde(rename = "tokenFile")]
+    pub(super) token_file: Option<PathBuf>,
+    pub(super) client_certificate: Option<PathBuf>,
+    pub(super) client_certificate_data: Option<String>,
+    pub(super) client_key: Option<PathBuf>,
+    pub(super) client_key_data: Option<String>,
+    pub(super) exec: Option<Exec>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Exec {
+    pub(super) api_version: String,
+    pub(super) command: PathBuf,
+    pub(super) args: Option<Vec<String>>,
+    pub(super) env: Option<Vec<Variable>>,
+    pub(super) provide_cluster_info: bool,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Variable {
+    pub(super) name: String,
+    pub(super) value: String,
+}
+
+impl Kubeconfig {
+    pub(super) async fn load(paths: &[PathBuf]) -> Result<Self, Error> {
+        let mut files = Vec::new();
+        for path in paths {
+            let text = String::from_utf8_lossy(&system::read(path).await?).into_owned();
+            // The parser's message quotes the file.
+            let mut file: File = serde_saphyr::from_str(&text).map_err(|error| {
+                let line = error.location().map(|place| format!(" (line {})", place.line())).unwrap_or_default();
+                Error::File { path: path.clone(), cause: format!("it is not a valid kubeconfig file{line}") }
+            })?;
+            file.resolve_paths(path.parent().unwrap_or(path));
+            files.push(file);
+        }
+        Ok(Self(files))
+    }
+
+    /// The cluster and the user of the current context.
+    pub(super) fn current(&self) -> Result<(&Cluster, Option<&User>), Error> {
+        let name = self.0.iter().find_map(|file| file.current_context.as_ref().filter(|name| !name.is_empty()));
+        let context = name.and_then(|name| self.find(name, |file| &file.contexts));
+        let context = context.ok_or(Error::Kubeconfig("has no current context: run `kubectl config use-context`"))?;
+        let cluster = self.find(&context.cluster, |file| &file.clusters);
+        let cluster = cluster.ok_or(Error::Kubeconfig("lacks the cluster of its current context"))?;
+        Ok((cluster, context.user.as_ref().and_then(|user| self.find(user, |file| &file.users))))
+    }
+
+    fn find<T>(&self, name: &str, list: fn(&File) -> &Option<Vec<Named<T>>>) -> Option<&T> {
+        self.0.iter().flat_map(list).flatten().find(|entry| entry.name == name)?.value.as_ref()
+    }
+}
+
+impl File {
+    /// Relative paths start at the file's directory.
+    fn resolve_paths(&mut self, directory: &Path) {
+        let resolve = |path: &mut PathBuf| *path = directory.join(&*path);
+        for cluster in self.clusters.iter_mut().flatten().filter_map(|entry| entry.value.as_mut()) {
+            cluster.certificate_authority.iter_mut().for_each(resolve);
+        }
+        for user in self.users.iter_mut().flatten().filter_map(|entry| entry.value.as_mut()) {
+            let files = [&mut user.token_file, &mut user.client_certificate, &mut user.client_key];
+            files.into_iter().flatten().for_each(resolve);
+            // A bare command is looked up in PATH.
+            let commands = user.exec.iter_mut().map(|exec| &mut exec.command);
+            commands.filter(|command| command.components().count() > 1).for_each(resolve);
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Gives reqsign, which finds credentials and signs requests, this crate's bounded I/O and ring's cryptography.
+
+use crate::client::{Client, Limits};
+use crate::{Error, system};
+use bytes::Bytes;
+use http::{Request, Response};
+use reqsign_core::crypto::CryptoProvider;
+use reqsign_core::{CommandExecute, CommandOutput, Context, FileRead, HttpSend, OsEnv};
+use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
+use ring::{digest, hmac};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject as _;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::process::Command;
+
+/// Limits of a request to a metadata or token service.
+const LIMITS: Limits = Limits { timeout: Duration::from_secs(10), size: 1 << 20 };
+
+/// A search for credentials or metadata.
+pub(crate) struct Lookup {
+    pub(crate) context: Context,
+    io: Arc<Io>,
+}
+
+impl Lookup {
+    pub(crate) fn new(client: &Client) -> Self {
+        let io = Arc::new(Io { client: client.clone(), first_failure: OnceLock::new() });
+        let context = Context::new().with_env(OsEnv).with_crypto(Ring).with_file_read(Arc::clone(&io));
+        Self { context: context.with_http_send(Arc::clone(&io)).with_command_execute(Arc::clone(&io)), io }
+    }
+
+    /// The value that was found, or an error that says what to do. reqsign's own messages may quote credentials.
+    pub(crate) fn require<T>(
+        &self,
+        result: reqsign_core::Result<Option<T>>,
+        what: &'static str,
+        remedy: &'static str,
+    ) -> Result<T, Error> {
+        let kind = match result {
+            Ok(Some(value)) => return Ok(value),
+            Ok(None) => None,
+            Err(error) => Some(error.kind().to_string()),
+        };
+        Err(Error::Missing { what, cause: self.io.first_failure.get().cloned().or(kind), remedy })
+    }
+
+    /// The text at a metadata service; `None` if it refuses.
+    pub(crate) async fn metadata(&self, request: http::request::Builder) -> reqsign_core::Result<Option<String>> {
+        let response = self.context.http_send_as_string(request.body(Bytes::new())?).await?;
+        Ok(response.status().is_success().then(|| response.into_body()))
+    }
+}
+
+#[derive(Debug)]
+struct Io {
+    client: Client,
+    /// A chain of credential sources hides the errors of its members.
+    first_failure: OnceLock<String>,
+}
+
+impl Io {
+    fn fail(&self, failure: String) -> reqsign_core::Error {
+        reqsign_core::Error::unexpected(self.first_failure.get_or_init(|| failure))
+    }
+}
+
+impl HttpSend for Io {
+    async fn http_send(&self, request: Request<Bytes>) -> reqsign_core::Result<Response<Bytes>> {
+        let host = request.uri().host().unwrap_or_default().to_owned();
+        let response = self.client.send(request, LIMITS).await;
+        let response = response.map_err(|error| self.fail(format!("the request to {host} failed: {error}")))?;
+        if !response.status().is_success() {
+            self.first_failure.get_or_init(|| format!("{host} answered {}", response.status()));
+        }
+        Ok(response)
+    }
+}
+
+impl FileRead for Io {
+    async fn file_read(&self, path: &str) -> reqsign_core::Result<Vec<u8>> {
+        Ok(system::read_bounded(Path::new(path)).await?)
+    }
+}
+
+impl CommandExecute for Io {
+    async fn command_execute<'a>(
+        &'a self,
+        program: &'a str,
+        args: &'a [&'a str],
+    ) -> reqsign_core::Result<CommandOutput> {
+        let stdout = system::output(Command::new(program).args(args)).await;
+        let stdout = stdout.map_err(|error| self.fail(error.to_string()))?;
+        Ok(CommandOutput { status: 0, stdout, stderr: Vec::new() })
+    }
+}
+
+#[derive(Debug)]
+struct Ring;
+
+fn array<const N: usize>(bytes: impl AsRef<[u8]>) -> reqsign_core::Result<[u8; N]> {
+    bytes.as_ref().try_into().or(Err(reqsign_core::Error::unexpected("a digest has the wrong length")))
+}
+
+impl CryptoProvider for Ring {
+    fn sha1(&self, input: &[u8]) -> reqsign_core::Result<[u8; 20]> {
+        array(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, input))
+    }
+
+    fn sha256(&self, input: &[u8]) -> reqsign_core::Result<[u8; 32]> {
+        array(digest::digest(&digest::SHA256, input))
+    }
+
+    fn hmac_sha1(&self, key: &[u8], input: &[u8]) -> reqsign_core::Result<[u8; 20]> {
+        array(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, key), input))
+    }
+
+    fn hmac_sha256(&self, key: &[u8], input: &[u8]) -> reqsign_core::Result<[u8; 32]> {
+        array(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), input))
+    }
+
+    fn rsa_pkcs1v15_sha256_sign(&self, pem: &[u8], message: &[u8]) -> reqsign_core::Result<Vec<u8>> {
+        let unusable = || reqsign_core::Error::credential_invalid("the private key is not an RSA key in PEM");
+        let key = match PrivateKeyDer::from_pem_slice(pem) {
+            Ok(PrivateKeyDer::Pkcs8(der)) => RsaKeyPair::from_pkcs8(der.secret_pkcs8_der()).ok(),
+            Ok(PrivateKeyDer::Pkcs1(der)) => RsaKeyPair::from_der(der.secret_pkcs1_der()).ok(),
+            _ => None,
+        };
+        let key = key.ok_or_else(unusable)?;
+        let mut signature = vec![0; key.public().modulus_len()];
+        let signed = key.sign(&RSA_PKCS1_SHA256, &ring::rand::SystemRandom::new(), message, &mut signature);
+        signed.ok().map(|()| signature).ok_or_else(unusable)
+    }
+}
