@@ -113,7 +113,7 @@ impl World {
             _ if !self.handshake(asker.node, node) => self.respond(node, asker, Err(Failed::NotSent)),
             Request::Unary { path, body } => {
                 self.spawn(node, origin, async move |desk| match port::admit(&*desk, &caller, path) {
-                    Ok(Endpoint::Unary(request)) => response(port::serve(&*desk, &caller, request, body).await),
+                    Ok(Endpoint::Unary(request)) => response(port::serve(&*desk, None, &caller, request, body).await),
                     Ok(other) => unreachable!("{other:?} is sent as a request of its own kind"),
                     Err(error) => response(Err(error)),
                 })

@@ -1,17 +1,21 @@
 //! Logins by JWT (RFC 7519): whom an auth method trusts, and what a token signed by one of them claims.
 
+use super::jwks::{KeySource, STALE_MAX};
+use super::keys::{KeySet, Signed};
+use super::transport::Endpoint;
 use crate::ca::pem;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use lictor_base::json::{BadField, Object};
 use rcgen::PublicKeyData as _;
 use ring::rand::SystemRandom;
-use ring::signature::{self, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, UnparsedPublicKey, VerificationAlgorithm};
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
+use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{PrivatePkcs8KeyDer, SubjectPublicKeyInfoDer};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Lifetime in seconds of a token that does not say when it begins or ends.
 const LEEWAY: i64 = 150;
@@ -19,6 +23,8 @@ const LEEWAY: i64 = 150;
 const SKEW: i64 = 60;
 /// Maximum length of a token in bytes: its header is parsed before its signature is verified.
 const TOKEN_MAX: usize = 64 << 10;
+/// How long fetched keys are used without fetching them again, unless `JWKSCacheDuration` is set.
+const CACHE_DURATION: Duration = Duration::from_secs(30);
 
 /// The fields of a configuration, and which of them are numbers.
 const FIELDS: [(&str, bool); 15] = [
@@ -39,7 +45,7 @@ const FIELDS: [(&str, bool); 15] = [
     ("VerboseLogging", false),
 ];
 
-/// Every algorithm that can be named. Those of P-521 are known, but no key of it is taken.
+/// Every algorithm that can be named.
 const ALGORITHMS: [&str; 10] =
     ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA"];
 
@@ -52,7 +58,7 @@ pub enum BadTrust {
     Field(#[from] BadField),
     #[error("exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set for type \"jwt\"")]
     Source,
-    #[error("{0} is not supported by this release of lictor: give the keys themselves in 'JWTValidationPubKeys'")]
+    #[error("{0} is not supported without an agent that fetches keys: give them in 'JWTValidationPubKeys'")]
     Fetched(&'static str),
     #[error(
         "error parsing public key JWTValidationPubKeys[{0}]: data does not contain any valid RSA, ECDSA, or ED25519 public keys"
@@ -62,6 +68,10 @@ pub enum BadTrust {
     Algorithm(String),
     #[error("{0} contains multiple mappings for key {1:?}")]
     Twice(&'static str, String),
+    #[error("error checking {0}: it must be an HTTP or HTTPS URL")]
+    Url(&'static str),
+    #[error("error checking {0}: could not parse CA PEM value successfully")]
+    Ca(&'static str),
 }
 
 fn lines(problems: &[String]) -> String {
@@ -92,19 +102,60 @@ pub struct Claims {
     pub lists: BTreeMap<String, Vec<String>>,
 }
 
-/// A public key.
-#[derive(Debug)]
-enum Key {
-    Rsa(Vec<u8>),
-    P256(Vec<u8>),
-    P384(Vec<u8>),
-    Ed25519(Vec<u8>),
+/// A well-formed token, not yet verified.
+pub(super) struct Jwt<'a> {
+    signed: Signed<'a>,
+    /// In base64.
+    payload: &'a str,
+}
+
+impl<'a> Jwt<'a> {
+    pub(super) fn parse(token: &'a str) -> Result<Self, BadJwt> {
+        if token.is_empty() {
+            return Err(BadJwt::Missing);
+        }
+        if token.len() > TOKEN_MAX {
+            return Err(BadJwt::Syntax("it is longer than 64 KiB"));
+        }
+        let parts: Vec<&str> = token.split('.').collect();
+        let [head, payload, signature] = parts[..] else {
+            return Err(BadJwt::Syntax("it must have three parts"));
+        };
+        let header = decode_json(head)?;
+        // No extension is implemented, so every critical one is unknown (RFC 7515 §4.1.11).
+        if header.get("crit").is_some() {
+            return Err(BadJwt::Syntax("its header names a critical extension (crit) that is not supported"));
+        }
+        let text = |name: &str| header[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
+        let signed = Signed {
+            algorithm: text("alg").unwrap_or_default(),
+            key_id: text("kid"),
+            message: &token.as_bytes()[..head.len() + 1 + payload.len()],
+            signature: decode(signature)?,
+        };
+        Ok(Self { signed, payload })
+    }
+
+    pub(super) fn is_signed_by(&self, keys: &KeySet) -> bool {
+        keys.verifies(&self.signed)
+    }
+}
+
+fn decode(part: &str) -> Result<Vec<u8>, BadJwt> {
+    URL_SAFE_NO_PAD.decode(part).or(Err(BadJwt::Syntax("a part is not in base64")))
+}
+
+fn decode_json(part: &str) -> Result<Value, BadJwt> {
+    serde_json::from_slice(&decode(part)?).or(Err(BadJwt::Syntax("a part is not JSON")))
 }
 
 /// Whom an auth method trusts.
 #[derive(Debug)]
 pub struct Trust {
-    keys: Vec<Key>,
+    /// Empty if they come from `source`.
+    keys: KeySet,
+    source: Option<KeySource>,
+    cache_duration: Duration,
     /// Empty: any.
     algorithms: Vec<String>,
     audiences: Vec<String>,
@@ -119,31 +170,39 @@ pub struct Trust {
 }
 
 impl Trust {
-    /// Reads the `Config` of an auth method.
+    /// Reads the `Config` of an auth method that lists its keys.
     ///
     /// # Errors
     /// [`BadTrust`].
     pub fn read(config: &Value) -> Result<Self, BadTrust> {
+        let trust = Self::parse(config)?;
+        match &trust.source {
+            Some(source) => Err(BadTrust::Fetched(source.fields().0)),
+            None => Ok(trust),
+        }
+    }
+
+    /// As [`Self::read`], but the keys may be at a URL. [`super::Issuers`] then validates the tokens.
+    pub(crate) fn parse(config: &Value) -> Result<Self, BadTrust> {
         let object = Object::of(config)?;
         undecodable(&object)?;
-        let given = |name: &str| object.get(name).is_some_and(|value| !matches!(value.as_str(), Some("")));
         let keys = object.strings("JWTValidationPubKeys")?;
-        match (!keys.is_empty(), given("JWKSURL"), given("OIDCDiscoveryURL")) {
-            (true, false, false) => {}
-            (false, true, false) => return Err(BadTrust::Fetched("JWKSURL")),
-            (false, false, true) => return Err(BadTrust::Fetched("OIDCDiscoveryURL")),
-            _ => return Err(BadTrust::Source),
-        }
-        let keys = keys.iter().enumerate().map(|(at, pem)| Key::read(pem).ok_or(BadTrust::Key(at)));
-        let keys = keys.collect::<Result<_, _>>()?;
+        let source = key_source(&object, !keys.is_empty())?;
+        let keys = KeySet::from_pem(&keys).map_err(BadTrust::Key)?;
         let algorithms = object.strings("JWTSupportedAlgs")?;
         if let Some(unknown) = algorithms.iter().find(|name| !ALGORITHMS.contains(&name.as_str())) {
             return Err(BadTrust::Algorithm(unknown.clone()));
         }
         let seconds = |name| Ok::<_, BadField>(object.integer(name)?.unwrap_or_default() / 1_000_000_000);
         let leeway = |span: i64, default| if span == 0 { default } else { span.max(0) };
+        let cache_duration = match source.as_ref().map(|_| seconds("JWKSCacheDuration")).transpose()? {
+            Some(seconds @ 1..) => Duration::from_secs(seconds.unsigned_abs()).min(STALE_MAX),
+            _ => CACHE_DURATION,
+        };
         Ok(Self {
             keys,
+            source,
+            cache_duration,
             algorithms,
             audiences: object.strings("BoundAudiences")?,
             issuer: object.string("BoundIssuer")?,
@@ -153,6 +212,14 @@ impl Trust {
             values: mappings(&object, "ClaimMappings")?,
             lists: mappings(&object, "ListClaimMappings")?,
         })
+    }
+
+    pub(crate) const fn source(&self) -> Option<&KeySource> {
+        self.source.as_ref()
+    }
+
+    pub(super) const fn cache_duration(&self) -> Duration {
+        self.cache_duration
     }
 
     /// The claims that a login may be known by, all of them empty.
@@ -169,32 +236,34 @@ impl Trust {
     /// # Errors
     /// [`BadJwt`].
     pub fn claims(&self, token: &str, unix_s: u64) -> Result<Claims, BadJwt> {
-        if token.is_empty() {
-            return Err(BadJwt::Missing);
-        }
-        if token.len() > TOKEN_MAX {
-            return Err(BadJwt::Syntax("it is longer than 64 KiB"));
-        }
-        let parts: Vec<&str> = token.split('.').collect();
-        let [head, body, signature] = parts[..] else {
-            return Err(BadJwt::Syntax("it must have three parts"));
-        };
-        let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part).or(Err(BadJwt::Syntax("a part is not in base64")));
-        let json = |bytes: &[u8]| serde_json::from_slice(bytes).or(Err(BadJwt::Syntax("a part is not JSON")));
-        let header: Value = json(&decoded(head)?)?;
-        // No extension is implemented, so every critical one is unknown (RFC 7515 §4.1.11).
-        if header.get("crit").is_some() {
-            return Err(BadJwt::Syntax("its header names a critical extension (crit) that is not supported"));
-        }
-        let algorithm = header["alg"].as_str().unwrap_or_default();
-        let allowed = self.algorithms.is_empty() || self.algorithms.iter().any(|name| name == algorithm);
-        let signed = format!("{head}.{body}");
-        let signature = decoded(signature)?;
-        if !allowed || !self.keys.iter().any(|key| key.has_signed(algorithm, signed.as_bytes(), &signature)) {
+        let jwt = self.admit(token)?;
+        if !jwt.is_signed_by(&self.keys) {
             return Err(BadJwt::Signature);
         }
-        let claims: Value = json(&decoded(body)?)?;
-        if !self.issuer.is_empty() && claims["iss"].as_str() != Some(&self.issuer) {
+        self.check(&jwt, unix_s)
+    }
+
+    /// Parses a token, and checks what needs no key.
+    pub(super) fn admit<'a>(&self, token: &'a str) -> Result<Jwt<'a>, BadJwt> {
+        let jwt = Jwt::parse(token)?;
+        let algorithm = &jwt.signed.algorithm;
+        let allowed = self.algorithms.is_empty() || self.algorithms.contains(algorithm);
+        if allowed && ALGORITHMS.contains(&algorithm.as_str()) { Ok(jwt) } else { Err(BadJwt::Signature) }
+    }
+
+    /// The issuer, if its keys are found by OpenID discovery.
+    fn provider(&self) -> Option<&str> {
+        match &self.source {
+            Some(KeySource::Discovery(provider)) => Some(&provider.url),
+            Some(KeySource::Jwks(_)) | None => None,
+        }
+    }
+
+    /// Checks the claims of a token whose signature has been verified.
+    pub(super) fn check(&self, jwt: &Jwt<'_>, unix_s: u64) -> Result<Claims, BadJwt> {
+        let claims = decode_json(jwt.payload)?;
+        let bound = Some(self.issuer.as_str()).filter(|issuer| !issuer.is_empty());
+        if [bound, self.provider()].into_iter().flatten().any(|issuer| claims["iss"] != issuer) {
             return Err(BadJwt::Claims("validation failed, invalid issuer claim (iss)"));
         }
         self.check_time(&claims, i64::try_from(unix_s).unwrap_or(i64::MAX))?;
@@ -212,6 +281,7 @@ impl Trust {
         let begun = issued.max(begins);
         let ends = match (ends, begun) {
             (Some(ends), _) => ends,
+            (None, _) if self.provider().is_some() => return Err(BadJwt::Claims("an ID token must expire (exp)")),
             (None, Some(begun)) => begun.saturating_add(self.expiration_leeway),
             (None, None) => return Err(BadJwt::Timeless),
         };
@@ -235,7 +305,8 @@ impl Trust {
             one => one.as_str().map(|one| vec![one]),
         };
         let audiences = audiences.ok_or(BadJwt::Claims("aud must be a string or a list of strings"))?;
-        if self.audiences.is_empty() && !audiences.is_empty() {
+        // Every ID token has an audience, and Consul accepts any unless some are bound.
+        if self.audiences.is_empty() && !audiences.is_empty() && self.provider().is_none() {
             return Err(BadJwt::Claims("audience claim found in JWT but no audiences are bound"));
         }
         if !self.audiences.is_empty() && !self.audiences.iter().any(|bound| audiences.contains(&bound.as_str())) {
@@ -340,49 +411,23 @@ fn mappings(object: &Object<'_>, field: &'static str) -> Result<BTreeMap<String,
     }
 }
 
-impl Key {
-    /// Reads a public key in PEM (RFC 5280, `SubjectPublicKeyInfo`).
-    fn read(pem: &str) -> Option<Self> {
-        let info = SubjectPublicKeyInfoDer::from_pem_slice(pem.as_bytes()).ok()?;
-        let (algorithm, curve, key) = yasna::parse_der(&info, |reader| {
-            reader.read_sequence(|reader| {
-                let (algorithm, curve) = reader.next().read_sequence(|reader| {
-                    let algorithm = reader.next().read_oid()?;
-                    // A curve, nothing, or the null of RSA.
-                    let parameters = reader.read_optional(|reader| reader.read_der())?.unwrap_or_default();
-                    Ok((algorithm, yasna::parse_der(&parameters, |reader| reader.read_oid()).ok()))
-                })?;
-                let (key, _) = reader.next().read_bitvec_bytes()?;
-                Ok((algorithm, curve, key))
-            })
-        })
-        .ok()?;
-        let curve = curve.map(|curve| curve.components().clone()).unwrap_or_default();
-        match (&algorithm.components()[..], &curve[..]) {
-            ([1, 2, 840, 113_549, 1, 1, 1], _) => Some(Self::Rsa(key)),
-            ([1, 2, 840, 10_045, 2, 1], [1, 2, 840, 10_045, 3, 1, 7]) => Some(Self::P256(key)),
-            ([1, 2, 840, 10_045, 2, 1], [1, 3, 132, 0, 34]) => Some(Self::P384(key)),
-            ([1, 3, 101, 112], _) => Some(Self::Ed25519(key)),
-            _ => None,
+/// Where the keys are fetched; `None` if the configuration lists them.
+fn key_source(object: &Object<'_>, has_keys: bool) -> Result<Option<KeySource>, BadTrust> {
+    let source = match (has_keys, object.string("JWKSURL")?, object.string("OIDCDiscoveryURL")?) {
+        (true, jwks, discovery) if jwks.is_empty() && discovery.is_empty() => return Ok(None),
+        (false, url, discovery) if !url.is_empty() && discovery.is_empty() => {
+            KeySource::Jwks(Endpoint { url, ca: object.string("JWKSCACert")? })
         }
+        (false, jwks, url) if jwks.is_empty() && !url.is_empty() => {
+            KeySource::Discovery(Endpoint { url, ca: object.string("OIDCDiscoveryCACert")? })
+        }
+        _ => return Err(BadTrust::Source),
+    };
+    let (url_field, ca_field) = source.fields();
+    if !source.endpoint().has_valid_ca() {
+        return Err(BadTrust::Ca(ca_field));
     }
-
-    /// Whether this key has made the signature, by an algorithm that is its own.
-    fn has_signed(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
-        let (how, key): (&dyn VerificationAlgorithm, _) = match (self, algorithm) {
-            (Self::Rsa(key), "RS256") => (&signature::RSA_PKCS1_2048_8192_SHA256, key),
-            (Self::Rsa(key), "RS384") => (&signature::RSA_PKCS1_2048_8192_SHA384, key),
-            (Self::Rsa(key), "RS512") => (&signature::RSA_PKCS1_2048_8192_SHA512, key),
-            (Self::Rsa(key), "PS256") => (&signature::RSA_PSS_2048_8192_SHA256, key),
-            (Self::Rsa(key), "PS384") => (&signature::RSA_PSS_2048_8192_SHA384, key),
-            (Self::Rsa(key), "PS512") => (&signature::RSA_PSS_2048_8192_SHA512, key),
-            (Self::P256(key), "ES256") => (&signature::ECDSA_P256_SHA256_FIXED, key),
-            (Self::P384(key), "ES384") => (&signature::ECDSA_P384_SHA384_FIXED, key),
-            (Self::Ed25519(key), "EdDSA") => (&signature::ED25519, key),
-            _ => return false,
-        };
-        UnparsedPublicKey::new(how, key).verify(message, signature).is_ok()
-    }
+    if source.endpoint().is_http() { Ok(Some(source)) } else { Err(BadTrust::Url(url_field)) }
 }
 
 #[cfg(test)]
@@ -483,6 +528,8 @@ mod tests {
             (json!({}), "exactly one of"),
             (json!({"JWTValidationPubKeys": [pem], "JWKSURL": "http://x"}), "exactly one of"),
             (json!({"JWKSURL": "http://x"}), "JWKSURL is not supported"),
+            (json!({"JWKSURL": "file:///keys"}), "JWKSURL: it must be an HTTP"),
+            (json!({"OIDCDiscoveryURL": "https://x", "OIDCDiscoveryCACert": "x"}), "checking OIDCDiscoveryCACert"),
             (json!({"JWTValidationPubKeys": [pem, "no key"]}), "JWTValidationPubKeys[1]"),
             (
                 json!({"JWTValidationPubKeys": [pem], "Colour": 1}),

@@ -8,15 +8,16 @@ pub mod subscription;
 pub use lictor_core::act::Act;
 pub use params::Params;
 
-use crate::acl::May;
+use crate::acl::{KeySource, May};
 use bytes::Bytes;
 use filter::Filter;
-use lictor_catalog::model::{NodeName, Secret};
+use lictor_catalog::model::{AuthMethod, NodeName, Secret};
 use lictor_catalog::{Command, Index, Query, Scope};
 use lictor_config::LogLevel;
 use lictor_local::Change;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -387,6 +388,22 @@ pub struct Certify {
     pub key: Vec<u8>,
 }
 
+/// A request to exchange a bearer token for an ACL token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Login {
+    pub method: Arc<AuthMethod>,
+    pub bearer: Secret,
+    pub meta: BTreeMap<String, String>,
+}
+
+/// A write that depends on a response from the issuer of an auth method.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Verification {
+    Login(Login),
+    /// The command stores an auth method, if its keys can be fetched.
+    Method(KeySource, Command),
+}
+
 /// What a handler decides to do with a call.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Plan {
@@ -403,6 +420,8 @@ pub enum Plan {
     Certify(Certify),
     /// Forward the call to the leader, which alone can answer it.
     Leader,
+    /// On the leader, which caches the keys.
+    Verify(Box<Verification>),
 }
 
 impl Plan {

@@ -6,8 +6,8 @@ pub use tokens::{AGENT_TOKEN, DNS_TOKEN};
 
 use super::doors::may_register;
 use super::host::Host;
-use crate::acl::digest;
-use crate::acl::jwt::{BadJwt, BadTrust, Trust};
+use crate::acl::jwt::{BadJwt, BadTrust, Claims, Trust};
+use crate::acl::{Issuers, LoginError, digest};
 use crate::ca::authority::certify_identity;
 use crate::ca::identity::{AgentIdentity, TokenBinding};
 use crate::call::filter::Filter;
@@ -57,6 +57,8 @@ pub enum NotEnrolled {
     NoCredential(NodeName),
     #[error("the invitation for {0:?} was used already: make a new one with `lictor secure join-token`")]
     InvitationUsed(NodeName),
+    #[error("Failed JWT authorization: {0}")]
+    Issuer(String),
 }
 
 /// A certificate for a client agent, in DER, by the cluster's own authority.
@@ -104,12 +106,14 @@ pub fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<(Arc<Author
 /// # Errors
 /// [`NotEnrolled`].
 pub async fn settings<H: Host>(host: &H, asked: &AskedSettings, key: Option<&Key>) -> Result<String, NotEnrolled> {
-    settings_for(host, asked, None, key).await
+    settings_for(host, None, asked, None, key).await
 }
 
-/// As [`settings`]. An invitation admits only the `machine` that used it first.
+/// As [`settings`]. An invitation admits only the `machine` that used it first. Without `issuers`, only listed
+/// keys verify the introduction.
 pub async fn settings_for<H: Host>(
     host: &H,
+    issuers: Option<&Issuers>,
     asked: &AskedSettings,
     machine: Option<Uuid>,
     key: Option<&Key>,
@@ -119,7 +123,7 @@ pub async fn settings_for<H: Host>(
     if asked.datacenter != config.datacenter {
         return Err(NotEnrolled::Elsewhere);
     }
-    admit(authorization, &asked.token, &asked.node, host.unix_ms() / 1000)?;
+    admit(authorization, &claims(authorization, issuers, &asked.token, host.unix_ms() / 1000).await?, &asked.node)?;
     if !host.view().leading {
         return Err(Unserved::NoLeader.into());
     }
@@ -155,14 +159,28 @@ pub async fn settings_for<H: Host>(
     Ok(settings.to_string())
 }
 
+/// The claims of a valid introduction.
+async fn claims(
+    authorization: &Authorization,
+    issuers: Option<&Issuers>,
+    jwt: &str,
+    unix_s: u64,
+) -> Result<Claims, NotEnrolled> {
+    let Some(issuers) = issuers else { return Ok(Trust::read(&authorization.trust)?.claims(jwt, unix_s)?) };
+    issuers.claims(&Trust::parse(&authorization.trust)?, jwt, unix_s).await.map_err(|error| match error {
+        LoginError::Jwt(error) => error.into(),
+        LoginError::Busy => Unserved::Busy.into(),
+        error => NotEnrolled::Issuer(error.to_string()),
+    })
+}
+
 /// Whether an introduction is for a node of this name.
-fn admit(authorization: &Authorization, jwt: &str, node: &str, unix_s: u64) -> Result<(), NotEnrolled> {
-    let claims = Trust::read(&authorization.trust)?.claims(jwt, unix_s)?;
+fn admit(authorization: &Authorization, claims: &Claims, node: &str) -> Result<(), NotEnrolled> {
     // Another character could end the text that the name stands in.
     let is_plain = node.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | '.'));
     let holds = |assertion: &&String| {
         let condition = assertion.replace("${node}", node);
-        is_plain && Filter::compile(&condition, LOGIN).is_ok_and(|filter| filter.keeps(&claims))
+        is_plain && Filter::compile(&condition, LOGIN).is_ok_and(|filter| filter.keeps(claims))
     };
     match authorization.assertions.iter().find(|assertion| !holds(assertion)) {
         Some(assertion) => Err(NotEnrolled::Assertion(assertion.clone())),
@@ -173,6 +191,7 @@ fn admit(authorization: &Authorization, jwt: &str, node: &str, unix_s: u64) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::FutureExt as _;
 
     /// Signed with [`KEY`]: issuer `lab`, audience `consul`, name `web`.
     const JWT: &str = "eyJhbGciOiJFUzI1NiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJsYWIiLCJhdWQiOlsiY29uc3VsIl0sImlhdCI6MTcwMDAwMDAwMCwiZXhwIjo0OTAwMDAwMDAwLCJzdWIiOiJ3ZWIiLCJuYW1lIjoid2ViIiwidGVhbSI6InJlZCIsImdyb3VwcyI6WyJkZXYiLCJvcHMiXSwibGV2ZWwiOjMsImFkbWluIjp0cnVlLCJkZWVwIjp7InVuaXQiOiJ1NyJ9fQ.om0BopvJazyEyTHfiLXfVeu3G2qjHnO7V5a1V7RaIthtEr28QXrv5ANLfoY-20IRMYcmPti9rw4OC-IwuS3qiw";
@@ -184,13 +203,15 @@ mod tests {
                            "ClaimMappings": {"name": "node_name"}});
         let assertions = vec!["value.node_name == \"${node}\"".to_owned()];
         let authorization = Authorization { trust, assertions };
-        let admitted = |node: &str| admit(&authorization, JWT, node, 1_800_000_000).map_err(|why| why.to_string());
+        let verified = |jwt| claims(&authorization, None, jwt, 1_800_000_000).now_or_never().expect("no I/O");
+        let admitted =
+            |node: &str| admit(&authorization, &verified(JWT).expect("valid"), node).map_err(|why| why.to_string());
         assert_eq!(admitted("web"), Ok(()));
         for other in ["db", "", "x\" or value.node_name == \"web", "web\\", "web or x"] {
             let refused = admitted(other).expect_err(other);
             assert!(refused.starts_with("Failed JWT claim assertion"), "{refused}");
         }
-        let refused = admit(&authorization, "a.b.c", "web", 0).expect_err("no token").to_string();
+        let refused = verified("a.b.c").expect_err("no token").to_string();
         assert!(refused.starts_with("Failed JWT authorization"), "{refused}");
     }
 }

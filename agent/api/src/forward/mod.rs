@@ -22,6 +22,7 @@ pub mod port;
 pub mod restore;
 mod rows;
 pub(crate) mod timing;
+mod verify;
 pub mod views;
 pub mod walk;
 
@@ -164,7 +165,7 @@ pub fn place(plan: &Plan, view: &View) -> Where {
         Plan::Answer(_) | Plan::Act(_) | Plan::Survey(_) | Plan::Stream(_) | Plan::Leaf(_) => Where::Here,
         Plan::Read(Read { subject: Subject::Events { .. } | Subject::Service { .. }, .. }) => Where::Here,
         Plan::Read(Read { consistency, .. }) => place_read(*consistency, view),
-        Plan::Write(..) | Plan::Granted(..) | Plan::Certify(_) | Plan::Leader => place_write(view),
+        Plan::Write(..) | Plan::Granted(..) | Plan::Certify(_) | Plan::Verify(_) | Plan::Leader => place_write(view),
     }
 }
 

@@ -7,8 +7,8 @@ use super::host::Host;
 use super::{
     Attempt, Journey, Next, Operation, Where, acted, given_up, outcome_unknown, place, place_write, still_leads,
 };
-use super::{doors, follow};
-use crate::acl::{self, May, Speaker, Who};
+use super::{doors, follow, verify};
+use crate::acl::{self, Issuers, May, Speaker, Who};
 use crate::call::{Call, Consistency, Method, Plan, Read, Reply, Subject, WriteAnswer};
 use crate::http::answer::{self, Freshness};
 use crate::http::route::{Body, Route, ServedBy};
@@ -49,6 +49,7 @@ pub(super) struct Way<'a> {
     /// When it arrived at this agent.
     pub(super) begun: Instant,
     pub(super) deadline: Instant,
+    pub(super) issuers: Option<&'a Issuers>,
 }
 
 /// Whose rights a command needs that no call asks for.
@@ -76,18 +77,25 @@ impl Way<'_> {
 pub async fn admits<H: Host>(host: &H, call: &Call) -> bool {
     let Found::Route(route, rest) = routes::find(host.facts(), call) else { return false };
     let secret = host.speakers().secret_for(call.secret());
-    let way = Way { call, route, rest, secret, hops: 0, begun: host.now(), deadline: host.now() + CALL_TIMEOUT };
+    let begun = host.now();
+    let way = Way { call, route, rest, secret, hops: 0, begun, deadline: begun + CALL_TIMEOUT, issuers: None };
     doors::admitted(host, host.view(), &way).await.is_ok()
 }
 
-/// Answers a call from a client of this agent, and returns its route.
+/// Answers a call from a client of this agent, and returns its route. Logins work only by keys that their auth method
+/// lists.
 pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
+    serve_with(host, None, call).await
+}
+
+/// As [`serve`]. With `issuers`, auth methods can fetch keys and review tokens.
+pub async fn serve_with<H: Host>(host: &H, issuers: Option<&Issuers>, call: &Call) -> (Reply, Option<&'static Route>) {
     match routes::find(host.facts(), call) {
         Found::Answer(reply) => (reply, None),
         Found::Route(route, rest) => {
             let secret = host.speakers().secret_for(call.secret());
-            let way =
-                Way { call, route, rest, secret, hops: 0, begun: host.now(), deadline: host.now() + CALL_TIMEOUT };
+            let begun = host.now();
+            let way = Way { call, route, rest, secret, hops: 0, begun, deadline: begun + CALL_TIMEOUT, issuers };
             let reply = match way.over_rate(host) {
                 Some(refusal) => refusal,
                 None => walk(host, &way).await.unwrap_or_else(given_up),
@@ -99,6 +107,15 @@ pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Ro
 
 /// Answers a call that another agent forwarded.
 pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answered {
+    serve_forwarded_with(host, None, forwarded).await
+}
+
+/// As [`serve_forwarded`], with the `issuers` of [`serve_with`].
+pub(super) async fn serve_forwarded_with<H: Host>(
+    host: &H,
+    issuers: Option<&Issuers>,
+    forwarded: Forwarded,
+) -> Answered {
     let Forwarded { call, hops, budget_ms } = forwarded;
     let way = match routes::find(host.facts(), &call) {
         Found::Answer(reply) => return Answered::Reply(reply),
@@ -113,7 +130,8 @@ pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answere
         }
         Found::Route(route, rest) => {
             let secret = call.secret().to_owned();
-            Way { call: &call, route, rest, secret, hops, begun: host.now(), deadline: deadline(host, budget_ms) }
+            let (begun, deadline) = (host.now(), deadline(host, budget_ms));
+            Way { call: &call, route, rest, secret, hops, begun, deadline, issuers }
         }
     };
     if let Some(refusal) = way.over_rate(host) {
@@ -377,13 +395,14 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
         Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, way.call, &view)).await),
         Plan::Leaf(read) => Attempt::Done(host.leaf(&read).await),
         Plan::Certify(request) => host.certify(&request, &view),
+        Plan::Verify(verification) => Box::pin(verify::verify(host, way, *verification)).await,
         // By now this server leads, which the next attempt will see.
         Plan::Leader => Attempt::Unserved(Unserved::NoLeader),
     }
 }
 
 /// Executes the command of a request.
-async fn write<H: Host>(
+pub(super) async fn write<H: Host>(
     host: &H,
     mut command: Command,
     grant: Grant,

@@ -10,6 +10,7 @@ use crate::driver::hub::Hub;
 use crate::http::quota::{self, AnonymousQuota, Exhausted, Permit};
 use crate::http::rates::{Over, Rates};
 use crate::http::watch::Streams;
+use crate::net::issuers::HttpTransport;
 use crate::net::join;
 use crate::net::mdns::Neighbours;
 use crate::os::clock;
@@ -22,7 +23,7 @@ use crate::telemetry::meter::Event;
 use crate::telemetry::monitor::Monitor;
 use crate::telemetry::throttle::throttled;
 use bytes::Bytes;
-use lictor_api::acl::{ANYONE, Speakers};
+use lictor_api::acl::{ANYONE, Issuers, Speakers};
 use lictor_api::ca::authority;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Method, Read, Reply, Subject, Survey};
 use lictor_api::forward::views::ClusterMember;
@@ -64,6 +65,7 @@ pub struct Dispatcher {
     pub streams: Arc<Streams>,
     pub leaves: Leaves,
     pub speakers: Speakers,
+    pub(crate) issuers: Issuers,
     /// Where tokens go that are set over the API; `None` if they last only as long as the process.
     tokens: Option<Mutex<Kept>>,
     audit: Option<Audit>,
@@ -113,6 +115,7 @@ impl Dispatcher {
             streams,
             leaves,
             speakers,
+            issuers: Issuers::new(HttpTransport::default()),
             tokens: tokens.map(Mutex::new),
             audit,
             rng,
@@ -187,7 +190,7 @@ impl Dispatcher {
     /// Answers a call that came in over HTTP, or from this agent itself.
     pub async fn serve(&self, call: Call) -> Reply {
         let begun = clock::now();
-        let (reply, route) = forward::serve(self, &call).await;
+        let (reply, route) = forward::walk::serve_with(self, Some(&self.issuers), &call).await;
         if let Some(route) = route {
             self.served(route, &call, &reply, clock::now().since(begun));
         }

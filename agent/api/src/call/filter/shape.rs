@@ -230,5 +230,9 @@ pub const CATALOG_SERVICE: Fields = &[
 /// Binding rules: the claims of a login.
 pub const LOGIN: Fields = &[("list", Map(&Texts)), ("value", TEXTS)];
 
+/// Binding rules of a `kubernetes` auth method.
+pub(crate) const KUBERNETES_LOGIN: Fields =
+    &[("serviceaccount", Record(&[("name", Text), ("namespace", Text), ("uid", Text)]))];
+
 /// `health/service`, and `internal/ui/services`: the instances.
 pub const HEALTH: Fields = &[("Checks", Rows(CHECK)), ("Node", Record(NODE)), ("Service", Record(SERVICE))];

@@ -9,7 +9,9 @@ mod submission;
 pub use caller::{Caller, Peer};
 
 use super::views::{self, ClusterMember};
-use super::{Host, current, serve_forwarded};
+use super::walk::serve_forwarded_with;
+use super::{Host, current};
+use crate::acl::Issuers;
 use crate::acl::Stranger;
 use crate::http::registration;
 use crate::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
@@ -177,12 +179,13 @@ pub fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint,
 /// Serves a request that [`admit`] has accepted, and encodes the response.
 pub async fn serve<H: ClusterMember>(
     host: &H,
+    issuers: Option<&Issuers>,
     caller: &Caller,
     request: Unary,
     body: Bytes,
 ) -> Result<Bytes, PortError> {
     Ok(match request {
-        Unary::Call => rpc::encode(&serve_forwarded(host, forwarded(caller, body)?).await),
+        Unary::Call => rpc::encode(&serve_forwarded_with(host, issuers, forwarded(caller, body)?).await),
         Unary::Submit { token } => {
             let ((submission, token), size) = (with_token(&body, token)?, body.len());
             drop(body);

@@ -1,12 +1,10 @@
 //! `/v1/acl/login` and `/v1/acl/logout`: clients that are known elsewhere get a token, and give it back.
 
-use super::methods::{filled, trust};
+use super::methods::{fields, filled};
 use super::{enabled, leads, templates, unread, wrong};
-use crate::acl::Who;
-use crate::acl::jwt::Claims;
+use crate::acl::{Identity, Validator, Who};
 use crate::call::filter::Filter;
-use crate::call::filter::shape::LOGIN;
-use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
+use crate::call::{Call, Login, Plan, Reply, Shown, Verification, WriteAnswer};
 use crate::http::openapi::acl::LoginRequest;
 use crate::http::{Context, value};
 use lictor_base::json::Object;
@@ -27,10 +25,28 @@ pub fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
     let meta = object.string_map("Meta").map_err(|bad| unread(&bad))?;
     let acl = context.view.store.acl();
     let missing = || Reply::text(403, format!("ACL not found: auth method {name:?} not found"));
-    let method = acl.method(&name).ok_or_else(missing)?;
-    let trust = trust(method).map_err(wrong)?;
-    let claims = trust.claims(&bearer, context.unix_ms / 1000).map_err(|bad| wrong(bad.to_string()))?;
-    let grants = bound(acl, &name, &claims, &context.facts.config.datacenter);
+    let login = Login { method: Arc::clone(acl.method(&name).ok_or_else(missing)?), bearer: bearer.into(), meta };
+    let claims = match Validator::of(&login.method).map_err(|bad| wrong(bad.to_string()))? {
+        Validator::Jwt(trust) if trust.source().is_none() => {
+            trust.claims(login.bearer.reveal(), context.unix_ms / 1000)
+        }
+        _ => return Ok(Plan::Verify(Box::new(Verification::Login(login)))),
+    };
+    let identity = Identity::Jwt(claims.map_err(|bad| wrong(bad.to_string()))?);
+    let command = token(acl, &login, &identity, &context.facts.config.datacenter, context.unix_ms)?;
+    Ok(Plan::Granted(command, WriteAnswer::Acl(Shown::Plain)))
+}
+
+/// The command that creates the token of a login whose bearer token has proved this identity.
+pub(crate) fn token(
+    acl: &Acl,
+    login: &Login,
+    identity: &Identity,
+    datacenter: &str,
+    unix_ms: u64,
+) -> Result<Command, Reply> {
+    let Login { method, meta, .. } = login;
+    let grants = bound(acl, &method.name, identity, datacenter);
     if grants == Grants::default() {
         return Err(Reply::text(403, "Permission denied"));
     }
@@ -40,22 +56,21 @@ pub fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
         description: format!("token created via login{about}"),
         grants,
         local: method.locality != "global",
-        method: name,
-        created_ms: context.unix_ms,
-        expires_ms: (ttl_ms > 0).then(|| context.unix_ms.saturating_add(ttl_ms)),
+        method: method.name.clone(),
+        created_ms: unix_ms,
+        expires_ms: (ttl_ms > 0).then(|| unix_ms.saturating_add(ttl_ms)),
         ..Token::default()
     };
-    let command = AclCommand::Create(AclRow::Token(Arc::new(token)));
-    Ok(Plan::Granted(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+    Ok(Command::Acl(AclCommand::Create(AclRow::Token(Arc::new(token)))))
 }
 
-/// What the binding rules of an auth method make of these claims, all of them together. Roles and policies that are not
+/// What the binding rules of an auth method make of this identity, all of them together. Roles and policies that are not
 /// there give nothing, nor do names that no service or node can have.
-fn bound(acl: &Acl, method: &str, claims: &Claims, datacenter: &str) -> Grants {
+fn bound(acl: &Acl, method: &str, identity: &Identity, datacenter: &str) -> Grants {
     let mut grants = Grants::default();
-    for rule in acl.bindings().filter(|rule| rule.method == method && takes(rule, claims)) {
+    for rule in acl.bindings().filter(|rule| rule.method == method && takes(rule, identity)) {
         let text = rule.variable.as_ref().filter(|_| rule.kind == "templated-policy").unwrap_or(&rule.name);
-        let Ok(name) = filled(text, claims, "") else { continue };
+        let Ok(name) = filled(text, identity, "") else { continue };
         match rule.kind.as_str() {
             "policy" => add(&mut grants.policies, acl.policy_named(&name).map(|policy| policy.id)),
             "role" => add(&mut grants.roles, acl.role_named(&name).map(|role| role.id)),
@@ -86,8 +101,9 @@ fn add<T: PartialEq>(all: &mut Vec<T>, new: Option<T>) {
 }
 
 /// Whether a rule is about this login.
-fn takes(rule: &BindingRule, claims: &Claims) -> bool {
-    rule.selector.is_empty() || Filter::cached(&rule.selector, LOGIN).is_ok_and(|selector| selector.keeps(claims))
+fn takes(rule: &BindingRule, identity: &Identity) -> bool {
+    rule.selector.is_empty()
+        || Filter::cached(&rule.selector, fields(identity)).is_ok_and(|selector| selector.keeps(identity))
 }
 
 /// Deletes the token that the client speaks with.

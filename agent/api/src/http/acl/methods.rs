@@ -2,10 +2,10 @@
 
 use super::tokens::LIFE_MIN;
 use super::{body, enabled, field, id, is_plain, leads, present, templates, wrong};
-use crate::acl::jwt::{Claims, Trust};
+use crate::acl::{BadMethod, Identity, Validator};
 use crate::call::filter::Filter;
-use crate::call::filter::shape::LOGIN;
-use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
+use crate::call::filter::shape::{Fields, KUBERNETES_LOGIN, LOGIN};
+use crate::call::{Call, Plan, Reply, Shown, Verification, WriteAnswer};
 use crate::http::openapi::acl::{AuthMethodDefinition, BindingRuleDefinition};
 use crate::http::{Context, options};
 use lictor_base::json::Object;
@@ -21,8 +21,6 @@ const METHOD: &str = "AuthMethod";
 const RULE: &str = "BindingRule";
 /// Maximum length of the name of an auth method in bytes.
 const NAME_MAX: usize = 128;
-/// The kinds of proof that Consul knows; here there is only `jwt`.
-const KINDS: [&str; 3] = ["aws-iam", "jwt", "kubernetes"];
 
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
@@ -54,15 +52,16 @@ pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
     if !is_plain(&name, NAME_MAX) {
         return Err(invalid("invalid Name. Only alphanumeric characters, '-' and '_' are allowed".to_owned()));
     }
-    let kind = string("Type")?;
-    if context.view.store.acl().method(&name).is_some_and(|old| old.kind != kind) {
-        return Err(wrong("the Type field of an Auth Method is immutable"));
-    }
-    if !KINDS.contains(&kind.as_str()) {
-        return Err(invalid(format!("Type should be one of: [{}]", KINDS.join(" "))));
-    }
-    if kind != "jwt" {
-        return Err(invalid(format!("this release of lictor takes no proofs of the type {kind:?} yet, only of jwt")));
+    let kind = match (string("Type")?, context.view.store.acl().method(&name)) {
+        (kind, None) => kind,
+        (kind, Some(old)) if kind.is_empty() || kind == old.kind => old.kind.clone(),
+        _ => return Err(wrong("the Type field of an Auth Method is immutable")),
+    };
+    let config = object.get("Config").unwrap_or(&Value::Null);
+    let validator = Validator::new(&kind, config);
+    // Consul reports a wrong type before the other fields, and a wrong configuration after them.
+    if let Err(bad @ BadMethod::Type) = &validator {
+        return Err(invalid(bad.to_string()));
     }
     let locality = string("TokenLocality")?;
     if !matches!(locality.as_str(), "" | "local" | "global") {
@@ -73,14 +72,18 @@ pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
         let (ttl, min) = (format_duration(max_token_ttl), format_duration(LIFE_MIN));
         return Err(wrong(format!("MaxTokenTTL {ttl} cannot be less than {min}")));
     }
-    let none = Value::Null;
-    let config = object.get("Config").unwrap_or(&none);
-    Trust::read(config).map_err(|bad| invalid(bad.to_string()))?;
+    let source = match validator.map_err(|bad| invalid(bad.to_string()))? {
+        Validator::Jwt(trust) => trust.source().cloned(),
+        Validator::Kubernetes(_) => None,
+    };
     let (display_name, description, config) = (string("DisplayName")?, string("Description")?, config.to_string());
     let method =
         AuthMethod { name, kind, display_name, description, max_token_ttl, locality, config, ..AuthMethod::default() };
-    let command = AclCommand::Create(AclRow::Method(Arc::new(method)));
-    Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+    let command = Command::Acl(AclCommand::Create(AclRow::Method(Arc::new(method))));
+    Ok(match source {
+        Some(source) => Plan::Verify(Box::new(Verification::Method(source, command))),
+        None => Plan::Write(command, WriteAnswer::Acl(Shown::Plain)),
+    })
 }
 
 /// The tokens of its logins and its binding rules go with it.
@@ -163,9 +166,9 @@ fn check(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply> {
     }
     let method = context.view.store.acl().method(&rule.method);
     let method = method.ok_or_else(|| wrong(format!("cannot find auth method with name {:?}", rule.method)))?;
-    let blank = trust(method).map(|trust| trust.blank()).map_err(|bad| invalid(&bad))?;
+    let blank = Validator::of(method).map_err(|bad| invalid(&bad.to_string()))?.blank();
     if !rule.selector.is_empty() {
-        Filter::compile(&rule.selector, LOGIN)
+        Filter::compile(&rule.selector, fields(&blank))
             .map_err(|bad| wrong(format!("invalid Binding Rule: Selector is invalid: {}", bad.cause())))?;
     }
     if rule.kind.is_empty() {
@@ -208,17 +211,19 @@ fn uninterpreted(bad: &BadText) -> String {
     format!("error interpreting template: {bad}")
 }
 
-/// A name with the claims of a login in it; `blank` stands for those that are empty.
-pub(super) fn filled(text: &str, claims: &Claims, blank: &str) -> Result<String, BadText> {
+/// A name with the variables of an identity in it; `blank` stands for those that are empty.
+pub(super) fn filled(text: &str, identity: &Identity, blank: &str) -> Result<String, BadText> {
     interpolate(text, |expression| {
-        let value = expression.strip_prefix("value.").and_then(|name| claims.values.get(name));
+        let value = identity.variable(expression);
         let known = value.ok_or_else(|| BadText::Evaluation(format!("unknown variable accessed: {expression}")))?;
-        Ok(if known.is_empty() { blank } else { known.as_str() })
+        Ok(if known.is_empty() { blank } else { known })
     })
 }
 
-/// Whom an auth method trusts.
-pub(super) fn trust(method: &AuthMethod) -> Result<Trust, String> {
-    let config = serde_json::from_str(&method.config).map_err(|error| error.to_string())?;
-    Trust::read(&config).map_err(|bad| bad.to_string())
+/// The fields that a selector may use.
+pub(super) const fn fields(identity: &Identity) -> Fields {
+    match identity {
+        Identity::Jwt(_) => LOGIN,
+        Identity::Kubernetes { .. } => KUBERNETES_LOGIN,
+    }
 }

@@ -1,0 +1,147 @@
+//! Validates bearer tokens with the help of their issuers, and limits what anonymous logins can cause there.
+
+use super::jwks::{FetchError, KeyCache, KeySource};
+use super::jwt::{BadJwt, Claims, Jwt, Trust};
+use super::kubernetes::{Kubernetes, ReviewError, ServiceAccount};
+use super::method::{Identity, Validator};
+use super::transport::{Endpoint, Transport};
+use lictor_base::time::Instant;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// Maximum number of issuers with state. Only operators add issuers; the least recently used is dropped.
+const ISSUERS_MAX: usize = 256;
+/// Maximum number of logins that wait for one issuer.
+const WAITERS_MAX: usize = 128;
+/// Maximum number of token reviews that one API server is sent in a second.
+const REVIEWS_MAX: u32 = 100;
+
+/// Why a bearer token is not accepted.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoginError {
+    #[error(transparent)]
+    Jwt(#[from] BadJwt),
+    #[error("error verifying token: cannot fetch the keys of {0}: {1}")]
+    Keys(&'static str, FetchError),
+    #[error(transparent)]
+    Review(#[from] ReviewError),
+    /// The login had no effect and may be repeated.
+    #[error("too many logins wait for the token's issuer")]
+    Busy,
+}
+
+/// What a server knows of the issuers of its auth methods. Methods with the same URL and CA share their state.
+#[derive(Debug)]
+pub struct Issuers {
+    transport: Arc<dyn Transport>,
+    key_sets: Table<KeySource, (Arc<KeyCache>, Waiters)>,
+    api_servers: Table<Endpoint, (Rate, Waiters)>,
+}
+
+impl Issuers {
+    pub fn new(transport: impl Transport + 'static) -> Self {
+        Self { transport: Arc::new(transport), key_sets: Table::new(), api_servers: Table::new() }
+    }
+
+    /// Fetches and caches the keys of an auth method that is being written.
+    pub(crate) async fn load(&self, source: &KeySource) -> Result<(), FetchError> {
+        let (keys, now) = (source.fetch(&*self.transport).await?, self.transport.now());
+        self.key_sets.get(source, now).0.store(keys, now);
+        Ok(())
+    }
+
+    pub(crate) async fn identity(
+        &self,
+        validator: &Validator,
+        bearer: &str,
+        unix_s: u64,
+    ) -> Result<Identity, LoginError> {
+        Ok(match validator {
+            Validator::Jwt(trust) => Identity::Jwt(self.claims(trust, bearer, unix_s).await?),
+            Validator::Kubernetes(cluster) => {
+                Identity::Kubernetes { serviceaccount: self.review(cluster, bearer).await? }
+            }
+        })
+    }
+
+    /// As [`Trust::claims`], with keys that are fetched if they are old or do not verify the token.
+    pub(crate) async fn claims(&self, trust: &Trust, bearer: &str, unix_s: u64) -> Result<Claims, LoginError> {
+        let Some(source) = trust.source() else { return Ok(trust.claims(bearer, unix_s)?) };
+        let jwt = trust.admit(bearer)?;
+        let entry = self.key_sets.get(source, self.transport.now());
+        let (cache, waiters) = &*entry;
+        let is_verified = || cache.keys(self.transport.now()).is_some_and(|keys| jwt.is_signed_by(&keys));
+        if !(cache.is_fresh(self.transport.now(), trust.cache_duration()) && is_verified()) {
+            if let Some(fetch) = cache.refresh(source, &self.transport) {
+                let _permit = waiters.enter().ok_or(LoginError::Busy)?;
+                fetch.await;
+            }
+            if !is_verified() {
+                let unfetched = cache.failure().map(|failure| LoginError::Keys(source.fields().0, failure));
+                return Err(unfetched.unwrap_or(LoginError::Jwt(BadJwt::Signature)));
+            }
+        }
+        Ok(trust.check(&jwt, unix_s)?)
+    }
+
+    async fn review(&self, cluster: &Kubernetes, bearer: &str) -> Result<ServiceAccount, LoginError> {
+        Jwt::parse(bearer)?;
+        let now = self.transport.now();
+        let entry = self.api_servers.get(&cluster.endpoint, now);
+        let (rate, waiters) = &*entry;
+        let _permit = waiters.enter().filter(|_| rate.admits(now)).ok_or(LoginError::Busy)?;
+        Ok(cluster.review(&*self.transport, bearer).await?)
+    }
+}
+
+/// State by issuer, with the time of its last use.
+#[derive(Debug)]
+struct Table<K, V>(Mutex<BTreeMap<K, (Arc<V>, Instant)>>);
+
+impl<K: Clone + Ord, V: Default> Table<K, V> {
+    const fn new() -> Self {
+        Self(Mutex::new(BTreeMap::new()))
+    }
+
+    fn get(&self, key: &K, now: Instant) -> Arc<V> {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if entries.len() >= ISSUERS_MAX
+            && !entries.contains_key(key)
+            && let Some(oldest) = entries.iter().min_by_key(|(_, (_, used))| *used).map(|(key, _)| key.clone())
+        {
+            entries.remove(&oldest);
+        }
+        let (value, used) = entries.entry(key.clone()).or_default();
+        *used = now;
+        Arc::clone(value)
+    }
+}
+
+/// Counts the logins that wait for an issuer: each holds a clone.
+#[derive(Debug, Default)]
+struct Waiters(Arc<()>);
+
+impl Waiters {
+    fn enter(&self) -> Option<Arc<()>> {
+        Some(Arc::clone(&self.0)).filter(|permit| Arc::strong_count(permit) <= WAITERS_MAX + 1)
+    }
+}
+
+/// The end of the current second, and the number of reviews in it.
+#[derive(Debug, Default)]
+struct Rate(Mutex<(Instant, u32)>);
+
+impl Rate {
+    fn admits(&self, now: Instant) -> bool {
+        let (end, count) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if now >= *end {
+            (*end, *count) = (now + Duration::from_secs(1), 0);
+        }
+        *count = count.saturating_add(1);
+        *count <= REVIEWS_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests;

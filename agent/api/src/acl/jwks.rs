@@ -1,0 +1,138 @@
+//! Keys that an issuer publishes at a URL: how they are fetched, and when.
+//!
+//! Only logins cause fetches, and a login needs no token. So one fetch runs at a time, and the next starts no sooner than
+//! [`FETCH_INTERVAL`] after it.
+
+use super::keys::{BadKeySet, KeySet};
+use super::transport::{Endpoint, Request, RequestError, Transport, fetch, fetch_json};
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
+use lictor_base::time::Instant;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// Minimum time between the end of a fetch and the start of the next.
+const FETCH_INTERVAL: Duration = Duration::from_secs(1);
+/// After a failed fetch, logins with a cached key do not wait for the URL again for this long.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// How long keys are used while their URL is down.
+pub(super) const STALE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// Where an issuer publishes its keys.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KeySource {
+    Jwks(Endpoint),
+    /// An OpenID provider, whose configuration document names the key set.
+    Discovery(Endpoint),
+}
+
+/// Why keys could not be fetched.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FetchError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Keys(#[from] BadKeySet),
+    #[error("the provider's issuer is {0:?}: OIDCDiscoveryURL must be exactly that")]
+    Issuer(String),
+    #[error("the provider's configuration has no jwks_uri")]
+    NoKeySet,
+}
+
+impl KeySource {
+    /// The fields of the auth method's `Config` that hold the URL and the CA.
+    pub(crate) const fn fields(&self) -> (&'static str, &'static str) {
+        match self {
+            Self::Jwks(_) => ("JWKSURL", "JWKSCACert"),
+            Self::Discovery(_) => ("OIDCDiscoveryURL", "OIDCDiscoveryCACert"),
+        }
+    }
+
+    pub(super) const fn endpoint(&self) -> &Endpoint {
+        let (Self::Jwks(endpoint) | Self::Discovery(endpoint)) = self;
+        endpoint
+    }
+
+    pub(super) async fn fetch(&self, transport: &dyn Transport) -> Result<KeySet, FetchError> {
+        let get = |endpoint| Request { endpoint, token: None, body: None };
+        let endpoint = match self {
+            Self::Jwks(endpoint) => endpoint.clone(),
+            Self::Discovery(provider) => {
+                let document = fetch_json(transport, get(provider.below("/.well-known/openid-configuration"))).await?;
+                let issuer = document["issuer"].as_str().unwrap_or_default();
+                if issuer != provider.url {
+                    return Err(FetchError::Issuer(issuer.chars().take(200).collect()));
+                }
+                provider.at(document["jwks_uri"].as_str().ok_or(FetchError::NoKeySet)?.to_owned())
+            }
+        };
+        Ok(KeySet::from_jwks(&fetch(transport, get(endpoint)).await?)?)
+    }
+}
+
+/// Completes when a fetch has updated the cache.
+pub(super) type Fetch = Shared<BoxFuture<'static, ()>>;
+
+/// The cached keys of one source.
+#[derive(Debug, Default)]
+pub(super) struct KeyCache(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The newest keys, and when they arrived.
+    keys: Option<(Arc<KeySet>, Instant)>,
+    /// When the last fetch for a login ended.
+    attempted: Option<Instant>,
+    /// Why that fetch failed.
+    failure: Option<FetchError>,
+    running: Option<Fetch>,
+}
+
+impl KeyCache {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn store(&self, keys: KeySet, now: Instant) {
+        let mut state = self.lock();
+        state.keys = Some((Arc::new(keys), now));
+        state.failure = None;
+    }
+
+    /// The keys, however the last fetch went.
+    pub(super) fn keys(&self, now: Instant) -> Option<Arc<KeySet>> {
+        self.lock().keys.clone().filter(|(_, fetched)| now.since(*fetched) < STALE_MAX).map(|(keys, _)| keys)
+    }
+
+    pub(super) fn failure(&self) -> Option<FetchError> {
+        self.lock().failure.clone()
+    }
+
+    /// Whether a login may use the keys without fetching them first.
+    pub(super) fn is_fresh(&self, now: Instant, max_age: Duration) -> bool {
+        let state = self.lock();
+        let backs_off = state.failure.is_some() && state.attempted.is_some_and(|at| now.since(at) < RETRY_INTERVAL);
+        backs_off || state.keys.as_ref().is_some_and(|(_, fetched)| now.since(*fetched) < max_age)
+    }
+
+    /// The running fetch, or a new one; `None` if the last one is too recent.
+    pub(super) fn refresh(self: &Arc<Self>, source: &KeySource, transport: &Arc<dyn Transport>) -> Option<Fetch> {
+        let mut state = self.lock();
+        if state.running.is_some() || state.attempted.is_some_and(|at| transport.now().since(at) < FETCH_INTERVAL) {
+            return state.running.clone();
+        }
+        let fetch = Arc::clone(self).update(source.clone(), Arc::clone(transport)).boxed().shared();
+        state.running = Some(fetch.clone());
+        drop(state);
+        // Otherwise the holder of a removed key could cancel every fetch.
+        transport.spawn(fetch.clone().boxed());
+        Some(fetch)
+    }
+
+    async fn update(self: Arc<Self>, source: KeySource, transport: Arc<dyn Transport>) {
+        let (result, now) = (source.fetch(&*transport).await, transport.now());
+        let failure = result.map(|keys| self.store(keys, now)).err();
+        let mut state = self.lock();
+        (state.attempted, state.failure, state.running) = (Some(now), failure, None);
+    }
+}

@@ -1,0 +1,123 @@
+//! The `kubernetes` auth method: the API server validates service account tokens (TokenReview).
+
+use super::jwt::{BadJwt, Jwt};
+use super::transport::{Endpoint, Request, RequestError, Transport, fetch_json};
+use lictor_base::json::{BadField, Object};
+use lictor_catalog::model::Secret;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+const FIELDS: [&str; 3] = ["Host", "CACert", "ServiceAccountJWT"];
+/// On a service account, it replaces the account's name in binding rules.
+const NAME_ANNOTATION: &str = "consul.hashicorp.com/service-name";
+/// Maximum number of characters that are quoted from the API server's reason for a refusal.
+const REASON_MAX: usize = 200;
+
+/// Why a configuration is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum BadKubernetes {
+    #[error("error decoding config: {0}")]
+    Field(#[from] BadField),
+    #[error("error decoding config: 1 error(s) decoding:\n\n* '' has invalid keys: {0}")]
+    Unknown(String),
+    #[error("Config.{0} is required")]
+    Missing(&'static str),
+    #[error("Config.Host must be a host, a host and port, or an HTTP or HTTPS URL")]
+    Host,
+    #[error("error parsing kubernetes ca cert: Config.CACert holds no certificate in PEM")]
+    Certificate,
+    #[error("Config.ServiceAccountJWT is not a valid JWT: {0}")]
+    Jwt(BadJwt),
+}
+
+/// Why a bearer token is not accepted.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReviewError {
+    #[error("token review failed: {0}; check Host and CACert, and that ServiceAccountJWT may create tokenreviews")]
+    Review(RequestError),
+    #[error("lookup failed: {0}")]
+    Refused(String),
+    #[error("lookup failed: service account jwt not valid")]
+    Unauthenticated,
+    #[error("lookup failed: username returned is not a service account")]
+    NotServiceAccount,
+    #[error("annotation lookup failed: {0}; check that ServiceAccountJWT may get serviceaccounts")]
+    Annotation(RequestError),
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct ServiceAccount {
+    pub(super) namespace: String,
+    pub(super) name: String,
+    pub(super) uid: String,
+}
+
+/// An API server, and the token with which lictor calls it.
+#[derive(Debug)]
+pub(crate) struct Kubernetes {
+    pub(super) endpoint: Endpoint,
+    reviewer: Secret,
+}
+
+impl Kubernetes {
+    pub(super) fn parse(config: &Value) -> Result<Self, BadKubernetes> {
+        let object = Object::of(config)?;
+        let is_known = |name: &str| FIELDS.iter().any(|field| field.eq_ignore_ascii_case(name));
+        if let Some((name, _)) = object.iter().find(|(name, _)| !is_known(name)) {
+            return Err(BadKubernetes::Unknown(name.to_owned()));
+        }
+        let [host, ca, reviewer] = FIELDS.map(|field| match object.string(field)? {
+            text if text.is_empty() => Err(BadKubernetes::Missing(field)),
+            text => Ok(text),
+        });
+        let url = host.map(|host| if host.contains("://") { host } else { format!("https://{host}") })?;
+        let endpoint = Endpoint { url, ca: ca? };
+        if !endpoint.is_http() {
+            return Err(BadKubernetes::Host);
+        }
+        if !endpoint.has_valid_ca() {
+            return Err(BadKubernetes::Certificate);
+        }
+        let reviewer = reviewer?.trim().to_owned();
+        Jwt::parse(&reviewer).map_err(BadKubernetes::Jwt)?;
+        Ok(Self { endpoint, reviewer: reviewer.into() })
+    }
+
+    /// Asks the API server whose token this is.
+    pub(super) async fn review(&self, transport: &dyn Transport, bearer: &str) -> Result<ServiceAccount, ReviewError> {
+        let review =
+            json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": bearer}});
+        let request = self.request("/apis/authentication.k8s.io/v1/tokenreviews", Some(&review));
+        let review = fetch_json(transport, request).await.map_err(ReviewError::Review)?;
+        let status = &review["status"];
+        if let Some(reason) = status["error"].as_str().filter(|reason| !reason.is_empty()) {
+            let reason = reason.replace(bearer, "hidden").replace(self.reviewer.reveal(), "hidden");
+            return Err(ReviewError::Refused(reason.chars().take(REASON_MAX).collect()));
+        }
+        if status["authenticated"] != true {
+            return Err(ReviewError::Unauthenticated);
+        }
+        let user = status["user"]["username"].as_str().unwrap_or_default();
+        let names = user.strip_prefix("system:serviceaccount:").and_then(|names| names.split_once(':'));
+        let names = names.filter(|(namespace, name)| is_object_name(namespace) && is_object_name(name));
+        let (namespace, name) = names.ok_or(ReviewError::NotServiceAccount)?;
+        let request = self.request(&format!("/api/v1/namespaces/{namespace}/serviceaccounts/{name}"), None);
+        let account = fetch_json(transport, request).await.map_err(ReviewError::Annotation)?;
+        Ok(ServiceAccount {
+            namespace: namespace.to_owned(),
+            name: account["metadata"]["annotations"][NAME_ANNOTATION].as_str().unwrap_or(name).to_owned(),
+            uid: status["user"]["uid"].as_str().unwrap_or_default().to_owned(),
+        })
+    }
+
+    fn request(&self, path: &str, body: Option<&Value>) -> Request {
+        let body = body.map(|body| body.to_string().into());
+        Request { endpoint: self.endpoint.below(path), token: Some(self.reviewer.clone()), body }
+    }
+}
+
+/// Whether a name is valid in Kubernetes, and so is safe as a segment of a path.
+fn is_object_name(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.'))
+}
