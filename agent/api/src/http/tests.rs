@@ -217,6 +217,7 @@ impl World {
             Plan::Stream(source) => Reply::text(200, format!("{source:?}")),
             Plan::Leaf(read) => Reply::text(200, format!("{read:?}")),
             Plan::Certify(request) => Reply::text(200, format!("{request:?}")),
+            Plan::Verify(verification) => Reply::text(200, format!("{verification:?}")),
             Plan::Leader => Reply::text(200, "to the leader"),
         }
     }
@@ -784,6 +785,7 @@ proptest! {
             | Plan::Stream(_)
             | Plan::Leaf(_)
             | Plan::Certify(_)
+            | Plan::Verify(_)
             | Plan::Leader => {}
         }
     }

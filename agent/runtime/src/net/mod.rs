@@ -3,6 +3,7 @@
 pub(crate) mod claims;
 pub mod dns;
 pub mod gossip;
+pub(crate) mod issuers;
 pub mod join;
 pub mod listener;
 pub mod mdns;

@@ -126,7 +126,7 @@ pub struct BootstrapRequest {
 #[schemars(rename = "AclAuthMethodDefinition", rename_all = "PascalCase", deny_unknown_fields)]
 pub struct AuthMethodDefinition {
     name: Option<String>,
-    /// `jwt`.
+    /// `jwt` or `kubernetes`.
     r#type: Option<String>,
     display_name: Option<String>,
     description: Option<String>,
