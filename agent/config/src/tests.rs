@@ -84,7 +84,7 @@ fn a_documented_server_loads() {
     assert_eq!((server.limits.kv_max_value_size, server.limits.txn_max_req_len), (1 << 20, 1 << 20));
     assert!(server.ui.enabled);
     let warnings = server.warnings.join("\n");
-    assert!(warnings.contains("provider=aws"), "{warnings}");
+    assert!(warnings.contains("provider=azure"), "{warnings}");
     assert_eq!(dns.recursors, ["8.8.8.8:53".parse().expect("an address")]);
 }
 

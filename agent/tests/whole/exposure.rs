@@ -54,8 +54,10 @@ async fn credentials_in_urls_and_join_entries_are_not_shown() {
     let cluster = Cluster::new();
     let url = |port| format!("http://user:swordfish@{}:{port}/v1/status/leader", cluster.ip(1));
     let (open, closed) = (url(8500), url(9));
+    // The entry for AWS is malformed, so that its provider never runs. `cloud.rs` covers errors of providers.
     let config = format!(
-        r#"-hcl=retry_join = ["provider=aws secret_access_key=swordfish", "exec=false swordfish"]
+        r#"-hcl=retry_join = ["provider=aws secret_access_key=swordfish==", "exec=false swordfish"]
+        start_join = ["provider=os password=swordfish"]
         retry_join_wan = ["provider=os password=swordfish"]
         checks = [{{ name = "a" http = "{open}" interval = "1s" }}, {{ name = "b" http = "{closed}" interval = "1s" }}]
         watches = [{{ type = "nodes" handler_type = "http" http_handler_config {{ path = "{closed}" }} }}]"#

@@ -55,6 +55,7 @@ mod secure;
 mod secure_ops;
 mod sidecar;
 mod snapshot;
+mod stand_in;
 mod tls;
 mod troubles;
 mod txn;
