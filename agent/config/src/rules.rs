@@ -143,22 +143,27 @@ pub(crate) fn bootstrap(
     }
 }
 
-/// The addresses to join, with expanded templates. Entries that name a cloud provider are left out with a warning,
-/// because lictor cannot query its API.
+/// The addresses to join, with expanded templates. Entries that name an unsupported cloud provider are left out with a
+/// warning.
 pub(crate) fn join(
     settings: &Settings<'_>,
     path: &str,
     host: &Host,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<String>, ConfigError> {
+    let is_supported = |word: &str| {
+        let provider = word.strip_prefix("provider=").unwrap_or_default();
+        provider == "mdns" || matches!(provider.trim_matches('"'), "aws" | "gce" | "k8s")
+    };
     let mut found = Vec::new();
     for entry in settings.texts(path) {
-        if entry.starts_with("exec=") || entry.split_whitespace().any(|word| word == "provider=mdns") {
+        if entry.starts_with("exec=") || entry.split_whitespace().any(is_supported) {
             found.push(entry);
         } else if entry.contains("provider=") || (entry.contains('=') && !entry.contains("{{")) {
             let entry = lictor_base::redact::join_entry(&entry);
             warnings.push(format!(
-                "{path} {entry:?}: the only provider is mdns; give addresses, or exec= and a program that prints them"
+                "{path} {entry:?}: the providers are aws, gce, k8s and mdns; give addresses, or exec= and a program \
+                 that prints them"
             ));
         } else if entry.contains("{{") {
             let addresses = host.expand(&entry).or_else(|problem| settings.refuse(path, problem))?;

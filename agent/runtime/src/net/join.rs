@@ -49,11 +49,11 @@ async fn told_by(command: &str) -> Result<Vec<String>, String> {
     if names.is_empty() { Err(format!("{program:?} names no members")) } else { Ok(names) }
 }
 
-/// As [`resolve`], with `exec=PROGRAM ARGUMENTS` and `provider=mdns` among the names. Only for those of the configuration:
-/// over HTTP, anyone could run programs.
+/// As [`resolve`], with `exec=PROGRAM ARGUMENTS` and `provider=…` among the names. Only for those of the configuration:
+/// over HTTP, anyone could run programs or use the agent's cloud credentials.
 ///
 /// # Errors
-/// As [`resolve`]; also when a program fails.
+/// As [`resolve`]; also when a program or a provider fails.
 pub async fn resolve_configured(
     names: &[String],
     facts: &Arc<Facts>,
@@ -62,9 +62,16 @@ pub async fn resolve_configured(
     let (mut known, mut problems) = (Vec::new(), Vec::new());
     for name in names {
         match name.strip_prefix("exec=") {
-            None if name.contains("provider=") => match neighbours.find(name, facts).await {
-                Ok(found) => known.extend(found.iter().map(SocketAddr::to_string)),
-                Err(problem) => problems.push(problem),
+            None if name.split_whitespace().any(|word| word == "provider=mdns") => {
+                match neighbours.find(name, facts).await {
+                    Ok(found) => known.extend(found.iter().map(SocketAddr::to_string)),
+                    Err(problem) => problems.push(problem),
+                }
+            }
+            // Boxed, so that the futures of other actions stay small.
+            None if name.contains("provider=") => match Box::pin(lictor_cloud::discover(name)).await {
+                Ok(found) => known.extend(found),
+                Err(error) => problems.push(format!("{:?}: {error}", lictor_base::redact::join_entry(name))),
             },
             None => known.push(name.clone()),
             Some(command) => match told_by(command).await {
