@@ -13,7 +13,7 @@ use std::path::Path;
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.args([
         text("method", "NAME", "The auth method"),
-        text("type", "TYPE", "Only jwt").hide(true),
+        text("type", "TYPE", "The auth method's type; not needed").hide(true),
         text("bearer-token-file", "FILE", "Holds the JWT that proves who the client is"),
         text("token-sink-file", "FILE", "Where the token's secret goes, for -token-file"),
         texts("meta", "KEY=VALUE", "Goes into the token's description; may be repeated"),

@@ -11,18 +11,31 @@ use lictor_config::flags::switch;
 use serde_json::Value;
 
 const METHOD: &str = "/v1/acl/auth-method";
+/// The flags of the `kubernetes` type, and the fields of `Config` that they set.
+const KUBERNETES_FLAGS: [(&str, &str); 3] = [
+    ("kubernetes-host", "Host"),
+    ("kubernetes-ca-cert", "CACert"),
+    ("kubernetes-service-account-jwt", "ServiceAccountJWT"),
+];
 
 fn path(name: &str) -> String {
     format!("{METHOD}/{}", escape(name))
 }
 
-fn content_flags() -> [Arg; 5] {
+fn content_flags() -> [Arg; 8] {
     [
         text("display-name", "TEXT", "Its name for people"),
         text("description", "TEXT", "What it is for"),
         text("max-token-ttl", "DURATION", "How long tokens of its logins count"),
         text("token-locality", "WORD", "Whether tokens of its logins are local or global"),
         text("config", "JSON | @FILE | -", "Its configuration, a file that holds it, or standard input"),
+        text("kubernetes-host", "URL", "The Kubernetes API server"),
+        text("kubernetes-ca-cert", "PEM | @FILE", "The CA of the Kubernetes API server"),
+        text(
+            "kubernetes-service-account-jwt",
+            "JWT | @FILE",
+            "A token that may review tokens and get service accounts",
+        ),
     ]
 }
 
@@ -30,8 +43,33 @@ fn name() -> Arg {
     text("name", "NAME", "Its name")
 }
 
-fn config(matches: &ArgMatches) -> Result<Option<Value>, Failure> {
-    let Some(word) = word(matches, "config") else { return Ok(None) };
+/// The old configuration with the `-kubernetes-…` flags applied. Without an old one, all are required.
+fn kubernetes_config(matches: &ArgMatches, old: Option<&Value>) -> Result<Value, Failure> {
+    let mut config = old.and_then(Value::as_object).cloned().unwrap_or_default();
+    for (flag, field) in KUBERNETES_FLAGS {
+        let given = if old.is_some() { word(matches, flag) } else { Some(required(matches, flag)?) };
+        if let Some(given) = given {
+            let text = data::text_given(&given)
+                .map_err(|unread| Failure::Usage(format!("Invalid '-{flag}' value: {unread}")))?;
+            config.retain(|name, _| !name.eq_ignore_ascii_case(field));
+            config.insert(field.to_owned(), text.into());
+        }
+    }
+    Ok(config.into())
+}
+
+fn config(matches: &ArgMatches, old: &AuthMethod) -> Result<Option<Value>, Failure> {
+    let Some(word) = word(matches, "config") else {
+        let is_kubernetes = old.kind == "kubernetes";
+        return if is_kubernetes {
+            kubernetes_config(matches, old.config.as_ref()).map(Some)
+        } else {
+            Ok(old.config.clone())
+        };
+    };
+    if KUBERNETES_FLAGS.iter().any(|(flag, _)| super::word(matches, flag).is_some()) {
+        return Err(Failure::Usage("Cannot use command line arguments with '-config' flags".to_owned()));
+    }
     let text =
         data::text_given(&word).map_err(|unread| Failure::Usage(format!("Error loading configuration: {unread}")))?;
     serde_json::from_str(&text)
@@ -43,17 +81,17 @@ fn config(matches: &ArgMatches) -> Result<Option<Value>, Failure> {
 fn given(matches: &ArgMatches, old: AuthMethod) -> Result<AuthMethod, Failure> {
     let over = |flag, old| word(matches, flag).unwrap_or(old);
     Ok(AuthMethod {
+        config: config(matches, &old)?,
         display_name: over("display-name", old.display_name),
         description: over("description", old.description),
         max_token_ttl: over("max-token-ttl", old.max_token_ttl),
         token_locality: over("token-locality", old.token_locality),
-        config: config(matches)?.or(old.config),
         ..old
     })
 }
 
 pub(crate) fn create_arguments(command: Command) -> Command {
-    let flags = [name(), text("type", "TYPE", "Only jwt")];
+    let flags = [name(), text("type", "TYPE", "jwt or kubernetes")];
     client::server_options(command.args(flags).args(content_flags()).args(show::flags()))
 }
 
