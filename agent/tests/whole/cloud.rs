@@ -1,1 +1,259 @@
-//! Cloud auto-join.
+//! Cloud auto-join against stand-ins, and the entry point of the container image.
+//!
+//! No test may reach a real cloud or a metadata address. Each runs in a network namespace with only loopback, and its
+//! agents have an empty environment in which every endpoint is the stand-in.
+
+use crate::cluster::{Agent, Cluster, LICTOR, skipped, until, write};
+use crate::stand_in::{Request, StandIn};
+use serde_json::json;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::atomic::{AtomicU8, Ordering};
+use tokio::process::{Child, Command};
+
+/// Whether this is the run inside the namespace. Outside, it repeats the current test there.
+fn is_isolated() -> bool {
+    const MARK: &str = "LICTOR_TEST_NAMESPACE";
+    if std::env::var_os(MARK).is_some() {
+        return true;
+    }
+    let isolated = || {
+        let mut command = std::process::Command::new("unshare");
+        let script = r#"ip address add 127.9.9.9/8 dev lo && ip link set lo up && exec "$@""#;
+        command.args(["--map-root-user", "--net", "sh", "-c", script, "sh"]).env(MARK, "1");
+        command
+    };
+    if !isolated().arg("true").output().is_ok_and(|output| output.status.success()) {
+        skipped("it needs `unshare`, `ip` and the right to create a network namespace");
+        return false;
+    }
+    let test = std::thread::current().name().unwrap().to_owned();
+    let output = isolated().arg(std::env::current_exe().unwrap()).args(["--exact", &test]).output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && report.contains("1 passed"), "{report}");
+    false
+}
+
+/// A server, and a cloud that may know its address.
+struct Setup {
+    cluster: Cluster,
+    server: Agent,
+    cloud: StandIn,
+    next_host: AtomicU8,
+}
+
+impl Setup {
+    async fn new() -> Self {
+        let cluster = Cluster::new();
+        let server = cluster.agent(1, "server", &["-server", "-bootstrap"]);
+        cluster.up(&server).await;
+        let cloud = StandIn::start(cluster.ip(200), None).await;
+        Self { cluster, server, cloud, next_host: AtomicU8::new(2) }
+    }
+
+    fn file(&self, name: &str, content: &str) -> String {
+        let path = self.cluster.dir.join(name);
+        write(&path, content);
+        path.display().to_string()
+    }
+
+    /// Starts an agent with this entry, and waits until its log shows `expected` and no secret.
+    async fn logs(&self, entry: &str, variables: &[(&str, &str)], expected: &str) {
+        let (host, url) = (self.next_host.fetch_add(1, Ordering::Relaxed), &self.cloud.url);
+        let (ip, directory) = (self.cluster.ip(host), self.cluster.dir.join(format!("agent{host}")));
+        let mut command = Command::new(LICTOR);
+        command.env_clear().env("HOME", &self.cluster.dir).env("GCE_METADATA_HOST", url.trim_start_matches("http://"));
+        for name in ["AWS_ENDPOINT_URL", "AWS_EC2_METADATA_SERVICE_ENDPOINT", "CLOUDSDK_API_ENDPOINT_OVERRIDES_COMPUTE"]
+        {
+            command.env(name, url);
+        }
+        command.envs(variables.iter().copied()).args(["agent", "-log-level=trace", "-retry-join", entry]);
+        command.args([format!("-bind={ip}"), format!("-client={ip}"), format!("-node=agent{host}")]);
+        let (_agent, log) = spawn(command.arg("-data-dir").arg(&directory), &directory);
+        let read = || fs::read_to_string(&log).unwrap();
+        let log =
+            until(entry, async || Some(read()).filter(|log| log.contains(expected) || log.contains("join failed")))
+                .await;
+        assert!(log.contains(expected) && !log.contains("swordfish"), "{log}");
+    }
+
+    async fn joins(&self, entry: &str, variables: &[(&str, &str)]) {
+        self.logs(entry, variables, "joined the cluster").await;
+    }
+
+    fn last_authorization(&self) -> String {
+        self.cloud.requests().last().unwrap().header("authorization").to_owned()
+    }
+}
+
+fn spawn(command: &mut Command, name: &Path) -> (Child, PathBuf) {
+    let path = name.with_extension("log");
+    let log = File::create(&path).unwrap();
+    (
+        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).kill_on_drop(true).spawn().unwrap(),
+        path,
+    )
+}
+
+/// The metadata service, and an EC2 whose second page has the server.
+fn aws(request: &Request, server: &str) -> (u16, String) {
+    let role = json!({"Code": "Success", "AccessKeyId": "ROLE", "SecretAccessKey": "swordfish", "Token": "swordfish",
+        "Expiration": "2200-01-01T00:00:00Z"});
+    let next = |token: &str| format!("<R><reservationSet/><nextToken>{token}</nextToken></R>");
+    let tag = (request.parameter("Filter.1.Name"), request.parameter("Filter.1.Value.1"));
+    let body = match (request.path.as_str(), tag.0.as_str(), tag.1.as_str()) {
+        ("/latest/api/token", ..) => "session".to_owned(),
+        (path, ..) if path != "/" && request.header("x-aws-ec2-metadata-token") != "session" => {
+            return (401, String::new());
+        }
+        ("/latest/meta-data/placement/region", ..) => "eu-north-1".to_owned(),
+        ("/latest/meta-data/iam/security-credentials/", ..) => "role".to_owned(),
+        ("/latest/meta-data/iam/security-credentials/role", ..) => role.to_string(),
+        (_, "tag:denied", _) => {
+            return (403, "<Code>UnauthorizedOperation</Code><Message>swordfish</Message>".to_owned());
+        }
+        (_, "tag:endless", _) => next("again"),
+        (_, "tag:role", "a=b c") if request.parameter("NextToken") != "+2" => next("+2"),
+        (_, "tag:role", "a=b c") => format!(
+            "<R><reservationSet><item><instancesSet><item><privateIpAddress>{server}</privateIpAddress></item>\
+             </instancesSet></item></reservationSet></R>"
+        ),
+        _ => next(""),
+    };
+    (200, body)
+}
+
+#[tokio::test]
+async fn aws_finds_instances_with_each_source_of_credentials() {
+    if !is_isolated() {
+        return;
+    }
+    let setup = Setup::new().await;
+    let server = setup.server.ip.to_string();
+    setup.cloud.serve(move |request| aws(request, &server));
+    let entry = r#"provider=aws tag_key=role tag_value="a=b c""#;
+    let profile = setup.file("credentials", "[default]\naws_access_key_id=PROFILE\naws_secret_access_key=swordfish\n");
+    let keys = [("AWS_ACCESS_KEY_ID", "ENV"), ("AWS_SECRET_ACCESS_KEY", "swordfish"), ("AWS_REGION", "us-west-2")];
+    for (more, variables, key, region) in [
+        ("", &[][..], "ROLE", "eu-north-1"),
+        ("", &keys, "ENV", "us-west-2"),
+        ("", &[("AWS_SHARED_CREDENTIALS_FILE", &profile)], "PROFILE", "eu-north-1"),
+        ("region=sa-east-1 access_key_id=OWN secret_access_key=swordfish", &keys, "OWN", "sa-east-1"),
+    ] {
+        setup.joins(&format!("{entry} {more}"), variables).await;
+        let signature = setup.last_authorization();
+        assert!(
+            signature.contains(&format!("={key}/")) && signature.contains(&format!("/{region}/ec2/")),
+            "{signature}"
+        );
+    }
+    setup.logs("provider=aws tag_key=denied", &[], "(UnauthorizedOperation): check the credentials").await;
+    setup.logs("provider=aws tag_key=endless", &[], "too many pages").await;
+    setup.logs("provider=aws tag_key=other", &[], "no running machine matches").await;
+    setup
+        .logs(&format!("{entry} region=a"), &[("AWS_EC2_METADATA_DISABLED", "true")], "found no AWS credentials")
+        .await;
+}
+
+#[tokio::test]
+async fn k8s_finds_pods_by_a_token_or_a_plugin() {
+    if !is_isolated() {
+        return;
+    }
+    let setup = Setup::new().await;
+    let pod = json!({"status": {"phase": "Running", "podIP": setup.server.ip}});
+    setup.cloud.serve(move |request| {
+        let selects = request.path == "/api/v1/namespaces/infra/pods" && request.parameter("labelSelector") == "a=b,c";
+        match (request.header("authorization"), request.parameter("continue").as_str()) {
+            ("Bearer swordfish", "") if selects => {
+                (200, json!({"items": [], "metadata": {"continue": "2"}}).to_string())
+            }
+            ("Bearer swordfish", "2") if selects => (200, json!({"items": [pod]}).to_string()),
+            _ => (403, json!({"reason": "Forbidden", "message": "swordfish"}).to_string()),
+        }
+    });
+    let kubeconfig = |user: &str| {
+        let text = format!(
+            "current-context: c\ncontexts:\n- name: c\n  context: {{cluster: k, user: u}}\n\
+             clusters:\n- name: k\n  cluster:\n    server: {}\nusers:\n- name: u\n  user: {user}\n",
+            setup.cloud.url
+        );
+        setup.file("kubeconfig", &text)
+    };
+    let entry = r#"provider=k8s namespace=infra label_selector="a=b,c""#;
+    setup.joins(&format!("{entry} kubeconfig={}", kubeconfig("{token: swordfish}")), &[]).await;
+    setup.file("token", "swordfish\n");
+    setup.joins(entry, &[("KUBECONFIG", &kubeconfig("{tokenFile: token}"))]).await;
+    let script = r#"printf '{"status": {"token": "%s"}}' "$T""#;
+    let plugin =
+        json!({"exec": {"command": "/bin/sh", "args": ["-c", script], "env": [{"name": "T", "value": "swordfish"}]}});
+    setup.joins(entry, &[("KUBECONFIG", &kubeconfig(&plugin.to_string()))]).await;
+    setup.logs(entry, &[("KUBECONFIG", &kubeconfig("{}"))], "403 Forbidden (Forbidden)").await;
+    setup.logs(entry, &[("KUBECONFIG", &kubeconfig("{token: [swordfish"))], "not a valid kubeconfig file").await;
+    setup.logs(entry, &[], "found no Kubernetes cluster").await;
+}
+
+#[tokio::test]
+async fn gce_finds_instances_by_tag_or_label() {
+    if !is_isolated() {
+        return;
+    }
+    let setup = Setup::new().await;
+    let instance = json!({"tags": {"items": ["server"]}, "labels": {"role": "a"}, "networkInterfaces": [{"networkIP": setup.server.ip}]});
+    setup.cloud.serve(move |request| {
+        let token = |owner: &str| json!({"access_token": format!("swordfish-{owner}"), "expires_in": 3600});
+        let body = match (request.path.as_str(), request.parameter("pageToken").as_str()) {
+            ("/computeMetadata/v1/project/project-id", _) => return (200, "shop".to_owned()),
+            ("/computeMetadata/v1/instance/service-accounts/default/token", _) => token("machine"),
+            ("/token", _) => token("user"),
+            ("/projects/shop/zones", _) if request.parameter("filter") == "name eq us-.*" => json!({}),
+            ("/projects/shop/zones", _) => json!({"items": [{"name": "a"}, {"name": "b"}]}),
+            ("/projects/shop/zones/a/instances", _) => json!({}),
+            ("/projects/shop/zones/b/instances", "") => json!({"nextPageToken": "2"}),
+            ("/projects/shop/zones/b/instances", "2") => json!({"items": [instance]}),
+            _ => return (404, String::new()),
+        };
+        (200, body.to_string())
+    });
+    setup.joins("provider=gce tag_value=server", &[]).await;
+    assert_eq!(setup.last_authorization(), "Bearer swordfish-machine");
+    let user = json!({"type": "authorized_user", "client_id": "a", "client_secret": "swordfish",
+        "refresh_token": "swordfish", "token_uri": format!("{}/token", setup.cloud.url)});
+    let user = setup.file("user.json", &user.to_string());
+    setup.joins("provider=gce label_key=role label_value=a", &[("GOOGLE_APPLICATION_CREDENTIALS", &user)]).await;
+    assert_eq!(setup.last_authorization(), "Bearer swordfish-user");
+    for selector in
+        ["tag_value=other", "tag_value=server label_key=role label_value=b", "tag_value=server zone_pattern=us-.*"]
+    {
+        setup.logs(&format!("provider=gce {selector}"), &[], "no running machine matches").await;
+    }
+    setup.logs("provider=gce tag_value=server project_name=other", &[], "Compute Engine answered 404").await;
+}
+
+#[tokio::test]
+async fn the_entry_point_reads_the_variables_of_consuls_image() {
+    if !is_isolated() {
+        return;
+    }
+    let cluster = Cluster::new();
+    let entry_point = |interface: &str| {
+        let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/entrypoint"));
+        let programs = Path::new(LICTOR).parent().unwrap().display();
+        command.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap())).env("TMPDIR", &cluster.dir);
+        command.envs([("CONSUL_BIND_INTERFACE", interface), ("CONSUL_CLIENT_INTERFACE", interface)]);
+        command.env("CONSUL_LOCAL_CONFIG", r#"{"server": true, "bootstrap": true, "node_name": "local"}"#);
+        command
+    };
+    assert!(entry_point("absent0").arg("version").output().await.unwrap().status.success());
+    let refused = entry_point("absent0").arg("agent").output().await.unwrap();
+    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("CONSUL_BIND_INTERFACE"));
+    // The first address of `lo` in this namespace, and a flag that takes precedence.
+    for (flags, ip) in [(&[][..], "127.9.9.9"), (&["-bind=127.9.9.8", "-client=127.9.9.8"], "127.9.9.8")] {
+        let directory = cluster.dir.join(ip.replace('.', "-"));
+        let _agent = spawn(entry_point("lo").args(["agent", "-data-dir"]).arg(&directory).args(flags), &directory);
+        let url = format!("http://{ip}:8500/v1/agent/members");
+        let members = until("the agent", async || cluster.http.get(&url).send().await.ok()?.text().await.ok()).await;
+        assert!(members.contains(r#""Name":"local""#) && members.contains(&format!(r#""Addr":"{ip}""#)), "{members}");
+    }
+}
