@@ -1,0 +1,59 @@
+# shellcheck shell=bash
+# Shared by the scripts that test against other programs: installs those, and runs the test without access to any network.
+
+tools=$(realpath -m "${LICTOR_TOOLS:-$(dirname "$0")/../target/tools}")
+
+# conda NAME PACKAGE...: installs packages of conda-forge in $tools/NAME, once.
+conda() {
+  [[ -d $tools/$1/bin ]] || micromamba create --yes --quiet --prefix "$tools/$1" --channel conda-forge "${@:2}"
+}
+
+# isolate BINARY: starts this script again with an empty environment, in namespaces whose only interface is loopback. Every
+# process in them ends with the script. Returns only there, in a temporary directory, with BINARY as `lictor`.
+isolate() {
+  if [[ -z ${ISOLATED-} ]]; then
+    local user=() programs=("$tools"/*/bin)
+    ((EUID == 0)) || user=(--map-current-user --keep-caps)
+    exec env -i ISOLATED=1 LICTOR_TOOLS="$tools" PATH="$PATH$(printf ':%s' "${programs[@]}")" \
+      timeout 900 unshare "${user[@]}" --net --pid --fork --kill-child --mount-proc "$(realpath "$0")" "$(realpath "$1")"
+  fi
+  ip link set lo up
+  [[ $(ip -o link show up | wc -l) == 1 ]] || fail "this namespace has a network"
+  work=$(mktemp -d)
+  trap finish EXIT
+  chmod 755 "$work"
+  cd "$work" || exit
+  mkdir bin
+  ln -s "$1" bin/lictor
+  export HOME=$work PATH=$work/bin:$PATH CHECKPOINT_DISABLE=1 AWS_EC2_METADATA_DISABLED=true
+}
+
+finish() {
+  local status=$? started
+  mapfile -t started < <(jobs -p)
+  { ((${#started[@]} == 0)) || kill -KILL "${started[@]}" || true; wait; } 2>/dev/null
+  if ((status == 0)); then rm -rf "$work"; else echo "The logs are in $work" >&2; fi
+}
+
+fail() {
+  echo "FAILED: $*" >&2
+  exit 1
+}
+
+# await WHAT COMMAND...: repeats a command until it succeeds, for at most two minutes.
+await() {
+  local deadline=$((SECONDS + 120))
+  until "${@:2}" >await.log 2>&1; do
+    ((SECONDS < deadline)) || fail "$1: $(tail -n 5 await.log)"
+    sleep 0.5
+  done
+  echo "ok: $1"
+}
+
+# prints PATTERN COMMAND...: whether the command's output matches.
+prints() {
+  local output
+  output=$("${@:2}" 2>&1) || true
+  echo "$output"
+  [[ $output =~ $1 ]]
+}
