@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// The arguments of an entry. Some are credentials, so this is not `Debug`.
-pub struct Arguments(BTreeMap<String, String>);
+pub(crate) struct Arguments(BTreeMap<String, String>);
 
 /// A malformed entry. It counts the argument instead of quoting it, as any word may be part of a secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,10 +15,7 @@ pub struct SyntaxError {
 
 impl Arguments {
     /// Parses `key=value key="a \"quoted\" value"`.
-    ///
-    /// # Errors
-    /// [`SyntaxError`].
-    pub fn parse(entry: &str) -> Result<Self, SyntaxError> {
+    pub(crate) fn parse(entry: &str) -> Result<Self, SyntaxError> {
         let mut arguments = BTreeMap::new();
         let mut rest = entry.trim();
         while !rest.is_empty() {
@@ -39,8 +36,7 @@ impl Arguments {
     }
 
     /// The value of a key, unless it is empty.
-    #[must_use]
-    pub fn get(&self, key: &str) -> Option<&str> {
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
 }

@@ -1,9 +1,10 @@
 //! An HTTP client for services outside the cluster, with limits on time, size and redirects.
 
+use crate::tls;
 use bytes::Bytes;
 use http::{Request, Response};
+use reqwest::Url;
 use reqwest::redirect::{Attempt, Policy};
-use reqwest::{Certificate, ClientBuilder, Identity, Url};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const REDIRECTS_MAX: usize = 3;
 
 /// How a [`Client`] connects. It may hold a private key, so it is not `Debug`.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub struct Settings {
     /// The only CAs to trust, in PEM; `None` for those of the system.
     pub ca: Option<Vec<u8>>,
@@ -35,7 +36,7 @@ pub struct Limits {
 /// Why a request has no response. It never contains the URL, which may hold a password.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    #[error("the CA or client certificate is unusable: {0}")]
+    #[error("the client certificate or its key is unusable: {0}")]
     Tls(String),
     #[error("the URL or a header is invalid")]
     Invalid,
@@ -54,17 +55,18 @@ pub struct Client {
 
 impl Client {
     /// # Errors
-    /// [`ClientError::Tls`].
+    /// [`ClientError`].
     pub fn new(settings: &Settings) -> Result<Self, ClientError> {
-        let build = |settings: &Settings| {
-            Ok(Self { proxied: builder(settings)?.build()?, direct: builder(settings)?.no_proxy().build()? })
+        let tls = tls::config(settings).map_err(|error| ClientError::Tls(lictor_pki::describe(&error)))?;
+        let builder = || {
+            reqwest::Client::builder()
+                .user_agent("lictor")
+                .connect_timeout(CONNECT_TIMEOUT)
+                .referer(false)
+                .redirect(if settings.redirects { Policy::custom(redirect) } else { Policy::none() })
+                .tls_backend_preconfigured(tls.clone())
         };
-        // A system without CA certificates can still use plain HTTP.
-        let client = build(settings).or_else(|error: reqwest::Error| match settings.ca {
-            None => build(&Settings { ca: Some(Vec::new()), ..settings.clone() }),
-            Some(_) => Err(error),
-        });
-        client.map_err(|error| ClientError::Tls(cause(error)))
+        Ok(Self { proxied: builder().build()?, direct: builder().no_proxy().build()? })
     }
 
     /// Sends a request and reads the response, whatever its status.
@@ -77,10 +79,9 @@ impl Client {
         let client = if is_local(&url) { &self.direct } else { &self.proxied };
         let request = client.request(head.method, url).headers(head.headers).timeout(limits.timeout);
         let request = if body.is_empty() { request } else { request.body(body) };
-        let transport = |error| ClientError::Transport(cause(error));
-        let mut incoming = request.send().await.map_err(transport)?;
+        let mut incoming = request.send().await?;
         let mut body = Vec::new();
-        while let Some(chunk) = incoming.chunk().await.map_err(transport)? {
+        while let Some(chunk) = incoming.chunk().await? {
             if body.len() + chunk.len() > limits.size {
                 return Err(ClientError::TooLarge(limits.size));
             }
@@ -91,22 +92,6 @@ impl Client {
         *response.headers_mut() = std::mem::take(incoming.headers_mut());
         Ok(response)
     }
-}
-
-fn builder(settings: &Settings) -> reqwest::Result<ClientBuilder> {
-    let mut builder = reqwest::Client::builder()
-        .user_agent("lictor")
-        .connect_timeout(CONNECT_TIMEOUT)
-        .referer(false)
-        .redirect(if settings.redirects { Policy::custom(redirect) } else { Policy::none() })
-        .tls_danger_accept_invalid_certs(settings.insecure);
-    if let Some(ca) = &settings.ca {
-        builder = builder.tls_certs_only(Certificate::from_pem_bundle(ca)?);
-    }
-    if let Some(identity) = &settings.identity {
-        builder = builder.identity(Identity::from_pem(identity)?);
-    }
-    Ok(builder)
 }
 
 fn redirect(attempt: Attempt<'_>) -> reqwest::redirect::Action {
@@ -129,9 +114,12 @@ fn is_local(url: &Url) -> bool {
     }
 }
 
-/// The innermost error, since reqwest's own says only that sending failed.
-fn cause(error: reqwest::Error) -> String {
-    let error = error.without_url();
-    let chain = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
-    chain.last().map(ToString::to_string).unwrap_or_default()
+impl From<reqwest::Error> for ClientError {
+    /// Keeps the innermost error, since reqwest's own says only that sending failed.
+    fn from(error: reqwest::Error) -> Self {
+        let error = error.without_url();
+        let chain = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
+        let cause = lictor_pki::tls_error(&error).map(lictor_pki::describe);
+        Self::Transport(cause.or_else(|| chain.last().map(ToString::to_string)).unwrap_or_default())
+    }
 }

@@ -1,7 +1,7 @@
 //! Cloud auto-join: asks AWS, Kubernetes or Google Compute Engine for the addresses of a cluster's members.
 //!
 //! [`discover`] takes an entry of `retry_join`, such as `provider=aws tag_key=role tag_value=server`. It parses the
-//! [`Arguments`], finds credentials where the provider's own tools look for them, and lists the matching machines.
+//! arguments, finds credentials where the provider's own tools look for them, and lists the matching machines.
 //! Nothing is cached between calls, so a retry sees new credentials. Time, pages and sizes are bounded, and an [`Error`]
 //! never quotes a credential or a response.
 //!
@@ -17,10 +17,12 @@ mod gce;
 mod k8s;
 mod signing;
 mod system;
+mod tls;
 
-pub use arguments::{Arguments, SyntaxError};
+pub use arguments::SyntaxError;
 pub use error::Error;
 
+use arguments::Arguments;
 use std::time::Duration;
 
 /// Maximum duration of one discovery, with its credentials and all pages.

@@ -45,7 +45,7 @@ pub(super) async fn find(kubeconfig: Option<&str>) -> Result<Access, Error> {
 
 async fn configured(kubeconfig: &Kubeconfig) -> Result<Access, Error> {
     let (cluster, user) = kubeconfig.current()?;
-    let ca = pem(&cluster.certificate_authority_data, &cluster.certificate_authority).await?;
+    let ca = pem(cluster.certificate_authority_data.as_deref(), cluster.certificate_authority.as_deref()).await?;
     let credentials = match user {
         Some(user) => credentials(user, &cluster.server, ca.as_deref()).await?,
         None => Credentials::default(),
@@ -76,8 +76,9 @@ async fn credentials(user: &User, server: &str, ca: Option<&str>) -> Result<Cred
     };
     Ok(Credentials {
         token,
-        client_certificate_data: pem(&user.client_certificate_data, &user.client_certificate).await?,
-        client_key_data: pem(&user.client_key_data, &user.client_key).await?,
+        client_certificate_data: pem(user.client_certificate_data.as_deref(), user.client_certificate.as_deref())
+            .await?,
+        client_key_data: pem(user.client_key_data.as_deref(), user.client_key.as_deref()).await?,
     })
 }
 
@@ -105,7 +106,7 @@ async fn run(exec: &Exec, server: &str, ca: Option<&str>) -> Result<Credentials,
 }
 
 /// PEM that is given in base64, or else as a file.
-async fn pem(data: &Option<String>, path: &Option<PathBuf>) -> Result<Option<String>, Error> {
+async fn pem(data: Option<&str>, path: Option<&Path>) -> Result<Option<String>, Error> {
     let bytes = match (data, path) {
         (Some(data), _) => {
             let data: String = data.split_whitespace().collect();
