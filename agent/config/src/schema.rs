@@ -149,14 +149,14 @@ const TABLE: &[Row] = rows! {
     "auto_config.authorization.static.claim_mappings" TextMap Works("") "Names for JWT claims.";
     "auto_config.authorization.static.clock_skew_leeway" Duration Works("0s") "Tolerated clock skew.";
     "auto_config.authorization.static.expiration_leeway" Duration Works("0s") "Leeway after a JWT expires.";
-    "auto_config.authorization.static.jwks_ca_cert" Text Unused("") "CA of `jwks_url`.";
-    "auto_config.authorization.static.jwks_url" Text Unused("") "URL of the JWT key set.";
+    "auto_config.authorization.static.jwks_ca_cert" Text Works("") "CA of `jwks_url`.";
+    "auto_config.authorization.static.jwks_url" Text Works("") "URL of the JWT key set.";
     "auto_config.authorization.static.jwt_supported_algs" Texts Works("") "Accepted signature algorithms.";
     "auto_config.authorization.static.jwt_validation_pub_keys" Texts Works("") "Public keys that verify JWTs.";
     "auto_config.authorization.static.list_claim_mappings" TextMap Works("") "Names for list-valued JWT claims.";
     "auto_config.authorization.static.not_before_leeway" Duration Works("0s") "Leeway before a JWT becomes valid.";
-    "auto_config.authorization.static.oidc_discovery_ca_cert" Text Unused("") "CA of `oidc_discovery_url`.";
-    "auto_config.authorization.static.oidc_discovery_url" Text Unused("") "Address of an OIDC provider.";
+    "auto_config.authorization.static.oidc_discovery_ca_cert" Text Works("") "CA of `oidc_discovery_url`.";
+    "auto_config.authorization.static.oidc_discovery_url" Text Works("") "Address of an OIDC provider.";
     "auto_config.dns_sans" Texts Works("") "DNS names for the agent's certificate.";
     "auto_config.enabled" Boolean Works("false") "A client agent gets its configuration from servers.";
     "auto_config.intro_token" Text Works("") "JWT that identifies the agent.";
