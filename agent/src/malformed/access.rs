@@ -43,6 +43,11 @@ pub(super) fn auth_method(bytes: &[u8]) -> Verdict {
     Ok(())
 }
 
+/// A JSON Web Key Set, as an issuer serves it.
+pub(super) fn jwks(bytes: &[u8]) -> Verdict {
+    lictor_api::acl::keys::KeySet::from_jwks(bytes).map(drop).map_err(|error| error.to_string())
+}
+
 /// The selector of a binding rule, in the language of filters.
 pub(super) fn selector(bytes: &[u8]) -> Verdict {
     let filter = Filter::compile(&String::from_utf8_lossy(bytes), shape::LOGIN).map_err(|error| error.to_string())?;

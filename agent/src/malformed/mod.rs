@@ -67,6 +67,7 @@ const fn by_hand() -> Seeds {
 /// Every decoder.
 pub static DECODERS: &[Decoder] = &[
     decoder("acl_auth_method", access::auth_method, by_hand, 64, 512),
+    decoder("acl_jwks", access::jwks, by_hand, 64, 512),
     decoder("acl_jwt", access::jwt, by_hand, 64, 512),
     decoder("acl_rules", access::rules, by_hand, 64, 1024),
     decoder("acl_selector", access::selector, by_hand, 16384, 4096),
