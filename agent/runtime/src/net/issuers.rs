@@ -1,6 +1,7 @@
 //! HTTP requests to the issuers of auth methods.
 
 use crate::os::clock;
+use crate::telemetry::throttle::throttled;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Method, header};
@@ -51,7 +52,18 @@ impl HttpTransport {
 
 impl Transport for HttpTransport {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<(u16, Bytes), String>> {
-        Box::pin(async { self.exchange(request).await.map_err(|error| error.to_string()) })
+        Box::pin(async {
+            let url = lictor_base::redact::url(&request.endpoint.url);
+            let url = url.split('?').next().unwrap_or_default();
+            let result = self.exchange(request).await.map_err(|error| error.to_string());
+            // Cached keys hide an outage from the callers.
+            match &result {
+                Ok((200..300, _)) => {}
+                Ok((status, _)) => throttled!(warn, url, status, "the issuer of an auth method refused a request"),
+                Err(cause) => throttled!(warn, url, cause, "a request to the issuer of an auth method failed"),
+            }
+            result
+        })
     }
 
     fn spawn(&self, task: BoxFuture<'static, ()>) {
