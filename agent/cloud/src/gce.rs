@@ -184,6 +184,6 @@ impl CredentialsFile {
     }
 
     fn decode<T: DeserializeOwned>(&self) -> reqsign_core::Result<T> {
-        T::deserialize(&self.content).or(Err(reqsign_core::Error::credential_invalid("a field is missing")))
+        T::deserialize(&self.content).ok().ok_or_else(|| reqsign_core::Error::credential_invalid("a field is missing"))
     }
 }

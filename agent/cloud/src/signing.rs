@@ -100,7 +100,7 @@ impl CommandExecute for Io {
 struct Ring;
 
 fn array<const N: usize>(bytes: impl AsRef<[u8]>) -> reqsign_core::Result<[u8; N]> {
-    bytes.as_ref().try_into().or(Err(reqsign_core::Error::unexpected("a digest has the wrong length")))
+    bytes.as_ref().try_into().ok().ok_or_else(|| reqsign_core::Error::unexpected("a digest has the wrong length"))
 }
 
 impl CryptoProvider for Ring {

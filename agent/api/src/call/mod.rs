@@ -401,7 +401,7 @@ pub struct Login {
 pub enum Verification {
     Login(Login),
     /// The command stores an auth method, if its keys can be fetched.
-    Method(KeySource, Command),
+    Method(KeySource, Box<Command>),
 }
 
 /// What a handler decides to do with a call.

@@ -18,7 +18,7 @@ pub(super) async fn verify<H: Host>(host: &H, way: &Way<'_>, verification: Verif
             Err(ended) => return ended,
         },
         Verification::Method(source, command) => match issuers.load(&source).await {
-            Ok(()) => (command, Grant::Token),
+            Ok(()) => (*command, Grant::Token),
             Err(error) => {
                 return refusal(format!("Invalid Auth Method: error checking {}: {error}", source.fields().0));
             }

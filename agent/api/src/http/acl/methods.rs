@@ -81,7 +81,7 @@ pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
         AuthMethod { name, kind, display_name, description, max_token_ttl, locality, config, ..AuthMethod::default() };
     let command = Command::Acl(AclCommand::Create(AclRow::Method(Arc::new(method))));
     Ok(match source {
-        Some(source) => Plan::Verify(Box::new(Verification::Method(source, command))),
+        Some(source) => Plan::Verify(Box::new(Verification::Method(source, Box::new(command)))),
         None => Plan::Write(command, WriteAnswer::Acl(Shown::Plain)),
     })
 }
