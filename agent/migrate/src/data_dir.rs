@@ -1,5 +1,6 @@
 //! The registrations in the data directory of a Consul agent: one JSON file for each service, check and TTL status.
 
+use crate::repair::{cause, repair};
 use lictor_api::http::registration::{self, read_service};
 use lictor_base::json::{BadField, Object};
 use lictor_catalog::Status;
@@ -24,12 +25,14 @@ pub enum BadFile {
     Json(#[from] serde_json::Error),
     #[error("{0}; register again what it held")]
     Field(#[from] BadField),
-    #[error("{0}; register the service again")]
+    #[error("{}; register the service again", cause(.0))]
     Service(#[from] registration::Bad),
-    #[error("{0}; register the check again")]
+    #[error("{}; register the check again", cause(.0))]
     Check(#[from] SpecError),
     #[error("it has no ID; register again what it held")]
     NoId,
+    #[error("the check {0:?} has no definition; register it again")]
+    NoDefinition(CheckId),
     #[error("{0:?} is a sidecar proxy, and lictor has no service mesh")]
     Sidecar(String),
 }
@@ -52,7 +55,8 @@ impl Folder {
     /// # Errors
     /// [`BadFile`].
     pub fn convert(self, content: &[u8]) -> Result<Write, BadFile> {
-        let value: Value = serde_json::from_slice(content)?;
+        let mut value: Value = serde_json::from_slice(content)?;
+        repair(&mut value);
         let file = Object::of(&value)?;
         match self {
             Self::Services => service(&file),
@@ -83,7 +87,7 @@ fn check(file: &Object<'_>) -> Result<Write, BadFile> {
         if id == CheckId::maintenance_of(&service_id) {
             return Ok(records::maintenance(&service_id, &row.string("Notes")?));
         }
-        return Err(BadField::NotObject("null").into());
+        return Err(BadFile::NoDefinition(id));
     };
     let spec = CheckSpec {
         id,
@@ -95,6 +99,7 @@ fn check(file: &Object<'_>) -> Result<Write, BadFile> {
         token: file.string("Token")?,
         ..CheckSpec::parse_inner(definition)?
     };
+    // Consul writes an unset duration as "0s" only for a check that was registered on its own.
     let is_standalone = spec.service_id.is_empty() || row.string("Interval")? == "0s" || row.string("Timeout")? == "0s";
     Ok(records::check(&spec, if is_standalone { Placement::Standalone } else { Placement::Embedded }))
 }

@@ -8,5 +8,9 @@
 //! Nothing here opens a file.
 
 pub mod data_dir;
+mod repair;
 pub mod report;
 pub mod snapshot;
+
+/// The service that servers register for themselves. It does not move.
+pub const SERVERS_SERVICE: &str = "consul";

@@ -85,7 +85,16 @@ impl Rules {
     /// # Errors
     /// [`BadRules`].
     pub fn parse_stored(text: &str) -> Result<Self, BadRules> {
-        let (tree, _repeated) = config::file::parse_policy(text).map_err(BadRules::Syntax)?;
+        let (mut tree, _warnings) = config::file::parse_policy(text).map_err(BadRules::Syntax)?;
+        // Releases that did not know these words took any value for them.
+        let is_valid = |value: &Value| value.as_str().and_then(Level::named).is_some_and(|level| level != Level::List);
+        tree.retain(|kind, value| !matches!(kind.as_str(), "mesh" | "peering") || is_valid(value));
+        for blocks in tree.values_mut() {
+            match blocks {
+                Value::Array(blocks) => blocks.iter_mut().for_each(label_by_field),
+                block => label_by_field(block),
+            }
+        }
         Self::from_tree(&tree)
     }
 
@@ -104,6 +113,7 @@ impl Rules {
                     }
                 }
                 Some(resource) => {
+                    written_once(tree, word)?;
                     let level =
                         value.as_str().ok_or_else(|| BadRules::Shape(kind.clone(), "a text: read, write or deny"))?;
                     // An empty one counts as none.
@@ -128,6 +138,7 @@ impl Rules {
         name: &str,
         body: &Map<String, Value>,
     ) -> Result<(), BadRules> {
+        ["policy", "intentions"].into_iter().try_for_each(|field| written_once(body, field))?;
         let (mut level, mut intentions) = ("", "");
         for (field, value) in body {
             let text = value.as_str().unwrap_or_default();
@@ -156,6 +167,21 @@ impl Rules {
             self.rules.push(Rule { resource: Resource::Intention, name: name.to_owned(), prefix, level });
         }
         Ok(())
+    }
+}
+
+/// Consul reads `key { policy = "read" }`, which lacks its name, as a rule for the key `policy`.
+fn label_by_field(block: &mut Value) {
+    if block["policy"].is_string() {
+        *block = serde_json::json!({"policy": block.take()});
+    }
+}
+
+/// Of keys that differ only in case Consul takes the last, but a map does not show which that was.
+fn written_once(map: &Map<String, Value>, word: &str) -> Result<(), BadRules> {
+    match map.keys().filter(|key| key.to_lowercase() == word).count() {
+        0 | 1 => Ok(()),
+        _ => Err(BadRules::Syntax(format!("{word} is written twice, in different case"))),
     }
 }
 
@@ -224,6 +250,16 @@ mod tests {
         let Rules { rules, ignored } = Rules::parse_stored(text).expect("accepted");
         assert_eq!(rules, [Rule::exact(Resource::Key, "a", Level::Deny)]);
         assert_eq!(ignored.len(), 2, "{ignored:?}");
+        for (text, key) in [
+            (r#"{"key": {"a,}": {"policy": "deny",},},}}"#, "a,}"),
+            (r#"key { policy = "deny" } mesh = "list" peering { policy = "read" }"#, "policy"),
+        ] {
+            assert_eq!(Rules::parse_stored(text).expect(text).rules, [Rule::exact(Resource::Key, key, Level::Deny)]);
+            assert!(parse(text).is_err(), "{text}");
+        }
+        for text in [r#"key "" { policy = "write" Policy = "deny" }"#, r#"operator = "write" Operator = "read""#] {
+            assert!(Rules::parse_stored(text).is_err() && parse(text).is_err(), "{text}");
+        }
     }
 
     #[test]

@@ -76,13 +76,13 @@ impl Identity {
     pub fn of(certificate: &[u8]) -> Self {
         let Ok((_, certificate)) = x509_parser::parse_x509_certificate(certificate) else { return Self::Service };
         let issuer = certificate.issuer().iter_common_name().find_map(|name| name.as_str().ok());
-        let trust_domain = issuer.and_then(|issuer| issuer.strip_prefix(ROOT_NAME)?.parse::<Uuid>().ok());
-        // A root that was imported from Consul has any name, but all that it signs is in its trust domain.
-        let trust_domain = trust_domain.or_else(|| uris(&certificate).find_map(trust_domain_of));
+        let is_of_lictor = issuer.and_then(|issuer| issuer.strip_prefix(ROOT_NAME)?.parse::<Uuid>().ok()).is_some();
+        // A root that was imported from Consul has any name, but all that it signs has one of Consul's URIs.
+        let is_of_cluster = is_of_lictor || uris(&certificate).any(is_of_consul);
         match AgentIdentity::read(&certificate) {
             Some(agent) => Self::Agent(agent),
-            None if trust_domain.is_some() && certificate.is_ca() => Self::Root,
-            None if trust_domain.is_some() => Self::Service,
+            None if is_of_cluster && certificate.is_ca() => Self::Root,
+            None if is_of_cluster => Self::Service,
             None => Self::External,
         }
     }
@@ -94,13 +94,33 @@ fn uris<'a>(certificate: &'a X509Certificate<'_>) -> impl Iterator<Item = &'a st
     names.filter_map(|name| if let GeneralName::URI(uri) = name { Some(*uri) } else { None })
 }
 
-/// The cluster of a URI such as `spiffe://<uuid>.consul/…`.
-fn trust_domain_of(uri: &str) -> Option<Uuid> {
-    let uri = uri.to_lowercase();
-    uri.strip_prefix("spiffe://")?.split('/').next()?.strip_suffix(".consul")?.parse().ok()
+/// Consul signs a URI in its trust domain, `<uuid>.consul`, and that of an agent in any domain.
+fn is_of_consul(uri: &str) -> bool {
+    let uri = percent_decode_str(uri).decode_utf8_lossy().to_lowercase();
+    let Some(rest) = uri.strip_prefix("spiffe:") else { return false };
+    let authority = rest.trim_start_matches('/').split(['/', '?', '#']).next().unwrap_or_default();
+    let cluster = authority.rsplit('@').next().and_then(|host| host.strip_suffix(".consul"));
+    cluster.is_some_and(|id| id.parse::<Uuid>().is_ok()) || rest.contains("/agent/client/")
 }
 
 /// When a certificate in DER expires, in seconds since 1970.
 pub fn expiry(certificate: &[u8]) -> u64 {
     validity(certificate).map_or(0, |(_, until)| until)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_of_consul;
+
+    #[test]
+    fn uris_that_consul_signs_are_told_from_others() {
+        let domain = "A60E33E7-f953-ac53-5448-e64c5b239958.consul";
+        for path in ["", "/ns/default/dc/dc1/svc/web", "/gateway/mesh/dc/dc1"] {
+            assert!(is_of_consul(&format!("spiffe://{domain}{path}")), "{path}");
+        }
+        assert!(is_of_consul(&format!("SPIFFE://user@{domain}/ns/default/dc/dc1/svc/web")));
+        assert!(is_of_consul("spiffe://x/ap/default/agent/%63lient/dc/dc1/id/n"));
+        assert!(!is_of_consul("spiffe://example.org/ns/infra/sa/consul"));
+        assert!(!is_of_consul(&format!("https://{domain}/")));
+    }
 }

@@ -2,8 +2,8 @@
 
 use super::state::{BadRow, State, indexes, uuid};
 use crate::report::Reason;
-use lictor_api::acl::digest;
 use lictor_api::acl::rules::Rules;
+use lictor_api::acl::{check_method, digest};
 use lictor_api::http::acl::{templates, tokens};
 use lictor_api::http::wire::read_rfc3339;
 use lictor_base::json::Object;
@@ -14,6 +14,7 @@ use lictor_catalog::store::{Acl, ImportRow};
 use lictor_catalog::{AclRow, Index};
 use serde_json::Value;
 use std::sync::Arc;
+use uuid::Uuid;
 
 const METHODS: Reason = Reason::skipped("auth methods", "lictor cannot check their logins; their tokens still work");
 const BINDING_RULES: Reason = Reason::skipped("binding rules", "their auth method was skipped");
@@ -80,9 +81,14 @@ pub(super) fn token(state: &mut State, record: &Value) -> Result<(), BadRow> {
     }
     let expires_ms = (!expiry.is_empty()).then(|| read_rfc3339(&expiry).ok_or(BadRow::Invalid("ExpirationTime")));
     let (create_index, modify_index) = indexes(&row)?;
+    let (accessor, secret_digest) = (row.string("AccessorID")?, digest(&secret));
     let token = Token {
-        accessor: uuid(&row, "AccessorID")?,
-        digest: digest(&secret),
+        // Consul gives a legacy token its accessor only some time after its creation.
+        accessor: match secret_digest.first_chunk() {
+            Some(bytes) if accessor.is_empty() => Uuid::from_bytes(*bytes),
+            _ => uuid(&row, "AccessorID")?,
+        },
+        digest: secret_digest,
         secret: secret.into(),
         description: row.string("Description")?,
         grants: grants(state, &row)?,
@@ -96,7 +102,7 @@ pub(super) fn token(state: &mut State, record: &Value) -> Result<(), BadRow> {
     if !row.string("Rules")?.is_empty() {
         state.report.add(LEGACY_TOKENS, token.accessor);
     }
-    state.import.insert(ImportRow::Acl(tokens::spelled(token, &row.string("AccessorID")?, &expiry)));
+    state.import.insert(ImportRow::Acl(tokens::spelled(token, &accessor, &expiry)));
     Ok(())
 }
 
@@ -131,7 +137,7 @@ fn variable(row: &Object<'_>, field: &str) -> Result<Option<String>, BadRow> {
 pub(super) fn auth_method(state: &mut State, record: &Value) -> Result<(), BadRow> {
     let row = Object::of(record)?;
     let (name, kind, config) = (row.string("Name")?, row.string("Type")?, &record["Config"]);
-    if let Err(cause) = lictor_api::acl::jwt::Trust::read(config) {
+    if let Err(cause) = check_method(&kind, config) {
         state.report.add(METHODS, format_args!("{name}: {cause}"));
         return Ok(());
     }

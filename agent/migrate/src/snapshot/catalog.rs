@@ -1,25 +1,22 @@
 //! Nodes, services, checks, keys, sessions and prepared queries.
 
 use super::state::{BadRow, KeyRecord, State, indexes, uuid};
+use crate::SERVERS_SERVICE;
 use crate::report::Reason;
 use lictor_api::http::{autopilot, prepared, registration};
 use lictor_base::json::Object;
 use lictor_catalog::model::{Behavior, CheckId, DIMENSIONS, NodeName, ServiceCheck, ServiceKind, Ttl};
 use lictor_catalog::store::ImportRow;
 use lictor_catalog::{
-    Autopilot, Check, Coordinate, Index, KvEntry, Node, NodeCoordinate, PreparedQuery, Service, Session, Status,
+    Autopilot, Check, Coordinate, Index, KvEntry, Node, NodeCoordinate, PreparedQuery, Service, Session,
 };
 use lictor_local::extension;
 use serde_json::Value;
-
-/// The service that servers register for themselves.
-const SERVERS_SERVICE: &str = "consul";
 
 const OF_PEERS: Reason = Reason::skipped("registrations of peers", "they belong to another cluster");
 const PEER_QUERIES: Reason = Reason::skipped("prepared queries of peers", "lictor has no cluster peering");
 const BINARY_KEYS: Reason = Reason::skipped("keys that are not UTF-8", "write their values under other keys");
 const PROXIES: Reason = Reason::changed("proxies and gateways", "they stay registered, but get no configuration");
-const STATUSES: Reason = Reason::changed("checks with an unknown status", "they are critical");
 const FAILOVERS: Reason = Reason::changed("prepared queries with failover", "lictor serves one datacenter");
 
 /// A node, and perhaps one of its services or checks.
@@ -37,7 +34,7 @@ pub(super) fn registration(state: &mut State, record: &Value) -> Result<(), BadR
     if let Some(row) = row.object("Service")? {
         service(state, &name, &row)?;
     }
-    row.get("Check").map_or(Ok(()), |record| check(state, &name, record))
+    row.object("Check")?.map_or(Ok(()), |row| check(state, &name, &row))
 }
 
 fn node(state: &mut State, row: &Object<'_>) -> Result<(), BadRow> {
@@ -104,24 +101,15 @@ fn without_zeros(value: &Value) -> Option<Value> {
     (!is_zero).then_some(pruned)
 }
 
-fn check(state: &mut State, node: &NodeName, record: &Value) -> Result<(), BadRow> {
-    let row = Object::of(record)?;
-    let mut check = if Status::parse(&row.string("Status")?).is_some() {
-        registration::read_check(&row)?
-    } else {
-        // Consul's catalog takes any word.
-        let mut record = record.clone();
-        record["Status"] = Value::Null;
-        state.report.add(STATUSES, format_args!("{node}/{}", row.string("CheckID")?));
-        registration::read_check(&Object::of(&record)?)?
-    };
+fn check(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), BadRow> {
+    let mut check = Check { kind: row.string("Type")?, ..registration::read_check(row)? };
     if !check.service_id.is_empty() {
         let Some(service) = state.import.store().service(node, &check.service_id) else {
             return if *check.service_id == *SERVERS_SERVICE { Ok(()) } else { Err(BadRow::Invalid("ServiceID")) };
         };
         (check.service_name, check.service_tags) = (service.name.clone(), service.tags.clone());
     }
-    let (create_index, modify_index) = indexes(&row)?;
+    let (create_index, modify_index) = indexes(row)?;
     state.import.insert(ImportRow::Check(Check { node: node.clone(), create_index, modify_index, ..check }));
     Ok(())
 }
@@ -178,8 +166,7 @@ pub(super) fn session(state: &mut State, record: &Value) -> Result<(), BadRow> {
         node: state.import.store().node(&row.string("Node")?).ok_or(BadRow::Invalid("Node"))?.name.clone(),
         node_checks: ids("NodeChecks")?.collect(),
         service_checks,
-        // Consul takes a negative one for none.
-        lock_delay: row.duration("LockDelay").ok().flatten().unwrap_or_default(),
+        lock_delay: row.duration("LockDelay")?.unwrap_or_default(),
         behavior: if row.string("Behavior")? == Behavior::Delete.as_str() {
             Behavior::Delete
         } else {
@@ -217,9 +204,7 @@ pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), Ba
         create_index,
         modify_index,
     };
-    if query.rendered(&query.name).is_err() {
-        return Err(BadRow::Invalid("Template"));
-    }
+    query.rendered(&query.name).map_err(BadRow::Template)?;
     if query.service.failover != lictor_catalog::model::Failover::default() {
         state.report.add(FAILOVERS, &query.name);
     }

@@ -3,6 +3,7 @@
 use super::authority::Authorities;
 use super::record::{self, DecodeError, Raw};
 use super::{Count, Target, acl, catalog};
+use crate::repair::{cause, repair};
 use crate::report::{Reason, Report};
 use lictor_base::json::{BadField, Object};
 use lictor_catalog::store::{Import, ImportRow};
@@ -21,6 +22,8 @@ const CONFIG_ENTRIES: Reason = Reason::skipped("config entries", NO_MESH);
 const INTENTIONS: Reason = Reason::skipped("intentions", NO_MESH);
 const VIRTUAL_IPS: Reason = Reason::skipped("virtual IP addresses", NO_MESH);
 const PEERINGS: Reason = Reason::skipped("peerings", "lictor has no cluster peering");
+const REPAIRED: Reason =
+    Reason::changed("rows with values out of range", "those values are unset; a check without a status is critical");
 const UNREADABLE: Reason = Reason::skipped("invalid rows", "lictor cannot store them; write them again");
 
 /// Why an undamaged snapshot of Consul cannot be restored.
@@ -55,6 +58,8 @@ pub(super) enum BadRow {
     Registration(#[from] lictor_api::http::registration::Bad),
     #[error(transparent)]
     Rules(#[from] lictor_api::acl::rules::BadRules),
+    #[error("{0}")]
+    Template(lictor_catalog::model::BadTemplate),
     #[error("{0} is not valid")]
     Invalid(&'static str),
 }
@@ -182,7 +187,11 @@ impl State {
         let undecoded = |cause| StateError::Record { name, offset, cause };
         match handling {
             Handling::Row(import) | Handling::Guard(import) => {
-                let value = record::json(input).map_err(undecoded)?;
+                let mut value = record::json(input).map_err(undecoded)?;
+                let repaired = repair(&mut value);
+                if !repaired.is_empty() {
+                    self.report.add(REPAIRED, format_args!("{}: {}", describe(name, &value), repaired.join(", ")));
+                }
                 let row = [&value, &value["Service"], &value["Check"]];
                 for part in row {
                     check_tenant(part["Namespace"].as_str(), part["Partition"].as_str())?;
@@ -192,7 +201,9 @@ impl State {
                     (Err(bad), Handling::Guard(_)) => {
                         return Err(StateError::Acl(describe(name, &value), bad.to_string()));
                     }
-                    (Err(bad), _) => self.report.add(UNREADABLE, format_args!("{}: {bad}", describe(name, &value))),
+                    (Err(bad), _) => {
+                        self.report.add(UNREADABLE, format_args!("{}: {}", describe(name, &value), cause(&bad)))
+                    }
                 }
             }
             Handling::Key => {

@@ -79,7 +79,7 @@ fn keys_keep_their_bytes_flags_and_indexes() {
 }
 
 #[test]
-fn a_row_that_cannot_be_stored_is_skipped_alone() {
+fn values_out_of_range_lose_no_row() {
     let service =
         |id: &str, port: u32| node(&json!({"Service": {"ID": id, "Service": id, "Port": port, "Tags": ["t"]}}));
     let check = |id: &str, status: &str| {
@@ -92,14 +92,21 @@ fn a_row_that_cannot_be_stored_is_skipped_alone() {
         service("wide", 70_000),
         service("web", 80),
         check("web", "unknown"),
-        check("wide", "passing"),
+        check("gone", "passing"),
+        node(
+            &json!({"Check": {"CheckID": "slow", "Status": "warning", "Timeout": "-1s", "Definition": {"Interval": -1}}}),
+        ),
     ];
     let (store, report) = read(&patch(encode(&records), "OO", b"o\xff")).unwrap();
     let (node, check) = (store.node("DB").unwrap(), store.check("db", "web").unwrap());
     assert_eq!((node.address.as_str(), node.create_index), ("db.example", Index(LAST_INDEX)));
     assert_eq!((check.status, check.output.as_str(), &*check.service_name), (Status::Critical, "o\u{fffd}", "web"));
-    assert_eq!((store.sizes().instances, store.sizes().checks), (1, 1));
-    let expected = [("registrations of peers", 1), ("invalid rows", 2), ("checks with an unknown status", 1)];
+    assert_eq!(
+        (store.service("db", "wide").unwrap().port, store.check("db", "slow").unwrap().status),
+        (0, Status::Warning)
+    );
+    assert_eq!((store.sizes().instances, store.sizes().checks), (2, 2));
+    let expected = [("registrations of peers", 1), ("rows with values out of range", 3), ("invalid rows", 1)];
     assert_eq!(notes(&report), expected);
 }
 

@@ -7,6 +7,7 @@ use crate::cli::table;
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
 use lictor_catalog::model::AclPolicy;
+use lictor_migrate::SERVERS_SERVICE;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,12 +15,10 @@ use std::fmt::Write as _;
 
 /// Maximum number of differences that are printed for a table. JSON has all of them.
 const SHOWN_MAX: usize = 20;
-/// The service of the servers, which are not meant to move.
-const SERVERS_SERVICE: &str = "consul";
 
 pub(super) fn arguments(command: Command) -> Command {
-    let help = "Both clusters are read with the same token, which must be able to read everything. Exits with 0 if lictor \
-                has all that Consul has, 2 if not, and 1 if they could not be compared.";
+    let help = "Both clusters are read with the same token, which must be able to read everything. Exits with 0 if no row \
+                is missing or different in lictor, 2 if one is, and 1 if they could not be compared.";
     client::options(command.after_help(help).args([super::from_flag(), format::flag()]))
 }
 
@@ -220,6 +219,7 @@ fn is_preserved(field: &str, old_row: &Value, new_row: &Value) -> bool {
         "SecretID" if old.is_null() => true,
         "Rules" if is_built_in() => true,
         "RootCert" => old.as_str().map(str::trim) == new.as_str().map(str::trim),
+        "ID" => old.as_str().map(str::to_lowercase) == new.as_str().map(str::to_lowercase),
         "Meta" => without_agent_keys(old).eq(without_agent_keys(new)),
         _ => is_same(old, new),
     }
@@ -310,7 +310,7 @@ fn pretty(comparisons: &[Comparison], is_complete: bool, bold: bool) -> String {
             let _ = writeln!(text, "{}: there are more; -format=json lists all", table.subject);
         }
     }
-    text + if is_complete { "lictor has everything that Consul has.\n" } else { "The clusters differ.\n" }
+    text + if is_complete { "No row is missing or different.\n" } else { "The clusters differ.\n" }
 }
 
 #[cfg(test)]
