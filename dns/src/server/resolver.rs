@@ -1,16 +1,20 @@
 //! Asks recursors, and keeps what they say for its time, and longer while none of them answers (RFC 8767).
 
 pub(super) mod exchange;
+mod failover;
+mod slots;
 
-use super::rng;
 use crate::message::Transport;
 use crate::settings;
-use hickory_proto::op::{Message, Query, ResponseCode};
+use failover::Failover;
+use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use slots::Slots;
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 /// Maximum number of replies that are kept, and of records in each of them.
@@ -18,7 +22,7 @@ const KEPT_MAX: usize = 4096;
 const RECORDS_MAX: usize = 16;
 /// Maximum size of a cached reply in bytes.
 const SIZE_MAX: usize = 4096;
-/// Maximum number of questions that recursors are asked at the same time; each takes up to two sockets.
+/// Maximum number of questions that recursors are asked at the same time.
 const ASKED_MAX: usize = 256;
 /// Maximum time for which a reply is kept, in seconds.
 const TTL_MAX: u32 = 86_400;
@@ -42,16 +46,18 @@ struct Key {
     /// What the client takes over UDP.
     payload: Option<u16>,
     transport: Transport,
+    /// After a reload, what other recursors said no longer applies.
+    servers: Vec<SocketAddr>,
 }
 
 impl Key {
-    fn new(message: &Message, transport: Transport) -> Option<Self> {
+    fn new(message: &Message, transport: Transport, servers: &[SocketAddr]) -> Option<Self> {
         let (metadata, edns) = (message.metadata, message.edns.as_ref());
         let mut query = message.queries.first()?.clone();
         query.name = query.name.to_lowercase();
         let dnssec = edns.is_some_and(|edns| edns.flags().dnssec_ok);
         let flags = [metadata.recursion_desired, metadata.checking_disabled, metadata.authentic_data, dnssec];
-        Some(Self { query, flags, payload: edns.map(|edns| edns.max_payload()), transport })
+        Some(Self { query, flags, payload: edns.map(|edns| edns.max_payload()), transport, servers: servers.to_vec() })
     }
 }
 
@@ -106,12 +112,18 @@ pub(super) struct Resolver {
     kept: Arc<Mutex<HashMap<Key, Kept>>>,
     /// Equal questions wait for one answer. So a name server that asks back here ends the circle.
     flights: Arc<Mutex<HashMap<Key, Weak<Flight>>>>,
-    places: Arc<Semaphore>,
+    slots: Arc<Slots>,
+    failover: Arc<Failover>,
 }
 
 impl Default for Resolver {
     fn default() -> Self {
-        Self { kept: Arc::default(), flights: Arc::default(), places: Arc::new(Semaphore::new(ASKED_MAX)) }
+        Self {
+            kept: Arc::default(),
+            flights: Arc::default(),
+            slots: Arc::new(Slots::new(ASKED_MAX)),
+            failover: Arc::default(),
+        }
     }
 }
 
@@ -128,7 +140,7 @@ impl Resolver {
         settings: &settings::Recursors,
         now: u32,
     ) -> Option<Message> {
-        let key = Key::new(message, transport)?;
+        let key = Key::new(message, transport, &settings.servers)?;
         let last = self.kept().get(&key).filter(|kept| kept.since <= now).cloned();
         if let Some(last) = last.as_ref().filter(|last| now < last.until.max(last.again)) {
             return Some(last.at(now));
@@ -158,8 +170,7 @@ impl Resolver {
     async fn refresh(&self, key: Key, message: &Message, settings: &settings::Recursors, now: u32) -> Option<Message> {
         let (flight, transport) = (self.flight(&key), key.transport);
         let asked = || async move {
-            let _place = self.places.acquire().await.ok()?;
-            ask_each(message, transport, settings).await.map(Arc::new)
+            self.slots.run(self.failover.query(message, transport, settings), settings.timeout).await?.map(Arc::new)
         };
         let reply = flight.get_or_init(asked).await.as_ref()?;
         self.keep(key, reply, now);
@@ -199,34 +210,19 @@ impl Resolver {
             return;
         }
         if kept.len() >= KEPT_MAX && !kept.contains_key(&key) {
-            let first = kept.iter().min_by_key(|(_, kept)| kept.until).map(|(key, _)| key.clone());
+            let first = kept.iter().min_by_key(|(other, kept)| (other.servers == key.servers, kept.until));
+            let first = first.map(|(key, _)| key.clone());
             first.map(|first| kept.remove(&first));
         }
         kept.insert(key, Kept { reply: Arc::clone(reply), since: now, until: now + lifetime, again: 0 });
     }
 }
 
-/// Asks one recursor after the other, until one says that there is such a name, or that there is none.
-async fn ask_each(message: &Message, transport: Transport, settings: &settings::Recursors) -> Option<Message> {
-    let mut servers = settings.servers.clone();
-    if settings.random {
-        rng().shuffle(&mut servers);
-    }
-    for server in servers {
-        let reply = exchange::query(server, message, transport, settings.timeout).await;
-        let code = reply.as_ref().map(|reply| reply.metadata.response_code);
-        if matches!(code, Some(ResponseCode::NoError | ResponseCode::NXDomain)) {
-            return reply;
-        }
-        tracing::debug!(%server, ?code, "a recursor does not help");
-    }
-    None
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::tests::fixture::{NameServer, question, reply};
+    use hickory_proto::op::ResponseCode;
     use hickory_proto::rr::rdata::A;
     use std::io::{Read as _, Write as _};
     use std::net::{Ipv4Addr, TcpListener};
@@ -284,6 +280,16 @@ mod tests {
         for (now, ttl) in [(1000, 60), (1010, 50)] {
             let reply = resolver.ask(&question, Transport::Tcp, &settings, now).await.expect("a reply");
             assert_eq!(reply.answers[0].ttl, ttl);
+        }
+    }
+
+    #[tokio::test]
+    async fn replies_of_former_recursors_are_not_used() {
+        let (resolver, question) = (Resolver::default(), question("www.example.com. A"));
+        let recursors = [60, 90].map(|ttl| (ttl, recursor(ttl)));
+        for (ttl, (settings, server)) in recursors {
+            assert_eq!(resolver.ask(&question, Transport::Udp, &settings, 1000).await.unwrap().answers[0].ttl, ttl);
+            server.stop();
         }
     }
 

@@ -14,6 +14,8 @@ use trust_dns_server::net::xfer::DnsStreamHandle as _;
 
 /// The opcode's bits in the third byte of a message.
 const OPCODE_MASK: u8 = 0b0111_1000;
+/// The TC bit in the same byte.
+const TRUNCATED: u8 = 0b0000_0010;
 
 /// The response, if one arrives in time. The id of the request must be random.
 pub(super) async fn query(
@@ -54,20 +56,29 @@ async fn tcp(server: SocketAddr, request: &Message, limit: Duration) -> Option<M
 
 /// Decodes the response to this request.
 fn decode(bytes: &mut [u8], request: &Message) -> Option<Message> {
-    // hickory reserves memory by the four counts in the header. No entry is shorter than five bytes.
-    let counts = bytes.get(4..12)?.chunks_exact(2).map(|count| usize::from(u16::from_be_bytes([count[0], count[1]])));
-    if counts.sum::<usize>() * 5 > bytes.len() {
-        return None;
-    }
     // A record may have no data (RFC 3597), but hickory accepts that only in an UPDATE, which has the same layout.
     let flags = bytes.get_mut(2).filter(|flags| **flags & OPCODE_MASK == 0)?;
     *flags |= u8::from(OpCode::Update) << OPCODE_MASK.trailing_zeros();
-    let mut response = Message::from_vec(bytes).ok()?;
+    let is_truncated = *flags & TRUNCATED != 0;
+    let mut response = parse(bytes).or_else(|| {
+        // It may end inside a record (RFC 2181 §9). The client needs only the flag, so the records are dropped.
+        bytes.get_mut(6..12).filter(|_| is_truncated)?.fill(0);
+        parse(bytes)
+    })?;
     response.metadata.op_code = OpCode::Query;
     let matches = response.metadata.message_type == MessageType::Response
         && response.metadata.id == request.metadata.id
         && response.queries.iter().all(|query| request.queries.contains(query));
     matches.then_some(response)
+}
+
+fn parse(bytes: &[u8]) -> Option<Message> {
+    // hickory reserves memory by the four counts in the header. No entry is shorter than five bytes.
+    let counts = bytes.get(4..12)?.chunks_exact(2).map(|count| usize::from(u16::from_be_bytes([count[0], count[1]])));
+    if counts.sum::<usize>() * 5 > bytes.len() {
+        return None;
+    }
+    Message::from_vec(bytes).ok()
 }
 
 /// A recursor's response, decoded and encoded again for a client.
@@ -94,6 +105,18 @@ mod tests {
         let mut sent = Vec::new();
         crate::wire::write(&decode(&mut received.clone(), &request).unwrap(), true, &mut sent);
         assert_eq!(sent, received);
+    }
+
+    #[test]
+    fn a_response_may_end_inside_a_record_only_if_it_is_truncated() {
+        let request = question("example.com. A");
+        let address = RData::A(Ipv4Addr::LOCALHOST.into());
+        let mut bytes = reply(&request, ResponseCode::NoError, vec![(60, address); 60]).to_vec().unwrap();
+        bytes.truncate(512);
+        assert!(decode(&mut bytes.clone(), &request).is_none());
+        bytes[2] |= TRUNCATED;
+        let response = decode(&mut bytes, &request).unwrap();
+        assert!(response.metadata.truncation && response.answers.is_empty());
     }
 
     #[test]
