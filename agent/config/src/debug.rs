@@ -38,8 +38,13 @@ pub(crate) fn definitions<'a>(texts: impl Iterator<Item = &'a str>) -> Definitio
     texts.map(shown).collect()
 }
 
-pub(crate) fn render(resolved: &Resolved, raw: &Raw, [services, checks]: [Definitions; 2]) -> String {
-    let mut all = Map::new();
+pub(crate) fn render(
+    resolved: &Resolved,
+    raw: &Raw,
+    [services, checks]: [Definitions; 2],
+    recursors: Vec<String>,
+) -> String {
+    let mut all = Map::from_iter([("DNSRecursors".to_owned(), recursors.into())]);
     for part in [identity(resolved), addresses(resolved), behaviour(resolved), dns(resolved), tls(resolved)] {
         if let Value::Object(part) = part {
             all.extend(part);
@@ -124,7 +129,6 @@ const AS_WRITTEN: &[(&str, &str)] = &[
     ("DNSDomain", "domain"),
     ("DNSRecursorStrategy", "dns_config.recursor_strategy"),
     ("DNSRecursorTimeout", "dns_config.recursor_timeout"),
-    ("DNSRecursors", "recursors"),
     ("DNSUseCache", "dns_config.use_cache"),
     ("DisableAnonymousSignature", "disable_anonymous_signature"),
     ("DisableRemoteExec", "disable_remote_exec"),

@@ -120,6 +120,14 @@ pub(crate) fn as_sent(what: Defined, definition: &Map<String, Value>) -> Map<Str
     let mut sent = definition.clone();
     block(what).spell_spans(&mut sent);
     if what == Defined::Service {
+        // In a file, a weight that is left out is 1.
+        if let Some((_, Value::Object(weights))) = sent.iter_mut().find(|(key, _)| same(key, "weights")) {
+            for name in ["passing", "warning"] {
+                if !weights.keys().any(|key| same(key, name)) {
+                    weights.insert(name.to_owned(), 1.into());
+                }
+            }
+        }
         let mut checks = Vec::new();
         for name in ["checks", "check"] {
             let key = sent.keys().find(|key| same(key, name)).cloned();

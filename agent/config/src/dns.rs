@@ -1,13 +1,16 @@
 //! `dns_config`, `recursors`, and the domains.
 
+use super::Resolved;
 use super::address::Host;
+use super::dial::{unix_path, with_host};
 use super::error::ConfigError;
 use super::rules;
 use super::settings::Settings;
 use lictor_base::time::{NOTATION, parse_duration};
 use lictor_dns::{Near, Unhealthy};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// The domain, unless another is set.
@@ -119,33 +122,103 @@ fn by_service<T>(
     Ok(found)
 }
 
-/// All of it. `own`: where this agent answers; it cannot ask itself.
+/// A recursor as it is configured.
+enum Recursor {
+    Address(SocketAddr),
+    Name(String, u16),
+}
+
+impl Recursor {
+    fn parse(text: &str) -> Option<Self> {
+        const PORT: u16 = 53;
+        let text = with_host(text);
+        let ip = text.trim_matches(['[', ']']).parse::<IpAddr>();
+        if let Ok(address) = text.parse().or_else(|_no_port| ip.map(|ip| SocketAddr::new(ip, PORT))) {
+            return Some(Self::Address(address));
+        }
+        match text.rsplit_once(':') {
+            Some((host, port)) => Some(Self::Name(host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?)),
+            None => Some(Self::Name(text.into_owned(), PORT)),
+        }
+    }
+}
+
+/// `recursors` with their templates expanded, each once.
+pub(super) fn recursor_entries(settings: &Settings<'_>, host: &Host, warnings: &mut Vec<String>) -> Vec<String> {
+    let mut entries: Vec<String> = Vec::new();
+    for text in settings.texts("recursors") {
+        let expanded = host.expand(&text).unwrap_or_default();
+        if expanded.trim().is_empty() {
+            warnings.push(format!("recursors: {text:?} yields no address, and is ignored"));
+        }
+        for entry in expanded.split_whitespace() {
+            if entries.iter().all(|known| known != entry) {
+                entries.push(entry.to_owned());
+            }
+        }
+    }
+    entries
+}
+
+/// Whether an agent that listens at `own` would be its own recursor.
+fn is_own(address: SocketAddr, own: &[SocketAddr]) -> bool {
+    let everywhere = |own: &SocketAddr| own.ip().is_unspecified() && address.ip().is_loopback();
+    own.iter().any(|own| own.port() == address.port() && (own.ip() == address.ip() || everywhere(own)))
+}
+
+/// All but the recursors that are given by host name. `own`: where this agent answers.
 pub(super) fn resolve(
     settings: &Settings<'_>,
-    host: &Host,
+    recursors: &[String],
     own: &[SocketAddr],
     warnings: &mut Vec<String>,
 ) -> Result<DnsConfig, ConfigError> {
-    /// The port of DNS.
-    const PORT: u16 = 53;
     let mut config = read(settings)?;
-    for text in settings.texts("recursors") {
-        let address = match text.parse().or_else(|_no_port| host.address(&text).map(|ip| SocketAddr::new(ip, PORT))) {
-            Ok(address) => address,
-            Err(problem) => {
-                warnings.push(format!("recursors: {problem}; it is left out"));
-                continue;
+    for text in recursors {
+        match Recursor::parse(text).filter(|_| unix_path(text).is_none()) {
+            Some(Recursor::Address(address)) if address.ip().is_unspecified() => {
+                return settings.refuse("recursors", format!("{text} is no address that can be asked"));
             }
-        };
-        if address.ip().is_unspecified() {
-            return settings.refuse("recursors", format!("{text} is no address that can be asked"));
-        }
-        let everywhere = |own: &SocketAddr| own.ip().is_unspecified() && address.ip().is_loopback();
-        if own.iter().any(|own| own.port() == address.port() && (own.ip() == address.ip() || everywhere(own))) {
-            warnings.push(format!("recursors: {text} is this agent itself, and left out"));
-        } else {
-            config.recursors.push(address);
+            Some(Recursor::Address(address)) if is_own(address, own) => {
+                warnings.push(format!("recursors: {text} is this agent itself, and left out"));
+            }
+            Some(Recursor::Address(address)) => config.recursors.push(address),
+            Some(Recursor::Name(..)) => {}
+            None => warnings.push(format!("recursors: {text:?} is ignored; write host or host:port")),
         }
     }
     Ok(config)
+}
+
+impl Resolved {
+    /// All recursors in their order: those of [`DnsConfig::recursors`], and those given by a host name, which `look_up`
+    /// resolves.
+    #[doc(hidden)]
+    pub fn recursors(
+        &self,
+        look_up: impl Fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
+        mut warn: impl FnMut(String),
+    ) -> Vec<SocketAddr> {
+        let (mut servers, mut position) = (self.dns_config.recursors.clone(), 0);
+        for recursor in self.recursor_entries().iter().filter_map(|entry| Recursor::parse(entry)) {
+            let (host, port) = match recursor {
+                Recursor::Name(host, port) => (host, port),
+                Recursor::Address(address) => {
+                    position += usize::from(servers.get(position) == Some(&address));
+                    continue;
+                }
+            };
+            // IPv4 first, as in Go.
+            match look_up(&host, port).map(|found| found.into_iter().min_by_key(SocketAddr::is_ipv6)) {
+                Ok(Some(address)) if !is_own(address, &self.addresses.dns) => {
+                    servers.insert(position, address);
+                    position += 1;
+                }
+                Ok(Some(_)) => warn(format!("recursors: {host} is this agent itself, and left out")),
+                Ok(None) => warn(format!("recursors: {host} is ignored until the next reload: it has no address")),
+                Err(error) => warn(format!("recursors: {host} is ignored until the next reload: {error}")),
+            }
+        }
+        servers
+    }
 }

@@ -1,5 +1,8 @@
-//! Text as saved by editors and shells: UTF-8, or UTF-16 as Windows writes it, with or without a byte-order mark.
+//! Text as saved by editors and shells: UTF-8, or UTF-16 as Windows writes it, with or without a byte-order mark;
+//! and base64 as Go reads it.
 
+use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
+use base64::{DecodeError, Engine as _, alphabet};
 use std::char::decode_utf16;
 
 /// The bytes are not valid text. Lines count from 1.
@@ -23,6 +26,17 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
         _ => utf8(bytes),
     }
+}
+
+/// Decodes standard base64. Line breaks are skipped, and unused bits at the end need not be zero.
+///
+/// # Errors
+/// Its offset does not count line breaks.
+pub fn base64(text: &str) -> Result<Vec<u8>, DecodeError> {
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
+    // Values may be large, so they are copied only if they must be.
+    LENIENT.decode(text).or_else(|_strict| LENIENT.decode(text.replace(['\r', '\n'], "")))
 }
 
 fn utf8(bytes: &[u8]) -> Result<String, NotText> {
@@ -49,6 +63,14 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn base64_may_have_line_breaks() {
+        for text in ["YWI=", "YWI=\n", "YW\r\nI=", "YWJ="] {
+            assert_eq!(base64(text).as_deref(), Ok(&b"ab"[..]), "{text:?}");
+        }
+        assert!(base64("YW I=").is_err() && base64("YWI").is_err());
+    }
 
     #[test]
     fn every_usual_encoding_is_read_and_others_are_refused_by_line() {

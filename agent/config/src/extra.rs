@@ -13,6 +13,8 @@ struct Extra {
     verify_browser_host: Option<bool>,
     #[serde(rename = "StaticRuntimeConfig")]
     gossip: Gossip,
+    #[serde(rename = "DNSRecursors")]
+    recursors: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -25,6 +27,11 @@ struct Gossip {
 impl Resolved {
     fn extra(&self) -> Extra {
         serde_json::from_str(&self.debug).unwrap_or_default()
+    }
+
+    /// `recursors`, with their templates expanded.
+    pub(crate) fn recursor_entries(&self) -> Vec<String> {
+        self.extra().recursors
     }
 
     /// `http_config.verify_browser_host`

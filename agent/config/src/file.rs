@@ -63,7 +63,8 @@ fn parse_bounded(
 ) -> Result<Map<String, Value>, ConfigError> {
     let fault = |line, column, message| ConfigError::Syntax { file: name.to_owned(), line, column, message };
     let mut repeated = Repeated::new();
-    let map = match format {
+    // HCL includes JSON.
+    let map = match if text.trim_start().starts_with('{') { Format::Json } else { format } {
         Format::Hcl => hcl::parse(text, &mut repeated, containers)
             .map_err(|error| fault(error.line, error.column, error.message))?,
         Format::Json if text.trim().is_empty() => Map::new(),

@@ -11,6 +11,7 @@ mod audit;
 mod auto_config;
 mod debug;
 mod definition;
+pub mod dial;
 mod dns;
 pub mod encoding;
 mod error;

@@ -156,7 +156,7 @@ impl Settings<'_> {
         Ok(Limits {
             kv_max_value_size,
             txn_max_req_len: replicated("limits.txn_max_req_len")?.max(kv_max_value_size),
-            http_max_conns_per_client: self.size("limits.http_max_conns_per_client", 200, 0)?,
+            http_max_conns_per_client: self.limit("limits.http_max_conns_per_client", 200)? as usize,
             https_handshake: self.duration("limits.https_handshake_timeout", SECOND * 5),
             rates: self.rate_limits()?,
         })
@@ -204,7 +204,7 @@ impl Settings<'_> {
         // Mistakes in these two are told where they are read.
         let datacenter = self.datacenters().map_or_else(|_| DATACENTER.to_owned(), |(own, _)| own);
         let domain = rules::domain(self, "domain").ok().flatten().unwrap_or_else(|| dns::DOMAIN.to_owned());
-        tls::read(self, server, format!("server.{datacenter}.{}", domain.trim_end_matches('.')), warnings)
+        tls::read(self, server, format!("server.{datacenter}.{domain}").trim_end_matches('.').to_owned(), warnings)
     }
 
     fn join(&self, host: &Host, warnings: &mut Vec<String>) -> Result<JoinConfig, ConfigError> {
@@ -212,7 +212,7 @@ impl Settings<'_> {
             retry_join: rules::join(self, "retry_join", host, warnings)?,
             start_join: rules::join(self, "start_join", host, warnings)?,
             retry_interval: self.duration("retry_interval", SECOND * 30),
-            retry_max: self.number32("retry_max", 0, 0)?,
+            retry_max: self.limit("retry_max", 0)?,
         })
     }
 
@@ -407,7 +407,8 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
     let (trust_domain, signing) = settings.authority()?;
     let ports = settings.ports(server)?;
     let addresses = addresses(&settings, host, &ports, server, &mut warnings)?;
-    let dns_config = dns::resolve(&settings, host, &addresses.dns, &mut warnings)?;
+    let recursors = dns::recursor_entries(&settings, host, &mut warnings);
+    let dns_config = dns::resolve(&settings, &recursors, &addresses.dns, &mut warnings)?;
     let locality = settings.locality();
     let node_name = rules::node_name(&settings, host, &mut warnings)?;
     let resolved = Resolved {
@@ -425,7 +426,6 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         enable_debug: settings.on("enable_debug"),
         http_config: settings.http_config(rules::origins(&settings, &node_name, &dns_config))?,
         node_name,
-        addresses,
         ports,
         join: settings.join(host, &mut warnings)?,
         leave: settings.leave(server),
@@ -448,7 +448,8 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         dns_config,
         locality: locality.clone(),
         telemetry: rules::telemetry(&settings, host, &mut warnings),
-        unix_sockets: UnixSockets::read(&settings)?,
+        unix_sockets: UnixSockets::read(&settings, &addresses.http, &mut warnings)?,
+        addresses,
         connect: settings.flag("connect.enabled").unwrap_or(true),
         trust_domain,
         signing,
@@ -463,7 +464,7 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
     unbuilt::check(&settings)?;
     warnings.extend(unbuilt::warnings(raw));
     warnings.extend(rules::idle(&settings, &resolved));
-    Ok(Resolved { debug: debug::render(&resolved, raw, shown).into(), warnings, ..resolved })
+    Ok(Resolved { debug: debug::render(&resolved, raw, shown, recursors).into(), warnings, ..resolved })
 }
 
 /// The configured tagged addresses, and those of `advertise_addr_ipv4` and `advertise_addr_ipv6`.

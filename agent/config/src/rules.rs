@@ -5,8 +5,6 @@ use super::dns::DnsConfig;
 use super::error::ConfigError;
 use super::resolved::Resolved;
 use super::settings::Settings;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use ipnet::{AddrParseError, IpNet};
 use lictor_base::metrics::Telemetry;
 use lictor_base::origin::Origins;
@@ -29,6 +27,9 @@ pub(crate) fn datacenter(settings: &Settings<'_>, path: &str) -> Result<Option<S
 /// A domain with exactly one trailing dot.
 pub(crate) fn domain(settings: &Settings<'_>, path: &str) -> Result<Option<String>, ConfigError> {
     let Some(name) = settings.text(path) else { return Ok(None) };
+    if path == "domain" && name == "." {
+        return Ok(Some(name.to_owned()));
+    }
     let bare = name.trim_matches('.');
     let label = |label: &str| {
         (1..=63).contains(&label.len()) && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
@@ -172,7 +173,7 @@ pub(crate) fn join(
 
 pub(crate) fn encrypt(settings: &Settings<'_>) -> Result<Option<Key>, ConfigError> {
     let Some(text) = settings.text("encrypt") else { return Ok(None) };
-    match STANDARD.decode(text) {
+    match super::encoding::base64(text) {
         Ok(key) => Key::from(key).checked().map(Some).or_else(|bad| settings.refuse("encrypt", bad.to_string())),
         Err(error) => settings.refuse("encrypt", format!("is not base64 ({error}): `lictor keygen` makes a key")),
     }

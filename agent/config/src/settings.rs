@@ -58,6 +58,14 @@ impl Settings<'_> {
         Ok(usize::try_from(number).unwrap_or(usize::MAX))
     }
 
+    /// A limit for which 0 means none. So does a negative number.
+    pub(super) fn limit(&self, path: &str, default: u32) -> Result<u32, ConfigError> {
+        match self.0.get(path).and_then(|leaf| leaf.value.as_i64()) {
+            Some(number) => Ok(u32::try_from(number.max(0)).unwrap_or(u32::MAX)),
+            None => self.number32(path, default, 0),
+        }
+    }
+
     pub(super) fn duration(&self, path: &str, default: Duration) -> Duration {
         self.text(path).and_then(|text| parse_duration(text).ok()).unwrap_or(default)
     }

@@ -570,6 +570,26 @@ fn an_agent_is_not_its_own_recursor() {
     ]));
     assert_eq!(read.dns_config.recursors, ["10.0.0.9:5353".parse().expect("an address")]);
     let warnings = read.warnings.join("\n");
-    assert!(warnings.contains("127.0.0.1 is this agent itself") && warnings.contains("a.example"), "{warnings}");
+    assert!(warnings.contains("127.0.0.1 is this agent itself"), "{warnings}");
     check_refused("recursors = [\"0.0.0.0\"]", "0.0.0.0 is no address that can be asked");
+}
+
+#[test]
+fn recursors_given_by_name_keep_their_place() {
+    let read = loaded(fragments(&[r#"data_dir = "/d" recursors = ["a", ":5300", "gone", "b:54 ::1", "a", "b:8600"]"#]));
+    let look_up = |host: &str, port| match host {
+        "gone" => Err(std::io::Error::other("no such host")),
+        _ => Ok(vec![([0; 16], port).into(), ([127, 0, 0, 1], port).into()]),
+    };
+    let mut warnings = Vec::new();
+    let servers = read.recursors(look_up, |warning| warnings.push(warning));
+    assert_eq!(format!("{servers:?}"), "[127.0.0.1:53, 127.0.0.1:5300, 127.0.0.1:54, [::1]:53]");
+    assert!(warnings[0].contains("no such host") && warnings[1].contains("this agent itself"), "{warnings:?}");
+}
+
+#[test]
+fn json_is_read_as_hcl_and_a_negative_limit_is_none() {
+    let read =
+        loaded(fragments(&[r#" {"data_dir": "/d", "retry_max": -1, "limits": {"http_max_conns_per_client": -1}}"#]));
+    assert_eq!((read.join.retry_max, read.limits.http_max_conns_per_client), (0, 0));
 }

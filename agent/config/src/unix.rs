@@ -1,5 +1,6 @@
 //! `unix_sockets`: owner and permissions of the unix sockets that an agent listens on.
 
+use super::address::HttpAddr;
 use super::error::ConfigError;
 use super::settings::Settings;
 use nix::unistd::{Gid, Group, Uid, User, chown};
@@ -17,10 +18,18 @@ pub struct UnixSockets {
 }
 
 impl UnixSockets {
-    pub(super) fn read(settings: &Settings<'_>) -> Result<Self, ConfigError> {
+    pub(super) fn read(
+        settings: &Settings<'_>,
+        listeners: &[HttpAddr],
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, ConfigError> {
         let key = "unix_sockets.mode";
         let mode = match settings.text(key).map(|text| u32::from_str_radix(text, 8)) {
             Some(Ok(mode)) if mode <= 0o7777 => Some(mode),
+            Some(_) if listeners.iter().all(|address| matches!(address, HttpAddr::Tcp(_))) => {
+                warnings.push(format!("{key} is not octal, and is ignored while there is no unix socket"));
+                None
+            }
             Some(_) => return settings.refuse(key, "must be octal, as in \"0770\""),
             None => None,
         };

@@ -12,6 +12,8 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+const UNIX: &str = "unix://";
+
 /// How a peer's certificate is verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TlsOptions {
@@ -98,7 +100,7 @@ impl Kind {
             Self::Http(check) => (Some(&check.url), None),
             Self::Tcp(check) => (None, Some(&*check.address)),
             Self::Udp(check) => (None, Some(&*check.address)),
-            Self::Grpc { target, .. } => (None, target.split('/').next()),
+            Self::Grpc { target, .. } => (None, Some(grpc_target(target).0)),
             Self::H2ping { target, .. } => (None, Some(&**target)),
             _ => (None, None),
         };
@@ -106,7 +108,9 @@ impl Kind {
         if url.is_some_and(|url| !url.contains("://")) {
             return Some("its URL does not begin with http:// or https://");
         }
-        target.is_some_and(|target| !has_port(target)).then_some("its address has no port; write host:port")
+        target
+            .is_some_and(|target| !has_port(target) && !target.starts_with(UNIX))
+            .then_some("its address has no port; write host:port")
     }
 
     /// Whether the agent runs a program for this check, which its configuration must allow.
@@ -133,7 +137,7 @@ impl Kind {
             Self::Udp(check) => Some(check.probe(timeout)),
             Self::Script(check) => Some(check.probe(timeout, output_max)),
             Self::Grpc { target, use_tls, tls } => {
-                let (address, service) = target.split_once('/').unwrap_or((target, ""));
+                let (address, service) = grpc_target(target);
                 let (address, service) = (address.to_owned(), service.to_owned());
                 Some(Probe::Grpc { address, service, tls: use_tls.then(|| tls.clone()), timeout })
             }
@@ -181,6 +185,11 @@ impl Kind {
             Self::Ttl(_) => Some(Verdict::misfit(outcome)),
         }
     }
+}
+
+/// The address and the service of a gRPC check. The path of a unix socket leaves no place for a service.
+fn grpc_target(target: &str) -> (&str, &str) {
+    target.split_once('/').filter(|_| !target.starts_with(UNIX)).unwrap_or((target, ""))
 }
 
 fn connected(outcome: &Outcome, text: impl FnOnce() -> String) -> Verdict {
