@@ -44,7 +44,7 @@ pub fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
     }
     let value = body::<GossipKey>(call)?;
     let text = Object::of(&value).and_then(|object| object.string("Key")).map_err(super::handler::undecodable)?;
-    let key = STANDARD.decode(&text).map(Key::from).map_err(|error| {
+    let key = lictor_config::encoding::base64(&text).map(Key::from).map_err(|error| {
         let problem = format!("illegal base64 data at input byte {}", place(&error));
         let pools =
             [true, false].map(|wan| format!("{} error: {problem}", pool(wan, &context.facts.config.datacenter)));

@@ -142,9 +142,16 @@ fn near(context: &Context<'_>, call: &Call) -> Option<String> {
     match call.params.get("near")? {
         "" => None,
         "_agent" => Some(context.asked(call).to_string()),
-        "_ip" => query::node_at(&context.view.store, call.source?).map(|node| node.name.to_string()),
+        "_ip" => query::node_at(&context.view.store, client_address(call)?).map(|node| node.name.to_string()),
         name => Some(name.to_owned()),
     }
+}
+
+/// The address by which results are sorted: the first of `X-Forwarded-For`, or that of the connection. A client can
+/// claim any address, so it must never decide access.
+pub(super) fn client_address(call: &Call) -> Option<std::net::IpAddr> {
+    let forwarded = call.params.get("x-forwarded-for").and_then(|list| list.split(',').next()?.trim().parse().ok());
+    forwarded.or(call.source)
 }
 
 /// `?filter=`, compiled for rows with these fields.

@@ -74,7 +74,7 @@ pub fn execute(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, R
         name: present(name)?.to_owned(),
         near: given("near").unwrap_or_default().to_owned(),
         agent: context.asked(call).to_string(),
-        source: call.source,
+        source: options::client_address(call),
         connect: given("connect").map(connect).transpose()?.unwrap_or_default(),
         limit: given("limit").map(limit).transpose()?.unwrap_or_default(),
         // Drawn when the query is executed.

@@ -9,8 +9,7 @@ use super::session::{self, NoHolder};
 use super::{Context, answer, lock, options, refusal, value, wire};
 use crate::acl::{self, Speaker};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
-use base64::engine::general_purpose::STANDARD;
-use base64::{DecodeError, Engine as _};
+use base64::DecodeError;
 use bytes::Bytes;
 use lictor_base::json::{BadField, Object};
 use lictor_catalog::{
@@ -163,7 +162,7 @@ fn operation(context: &Context<'_>, value: &Value) -> Result<TxnOp, Wrong> {
 fn on_key(op: b::KeyOperation, value_max: usize) -> Result<TxnOp, Wrong> {
     let (verb, key, holder) = (op.verb, op.key.unwrap_or_default(), op.session.unwrap_or_default());
     let (flags, index) = (op.flags.unwrap_or_default(), Index(op.index.unwrap_or_default()));
-    let value = STANDARD.decode(&op.value).map_err(|bad| {
+    let value = lictor_config::encoding::base64(&op.value).map_err(|bad| {
         let at = match bad {
             DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol { offset: at, .. } => at,
             DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => op.value.len() / 4 * 4,

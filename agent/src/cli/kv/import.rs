@@ -7,11 +7,10 @@ use super::Entry;
 use crate::cli::client;
 use crate::cli::progress::Progress;
 use crate::cli::verb::{Failure, Output, World};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::json::{Object, same};
 use lictor_base::nearest::nearest;
+use lictor_config::encoding::base64;
 use lictor_config::encoding::decode;
 use serde_json::{Value, json};
 
@@ -69,7 +68,7 @@ fn entries(data: &[u8], prefix: &str) -> Result<Vec<Entry>, Failure> {
             "" => {}
             prefix => entry.key = format!("{prefix}/{}", entry.key),
         }
-        match STANDARD.decode(&entry.value) {
+        match base64(&entry.value) {
             Ok(_) => Ok(entry),
             Err(error) => Err(Failure::Usage(format!("Error base 64 decoding value for key {}: {error}", entry.key))),
         }
@@ -126,7 +125,7 @@ fn write(client: &client::Client, batch: &[Entry]) -> Result<(), Failure> {
     let doing = || Failure::doing(format!("Error! Failed writing data for key {key}"));
     if let [entry] = batch {
         let query = [("flags", entry.flags.to_string())];
-        let value = STANDARD.decode(&entry.value).unwrap_or_default();
+        let value = base64(&entry.value).unwrap_or_default();
         let path = format!("/v1/kv/{}", client::escape(key));
         return client.expect(reqwest::Method::PUT, &path, &query, value).map(drop).map_err(doing());
     }
