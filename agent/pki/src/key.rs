@@ -76,7 +76,9 @@ impl PrivateKey {
         Self::from_der(&PrivateKeyDer::try_from(der).or(Err(KeyError::Unsupported))?)
     }
 
-    fn from_der(key: &PrivateKeyDer<'_>) -> Result<Self, KeyError> {
+    /// # Errors
+    /// [`KeyError::Unsupported`].
+    pub fn from_der(key: &PrivateKeyDer<'_>) -> Result<Self, KeyError> {
         if let Some(pkcs8) = reencoded!(p256, key) {
             return Self::with_ring(pkcs8, Some(256));
         }

@@ -1,15 +1,13 @@
 //! An agent inside another command. It has its own threads, handles no signals, and prints nothing.
 
-use crate::assemble::Running;
 use crate::os::clock;
-use crate::reload::{Configured, LOOK};
-use crate::reloader::Reloader;
+use crate::reload::Configured;
 use crate::telemetry::log::SetLevel;
 use crate::telemetry::monitor::Monitor;
-use crate::{LAST_WORDS, STOP_TIMEOUT};
+use crate::{LAST_WORDS, STOP_TIMEOUT, Started, Wakeup};
 use lictor_api::call::Act;
 use lictor_config::Resolved;
-use lictor_core::effect::Ending;
+use lictor_core::effect::{Answer, Ending};
 use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -47,7 +45,7 @@ impl EmbeddedAgent {
         let ((states, state), (stop, stop_requested)) = (watch::channel(State::Starting), oneshot::channel());
         let thread = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
             let result = crate::new_runtime().and_then(|runtime| {
-                let result = runtime.block_on(run(crate::start(config, sources, log), &states, stop_requested));
+                let result = runtime.block_on(run(Started::new(config, sources, log), &states, stop_requested));
                 runtime.shutdown_timeout(STOP_TIMEOUT);
                 result
             });
@@ -81,35 +79,27 @@ impl Drop for EmbeddedAgent {
 }
 
 async fn run(
-    start: impl Future<Output = Result<(Resolved, Running, Reloader), String>>,
+    start: impl Future<Output = Result<Started, String>>,
     states: &watch::Sender<State>,
     mut stop_requested: oneshot::Receiver<()>,
 ) -> Result<(), String> {
-    let (config, mut running, mut reloader) = tokio::select! {
+    let mut agent = tokio::select! {
         started = start => started?,
         _ = &mut stop_requested => return Ok(()),
     };
     states.send_replace(State::Running);
-    let mut poll_files = tokio::time::interval(LOOK);
-    let ending = loop {
-        tokio::select! {
-            _ = &mut stop_requested => {
-                running.handle.act(Act::Leave, clock::now() + LEAVE_TIMEOUT).await;
-                break None;
-            }
-            ending = running.endings.recv() => break ending,
-            Some(client) = running.reloads.recv() => {
-                let _ = client.send(reloader.reload(&running.live).await);
-            }
-            _ = poll_files.tick(), if config.auto_reload_config => {
-                if reloader.is_outdated() {
-                    reloader.reload(&running.live).await;
-                }
-            }
+    let ending = match agent.serve(stop_requested).await {
+        Wakeup::Interrupted(_) => {
+            let answer = agent.running.handle.act(Act::Leave, clock::now() + LEAVE_TIMEOUT).await;
+            (answer == Answer::Done).then_some(Ending::Left)
         }
+        Wakeup::Ended(ending) => ending,
     };
+    if ending == Some(Ending::Left) {
+        agent.forget_peers();
+    }
     tokio::time::sleep(LAST_WORDS).await;
-    running.stop(ExitCode::SUCCESS).await;
+    agent.stop(ExitCode::SUCCESS).await;
     match ending {
         Some(Ending::Fatal(problem)) => Err(problem),
         Some(Ending::Left) | None => Ok(()),

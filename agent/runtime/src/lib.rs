@@ -25,6 +25,7 @@ pub mod storage;
 pub mod telemetry;
 pub mod tls;
 
+use self::http::local::LocalApi;
 use assemble::Running;
 use background::enrol;
 use driver::handle;
@@ -32,16 +33,18 @@ use lictor_api::call::Act;
 use lictor_config::Resolved;
 use lictor_core::agent;
 use lictor_core::effect::{Answer, Ending};
+use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM, SIGUSR1};
+use os::signals::Signals;
 use os::{clock, manager};
 use reload::Configured;
 use reloader::Reloader;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use telemetry::monitor::Monitor;
 use telemetry::{figures, log};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Maximum time for leaving the cluster. The agent gives up by itself before that.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(agent::LEAVE_TIMEOUT.as_secs() + 5);
@@ -60,21 +63,21 @@ pub fn run(config: Resolved, sources: Box<dyn Configured>) -> ExitCode {
         Err(problem) => return refuse(&problem),
     };
     let code = runtime.block_on(async {
-        match start(config, sources, log).await {
-            Ok((config, running, reloader)) => {
-                print(&banner::banner(&running.handle.facts.config, Some(running.node_id)));
-                // Tools that start an agent wait for this line.
-                tracing::info!(target: "lictor_agent", "Consul agent running!");
-                let pid_file = PidFile::write(config.pid_file.as_deref());
-                let code = until_the_end(config.without_definitions(), running, reloader).await;
-                drop(pid_file);
-                code
-            }
-            Err(problem) => refuse(&problem),
-        }
+        // From here on, a SIGHUP during the start causes a reload after it.
+        let commands = listen(&[SIGHUP, SIGUSR1])?;
+        let agent = Started::new(config, sources, log).await?;
+        let stops = listen(&[SIGINT, SIGTERM])?;
+        print(&banner::banner(&agent.running.handle.facts.config, Some(agent.running.node_id)));
+        // Tools that start an agent wait for this line.
+        tracing::info!(target: "lictor_agent", "Consul agent running!");
+        Ok(until_the_end(agent, commands, stops).await)
     });
     runtime.shutdown_timeout(STOP_TIMEOUT);
-    code
+    code.unwrap_or_else(|problem: String| refuse(&problem))
+}
+
+fn listen(signals: &[Signal]) -> Result<Signals, String> {
+    Signals::new(signals).map_err(|error| format!("signals cannot be waited for: {error}"))
 }
 
 fn new_runtime() -> Result<tokio::runtime::Runtime, String> {
@@ -87,29 +90,78 @@ fn new_runtime() -> Result<tokio::runtime::Runtime, String> {
         .map_err(|error| format!("the system gives no threads: {error}"))
 }
 
-/// Enrols the agent if necessary, and starts it. Returns the configuration with what the servers have added.
-async fn start(
-    mut config: Resolved,
-    mut sources: Box<dyn Configured>,
-    log: (Arc<Monitor>, log::SetLevel),
-) -> Result<(Resolved, Running, Reloader), String> {
-    for warning in &config.warnings {
-        tracing::warn!("{warning}");
-    }
-    // Without a provider reqwest cannot build any client.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    if let Some(introduction) = config.auto_config.introduction.clone() {
-        config = sources.complete(enrol::settings(&config, &introduction).await?)?;
-    }
-    // Before the files are loaded, so that a change during the start is noticed.
-    let reloader = Reloader::new(&config, sources);
-    let running = assemble::start(&config, log).await?;
-    Ok((config, running, reloader))
+/// A running agent, alone in its process or embedded.
+struct Started {
+    /// With what the servers have added, and without the definitions of services and checks.
+    config: Resolved,
+    running: Running,
+    reloader: Reloader,
+    _pid_file: Option<PidFile>,
 }
 
-#[expect(clippy::print_stdout, reason = "the banner is shown in the terminal")]
+/// Why [`Started::serve`] has returned.
+enum Wakeup<T> {
+    Interrupted(T),
+    Ended(Option<Ending>),
+}
+
+impl Started {
+    /// Enrols the agent if necessary, and starts it.
+    async fn new(
+        mut config: Resolved,
+        mut sources: Box<dyn Configured>,
+        log: (Arc<Monitor>, log::SetLevel),
+    ) -> Result<Self, String> {
+        for warning in &config.warnings {
+            tracing::warn!("{warning}");
+        }
+        lictor_pki::install_provider();
+        if let Some(introduction) = config.auto_config.introduction.clone() {
+            config = sources.complete(enrol::settings(&config, &introduction).await?)?;
+        }
+        // Before the files are loaded, so that a change during the start is noticed.
+        let mut reloader = Reloader::new(&config, sources);
+        let running = assemble::start(&config, log).await?;
+        reloader.started(&config, LocalApi::new(Arc::clone(&running.live.dispatcher)));
+        let pid_file = PidFile::write(config.pid_file.as_deref());
+        Ok(Self { config: config.without_definitions(), running, reloader, _pid_file: pid_file })
+    }
+
+    /// Performs reloads until the agent ends or `interrupt` completes. A reload in progress is finished first.
+    async fn serve<T>(&mut self, interrupt: impl Future<Output = T>) -> Wakeup<T> {
+        let Self { config, running, reloader, .. } = self;
+        let (mut interrupt, mut poll_files) = (std::pin::pin!(interrupt), tokio::time::interval(reload::LOOK));
+        loop {
+            tokio::select! {
+                value = &mut interrupt => return Wakeup::Interrupted(value),
+                ending = running.endings.recv() => return Wakeup::Ended(ending),
+                Some(client) = running.reloads.recv() => {
+                    let _ = client.send(reloader.reload(&running.live).await);
+                }
+                _ = poll_files.tick(), if config.auto_reload_config => {
+                    if reloader.is_outdated() {
+                        reloader.reload(&running.live).await;
+                    }
+                }
+            }
+        }
+    }
+
+    /// After a leave, forgets the members unless the next start is to join them again.
+    fn forget_peers(&self) {
+        if self.config.leave.rejoin_after_leave == Some(false) {
+            self.running.forget_peers();
+        }
+    }
+
+    async fn stop(self, code: ExitCode) -> ExitCode {
+        self.running.stop(code).await
+    }
+}
+
+/// Unlike `println!`, this does not panic when the reader has gone.
 fn print(text: &str) {
-    println!("{text}");
+    let _ = writeln!(std::io::stdout(), "{text}");
 }
 
 fn refuse(problem: &str) -> ExitCode {
@@ -121,9 +173,8 @@ fn give_up(why: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-#[expect(clippy::print_stderr, reason = "the terminal must show why there is no agent, and metrics on a signal")]
 fn write_error(text: &str) {
-    eprintln!("{}", lictor_base::escape::lines(text));
+    let _ = writeln!(std::io::stderr(), "{}", lictor_base::escape::lines(text));
 }
 
 /// The file that `pid_file` names. It holds the process ID while the agent runs.
@@ -148,108 +199,65 @@ impl Drop for PidFile {
     }
 }
 
-/// The signals that an agent heeds.
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
-    user: Signal,
-}
-
-impl Signals {
-    fn new() -> std::io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
-            user: signal(SignalKind::user_defined1())?,
-        })
-    }
-
-    /// Waits for a signal that ends the agent.
-    async fn end(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-        }
-    }
-}
-
-async fn until_the_end(config: Resolved, mut running: Running, mut reloader: Reloader) -> ExitCode {
-    let mut signals = match Signals::new() {
-        Ok(signals) => signals,
-        Err(error) => return refuse(&format!("signals cannot be waited for: {error}")),
-    };
-    let mut look = tokio::time::interval(reload::LOOK);
-    loop {
-        let leaves = tokio::select! {
-            _ = signals.interrupt.recv() => !config.leave.skip_leave_on_interrupt,
-            _ = signals.terminate.recv() => config.leave.leave_on_terminate,
-            _ = signals.hangup.recv() => {
-                reloader.reload(&running.live).await;
-                continue;
+async fn until_the_end(mut agent: Started, mut commands: Signals, mut stops: Signals) -> ExitCode {
+    let leaves = loop {
+        let signal = async {
+            tokio::select! {
+                signal = stops.next() => signal,
+                signal = commands.next() => signal,
             }
-            _ = signals.user.recv() => {
-                write_error(&figures::dump(&running.handle));
-                continue;
-            }
-            Some(client) = running.reloads.recv() => {
-                let _ = client.send(reloader.reload(&running.live).await);
-                continue;
-            }
-            _ = look.tick(), if config.auto_reload_config => {
-                if reloader.is_outdated() {
-                    reloader.reload(&running.live).await;
-                }
-                continue;
-            }
-            ending = running.endings.recv() => {
+        };
+        match agent.serve(signal).await {
+            Wakeup::Interrupted(SIGHUP) => drop(agent.reloader.reload(&agent.running.live).await),
+            Wakeup::Interrupted(SIGUSR1) => write_error(&figures::dump(&agent.running.handle)),
+            Wakeup::Interrupted(SIGINT) => break !agent.config.leave.skip_leave_on_interrupt,
+            Wakeup::Interrupted(_) => break agent.config.leave.leave_on_terminate,
+            Wakeup::Ended(ending) => {
                 manager::stopping();
                 tokio::time::sleep(LAST_WORDS).await;
                 if ending == Some(Ending::Left) {
-                    have_left(&config, &running, &mut signals).await;
+                    have_left(&agent, &mut stops).await;
                 }
-                return running.stop(ended(ending)).await;
+                return agent.stop(ended(ending)).await;
             }
-        };
-        manager::stopping();
-        if !leaves {
-            match config.dev {
-                true => tracing::info!("stopping; the state in memory is lost"),
-                false => tracing::info!("stopping without leaving: members see this node as failed until it returns"),
-            }
-            return running.stop(ExitCode::FAILURE).await;
         }
-        return leave(&config, running, signals).await;
+    };
+    manager::stopping();
+    if leaves {
+        return leave(agent, stops).await;
     }
+    match agent.config.dev {
+        true => tracing::info!("stopping; the state in memory is lost"),
+        false => tracing::info!("stopping without leaving: members see this node as failed until it returns"),
+    }
+    agent.stop(ExitCode::FAILURE).await
 }
 
 /// Leaves the cluster before stopping. A second signal or the timeout cuts this short.
-async fn leave(config: &Resolved, mut running: Running, mut signals: Signals) -> ExitCode {
-    let handle = Arc::clone(&running.handle);
+async fn leave(mut agent: Started, mut stops: Signals) -> ExitCode {
+    let handle = Arc::clone(&agent.running.handle);
     let ending = tokio::select! {
         answer = handle.act(Act::Leave, clock::now() + LEAVE_TIMEOUT) => match answer {
             Answer::Done => Some(Ending::Left),
             answer => {
                 tracing::error!("stopping without leaving ({answer:?}): other members will see this node as failed");
-                return running.stop(ExitCode::FAILURE).await;
+                return agent.stop(ExitCode::FAILURE).await;
             }
         },
-        ending = running.endings.recv() => ending,
-        () = signals.end() => return running.stop(ExitCode::FAILURE).await,
+        ending = agent.running.endings.recv() => ending,
+        _ = stops.next() => return agent.stop(ExitCode::FAILURE).await,
     };
     if ending == Some(Ending::Left) {
-        have_left(config, &running, &mut signals).await;
+        have_left(&agent, &mut stops).await;
     }
-    running.stop(ended(ending)).await
+    agent.stop(ended(ending)).await
 }
 
 /// After a leave: forgets the members if that is configured, and answers clients that still ask this server, until
 /// there are none, the time for that is over, or a signal comes.
-async fn have_left(config: &Resolved, running: &Running, signals: &mut Signals) {
-    if config.leave.rejoin_after_leave == Some(false) {
-        running.forget_peers();
-    }
+async fn have_left(agent: &Started, stops: &mut Signals) {
+    agent.forget_peers();
+    let Started { config, running, .. } = agent;
     if !config.server {
         return;
     }
@@ -257,7 +265,7 @@ async fn have_left(config: &Resolved, running: &Running, signals: &mut Signals) 
     while clock::now() < until {
         tokio::select! {
             () = tokio::time::sleep(QUIET.min(handle::time_until(until))) => {}
-            () = signals.end() => return,
+            _ = stops.next() => return,
         }
         let requests = running.handle.meter.requests();
         if std::mem::replace(&mut seen, requests) == requests {

@@ -3,7 +3,6 @@
 //! Every probe ends with an outcome, within its timeout and a short grace period, and keeps no more output than
 //! requested. A lack of resources in the agent itself is never reported as a failure of the checked service.
 
-mod certificates;
 mod docker;
 mod http;
 mod http2;
@@ -13,13 +12,15 @@ mod proxy;
 mod script;
 mod stream;
 
-use self::http::{Ask, Http};
+use self::http::Ask;
+use self::proxy::Proxies;
 use super::tls::Tls;
 use crate::os::clock;
 use crate::os::lack::{self, Seldom};
 use crate::os::limits::OpenFiles;
 use lictor_base::cause::cause;
 use lictor_base::time::format_duration;
+use lictor_config::dial::with_host;
 use lictor_local::checks::{Captured, Outcome, Probe, Run};
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -40,7 +41,7 @@ pub struct Prober(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    http: Http,
+    proxies: Arc<Proxies>,
     lookups: Arc<Semaphore>,
     /// The limits of open files for started programs, if they differ from the agent's.
     programs: Option<OpenFiles>,
@@ -54,7 +55,7 @@ impl Prober {
     #[must_use]
     pub fn new(programs: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
         Self(Arc::new(Shared {
-            http: Http::new(),
+            proxies: Arc::new(Proxies::of_environment()),
             lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
             programs,
             agent_tls,
@@ -122,7 +123,7 @@ impl Shared {
             Probe::Tcp { address, tls, timeout } => {
                 let late = timed_out(&format!("dial tcp {address}"), timeout);
                 let connect = async {
-                    match self.dial(&address, tls.as_ref(), b"", timeout / 2).await {
+                    match self.dial(&address, tls.as_ref(), &[], timeout / 2).await {
                         Ok(_) => Outcome::Connected,
                         Err(outcome) => outcome,
                     }
@@ -135,7 +136,7 @@ impl Shared {
             }
             Probe::Docker { container, args, timeout, output_max } => {
                 let late = Outcome::TimedOut { output: Captured::default() };
-                within(timeout, late, stopped, docker::run(&docker::socket(), &container, &args, output_max)).await
+                within(timeout, late, stopped, docker::run(&docker::host(), &container, &args, output_max)).await
             }
             Probe::H2ping { address, tls, timeout } => {
                 let late = timed_out("HTTP2 ping failed", timeout);
@@ -180,6 +181,7 @@ impl Shared {
     /// The addresses of `host:port`. The wait for a free thread is limited, so that it is not mistaken for a slow host.
     async fn look_up(&self, address: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
         let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "the address is not of the form host:port");
+        let address = with_host(address);
         let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
         let port: u16 = port.parse().map_err(|_not_a_number| invalid())?;
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
@@ -202,6 +204,9 @@ impl Shared {
 fn failed(what: &str, call: &str, error: &(dyn Error + 'static)) -> Outcome {
     if let Some(lack) = lack::of(error) {
         return Outcome::Lacking(format!("{what}: the agent lacks {lack}"));
+    }
+    if let Some(error) = lictor_pki::tls_error(error) {
+        return Outcome::Failed(format!("{what}: {}", lictor_pki::describe(error)));
     }
     Outcome::Failed(match refusal(error) {
         Some(refused) => format!("{what}{call}: {}", cause(refused)),

@@ -4,6 +4,7 @@ use super::assemble;
 use super::tls::Tls;
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::mailbox::Lane;
+use crate::http::local::LocalApi;
 use crate::http::server::Connections;
 use crate::net::claims;
 use crate::net::dns::{self, Staleness};
@@ -16,6 +17,7 @@ use lictor_config::Resolved;
 use lictor_core::effect::Answer;
 use lictor_core::event::Event;
 use lictor_core::order::Reloaded;
+use std::net::ToSocketAddrs as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -38,6 +40,10 @@ pub trait Configured: Send {
     /// # Errors
     /// When they make no configuration with the others.
     fn complete(&mut self, given: String) -> Result<Resolved, String>;
+
+    /// Called once, when the agent begins to serve requests.
+    #[doc(hidden)]
+    fn started(&mut self, _config: &Resolved, _api: LocalApi) {}
 }
 
 /// The parts of a running agent that take new settings without the agent's thread.
@@ -62,7 +68,7 @@ impl Live {
         claims::configure(&dispatcher.handle, &config.tls, &tls).map_err(|error| error.to_string())?;
         Ok(Self {
             dispatcher: Arc::clone(dispatcher),
-            dns: Arc::new(ArcSwap::from_pointee(dns::settings(&config.dns_config, config)?)),
+            dns: Arc::new(ArcSwap::from_pointee(dns_settings(config)?)),
             staleness: Arc::new(ArcSwap::from_pointee(Staleness::of(&config.dns_config))),
             connections: Arc::new(Connections::new(config.limits.http_max_conns_per_client)),
             tls,
@@ -107,7 +113,7 @@ impl Live {
         let old = self.dns.load();
         let (domain, alt_domain, node) = (old.domain.clone(), old.alt_domain.clone(), old.node.clone());
         let (datacenter, cookies, ages) = (old.datacenter.clone(), old.cookies.clone(), Arc::clone(&old.ages));
-        let new = dns::settings(&config.dns_config, config)?;
+        let new = tokio::task::block_in_place(|| dns_settings(config))?;
         self.dns.store(Arc::new(lictor_dns::Settings { domain, alt_domain, node, datacenter, cookies, ages, ..new }));
         self.staleness.store(Arc::new(Staleness::of(&config.dns_config)));
         self.connections.limit(config.limits.http_max_conns_per_client);
@@ -126,6 +132,14 @@ impl Live {
             _ => Err("the agent is too busy to take the definitions of services and checks: try again".to_owned()),
         }
     }
+}
+
+/// Blocks while the host names of recursors are resolved.
+fn dns_settings(config: &Resolved) -> Result<lictor_dns::Settings, String> {
+    let mut settings = dns::settings(&config.dns_config, config)?;
+    let resolve = |host: &str, port| (host, port).to_socket_addrs().map(Iterator::collect);
+    settings.recursors.servers = config.recursors(resolve, |warning| tracing::warn!("{warning}"));
+    Ok(settings)
 }
 
 /// What tells whether configuration files have changed: each with its time and size.

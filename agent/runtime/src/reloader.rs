@@ -1,7 +1,9 @@
 //! Notices changes of the configuration files, and of the certificate files that they name.
 
 use super::reload::{Configured, Live, fingerprint};
+use crate::http::local::LocalApi;
 use crate::os::clock;
+use crate::tls::files_below;
 use lictor_base::time::Instant;
 use lictor_config::{Resolved, TlsConfig};
 use lictor_core::order::Reloaded;
@@ -81,6 +83,10 @@ impl Configured for Reloader {
     fn complete(&mut self, given: String) -> Result<Resolved, String> {
         self.sources.complete(given)
     }
+
+    fn started(&mut self, config: &Resolved, api: LocalApi) {
+        self.sources.started(config, api);
+    }
 }
 
 fn digests(tls: &TlsConfig) -> Digests {
@@ -92,7 +98,7 @@ fn digests(tls: &TlsConfig) -> Digests {
             let Some(path) = path else { continue };
             let mut hasher = DefaultHasher::new();
             // Reading a pipe would take its content from the agent.
-            for (file, ..) in fingerprint(std::slice::from_ref(path)).iter().filter(|(file, ..)| file.is_file()) {
+            for file in files_below(path).unwrap_or_else(|_| vec![path.clone()]).iter().filter(|file| file.is_file()) {
                 std::fs::read(file).ok().hash(&mut hasher);
             }
             digests.insert(format!("tls.{block}.{setting}"), hasher.finish());

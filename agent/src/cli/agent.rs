@@ -2,14 +2,19 @@
 
 use super::host;
 use super::verb::{Failure, Output};
-use super::watches::Watches;
+use super::watches::{self, Watches};
 use clap::ArgMatches;
 use lictor_config::{AgentArgs, ConfigError, Resolved, Sources, flags};
 use lictor_core::order::Reloaded;
+use lictor_runtime::http::local::LocalApi;
+use lictor_runtime::os::signals;
 use lictor_runtime::reload::Configured;
 use std::process::ExitCode;
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
+    if let Err(error) = signals::survive_harmless() {
+        return Output::complaint(format!("==> signals cannot be handled: {error}"), 1).print();
+    }
     let loaded = flags::read(matches).and_then(load).map_err(Failure::from);
     match loaded.and_then(|(sources, resolved)| Ok((follow(sources, &resolved)?, resolved))) {
         Ok((sources, resolved)) => lictor_runtime::run(resolved, sources),
@@ -26,17 +31,17 @@ pub(crate) fn load(args: AgentArgs) -> Result<(Sources, Resolved), ConfigError> 
     Sources::load(args, &host::gather())
 }
 
-/// Starts the configured watches. They end when the result is dropped.
+/// Validates the configured watches. They start with the agent, and end when the result is dropped.
 pub(crate) fn follow(sources: Sources, resolved: &Resolved) -> Result<Box<dyn Configured + Send>, Failure> {
-    let mut watches = Watches::default();
-    watches.follow(resolved)?;
-    Ok(Box::new(Followed { sources, watches }))
+    watches::read(resolved)?;
+    Ok(Box::new(Followed { sources, watches: None }))
 }
 
 /// The configuration, and the watches that it asks for.
 struct Followed {
     sources: Sources,
-    watches: Watches,
+    /// `None` until the agent has started.
+    watches: Option<Watches>,
 }
 
 impl Configured for Followed {
@@ -45,12 +50,23 @@ impl Configured for Followed {
         let refused = |refused| Reloaded { refused, ..Reloaded::default() };
         let mut read = self.sources.read_again(&host::gather()).map_err(|error| refused(error.texts()))?;
         let mut texts: Vec<String> = read.refused.iter().flat_map(ConfigError::texts).collect();
-        texts.extend(self.watches.follow(&read.config).err().map(|failure| failure.to_string()));
+        texts.extend(
+            self.watches
+                .as_mut()
+                .and_then(|watches| watches.follow(&read.config).err())
+                .map(|failure| failure.to_string()),
+        );
         self.sources.accept(&mut read);
         Ok((read.config, Reloaded { applied: read.applied, needs_restart: read.restart, refused: texts }))
     }
 
     fn complete(&mut self, given: String) -> Result<Resolved, String> {
         self.sources.complete(given, &host::gather()).map_err(|error| error.to_string())
+    }
+
+    fn started(&mut self, config: &Resolved, api: LocalApi) {
+        if let Err(failure) = self.watches.insert(Watches::new(api)).follow(config) {
+            tracing::error!("{failure}");
+        }
     }
 }

@@ -6,6 +6,7 @@ use clap::{Arg, ArgMatches, Command};
 use lictor_api::ca::agents::{self, NewAuthority, NewCertificate, NotSigned, Pair};
 use lictor_base::cause::cause;
 use lictor_config::flags::switch;
+use lictor_pki::PrivateKey;
 use lictor_runtime::os::clock;
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
@@ -118,6 +119,8 @@ pub(crate) fn cert(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
         std::fs::read_to_string(path).map_err(failed)
     };
     let signer = Pair { certificate: read("CA", &authority)?, key: read("CA key", &key)? };
+    // `certify` does not say what is wrong with a key.
+    PrivateKey::from_pem(&signer.key).map_err(|error| Failure::Refused(format!("{key}: {error}")))?;
     let made = agents::certify(&new, &signer, now()).map_err(refused)?;
     let files = (0..).map(|number| {
         let stem = format!("{datacenter}-{kind}-{domain}-{number}");

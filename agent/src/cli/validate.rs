@@ -46,6 +46,7 @@ fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, Failure> 
     let mut warnings = resolved.warnings.clone();
     warnings.extend(amiss.map(|error| format!("on this machine no agent would start with it: {error}")));
     warnings.extend(watches::read(&resolved).err().map(|error| format!("no agent starts with it: {error}")));
+    warnings.extend(lictor_runtime::tls::problems(&resolved.tls).iter().map(|problem| format!("TLS: {problem}")));
     let output = if quiet { Output::default() } else { Output::line("Configuration is valid!") };
     let stderr = warnings.iter().map(|warning| format!("Warning: {warning}\n")).collect();
     Ok(Output { stderr, ..output })

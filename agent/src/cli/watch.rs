@@ -74,12 +74,12 @@ impl Wanted {
         let (flags, path, form): (&[&str], String, Form) = match kind.as_str() {
             "key" => {
                 let key = text("key").ok_or_else(|| usage("Must specify a single key to watch"))?;
-                (&["key"], format!("/v1/kv/{}", escape(&key)), Form::Key)
+                (&["key"], format!("/v1/kv/{}", escape(key.strip_prefix('/').unwrap_or(&key))), Form::Key)
             }
             "keyprefix" => {
                 let prefix = text("prefix").ok_or_else(|| usage("Must specify a single prefix to watch"))?;
                 query.push(("recurse", String::new()));
-                (&["prefix"], format!("/v1/kv/{}", escape(&prefix)), Form::Keys)
+                (&["prefix"], format!("/v1/kv/{}", escape(prefix.strip_prefix('/').unwrap_or(&prefix))), Form::Keys)
             }
             "services" => (&["filter"], "/v1/catalog/services".to_owned(), Form::Whole),
             "nodes" => (&["filter"], "/v1/catalog/nodes".to_owned(), Form::Whole),
@@ -307,6 +307,8 @@ mod tests {
     fn each_type_is_an_endpoint() {
         check("-type=key -key=a/b", "/v1/kv/a/b", &[]);
         check("-type keyprefix -prefix a/", "/v1/kv/a/", &[("recurse", "")]);
+        check("-type=key -key=/a/b", "/v1/kv/a/b", &[]);
+        check("-type=keyprefix -prefix=/", "/v1/kv/", &[("recurse", "")]);
         check("-type=services -filter=x", "/v1/catalog/services", &[("filter", "x")]);
         check("-type=nodes", "/v1/catalog/nodes", &[]);
         let query = [("tag", "a"), ("tag", "b"), ("passing", "1")];

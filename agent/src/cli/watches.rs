@@ -1,4 +1,4 @@
-//! `watches` of the configuration: the agent queries itself like any client, and passes changes to a program or an HTTP
+//! `watches` of the configuration: the agent queries its own HTTP API, and passes changes to a program or an HTTP
 //! address.
 
 use super::child::{self, Program, outcome};
@@ -10,15 +10,15 @@ use clap::error::{ContextKind, ErrorKind};
 use lictor_base::cause::cause;
 use lictor_base::time::parse_duration;
 use lictor_config::Resolved;
-use lictor_runtime::banner::own_address;
+use lictor_config::dial::with_host;
+use lictor_runtime::http::local::LocalApi;
+use lictor_runtime::tls::{self, ServerTrust};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, Url};
 use serde_json::{Map, Value};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Pause between two checks whether the agent answers yet.
-const START: Duration = Duration::from_millis(100);
 /// Default timeout of a request to an HTTP address.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -40,11 +40,9 @@ enum Handler {
 /// # Errors
 /// [`Failure::Refused`] for the first that is not valid.
 pub(crate) fn read(config: &Resolved) -> Result<Vec<(Value, Watch)>, Failure> {
-    let address = own_address(config);
-    let one = |watch: &Value| match (&address, watch) {
-        (None, _) => Err("an agent without HTTP cannot watch; set ports.http".to_owned()),
-        (Some(address), Value::Object(watch)) => Watch::read(address, watch),
-        (Some(_), other) => Err(format!("expected a block, got {other}")),
+    let one = |watch: &Value| match watch {
+        Value::Object(watch) => Watch::read(watch),
+        other => Err(format!("expected a block, got {other}")),
     };
     let numbered = config.watches.iter().enumerate().map(|(place, watch)| match one(watch) {
         Ok(read) => Ok((watch.clone(), read)),
@@ -54,10 +52,16 @@ pub(crate) fn read(config: &Resolved) -> Result<Vec<(Value, Watch)>, Failure> {
 }
 
 /// The watches that run, each as it is written in the configuration.
-#[derive(Default)]
-pub(crate) struct Watches(Vec<(Value, oneshot::Sender<()>)>);
+pub(crate) struct Watches {
+    api: LocalApi,
+    running: Vec<(Value, oneshot::Sender<()>)>,
+}
 
 impl Watches {
+    pub(crate) const fn new(api: LocalApi) -> Self {
+        Self { api, running: Vec::new() }
+    }
+
     /// Starts the watches that the configuration has, and ends those that it no longer has. One that is still there
     /// goes on: its program does not run again for what it knows.
     ///
@@ -65,13 +69,13 @@ impl Watches {
     /// As [`read`]; then nothing is changed.
     pub(crate) fn follow(&mut self, config: &Resolved) -> Result<(), Failure> {
         let wanted = read(config)?;
-        let mut before = std::mem::take(&mut self.0);
+        let mut before = std::mem::take(&mut self.running);
         for (written, watch) in wanted {
             let kept = match before.iter().position(|(known, _)| *known == written) {
                 Some(place) => before.swap_remove(place),
-                None => (written, watch.start()),
+                None => (written, watch.start(self.api.clone())),
             };
-            self.0.push(kept);
+            self.running.push(kept);
         }
         // What is left in `before` ends, as its senders are dropped.
         Ok(())
@@ -89,8 +93,8 @@ fn listed(value: &Value) -> &[Value] {
 
 impl Watch {
     /// Every key that does not describe the handler is a flag of `watch`.
-    fn read(address: &str, watch: &Map<String, Value>) -> Result<Self, String> {
-        let mut flags = vec![format!("--http-addr={address}")];
+    fn read(watch: &Map<String, Value>) -> Result<Self, String> {
+        let mut flags = Vec::new();
         let (mut program, mut http, mut kind) = (None, None, "script".to_owned());
         for (key, value) in watch {
             match key.to_lowercase().as_str() {
@@ -127,7 +131,8 @@ impl Watch {
     }
 
     /// Runs until the sender is dropped. A program that runs by then is waited for.
-    fn start(self) -> oneshot::Sender<()> {
+    fn start(mut self, api: LocalApi) -> oneshot::Sender<()> {
+        self.client.connect_locally(api);
         let (running, dropped) = oneshot::channel();
         if let Err(error) = std::thread::Builder::new().name("watch".to_owned()).spawn(|| self.run(dropped)) {
             tracing::error!("a watch does not run: {}", cause(&error));
@@ -138,9 +143,6 @@ impl Watch {
     fn run(self, mut dropped: oneshot::Receiver<()>) {
         let Self { client, wanted, handler } = self;
         let ended = client.block_on(async {
-            while client.send(Method::GET, "/v1/agent/self", &[], Vec::new()).await.is_err() {
-                tokio::time::sleep(START).await;
-            }
             let mut seen = Seen::default();
             loop {
                 let news = tokio::select! {
@@ -171,7 +173,9 @@ impl Handler {
             // Without the value, since a URL or header may hold a credential.
             let wrong = |problem: &dyn std::fmt::Display| format!("{key}: {problem}");
             match (key.to_lowercase().as_str(), value) {
-                ("path", Value::String(text)) => url = Some(text.parse::<Url>().map_err(|error| wrong(&error))?),
+                ("path", Value::String(text)) => {
+                    url = Some(with_host(text).parse::<Url>().map_err(|error| wrong(&error))?)
+                }
                 ("method", Value::String(text)) => method = text.parse().map_err(|error| wrong(&error))?,
                 ("timeout", Value::String(text)) => timeout = parse_duration(text).map_err(|error| wrong(&error))?,
                 ("tls_skip_verify", Value::Bool(on)) => trusting = *on,
@@ -188,11 +192,13 @@ impl Handler {
             }
         }
         let url = url.ok_or("path is missing: where is it to go?")?;
-        // Without TLS there is nothing to verify, and loading the system's certificates would fail where there are
-        // none.
-        let trusting = trusting || url.scheme() == "http";
+        let tls = tls::client::config(
+            if trusting { ServerTrust::Anyone } else { ServerTrust::System },
+            None,
+            tls::client::HTTP,
+        );
         let client = reqwest::Client::builder().timeout(timeout).default_headers(headers);
-        let client = client.tls_danger_accept_invalid_certs(trusting).build().map_err(|error| causes(&error))?;
+        let client = client.tls_backend_preconfigured(tls).build().map_err(|error| causes(&error))?;
         Ok(Self::Http { client, method, url })
     }
 
@@ -222,7 +228,7 @@ mod tests {
     #[test]
     fn what_is_wrong_with_a_watch_is_told() {
         let check = |watch: Value, expected: &str| {
-            let read = Watch::read("127.0.0.1:1", watch.as_object().expect("an object"));
+            let read = Watch::read(watch.as_object().expect("an object"));
             assert_eq!(read.map(drop).err().unwrap_or_default(), expected, "{watch}");
         };
         check(json!({"type": "key", "key": "a", "args": ["true"]}), "");

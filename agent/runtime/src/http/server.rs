@@ -2,6 +2,7 @@
 //! sockets, for HTTP/1.1 and HTTP/2. It does not interpret calls.
 
 use crate::driver::dispatch::Dispatcher;
+use crate::http::HEADERS_MAX;
 use crate::http::guarded::Guarded;
 use crate::http::linger::{self, DISCARD_MAX, DISCARD_TIME};
 use crate::http::page;
@@ -36,8 +37,9 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::sync::Semaphore;
 
 /// Maximum time until the head of a client's next request is complete. It applies to idle connections too, and is
 /// longer than clients keep those open (Go: 90 s): if the server closed first, it might close while a request arrives.
@@ -50,6 +52,12 @@ const HEAD_MAX: usize = 64 << 10;
 /// The answer to a request without TLS where there must be TLS; clients look for the words.
 const PLAIN_REFUSED: &str = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 48\r\n\r\n\
                              Client sent an HTTP request to an HTTPS server.\n";
+
+/// The response to a connection beyond `limits.http_max_conns_per_client`.
+const TOO_MANY: &str = "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: 91\r\n\r\n\
+                        Your IP has too many open connections; close some or raise limits.http_max_conns_per_client";
+/// Maximum number of connections that are being sent [`TOO_MANY`]. Further ones are closed at once.
+const REFUSALS_MAX: usize = 64;
 
 /// Number of open connections of each address (`limits.http_max_conns_per_client`).
 #[derive(Debug)]
@@ -111,6 +119,7 @@ pub async fn serve_tcp(
         let (stream, peer) = listener::next_client(|| listener.accept()).await;
         let Some(seat) = connections.enter(peer.ip()) else {
             throttled!(debug, "closed a connection from {}: it has too many open already", peer.ip());
+            refuse_connection(stream, tls.clone());
             continue;
         };
         let _ = stream.set_nodelay(true);
@@ -128,6 +137,27 @@ pub async fn serve_tcp(
             drop(seat);
         });
     }
+}
+
+/// Tells a client that it has too many connections. It gets little time, since it may be flooding the agent.
+fn refuse_connection(mut stream: TcpStream, tls: Option<Arc<Tls>>) {
+    static REFUSALS: Semaphore = Semaphore::const_new(REFUSALS_MAX);
+    let Ok(permit) = REFUSALS.try_acquire() else { return };
+    tokio::spawn(tokio::time::timeout(DISCARD_TIME, async move {
+        let _permit = permit;
+        if let Some(tls) = tls {
+            let mut secured = tls.accept(stream, DISCARD_TIME).await?;
+            if secured.get_ref().1.alpn_protocol() != Some(b"h2") {
+                secured.write_all(TOO_MANY.as_bytes()).await.ok()?;
+            }
+            secured.shutdown().await.ok()?;
+            stream = secured.into_inner().0;
+        } else {
+            stream.write_all(TOO_MANY.as_bytes()).await.ok()?;
+        }
+        linger::close(stream).await;
+        Some(())
+    }));
 }
 
 /// Serves a connection over HTTPS, or says that it must be that.
@@ -158,6 +188,11 @@ pub async fn serve_unix(listener: UnixListener, dispatcher: Arc<Dispatcher>) {
     }
 }
 
+/// Serves a connection from the agent's own process.
+pub(super) async fn serve_local(stream: DuplexStream, dispatcher: Arc<Dispatcher>) {
+    connection(Box::new(stream) as Box<dyn Stream>, &HTTP1, None, dispatcher).await;
+}
+
 /// How connections are served. Shared by all, since thousands may be open.
 type Settings = auto::Builder<TokioExecutor>;
 
@@ -184,6 +219,7 @@ fn settings() -> Settings {
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(HEAD_MAX)
+        .max_headers(HEADERS_MAX)
         .writev(false)
         .http2()
         .timer(TokioTimer::new())
@@ -404,7 +440,7 @@ pub fn call(head: &Parts, source: Option<IpAddr>) -> Option<Call> {
         None => Params::default(),
     };
     // Headers that mean the same as parameters.
-    for name in ["last-event-id", "x-consul-namespace", "x-consul-partition"] {
+    for name in ["last-event-id", "x-consul-namespace", "x-consul-partition", "x-forwarded-for"] {
         let said = text(HeaderName::from_static(name));
         if !said.is_empty() {
             params.push(name, said);

@@ -36,7 +36,8 @@ const MADE_MAX: usize = 4096;
 /// A domain that is no name of DNS.
 pub fn settings(dns: &DnsConfig, config: &Resolved) -> Result<lictor_dns::Settings, String> {
     let domain = |name: &str| {
-        lictor_dns::domain(name)
+        // `lictor_dns::domain` refuses the root, which Consul allows.
+        (if name == "." { name.parse().ok() } else { lictor_dns::domain(name) })
             .ok_or_else(|| format!("domain {name:?} is no domain name: correct domain or alt_domain"))
     };
     Ok(lictor_dns::Settings {

@@ -4,13 +4,15 @@ use lictor_base::time::parse_duration;
 use lictor_config::facts::Facts;
 use mdns_sd::{ServiceDaemon, ServiceEvent, ServiceInfo};
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How agents are announced.
+/// The service under which agents are announced and looked for, unless `service=` names another.
 const SERVICE: &str = "_lictor._tcp";
 /// How long answers are collected. Agents that start at the same time need a second to announce themselves.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest service name that the library allows.
+const SERVICE_NAME_MAX: u8 = 30;
 /// The property by which agents tell their datacenter.
 const DATACENTER: &str = "datacenter";
 
@@ -37,13 +39,21 @@ impl Wanted {
                 }
             }
         }
-        Ok(Self { service: format!("{service}.{domain}."), timeout })
+        // DNS-SD requires the form `_name._tcp`.
+        let service = service.trim_matches(['_', '.']);
+        let protocol = if service.ends_with("._tcp") || service.ends_with("._udp") { "" } else { "._tcp" };
+        Ok(Self { service: format!("_{service}{protocol}.{domain}."), timeout })
     }
 }
 
 /// The agents of the local network. Announces this one from the first search on.
 #[derive(Clone, Default)]
-pub struct Neighbours(Arc<OnceLock<ServiceDaemon>>);
+pub struct Neighbours(Arc<Mutex<Option<Responder>>>);
+
+struct Responder {
+    daemon: ServiceDaemon,
+    announced: Vec<String>,
+}
 
 impl std::fmt::Debug for Neighbours {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -63,15 +73,23 @@ impl Neighbours {
         found.map_err(|broken| broken.to_string())?.map_err(|error| format!("{entry:?}: {error}"))
     }
 
-    fn search(&self, wanted: &Wanted, facts: &Facts) -> Result<Vec<SocketAddr>, mdns_sd::Error> {
-        let daemon = match self.0.get() {
-            Some(daemon) => daemon,
-            None => {
-                let daemon = ServiceDaemon::new()?;
-                daemon.register(own(facts)?)?;
-                self.0.get_or_init(|| daemon)
-            }
+    /// Announces this agent under a service, unless it is announced already.
+    fn announce(&self, service: &str, facts: &Facts) -> Result<ServiceDaemon, mdns_sd::Error> {
+        let mut responder = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Responder { daemon, announced } = match &mut *responder {
+            Some(responder) => responder,
+            none => none.insert(Responder { daemon: ServiceDaemon::new()?, announced: Vec::new() }),
         };
+        if announced.iter().all(|known| known != service) {
+            daemon.set_service_name_len_max(SERVICE_NAME_MAX)?;
+            daemon.register(own(service, facts)?)?;
+            announced.push(service.to_owned());
+        }
+        Ok(daemon.clone())
+    }
+
+    fn search(&self, wanted: &Wanted, facts: &Facts) -> Result<Vec<SocketAddr>, mdns_sd::Error> {
+        let daemon = self.announce(&wanted.service, facts)?;
         let (mut found, events) = (Vec::new(), daemon.browse(&wanted.service)?);
         let until = crate::os::clock::now() + wanted.timeout;
         let own = SocketAddr::new(facts.config.addresses.advertise, facts.config.ports.serf_lan);
@@ -96,11 +114,11 @@ impl Neighbours {
     }
 }
 
-fn own(facts: &Facts) -> Result<ServiceInfo, mdns_sd::Error> {
+fn own(service: &str, facts: &Facts) -> Result<ServiceInfo, mdns_sd::Error> {
     let host = format!("{}.local.", facts.node_id);
     let properties = [(DATACENTER, facts.config.datacenter.as_str())];
     let (address, port) = (facts.config.addresses.advertise, facts.config.ports.serf_lan);
-    ServiceInfo::new(&format!("{SERVICE}.local."), &facts.node_name, &host, address, port, &properties[..])
+    ServiceInfo::new(service, &facts.node_name, &host, address, port, &properties[..])
 }
 
 #[cfg(test)]
@@ -113,6 +131,7 @@ mod tests {
             |service: &str, seconds| Ok(Wanted { service: service.to_owned(), timeout: Duration::from_secs(seconds) });
         assert_eq!(Wanted::read("provider=mdns"), wanted("_lictor._tcp.local.", 5));
         assert_eq!(Wanted::read("provider=mdns service=_a._tcp domain=x. timeout=2s"), wanted("_a._tcp.x.", 2));
+        assert_eq!(Wanted::read("provider=mdns service=consul"), wanted("_consul._tcp.local.", 5));
         assert!(Wanted::read("provider=mdns v6=true").expect_err("unknown").contains("\"v6\" is not known"));
     }
 }

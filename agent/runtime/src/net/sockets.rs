@@ -1,16 +1,21 @@
 //! All sockets of an agent, bound before anything else starts, so that a taken port is reported at once.
 
 use lictor_config::{HttpAddr, Resolved};
+use socket2::TcpKeepalive;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Number of UDP sockets that share the DNS port, with one thread each.
 const DNS_SOCKETS: usize = 2;
 /// Requested size of the receive buffer, in which bursts of packets wait.
 const GOSSIP_BUFFER: usize = 2 << 20;
+/// Closes the connections of a vanished machine after 90 s, so that they no longer count against its limit.
+const KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10)).with_retries(6);
 
 /// Why a socket cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -106,6 +111,8 @@ fn tcp(what: &'static str, address: SocketAddr, keys: Keys) -> Result<TcpListene
         )?;
         // A restarted agent must not wait until the connections of its previous run have timed out.
         socket.set_reuse_address(true)?;
+        // Accepted connections inherit it.
+        socket.set_tcp_keepalive(&KEEPALIVE)?;
         socket.bind(&address.into())?;
         socket.listen(4096)?;
         socket.set_nonblocking(true)?;

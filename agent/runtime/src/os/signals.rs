@@ -13,6 +13,27 @@ pub fn is_ignored(signal: Signal) -> bool {
     mask.is_some_and(|mask| mask & (1 << (signal as i32 - 1)) != 0)
 }
 
+/// Keeps the signals that a Go program survives, and SIGHUP, from ending this process. Unlike ignored signals, they
+/// keep their default action in child processes.
+///
+/// # Errors
+/// When a handler cannot be installed.
+pub fn survive_harmless() -> io::Result<()> {
+    use Signal::{SIGALRM, SIGHUP, SIGIO, SIGPROF, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
+    // Rust ignores SIGPIPE already.
+    let signals =
+        [SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGXFSZ].map(|one| one as i32);
+    #[cfg(target_os = "linux")]
+    let signals = signals.into_iter().chain([nix::libc::SIGPWR]).chain(nix::libc::SIGRTMIN()..=nix::libc::SIGRTMAX());
+    // Handlers outlive the runtime that installs them.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let _context = runtime.enter();
+    for signal in signals {
+        drop(unix::signal(SignalKind::from_raw(signal))?);
+    }
+    Ok(())
+}
+
 /// Creating this value stops its signals from ending the process, even after it is dropped, so its owner must handle
 /// them until the process ends.
 pub struct Signals(Vec<(Signal, unix::Signal)>);

@@ -1,15 +1,15 @@
-//! Scripts inside containers, by Docker's API on its socket.
+//! Scripts inside containers, by Docker's API.
 
 use super::failed;
 use http::{Method, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body, Bytes};
+use lictor_config::dial::{unix_path, with_host};
 use lictor_local::checks::{Captured, Outcome, Tail};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
 use serde_json::{Value, json};
 use std::error::Error;
-use std::path::{Path, PathBuf};
 
 /// Maximum size of an answer about a program in bytes.
 const ANSWER_MAX: usize = 1 << 20;
@@ -18,61 +18,73 @@ const HEADER: usize = 8;
 
 type Failed = Box<dyn Error + Send + Sync>;
 
-/// Where Docker listens: `DOCKER_HOST`, if that is a socket, or its default.
-pub(super) fn socket() -> PathBuf {
-    let host = std::env::var("DOCKER_HOST").unwrap_or_default();
-    host.strip_prefix("unix://").filter(|path| !path.is_empty()).unwrap_or("/var/run/docker.sock").into()
+/// Where Docker listens: `DOCKER_HOST`, or its default.
+pub(super) fn host() -> String {
+    let host = std::env::var("DOCKER_HOST").ok().filter(|host| !matches!(host.as_str(), "" | "unix://"));
+    host.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned())
 }
 
 /// Runs a program in a container, to its end.
-pub(super) async fn run(socket: &Path, container: &str, args: &[String], output_max: usize) -> Outcome {
-    match exec(socket, container, args, output_max).await {
+pub(super) async fn run(host: &str, container: &str, args: &[String], output_max: usize) -> Outcome {
+    match exec(host, container, args, output_max).await {
         Ok((code, output)) => Outcome::Exited { code, output },
-        Err(error) => failed(&format!("Docker at {}", socket.display()), "", &*error),
+        Err(error) => {
+            let place = unix_path(host).map_or_else(|| lictor_base::redact::url(host), str::to_owned);
+            failed(&format!("Docker at {place}"), "", &*error)
+        }
     }
 }
 
 async fn exec(
-    socket: &Path,
+    host: &str,
     container: &str,
     args: &[String],
     output_max: usize,
 ) -> Result<(Option<i32>, Captured), Failed> {
-    let client = client(socket)?;
+    let docker = Docker::new(host)?;
     let command = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": args});
-    let made = ask(&client, Method::POST, &format!("/containers/{container}/exec"), &command).await?;
+    let made = docker.ask(Method::POST, &format!("/containers/{container}/exec"), &command).await?;
     let made = answer(made).await?;
     let id = made["Id"].as_str().ok_or("the answer names no program")?;
-    let started = ask(&client, Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
+    let started = docker.ask(Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
     if !started.status().is_success() {
         answer(started).await?;
         return Err("the program was not started".into());
     }
     let output = read(reqwest::Body::from(started), output_max).await?;
-    let ended = answer(ask(&client, Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
+    let ended = answer(docker.ask(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
     let code = ended["ExitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
     Ok((code, output))
 }
 
-fn client(socket: &Path) -> reqwest::Result<Client> {
-    // reqwest sets up TLS even for plain HTTP; without roots it reads no files for that.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    Client::builder()
-        .unix_socket(socket)
-        .tls_certs_only([])
-        .no_proxy()
-        .redirect(Policy::none())
-        .pool_max_idle_per_host(0)
-        .build()
+struct Docker {
+    client: Client,
+    /// A URL without a slash at its end.
+    base: String,
 }
 
-async fn ask(client: &Client, method: Method, path: &str, body: &Value) -> Result<Response, Failed> {
-    let url = Url::parse(&format!("http://docker{path}"))?;
-    // A URL resolves `..`, with which a container's name could select another endpoint.
-    if url.path() != path.parse::<Uri>()?.path() {
-        return Err("the container's name is invalid".into());
+impl Docker {
+    fn new(host: &str) -> Result<Self, Failed> {
+        // reqwest sets up TLS even for plain HTTP; without roots it reads no files for that.
+        lictor_pki::install_provider();
+        let client = Client::builder().tls_certs_only([]).no_proxy().redirect(Policy::none()).pool_max_idle_per_host(0);
+        let (client, base) = match with_host(host).split_once("://") {
+            Some(("unix", path)) => (client.unix_socket(path), "http://docker".to_owned()),
+            Some(("tcp" | "http", address)) => (client, format!("http://{}", address.trim_end_matches('/'))),
+            _ => return Err("DOCKER_HOST must be unix:///path or tcp://host:port".into()),
+        };
+        Ok(Self { client: client.build()?, base })
     }
-    Ok(client.request(method, url).json(body).send().await?)
+
+    async fn ask(&self, method: Method, path: &str, body: &Value) -> Result<Response, Failed> {
+        let text = format!("{}{path}", self.base);
+        let url = Url::parse(&text)?;
+        // A URL resolves `..`, with which a container's name could select another endpoint.
+        if url.path() != text.parse::<Uri>()?.path() {
+            return Err("the container's name is invalid".into());
+        }
+        Ok(self.client.request(method, url).json(body).send().await?)
+    }
 }
 
 /// The JSON of an answer, or the message of a refusal.
@@ -150,6 +162,7 @@ mod tests {
     #[tokio::test]
     async fn a_program_in_a_container_is_run_to_its_end() {
         let socket = std::env::temp_dir().join(format!("lictor-docker-{}.sock", std::process::id()));
+        let host = format!("unix://{}", socket.display());
         let listener = UnixListener::bind(&socket).unwrap();
         let server = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -159,14 +172,14 @@ mod tests {
         });
         let args = ["check".to_owned(), "it".to_owned()];
         let output = Captured { tail: b"slow disk".to_vec(), total: 9 };
-        assert_eq!(run(&socket, "web", &args, 100).await, Outcome::Exited { code: Some(1), output });
-        let Outcome::Failed(why) = run(&socket, "gone", &args, 100).await else { panic!("no such container") };
+        assert_eq!(run(&host, "web", &args, 100).await, Outcome::Exited { code: Some(1), output });
+        let Outcome::Failed(why) = run(&host, "gone", &args, 100).await else { panic!("no such container") };
         assert!(why.ends_with(": 404 Not Found: No such container: gone"), "{why}");
-        let Outcome::Failed(why) = run(&socket, "a/../web", &args, 100).await else { panic!("not a name") };
+        let Outcome::Failed(why) = run(&host, "a/../web", &args, 100).await else { panic!("not a name") };
         assert!(why.ends_with("name is invalid"), "{why}");
         server.abort();
         std::fs::remove_file(&socket).unwrap();
-        let Outcome::Failed(why) = run(&socket, "web", &args, 100).await else { panic!("no Docker") };
+        let Outcome::Failed(why) = run(&host, "web", &args, 100).await else { panic!("no Docker") };
         assert!(why.starts_with("Docker at ") && why.ends_with(": no such file or directory"), "{why}");
     }
 }

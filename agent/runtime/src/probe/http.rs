@@ -1,21 +1,23 @@
 //! HTTP checks. The result is the status, with the part of the body that arrives soon.
 
-use super::certificates::Machine;
-use super::proxy::Proxies;
 use super::{Shared, failed, refusal};
+use crate::http::HEADERS_MAX;
 use crate::os::clock;
-use crate::tls::Tls;
+use crate::tls::{Stream, client};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Request;
-use hyper_util::rt::TokioIo;
+use hyper::body::Incoming;
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use lictor_base::time::Instant;
+use lictor_config::dial::with_host;
 use lictor_local::checks::{Outcome, Tail, TlsOptions};
 use reqwest::header::{
     ACCEPT, AUTHORIZATION, CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, LOCATION, USER_AGENT,
 };
 use reqwest::redirect::Policy;
-use reqwest::{Body, Client, ClientBuilder, Method, Proxy, Response, Url};
+use reqwest::{Body, Client, Method, Proxy, Response, Url};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::pin::pin;
@@ -29,6 +31,8 @@ const REDIRECTS_MAX: usize = 10;
 const BODY_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of bytes read of a body.
 const BODY_MAX: usize = 1 << 20;
+/// Maximum size of a response's headers over HTTP/2, in bytes.
+const HEADER_LIST_MAX: u32 = 400 << 10;
 /// Time before the check's own timeout at which the body is given up.
 const SPARE: Duration = Duration::from_millis(10);
 
@@ -51,30 +55,7 @@ enum Answered {
     Redirected(Url),
 }
 
-/// State shared by all requests.
-#[derive(Debug)]
-pub(super) struct Http {
-    /// For checks that trust what the machine trusts. It is made once, since it keeps that.
-    machine: rustls::ClientConfig,
-    proxies: Arc<Proxies>,
-}
-
-impl Http {
-    pub(super) fn new() -> Self {
-        Self { machine: Machine::client(false, b"http/1.1", None), proxies: Arc::new(Proxies::of_environment()) }
-    }
-
-    fn client(&self, ask: &Ask, agent: Option<&Tls>) -> ClientBuilder {
-        let redirects = if ask.follow_redirects { Policy::limited(REDIRECTS_MAX) } else { Policy::none() };
-        let client = Client::builder().redirect(redirects).pool_max_idle_per_host(0).referer(false);
-        match (agent, ask.tls.skip_verify) {
-            // Even one whose signatures cannot be read.
-            (None, true) => client.tls_danger_accept_invalid_certs(true),
-            (None, false) => client.tls_backend_preconfigured(self.machine.clone()),
-            (agent, anyone) => client.tls_backend_preconfigured(Machine::client(anyone, b"http/1.1", agent)),
-        }
-    }
-}
+type Failure = Box<dyn Error + Send + Sync>;
 
 impl Shared {
     pub(super) async fn ask_http(&self, ask: Ask, limit: Duration) -> Outcome {
@@ -82,9 +63,9 @@ impl Shared {
         self.try_http(ask, limit, &mut what).await.unwrap_or_else(|error| failed(&what, ": connect", &*error))
     }
 
-    /// Sends a request that needs neither TLS nor a proxy, as those of most checks, on a connection of its own. A client
-    /// for everything would cost more than the request.
-    async fn ask_plainly(
+    /// Sends a request that needs no proxy, as those of most checks, on a connection of its own. A client for
+    /// everything would cost more than the request.
+    async fn ask_directly(
         &self,
         url: &Url,
         method: Method,
@@ -92,87 +73,95 @@ impl Shared {
         ask: &Ask,
         limit: Duration,
         what: &mut String,
-    ) -> Result<Answered, Box<dyn Error + Send + Sync>> {
+    ) -> Result<Answered, Failure> {
         let host = url.host_str().unwrap_or_default();
         let peers = self.look_up(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
         let connected = TcpStream::connect(&peers[..]).await;
         if let (Err(_), Some(peer)) = (&connected, peers.first()) {
             what.push_str(&format!(": dial tcp {peer}"));
         }
-        let (mut requests, connection) = hyper::client::conn::http1::handshake(TokioIo::new(connected?)).await?;
+        let stream = connected?;
         headers.entry(HOST).or_insert(HeaderValue::from_str(&authority(url))?);
         let mut request = Request::new(Full::new(Bytes::from(ask.body.clone())));
         *request.method_mut() = method;
         let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
         *request.uri_mut() = format!("{}{query}", url.path()).parse()?;
         *request.headers_mut() = headers;
-        let answer = async {
-            let response: Response = requests.send_request(request).await?.map(Body::wrap).into();
-            Ok(match redirect(url, &response).filter(|_| ask.follow_redirects) {
-                Some(next) => Answered::Redirected(next),
-                None => Answered::Done(answered(response, ask).await),
-            })
-        };
-        // Polled in this task, since a task of its own would cost more than most requests.
-        let (mut answer, connection) = (pin!(answer), pin!(connection));
-        tokio::select! {
-            answer = &mut answer => return answer,
-            _over = connection => {}
+        if url.scheme() == "http" {
+            return over_http1(stream, request, url, ask).await;
         }
-        answer.await
+        // Boxed, so that checks without TLS do not reserve memory for it.
+        Box::pin(async {
+            let stream = self.start_tls(stream, host, &ask.tls, client::HTTP).await?;
+            match stream.get_ref().1.alpn_protocol() {
+                Some(b"h2") => over_http2(stream, request, url, ask).await,
+                _ => over_http1(stream, request, url, ask).await,
+            }
+        })
+        .await
+    }
+
+    /// A client for proxies, credentials and redirects.
+    fn http_client(&self, ask: &Ask, headers: &HeaderMap) -> reqwest::ClientBuilder {
+        let redirects = if ask.follow_redirects { Policy::limited(REDIRECTS_MAX) } else { Policy::none() };
+        // Over HTTP/2, reqwest would send the URL's host beside a different `Host`, which servers may refuse.
+        let protocols = if headers.contains_key(HOST) { &["http/1.1"] } else { client::HTTP };
+        Client::builder()
+            .redirect(redirects)
+            .pool_max_idle_per_host(0)
+            .referer(false)
+            .http1_max_headers(HEADERS_MAX)
+            .http2_max_header_list_size(HEADER_LIST_MAX)
+            .tls_backend_preconfigured(self.tls_config(&ask.tls, protocols))
     }
 
     /// If connecting fails, `what` gets the address.
-    async fn try_http(
-        &self,
-        ask: Ask,
-        limit: Duration,
-        what: &mut String,
-    ) -> Result<Outcome, Box<dyn Error + Send + Sync>> {
-        let mut url = Url::parse(&ask.url)?;
+    async fn try_http(&self, ask: Ask, limit: Duration, what: &mut String) -> Result<Outcome, Failure> {
+        let mut url = Url::parse(&with_host(&ask.url))?;
         let method = Method::from_bytes(ask.method.as_bytes())?;
         let mut headers = headers(&ask.headers)?;
         // A redirect of another method may change the method, which is left to the client below.
         let followed = !ask.follow_redirects || method.is_safe();
         let anonymous = url.username().is_empty() && url.password().is_none();
-        if followed && anonymous && url.scheme() == "http" && self.http.proxies.of(&url).is_none() {
-            let next = match self.ask_plainly(&url, method.clone(), headers.clone(), &ask, limit, what).await? {
+        if followed && anonymous && matches!(url.scheme(), "http" | "https") && self.proxies.of(&url).is_none() {
+            let next = match self.ask_directly(&url, method.clone(), headers.clone(), &ask, limit, what).await? {
                 Answered::Done(outcome) => return Ok(outcome),
                 Answered::Redirected(next) => next,
             };
-            if authority(&next) != authority(&url) {
-                // These are meant for the first host alone.
+            if authority(&next) != authority(&url) || (url.scheme(), next.scheme()) == ("https", "http") {
+                // These are meant for the first host alone, and must not lose the protection of TLS.
                 for name in [AUTHORIZATION, COOKIE, HOST] {
                     headers.remove(name);
                 }
             }
             url = next;
         }
-        let mut client = self.http.client(&ask, self.agent_tls.as_deref());
-        let mut peer = None;
+        let mut peers = Vec::new();
         let server_name = Some(&ask.tls.server_name).filter(|name| url.scheme() == "https" && !name.is_empty());
-        if server_name.is_some() || self.http.proxies.of(&url).is_none() {
+        if server_name.is_some() || self.proxies.of(&url).is_none() {
             let host = url.host_str().unwrap_or_default().to_owned();
             let port = url.port_or_known_default().unwrap_or_default();
-            let peers = self.look_up(&format!("{host}:{port}"), limit).await?;
-            peer = peers.first().copied();
+            peers = self.look_up(&format!("{host}:{port}"), limit).await?;
             if let Some(name) = server_name {
                 // The client takes the name to request and to verify from the URL. So the name replaces the host in the
                 // URL, is resolved to the address of that host, and the Host header stays unchanged.
                 headers.entry(HOST).or_insert(HeaderValue::from_str(&authority(&url))?);
                 url.set_host(Some(name))?;
             }
+        }
+        let mut client = self.http_client(&ask, &headers);
+        if !peers.is_empty() {
             client = client.resolve_to_addrs(url.host_str().unwrap_or_default(), &peers);
         }
         client = if server_name.is_some() {
             // A proxy would resolve the name itself.
             client.no_proxy()
         } else {
-            let proxies = Arc::clone(&self.http.proxies);
+            let proxies = Arc::clone(&self.proxies);
             client.proxy(Proxy::custom(move |url| proxies.of(url)))
         };
         let sent = client.build()?.request(method, url).headers(headers).body(ask.body.clone()).send().await;
-        if let (Err(error), Some(peer)) = (&sent, peer)
+        if let (Err(error), Some(peer)) = (&sent, peers.first())
             && error.is_connect()
             && refusal(error).is_some()
         {
@@ -180,6 +169,52 @@ impl Shared {
         }
         Ok(answered(sent?, &ask).await)
     }
+}
+
+async fn over_http1(
+    stream: impl Stream + 'static,
+    request: Request<Full<Bytes>>,
+    url: &Url,
+    ask: &Ask,
+) -> Result<Answered, Failure> {
+    let (mut sender, connection) =
+        http1::Builder::new().max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await?;
+    receive(sender.send_request(request), connection, url, ask).await
+}
+
+async fn over_http2(
+    stream: impl Stream + 'static,
+    mut request: Request<Full<Bytes>>,
+    url: &Url,
+    ask: &Ask,
+) -> Result<Answered, Failure> {
+    let host = request.headers_mut().remove(HOST).ok_or("the request has no host")?;
+    *request.uri_mut() = format!("https://{}{}", host.to_str()?, request.uri()).parse()?;
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    let (mut sender, connection) =
+        builder.max_header_list_size(HEADER_LIST_MAX).handshake(TokioIo::new(stream)).await?;
+    receive(sender.send_request(request), connection, url, ask).await
+}
+
+async fn receive(
+    response: impl Future<Output = hyper::Result<hyper::Response<Incoming>>>,
+    connection: impl Future,
+    url: &Url,
+    ask: &Ask,
+) -> Result<Answered, Failure> {
+    let mut answer = pin!(async {
+        let response: Response = response.await?.map(Body::wrap).into();
+        Ok(match redirect(url, &response).filter(|_| ask.follow_redirects) {
+            Some(next) => Answered::Redirected(next),
+            None => Answered::Done(answered(response, ask).await),
+        })
+    });
+    // Polled in this task, since a task of its own would cost more than most requests.
+    tokio::select! {
+        answer = &mut answer => return answer,
+        _over = connection => {}
+    }
+    answer.await
 }
 
 /// The outcome of an answer, with what soon comes of its body.

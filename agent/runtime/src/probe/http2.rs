@@ -1,5 +1,6 @@
 //! gRPC health checks and HTTP/2 pings.
 
+use super::stream::authority;
 use super::{Shared, failed};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::{Ping, RecvStream};
@@ -38,7 +39,7 @@ const CODES: [&str; 17] = [
 
 impl Shared {
     pub(super) async fn ping_http2(&self, address: &str, tls: Option<&TlsOptions>, limit: Duration) -> Outcome {
-        let stream = match self.dial(address, tls, b"h2", limit).await {
+        let stream = match self.dial(address, tls, &["h2"], limit).await {
             Ok(stream) => stream,
             Err(Outcome::Failed(why)) => return Outcome::Failed(format!("Failed to dial to {address}: {why}")),
             Err(other) => return other,
@@ -67,12 +68,15 @@ impl Shared {
         tls: Option<&TlsOptions>,
         limit: Duration,
     ) -> Outcome {
-        let stream = match self.dial(address, tls, b"h2", limit).await {
+        let stream = match self.dial(address, tls, &["h2"], limit).await {
             Ok(stream) => stream,
             Err(outcome) => return outcome,
         };
         let scheme = if tls.is_some() { "https" } else { "http" };
-        let request = Request::post(format!("{scheme}://{address}/grpc.health.v1.Health/Check"))
+        // Proxies route by the authority, and grpc-go sends the TLS server name as that.
+        let name = tls.map(|tls| &tls.server_name).filter(|name| !name.is_empty());
+        let authority = name.cloned().unwrap_or_else(|| authority(address));
+        let request = Request::post(format!("{scheme}://{authority}/grpc.health.v1.Health/Check"))
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(());
@@ -89,10 +93,13 @@ impl Shared {
                 let (message, trailers) = read(body).await?;
                 Ok(judged(&head.headers, &message, &trailers))
             };
-            tokio::select! {
-                answer = answer => answer,
-                ended = connection => Err(ended.err().unwrap_or_else(|| h2::Reason::NO_ERROR.into())),
-            }
+            let mut answer = std::pin::pin!(answer);
+            let ended = tokio::select! {
+                answer = &mut answer => return answer,
+                ended = connection => ended,
+            };
+            // The response may have arrived together with GOAWAY (RFC 9113 §6.8).
+            answer.await.map_err(|error| ended.err().unwrap_or(error))
         };
         ask.await.unwrap_or_else(|error: h2::Error| failed("gRPC check", "", &error))
     }

@@ -1,42 +1,69 @@
 //! Connections of checks, with or without TLS.
 
-use super::certificates::Machine;
 use super::{Shared, failed};
+use crate::tls::{ServerTrust, Stream, Tls, client};
+use lictor_config::dial::{unix_path, with_host};
 use lictor_local::checks::{Outcome, TlsOptions};
+use lictor_pki::TrustStore;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
-/// A connection, whatever protects it.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+/// The `host:port` by which a server at this address is named in TLS and HTTP.
+pub(super) fn authority(address: &str) -> String {
+    if unix_path(address).is_some() { "localhost".to_owned() } else { with_host(address).into_owned() }
+}
 
 impl Shared {
-    /// Connects to `host:port`; `protocol` is that of [`Machine::client`]. An error is the outcome of the check.
+    /// Connects to `host:port` or a unix socket, and offers `protocols` over TLS. An error is the outcome of the check.
     pub(super) async fn dial(
         &self,
         address: &str,
         tls: Option<&TlsOptions>,
-        protocol: &[u8],
+        protocols: &[&str],
         limit: Duration,
     ) -> Result<Box<dyn Stream>, Outcome> {
-        let what = format!("dial tcp {address}");
+        let path = unix_path(address);
+        let what = path.map_or_else(|| format!("dial tcp {address}"), |path| format!("dial unix {path}"));
         let connect = async {
-            let peers = self.look_up(address, limit).await?;
-            TcpStream::connect(&peers[..]).await
+            Ok(match path {
+                Some(path) => Box::new(UnixStream::connect(path).await?) as Box<dyn Stream>,
+                None => Box::new(TcpStream::connect(&self.look_up(address, limit).await?[..]).await?),
+            })
         };
         let stream = connect.await.map_err(|error: io::Error| failed(&what, ": connect", &error))?;
-        let Some(tls) = tls else { return Ok(Box::new(stream)) };
-        let client = Machine::client(tls.skip_verify, protocol, self.agent_tls.as_deref());
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-        let name = if tls.server_name.is_empty() { host } else { &tls.server_name };
-        let name = ServerName::try_from(name.to_owned()).map_err(|error| failed(&what, "", &error))?;
-        let stream = TlsConnector::from(Arc::new(client)).connect(name, stream).await;
+        let Some(tls) = tls else { return Ok(stream) };
+        let authority = authority(address);
+        let host = authority.rsplit_once(':').map_or(&*authority, |(host, _)| host);
+        let stream = self.start_tls(stream, host, tls, protocols).await;
         stream.map(|stream| Box::new(stream) as Box<dyn Stream>).map_err(|error| failed(&what, "", &error))
+    }
+
+    pub(super) async fn start_tls<S: Stream>(
+        &self,
+        stream: S,
+        host: &str,
+        tls: &TlsOptions,
+        protocols: &[&str],
+    ) -> io::Result<TlsStream<S>> {
+        let name = if tls.server_name.is_empty() { host.trim_matches(['[', ']']) } else { &tls.server_name };
+        let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+        TlsConnector::from(Arc::new(self.tls_config(tls, protocols))).connect(name, stream).await
+    }
+
+    /// With `enable_agent_tls_for_checks`, the agent's certificate is presented, and its CAs replace the machine's.
+    pub(super) fn tls_config(&self, tls: &TlsOptions, protocols: &[&str]) -> ClientConfig {
+        let (authorities, identity) = self.agent_tls.as_deref().map(Tls::as_client).unwrap_or_default();
+        let trust = match (tls.skip_verify, authorities.is_empty()) {
+            (true, _) => ServerTrust::Anyone,
+            (false, true) => ServerTrust::System,
+            (false, false) => ServerTrust::Named(TrustStore::new(&authorities)),
+        };
+        client::config(trust, identity, protocols)
     }
 }

@@ -53,8 +53,7 @@ async fn server(answers: Vec<String>) -> (SocketAddr, tokio::task::JoinHandle<Ve
 }
 
 fn with_rustls() {
-    // Another test may have installed it already.
-    let _installed = rustls::crypto::ring::default_provider().install_default();
+    lictor_pki::install_provider();
 }
 
 #[tokio::test]
@@ -307,7 +306,7 @@ async fn health_server<S: AsyncRead + AsyncWrite + Unpin>(stream: S) {
 async fn grpc_and_http2_are_asked_with_and_without_tls() {
     let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(lictor_pki::provider());
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let mut config = config.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap();
     config.alpn_protocols = vec![b"h2".to_vec()];

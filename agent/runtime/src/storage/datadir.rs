@@ -14,8 +14,9 @@
 //! ```
 
 use crate::os::clock;
+use ring::rand::{SecureRandom as _, SystemRandom};
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
@@ -139,8 +140,8 @@ fn keep_node_id(path: &Path, given: Option<Uuid>) -> Result<Uuid, DataDirError> 
     let id = match given {
         Some(given) => given,
         None => random_uuid().map_err(|cause| DataDirError::Io {
-            what: "read randomness from",
-            path: PathBuf::from("/dev/urandom"),
+            what: "generate a node id for",
+            path: path.to_owned(),
             cause,
         })?,
     };
@@ -183,7 +184,7 @@ pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> 
 /// When the system gives none.
 pub fn random<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
-    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+    SystemRandom::new().fill(&mut bytes).map_err(|_unspecified| io::Error::other("getrandom failed"))?;
     Ok(bytes)
 }
 

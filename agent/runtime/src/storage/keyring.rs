@@ -71,7 +71,7 @@ fn read_file(path: &Path) -> Result<Vec<Key>, String> {
     // The errors themselves may show what they found.
     let keys: Vec<String> =
         serde_json::from_slice(&text).map_err(|_secret| unusable("it is no list of keys in JSON"))?;
-    let key = |text: &String| Key::from(STANDARD.decode(text).ok()?).checked().ok();
+    let key = |text: &String| Key::from(lictor_config::encoding::base64(text).ok()?).checked().ok();
     keys.iter().map(key).collect::<Option<_>>().ok_or_else(|| unusable("a key is not 16, 24 or 32 bytes in base64"))
 }
 

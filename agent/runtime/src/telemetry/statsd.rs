@@ -6,12 +6,13 @@
 use crate::driver::handle::Handle;
 use crate::os::clock;
 use lictor_base::metrics::{Report, Row, Sample, Telemetry};
+use lictor_config::dial::{unix_path, with_host};
 use std::fmt::Write as _;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::{TcpStream, UdpSocket, UnixDatagram};
 
 /// How often metrics are sent.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -24,13 +25,13 @@ const TOLD_EVERY: Duration = Duration::from_secs(600);
 
 /// A receiver of metrics.
 enum Sink {
-    Udp { address: String, socket: Option<UdpSocket>, tags: Option<Vec<String>> },
+    Datagram { address: String, socket: Option<Socket>, tags: Option<Vec<String>> },
     Tcp { address: String, stream: Option<TcpStream> },
 }
 
 impl Sink {
     fn all(telemetry: &Telemetry) -> Vec<Self> {
-        let udp = |address: &String, tags| Self::Udp { address: address.clone(), socket: None, tags };
+        let udp = |address: &String, tags| Self::Datagram { address: address.clone(), socket: None, tags };
         let statsd = telemetry.statsd.iter().map(|address| udp(address, None));
         let dogstatsd = telemetry.dogstatsd.iter().map(|address| udp(address, Some(telemetry.dogstatsd_tags.clone())));
         let statsite = telemetry.statsite.iter().map(|address| Self::Tcp { address: address.clone(), stream: None });
@@ -39,11 +40,11 @@ impl Sink {
 
     async fn send(&mut self, report: &Report, telemetry: &Telemetry) -> io::Result<()> {
         match self {
-            Self::Udp { address, socket, tags } => {
+            Self::Datagram { address, socket, tags } => {
                 let lines = lines(report, telemetry, tags.as_deref());
                 let open = match socket.take() {
                     Some(open) => open,
-                    None => connected(address).await?,
+                    None => Socket::connect(address).await?,
                 };
                 for packet in packets(&lines) {
                     open.send(packet.as_bytes()).await?;
@@ -53,7 +54,7 @@ impl Sink {
             Self::Tcp { address, stream } => {
                 let mut open = match stream.take() {
                     Some(open) => open,
-                    None => TcpStream::connect(&*address).await?,
+                    None => TcpStream::connect(&*with_host(address)).await?,
                 };
                 open.write_all((lines(report, telemetry, None).join("\n") + "\n").as_bytes()).await?;
                 *stream = Some(open);
@@ -64,18 +65,38 @@ impl Sink {
 
     fn address(&self) -> &str {
         match self {
-            Self::Udp { address, .. } | Self::Tcp { address, .. } => address,
+            Self::Datagram { address, .. } | Self::Tcp { address, .. } => address,
         }
     }
 }
 
-async fn connected(address: &str) -> io::Result<UdpSocket> {
-    let found = tokio::net::lookup_host(address).await?.next();
-    let to = found.ok_or_else(|| io::Error::other("its name has no address"))?;
-    let any = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-    let socket = UdpSocket::bind(any).await?;
-    socket.connect(to).await?;
-    Ok(socket)
+enum Socket {
+    Udp(UdpSocket),
+    Unix(UnixDatagram),
+}
+
+impl Socket {
+    async fn connect(address: &str) -> io::Result<Self> {
+        if let Some(path) = unix_path(address) {
+            let socket = UnixDatagram::unbound()?;
+            socket.connect(path)?;
+            return Ok(Self::Unix(socket));
+        }
+        let address = with_host(address.strip_prefix("udp://").unwrap_or(address));
+        // IPv4 first, as Go resolves UDP addresses.
+        let found = tokio::net::lookup_host(&*address).await?.min_by_key(std::net::SocketAddr::is_ipv6);
+        let to = found.ok_or_else(|| io::Error::other("its name has no address"))?;
+        let socket = UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
+        socket.connect(to).await?;
+        Ok(Self::Udp(socket))
+    }
+
+    async fn send(&self, packet: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Udp(socket) => socket.send(packet).await,
+            Self::Unix(socket) => socket.send(packet).await,
+        }
+    }
 }
 
 /// Sends metrics until the task is dropped; returns at once if no receiver is configured.
@@ -94,7 +115,7 @@ pub async fn run(handle: Arc<Handle>) {
                 // A receiver over UDP that is absent refuses about every second packet.
                 if told.is_none_or(|told| clock::now().since(told) >= TOLD_EVERY) {
                     told = Some(clock::now());
-                    tracing::warn!("metrics cannot be sent to {}, which is tried on: {error}", sink.address());
+                    tracing::warn!("metrics cannot be sent to {}; retrying: {error}", sink.address());
                 }
             }
         }

@@ -1,18 +1,17 @@
 //! What TLS is made of, and what is made of it for each kind of port.
 
 use super::files::{Found, Own, TlsError};
-use super::verifier::{Shown, Trust, Verifier};
+use super::verifier::{ClientTrust, ServerTrust};
 use lictor_api::ca::identity::Identity;
 use lictor_api::forward::port::Peer;
 use lictor_config::{TlsConfig, TlsFace};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, ring};
+use lictor_pki::{TrustStore, verify_name};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{CipherSuite, ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use rustls::{CipherSuite, ClientConfig, Error, ServerConfig, SupportedProtocolVersion};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -53,9 +52,7 @@ impl Faces {
             return Peer::Server;
         }
         let Some(certificate) = certificate else { return Peer::Unverified };
-        let has_name = |name| {
-            ParsedCertificate::try_from(certificate).and_then(|parsed| verify_server_name(&parsed, name)).is_ok()
-        };
+        let has_name = |name| verify_name(certificate, name).is_ok();
         // The cluster's own CA signs any name that a client agent asks for.
         match Identity::of(certificate) {
             Identity::Agent(agent) => Peer::Agent(agent),
@@ -93,8 +90,7 @@ impl Parts {
         if let Some(lacking) = &config.incomplete {
             return Err(TlsError::Incomplete(lacking.clone()));
         }
-        let provider = ring::default_provider();
-        let (https, rpc) = (Found::read(&config.https, &provider)?, Found::read(&config.rpc, &provider)?);
+        let (https, rpc) = (Found::read(&config.https)?, Found::read(&config.rpc)?);
         Ok(Self { config: config.clone(), https, rpc, root: None, given: None })
     }
 
@@ -116,6 +112,14 @@ impl Parts {
     /// The certificates that others do not accept at this time.
     pub(super) fn invalid(&self, unix_s: u64) -> impl Iterator<Item = TlsError> {
         self.shown().filter_map(move |own| own.invalid(unix_s))
+    }
+
+    /// The defects for which peers will refuse the certificates in files.
+    pub(super) fn defects(&self, unix_s: u64) -> Vec<TlsError> {
+        let mut defects: Vec<_> =
+            [&self.https, &self.rpc].into_iter().filter_map(|found| found.defect(unix_s)).collect();
+        defects.dedup_by_key(|one| one.to_string());
+        defects
     }
 
     /// The certificates in files that are about to expire.
@@ -144,7 +148,7 @@ impl Parts {
         Ok(Faces {
             https: self.https(https_clients.clone())?,
             rpc: self.rpc(rpc_clients.clone())?,
-            to_servers: self.to_servers(server_name.as_ref())?,
+            to_servers: self.to_servers(server_name.is_some())?,
             https_clients,
             rpc_clients,
             server_name,
@@ -165,19 +169,18 @@ impl Parts {
         Ok(Some(TlsAcceptor::from(Arc::new(server(&self.config.rpc, own, clients)?))))
     }
 
-    fn to_servers(&self, server_name: Option<&ServerName<'static>>) -> Result<Option<ToServers>, TlsError> {
+    fn to_servers(&self, verify_name: bool) -> Result<Option<ToServers>, TlsError> {
         let (face, required) = (&self.config.rpc, self.config.verify_outgoing || self.config.auto_encrypt.take);
         if !face.has_authorities() && !self.config.auto_encrypt.take {
             return Ok(None);
         }
         let provider = Arc::new(provider(face));
-        let authorities = roots(face, &self.rpc.authorities)?;
         let client = |verified| {
-            let trust = match verified {
-                true => Servers::Of { authorities: Arc::clone(&authorities), name: server_name.cloned() },
-                false => Servers::Any,
-            };
-            let verifier = Arc::new(Verifier { trust, provider: Arc::clone(&provider) });
+            let verifier = Arc::new(match (verified, verify_name) {
+                (true, true) => ServerTrust::Named(TrustStore::new(&self.rpc.authorities)),
+                (true, false) => ServerTrust::AnyName(TrustStore::new(&self.rpc.authorities)),
+                (false, _) => ServerTrust::Anyone,
+            });
             let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
             let builder = builder.with_protocol_versions(&versions(face)).map_err(unusable(face))?;
             Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
@@ -207,9 +210,11 @@ fn client_verifier<'a>(
     if !face.verify_incoming {
         return Ok(None);
     }
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots(face, authorities)?, Arc::new(provider(face)));
-    let verifier = if optional { verifier.allow_unauthenticated() } else { verifier };
-    verifier.build().map(Some).map_err(|error| unusable(face)(Error::General(error.to_string())))
+    let store = TrustStore::new(authorities);
+    if store.is_empty() {
+        return Err(unusable(face)(Error::General("holds no CA certificate, which verify_incoming needs".to_owned())));
+    }
+    Ok(Some(Arc::new(ClientTrust { store, optional })))
 }
 
 fn server(face: &TlsFace, own: &Own, clients: Option<ClientVerifier>) -> Result<ServerConfig, TlsError> {
@@ -222,46 +227,16 @@ fn server(face: &TlsFace, own: &Own, clients: Option<ClientVerifier>) -> Result<
     Ok(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key)))))
 }
 
-fn roots<'a>(
-    face: &TlsFace,
-    authorities: impl IntoIterator<Item = &'a CertificateDer<'static>>,
-) -> Result<Arc<RootCertStore>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    authorities.into_iter().try_for_each(|authority| roots.add(authority.clone())).map_err(unusable(face))?;
-    Ok(Arc::new(roots))
-}
-
 fn versions(face: &TlsFace) -> Vec<&'static SupportedProtocolVersion> {
     if face.newest_only { vec![&TLS13] } else { vec![&TLS12, &TLS13] }
 }
 
 /// The cipher suites that are allowed. Those of TLS 1.3 always are.
 fn provider(face: &TlsFace) -> CryptoProvider {
-    let mut provider = ring::default_provider();
+    let mut provider = lictor_pki::provider();
     let is_allowed = |suite: CipherSuite| suite.as_str().is_some_and(|name| face.ciphers.iter().any(|one| one == name));
     if !face.ciphers.is_empty() {
         provider.cipher_suites.retain(|suite| suite.tls13().is_some() || is_allowed(suite.suite()));
     }
     provider
-}
-
-/// Which servers an agent trusts.
-#[derive(Debug)]
-enum Servers {
-    Any,
-    /// Those with a certificate of these authorities, for this name if one is given.
-    Of {
-        authorities: Arc<RootCertStore>,
-        name: Option<ServerName<'static>>,
-    },
-}
-
-impl Trust for Servers {
-    fn judge(&self, shown: &Shown<'_>, provider: &CryptoProvider) -> Result<(), Error> {
-        let Self::Of { authorities, name } = self else { return Ok(()) };
-        let parsed = ParsedCertificate::try_from(shown.certificate)?;
-        let algorithms = provider.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&parsed, authorities, shown.intermediates, shown.now, algorithms)?;
-        name.as_ref().map_or(Ok(()), |name| verify_server_name(&parsed, name))
-    }
 }

@@ -4,13 +4,17 @@ use lictor_api::ca::agents::validity;
 use lictor_api::http::wire::rfc3339;
 use lictor_base::cause::cause;
 use lictor_config::TlsFace;
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use lictor_pki::{KeyError, PrivateKey, TrustStore, Usage, describe};
+use rustls::CertificateError;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum depth of subdirectories below `ca_path`.
+const DEPTH_MAX: usize = 8;
 
 /// Why TLS cannot be used as configured.
 #[derive(Debug, thiserror::Error)]
@@ -25,7 +29,7 @@ pub enum TlsError {
     NoKey { path: PathBuf },
     #[error("{} and {}: the key is not that of the certificate", certificate.display(), key.display())]
     OtherKey { certificate: PathBuf, key: PathBuf },
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {}", path.display(), describe(source))]
     Unusable { path: PathBuf, source: rustls::Error },
     #[error("{}: the certificate has expired at {at}: put a new one there, and reload", path.display())]
     Expired { path: PathBuf, at: String },
@@ -52,15 +56,10 @@ pub(super) struct Own {
 }
 
 impl Own {
-    fn new(
-        path: PathBuf,
-        chain: Vec<CertificateDer<'static>>,
-        key: PrivateKeyDer<'static>,
-        provider: &CryptoProvider,
-    ) -> Result<Self, TlsError> {
+    fn new(path: PathBuf, chain: Vec<CertificateDer<'static>>, key: &PrivateKey) -> Result<Self, TlsError> {
         let valid = chain.first().and_then(|certificate| validity(certificate));
         let (not_before, not_after) = valid.ok_or_else(|| TlsError::NoCertificate { path: path.clone() })?;
-        match CertifiedKey::from_der(chain, key, provider) {
+        match key.certified(chain) {
             Ok(paired) => Ok(Self { path, key: Arc::new(paired), not_before, not_after }),
             Err(source) => Err(TlsError::Unusable { path, source }),
         }
@@ -69,8 +68,11 @@ impl Own {
     /// The certificate that servers gave to this agent, in DER, and its key in SEC 1 form.
     pub(super) fn given(certificate: &[u8], key: &[u8]) -> Result<Self, TlsError> {
         let chain = vec![CertificateDer::from(certificate.to_vec())];
-        let key = PrivateKeyDer::Sec1(key.to_vec().into());
-        Self::new(PathBuf::from("the certificate from the servers"), chain, key, &ring::default_provider())
+        let path = PathBuf::from("the certificate from the servers");
+        match PrivateKey::from_der(&PrivateKeyDer::Sec1(key.into())) {
+            Ok(key) => Self::new(path, chain, &key),
+            Err(error) => Err(TlsError::Unusable { path, source: error.into() }),
+        }
     }
 
     /// Why others do not accept it at this time.
@@ -96,28 +98,67 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found = CertificateDer::pem_slice_iter(&read(path)?).collect::<Result<Vec<_>, _>>().unwrap_or_default();
+    let found = lictor_pki::certificates(&read(path)?);
     if found.is_empty() { Err(TlsError::NoCertificate { path: path.to_owned() }) } else { Ok(found) }
 }
 
-fn authorities(face: &TlsFace) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let mut files: Vec<PathBuf> = face.ca_file.iter().cloned().collect();
-    if let Some(directory) = &face.ca_path {
-        let failed = |source| TlsError::Read { path: directory.clone(), source };
-        let entries = std::fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(failed)?;
-        files.extend(entries.into_iter().map(|entry| entry.path()).filter(|path| path.is_file()));
+/// The files in a directory and its subdirectories, sorted. Links to directories are not followed.
+///
+/// # Errors
+/// When the directory itself cannot be read.
+pub fn files_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    fn walk(directory: &Path, depth: usize, files: &mut Vec<PathBuf>) -> io::Result<()> {
+        for entry in std::fs::read_dir(directory)? {
+            let path = entry?.path();
+            if path.is_file() {
+                files.push(path);
+            } else if depth < DEPTH_MAX && !path.is_symlink() {
+                let _unreadable = walk(&path, depth + 1, files);
+            }
+        }
+        Ok(())
     }
-    let mut found = Vec::new();
-    for file in files {
-        found.extend(certificates(&file)?);
-    }
-    Ok(found)
+    let mut files = Vec::new();
+    walk(directory, 0, &mut files)?;
+    files.sort();
+    Ok(files)
 }
 
-fn own((certificate, key): &(PathBuf, PathBuf), provider: &CryptoProvider) -> Result<Own, TlsError> {
+fn authorities(face: &TlsFace) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let mut found = face.ca_file.as_deref().map(certificates).transpose()?.unwrap_or_default();
+    if let Some(directory) = &face.ca_path {
+        for file in files_below(directory).map_err(|source| TlsError::Read { path: directory.clone(), source })? {
+            match certificates(&file) {
+                Ok(certificates) => found.extend(certificates),
+                Err(error) if file.parent() == Some(directory) => return Err(error),
+                // A subdirectory may also hold other files, such as keys.
+                Err(_) => {}
+            }
+        }
+    }
+    match face.ca_file.as_ref().or(face.ca_path.as_ref()) {
+        Some(path) if !found.is_empty() && TrustStore::new(&found).is_empty() => {
+            Err(TlsError::Unusable { path: path.clone(), source: CertificateError::BadEncoding.into() })
+        }
+        _ => Ok(found),
+    }
+}
+
+/// A certificate chain and its key, from their files.
+///
+/// # Errors
+/// [`TlsError`].
+pub fn identity(files: &(PathBuf, PathBuf)) -> Result<Arc<CertifiedKey>, TlsError> {
+    own(files).map(|own| own.key)
+}
+
+fn own((certificate, key): &(PathBuf, PathBuf)) -> Result<Own, TlsError> {
     let chain = certificates(certificate)?;
-    let secret = PrivateKeyDer::from_pem_slice(&read(key)?).or(Err(TlsError::NoKey { path: key.clone() }))?;
-    Own::new(certificate.clone(), chain, secret, provider).map_err(|error| match error {
+    let secret = PrivateKey::from_pem(&String::from_utf8_lossy(&read(key)?)).map_err(|error| match error {
+        KeyError::Missing => TlsError::NoKey { path: key.clone() },
+        error => TlsError::Unusable { path: key.clone(), source: error.into() },
+    })?;
+    Own::new(certificate.clone(), chain, &secret).map_err(|error| match error {
         TlsError::Unusable { source: rustls::Error::InconsistentKeys(_), .. } => {
             TlsError::OtherKey { certificate: certificate.clone(), key: key.clone() }
         }
@@ -126,8 +167,22 @@ fn own((certificate, key): &(PathBuf, PathBuf), provider: &CryptoProvider) -> Re
 }
 
 impl Found {
-    pub(super) fn read(face: &TlsFace, provider: &CryptoProvider) -> Result<Self, TlsError> {
-        let own = face.own.as_ref().map(|files| own(files, provider)).transpose()?;
+    pub(super) fn read(face: &TlsFace) -> Result<Self, TlsError> {
+        let own = face.own.as_ref().map(own).transpose()?;
         Ok(Self { authorities: authorities(face)?, own })
+    }
+
+    /// A defect of the agent's chain for which every peer that trusts the same CAs will refuse it.
+    pub(super) fn defect(&self, unix_s: u64) -> Option<TlsError> {
+        let own = self.own.as_ref()?;
+        let (certificate, intermediates) = own.key.cert.split_first()?;
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
+        match TrustStore::new(&self.authorities).verify(certificate, intermediates, Usage::Server, now) {
+            Err(
+                source @ rustls::Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::BadSignature),
+            ) => Some(TlsError::Unusable { path: own.path.clone(), source }),
+            // Peers may trust other CAs, a client agent needs no `serverAuth`, and times are reported separately.
+            _ => None,
+        }
     }
 }

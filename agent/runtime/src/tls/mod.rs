@@ -2,13 +2,15 @@
 //! new connections get the new ones, open ones go on while their client is trusted.
 //! If a file cannot be used, the last good ones stay.
 
+pub mod client;
 mod faces;
 mod files;
 pub(super) mod session;
-pub(super) mod verifier;
+mod verifier;
 
 pub use faces::Trusted;
-pub use files::TlsError;
+pub use files::{TlsError, files_below, identity};
+pub use verifier::ServerTrust;
 
 use crate::http::linger;
 use crate::os::clock;
@@ -18,6 +20,7 @@ use faces::{Faces, Parts, ToServers};
 use files::Own;
 use lictor_api::forward::port::Peer;
 use lictor_config::TlsConfig;
+use lictor_pki::explain;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use session::{Port, Session};
@@ -63,7 +66,8 @@ impl Tls {
     /// [`TlsError`].
     pub fn new(config: &TlsConfig) -> Result<Self, TlsError> {
         let parts = Parts::read(config)?;
-        for invalid in parts.invalid(clock::unix_ms() / 1000) {
+        let now = clock::unix_ms() / 1000;
+        for invalid in parts.invalid(now).chain(parts.defects(now)) {
             tracing::warn!("TLS: {invalid}");
         }
         Ok(Self { faces: ArcSwap::from_pointee(parts.faces()?), parts: Mutex::new(parts) })
@@ -78,6 +82,9 @@ impl Tls {
         let old = self.parts().clone();
         if let Some(invalid) = read.without(&old).invalid(clock::unix_ms() / 1000).next() {
             return Err(invalid);
+        }
+        for defect in read.defects(clock::unix_ms() / 1000) {
+            tracing::warn!("TLS: {defect}");
         }
         self.change(|parts| {
             // These are in no file.
@@ -148,7 +155,7 @@ impl Tls {
     ) -> Option<(TlsStream<TcpStream>, Session)> {
         let (faces, peer) = (self.faces.load_full(), stream.peer_addr().ok()?);
         let begun = begin(faces.https.as_ref()?, stream, within).await;
-        let stream = begun.inspect_err(|error| throttled!(debug, "no TLS with {peer}: {error}")).ok()?;
+        let stream = begun.inspect_err(|error| throttled!(debug, "no TLS with {peer}: {}", explain(error))).ok()?;
         let session = Session::new(Port::Https, faces, Some(stream.get_ref().1));
         (!session.remaining().is_zero()).then_some((stream, session))
     }
@@ -193,7 +200,8 @@ impl Tls {
             return None;
         };
         let begun = begin(&acceptor, stream, within).await;
-        let stream = begun.inspect_err(|error| throttled!(warn, "no TLS with the agent at {peer}: {error}")).ok()?;
+        let stream =
+            begun.inspect_err(|error| throttled!(warn, "no TLS with the agent at {peer}: {}", explain(error))).ok()?;
         let session = Session::new(Port::Rpc, faces, Some(stream.get_ref().1));
         // A resumed handshake does not verify the certificate again.
         (!session.remaining().is_zero()).then_some((Box::new(stream), session))
@@ -217,11 +225,22 @@ impl Tls {
         match if unnamed { without } else { named }.connect(name, stream).await {
             Ok(stream) => Ok(Some(Box::new(stream))),
             Err(error) if *required || unnamed => Err(format!(
-                "no TLS with the server at {to}: {error}; see tls.internal_rpc of both agents: is TLS on there, and the \
-                 authority the same?"
+                "no TLS with the server at {to}: {}; see tls.internal_rpc of both agents: is TLS on there, and the \
+                 authority the same?",
+                explain(&error)
             )),
             Err(_no_tls) => Ok(open(to).await.map(|stream| Box::new(stream) as Box<dyn Stream>)),
         }
+    }
+}
+
+/// What is wrong with the content of the configured files. Files that this machine lacks are no problem.
+#[must_use]
+pub fn problems(config: &TlsConfig) -> Vec<TlsError> {
+    match Parts::read(config) {
+        Ok(parts) => parts.defects(clock::unix_ms() / 1000),
+        Err(TlsError::Read { .. } | TlsError::Incomplete(_)) => Vec::new(),
+        Err(error) => vec![error],
     }
 }
 

@@ -1,68 +1,117 @@
-//! How clients judge servers by their certificates.
+//! rustls's verifiers of servers and of clients, on top of [`lictor_pki`].
 
+use lictor_pki::{TrustStore, Usage, handshake, verify_name};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{DigitallySignedStruct, Error, SignatureScheme};
-use std::fmt::Debug;
-use std::sync::Arc;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use std::sync::OnceLock;
 
-/// What a server shows.
-pub(crate) struct Shown<'a> {
-    pub certificate: &'a CertificateDer<'a>,
-    pub intermediates: &'a [CertificateDer<'a>],
-    /// What the client calls the server.
-    pub name: &'a ServerName<'a>,
-    pub ocsp: &'a [u8],
-    pub now: UnixTime,
-}
-
-/// Decides which servers are trusted.
-pub(crate) trait Trust: Debug + Send + Sync {
-    /// # Errors
-    /// Why this server is not.
-    fn judge(&self, shown: &Shown<'_>, provider: &CryptoProvider) -> Result<(), Error>;
-}
-
-/// A verifier that leaves to `trust` whose certificates count, and sees to it that the server holds the key of its own.
+/// Which servers a client accepts. In every case the server must hold the key of its certificate.
 #[derive(Debug)]
-pub(crate) struct Verifier<T> {
-    pub trust: T,
-    pub provider: Arc<CryptoProvider>,
+pub enum ServerTrust {
+    Anyone,
+    /// Those that the machine trusts, under the requested name.
+    System,
+    /// Those that this store trusts, under the requested name.
+    Named(TrustStore),
+    /// Those that this store trusts, under any name.
+    AnyName(TrustStore),
 }
 
-impl<T: Trust> ServerCertVerifier for Verifier<T> {
+/// The machine's certificates. They are read when a server first presents one, since many machines have none.
+fn system() -> Result<&'static TrustStore, Error> {
+    static STORE: OnceLock<TrustStore> = OnceLock::new();
+    if let Some(store) = STORE.get() {
+        return Ok(store);
+    }
+    let found = rustls_native_certs::load_native_certs();
+    let store = TrustStore::new(&found.certs);
+    if store.is_empty() {
+        let cause = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
+        return Err(Error::General(format!(
+            "this machine trusts no certificates{cause}: install its ca-certificates, or set SSL_CERT_FILE"
+        )));
+    }
+    Ok(STORE.get_or_init(|| store))
+}
+
+/// The methods that both traits share.
+macro_rules! handshake_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            handshake::verify_tls12(message, certificate, signature)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            handshake::verify_tls13(message, certificate, signature)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            handshake::schemes()
+        }
+    };
+}
+
+impl ServerCertVerifier for ServerTrust {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
+        _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.judge(&Shown { certificate, intermediates, name, ocsp, now }, &self.provider)?;
+        let store = match self {
+            Self::Anyone => return Ok(ServerCertVerified::assertion()),
+            Self::System => system()?,
+            Self::Named(store) | Self::AnyName(store) => store,
+        };
+        store.verify(certificate, intermediates, Usage::Server, now)?;
+        if !matches!(self, Self::AnyName(_)) {
+            verify_name(certificate, name)?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
+    handshake_signatures!();
+}
+
+/// Which clients a listener accepts.
+#[derive(Debug)]
+pub(super) struct ClientTrust {
+    pub(super) store: TrustStore,
+    /// Whether a client without a certificate completes the handshake.
+    pub(super) optional: bool,
+}
+
+impl ClientCertVerifier for ClientTrust {
+    fn client_auth_mandatory(&self) -> bool {
+        !self.optional
     }
 
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.store.subjects()
     }
 
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+    fn verify_client_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.store.verify(certificate, intermediates, Usage::Client, now).map(|()| ClientCertVerified::assertion())
     }
+
+    handshake_signatures!();
 }

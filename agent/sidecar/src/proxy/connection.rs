@@ -14,6 +14,7 @@ use hyper::body::{Frame, SizeHint};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use lictor_runtime::http::HEADERS_MAX;
 use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
@@ -82,8 +83,11 @@ async fn serve_http1(client: Client, upstream: &Arc<Upstream>, buffers: &Semapho
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _pending: pending }))
         }
     });
-    let mut connection =
-        http1::Builder::new().auto_date_header(false).serve_connection(TokioIo::new(client), service).with_upgrades();
+    let mut connection = http1::Builder::new()
+        .auto_date_header(false)
+        .max_headers(HEADERS_MAX)
+        .serve_connection(TokioIo::new(client), service)
+        .with_upgrades();
     let is_idle = std::future::poll_fn(|context| match Pin::new(&mut connection).poll(context) {
         Poll::Ready(_) => Poll::Ready(false),
         Poll::Pending if permit.is_none() && activity.is_idle() => Poll::Ready(true),

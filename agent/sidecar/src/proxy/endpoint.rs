@@ -9,6 +9,7 @@ use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use lictor_base::cause::cause;
 use lictor_base::time::Instant;
+use lictor_runtime::http::HEADERS_MAX;
 use lictor_runtime::os::clock;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
@@ -143,7 +144,8 @@ impl Endpoint {
 
     async fn open_http1(&self) -> io::Result<http1::SendRequest<Body>> {
         let stream = TokioIo::new(self.open_tcp().await?);
-        let (sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
+        let (sender, connection) =
+            http1::Builder::new().max_headers(HEADERS_MAX).handshake(stream).await.map_err(io::Error::other)?;
         tokio::spawn(connection.with_upgrades());
         Ok(sender)
     }

@@ -1,6 +1,7 @@
 //! Why a request has failed.
 
 use super::TIMEOUT;
+use lictor_pki::{describe, tls_error};
 use rustls::CertificateError;
 use std::error::Error as _;
 
@@ -56,23 +57,14 @@ impl ClientError {
 
 /// The innermost cause, which is the most specific.
 pub(crate) fn causes(error: &reqwest::Error) -> String {
+    if let Some(error) = tls_error(error) {
+        return describe(error);
+    }
     let mut cause: &dyn std::error::Error = error;
     while let Some(inner) = cause.source() {
         cause = inner;
     }
     cause.downcast_ref::<std::io::Error>().map_or_else(|| cause.to_string(), lictor_base::cause::cause)
-}
-
-/// The error of TLS, if that was the cause.
-fn tls_fault(error: &reqwest::Error) -> Option<&rustls::Error> {
-    // `source` of an I/O error skips the wrapped error itself.
-    fn beneath<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a (dyn std::error::Error + 'static)> {
-        match error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {
-            Some(wrapped) => Some(wrapped),
-            None => error.source(),
-        }
-    }
-    std::iter::successors(error.source(), |error| beneath(*error)).find_map(|error| error.downcast_ref())
 }
 
 /// Why a certificate is not trusted, and the remedy.
@@ -84,13 +76,7 @@ fn distrust(error: &CertificateError) -> String {
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             "it is for another name; say which with -tls-server-name or CONSUL_TLS_SERVER_NAME".to_owned()
         }
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired".to_owned(),
-        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "it is not valid yet; is this machine's clock right?".to_owned()
-        }
-        CertificateError::BadSignature => "its signature is wrong".to_owned(),
-        CertificateError::BadEncoding => "it cannot be read".to_owned(),
-        other => other.to_string(),
+        other => describe(&other.clone().into()),
     }
 }
 
@@ -102,7 +88,7 @@ fn names_no_port(address: &str) -> bool {
 
 pub(super) fn failure(address: &str, error: &reqwest::Error) -> ClientError {
     let address = address.to_owned();
-    let fault = tls_fault(error);
+    let fault = tls_error(error);
     if let Some(rustls::Error::InvalidMessage(_)) = fault {
         ClientError::NoTls { address }
     } else if let Some(rustls::Error::InvalidCertificate(fault)) = fault {

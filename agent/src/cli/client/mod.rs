@@ -11,7 +11,8 @@ use super::progress::Progress;
 use contents::Contents;
 use error::failure;
 use lictor_base::cause::cause;
-use options::{read_file, renamed};
+use lictor_runtime::http::local::LocalApi;
+use options::renamed;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;
@@ -66,45 +67,24 @@ pub(crate) enum End {
 pub(crate) struct Client {
     options: Options,
     http: reqwest::Client,
+    /// Replaces the network for [`Client::send`] inside an agent.
+    local: Option<LocalApi>,
     runtime: tokio::runtime::Runtime,
 }
 
 impl Client {
     pub(crate) fn new(options: Options) -> Result<Self, ClientError> {
-        // It may be installed already; it is always the same provider.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        lictor_pki::install_provider();
         let broken = |problem: String| ClientError::Option { option: "-http-addr", problem };
         let mut builder = reqwest::Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(TIMEOUT)
             .no_proxy()
+            .tls_backend_preconfigured(options.tls()?)
             .redirect(reqwest::redirect::Policy::none())
             .user_agent(concat!("lictor/", env!("CARGO_PKG_VERSION")));
         if let Some(path) = &options.unix {
             builder = builder.unix_socket(path.as_path());
-        }
-        let mut trusted = Vec::new();
-        for path in &options.ca_files {
-            trusted.extend(reqwest::Certificate::from_pem_bundle(&read_file("-ca-file", path)?).map_err(|error| {
-                ClientError::Option { option: "-ca-file", problem: format!("{}: {error}", path.display()) }
-            })?);
-        }
-        if !trusted.is_empty() {
-            builder = builder.tls_certs_only(trusted);
-        }
-        if let Some((certificate, key)) = &options.identity {
-            let mut pem = read_file("-client-cert", certificate)?;
-            pem.push(b'\n');
-            pem.extend(read_file("-client-key", key)?);
-            builder = builder.identity(
-                reqwest::Identity::from_pem(&pem)
-                    .map_err(|error| ClientError::Option { option: "-client-cert", problem: error.to_string() })?,
-            );
-        }
-        // Without TLS there is nothing to verify, and loading the system's certificates would fail where there are
-        // none.
-        if !options.verify || options.base.starts_with("http://") {
-            builder = builder.tls_danger_accept_invalid_certs(true);
         }
         let mut options = options;
         if let Some((base, name, addresses)) = renamed(&options)? {
@@ -116,7 +96,12 @@ impl Client {
             .enable_all()
             .build()
             .map_err(|error| broken(format!("cannot start: {}", cause(&error))))?;
-        Ok(Self { options, http, runtime })
+        Ok(Self { options, http, local: None, runtime })
+    }
+
+    /// Sends further requests to the agent in this process.
+    pub(crate) fn connect_locally(&mut self, api: LocalApi) {
+        self.local = Some(api);
     }
 
     /// Sends one request. Any status counts as an answer.
@@ -139,8 +124,15 @@ impl Client {
         body: Vec<u8>,
     ) -> Result<Answer, ClientError> {
         let address = self.options.address();
-        let request = self.request(method, path, query).body(body);
-        let mut response = request.send().await.map_err(|error| failure(&address, &error))?;
+        let request =
+            self.request(method, path, query).body(body).build().map_err(|error| failure(&address, &error))?;
+        let mut response = match &self.local {
+            Some(api) => api
+                .execute(request)
+                .await
+                .map_err(|error| ClientError::Broken { address: "this agent".to_owned(), cause: cause(&error) })?,
+            None => self.http.execute(request).await.map_err(|error| failure(&address, &error))?,
+        };
         let status = response.status().as_u16();
         let index = response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
         let missing_rule = missing_rule(&response);

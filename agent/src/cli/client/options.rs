@@ -3,9 +3,14 @@
 use super::error::ClientError;
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::cause::cause;
+use lictor_config::dial::with_host;
 use lictor_config::flags::switch;
+use lictor_pki::TrustStore;
+use lictor_runtime::tls::{self, ServerTrust};
+use rustls::sign::SingleCertAndKey;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Adds the options of every client command.
 pub(crate) fn options(command: Command) -> Command {
@@ -96,7 +101,8 @@ impl Options {
         });
         options.ca_files.extend(either("ca-file", "CACERT").map(PathBuf::from));
         if let Some(path) = either("ca-path", "CAPATH") {
-            options.ca_files.extend(files("-ca-path", &PathBuf::from(path))?);
+            let path = PathBuf::from(path);
+            options.ca_files.extend(tls::files_below(&path).map_err(|error| unreadable("-ca-path", &path, &error))?);
         }
         options.identity = match (either("client-cert", "CLIENT_CERT"), either("client-key", "CLIENT_KEY")) {
             (Some(certificate), Some(key)) => Some((certificate.into(), key.into())),
@@ -130,6 +136,7 @@ impl Options {
             return Ok(());
         }
         self.unix = None;
+        let address = &*with_host(address);
         let base = match address.split_once("://") {
             Some(("http" | "https", _)) => address.to_owned(),
             Some((scheme, _)) => {
@@ -147,6 +154,23 @@ impl Options {
         Ok(())
     }
 
+    /// Reads the files for TLS.
+    pub(super) fn tls(&self) -> Result<rustls::ClientConfig, ClientError> {
+        let mut trusted = Vec::new();
+        for path in &self.ca_files {
+            trusted.extend(lictor_pki::certificates(&read_file("-ca-file", path)?));
+        }
+        let trust = match (self.verify, trusted.is_empty()) {
+            (false, _) => ServerTrust::Anyone,
+            (true, true) => ServerTrust::System,
+            (true, false) => ServerTrust::Named(TrustStore::new(&trusted)),
+        };
+        let identity = self.identity.as_ref().map(tls::identity).transpose();
+        let identity =
+            identity.map_err(|error| ClientError::Option { option: "-client-cert", problem: error.to_string() })?;
+        Ok(tls::client::config(trust, identity.map(|key| Arc::new(SingleCertAndKey::from(key))), tls::client::HTTP))
+    }
+
     /// The address as shown in messages.
     pub(super) fn address(&self) -> String {
         match &self.unix {
@@ -156,24 +180,12 @@ impl Options {
     }
 }
 
-pub(super) fn read_file(option: &'static str, path: &PathBuf) -> Result<Vec<u8>, ClientError> {
-    std::fs::read(path).map_err(|error| ClientError::Option {
-        option,
-        problem: format!("cannot read {}: {}", path.display(), cause(&error)),
-    })
+fn read_file(option: &'static str, path: &Path) -> Result<Vec<u8>, ClientError> {
+    std::fs::read(path).map_err(|error| unreadable(option, path, &error))
 }
 
-fn files(option: &'static str, path: &PathBuf) -> Result<Vec<PathBuf>, ClientError> {
-    let failed = |error: std::io::Error| ClientError::Option {
-        option,
-        problem: format!("cannot read {}: {}", path.display(), cause(&error)),
-    };
-    let mut found: Vec<PathBuf> = std::fs::read_dir(path)
-        .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect())
-        .map_err(failed)?;
-    found.retain(|path| path.is_file());
-    found.sort();
-    Ok(found)
+fn unreadable(option: &'static str, path: &Path, error: &std::io::Error) -> ClientError {
+    ClientError::Option { option, problem: format!("cannot read {}: {}", path.display(), cause(error)) }
 }
 
 /// With `-tls-server-name`, the URL contains that name, which resolves to the address that was given.
@@ -209,6 +221,7 @@ pub(super) mod tests {
     #[test]
     fn addresses_come_from_flags_then_environment() {
         check_base(&[], &[], "http://127.0.0.1:8500");
+        check_base(&["--http-addr=:8501"], &[], "http://127.0.0.1:8501");
         check_base(&[], &[("CONSUL_HTTP_ADDR", "10.0.0.1:80")], "http://10.0.0.1:80");
         check_base(&[], &[("CONSUL_HTTP_ADDR", "a:1"), ("LICTOR_HTTP_ADDR", "b:2")], "http://b:2");
         check_base(&["--http-addr=https://c/prefix/"], &[("CONSUL_HTTP_ADDR", "a:1")], "https://c/prefix");
