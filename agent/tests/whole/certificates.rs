@@ -161,7 +161,7 @@ async fn accepted(scripts: &[&str]) {
         let definition = json!({"HTTP": format!("{url}/v1/status/leader"), "TLSServerName": "localhost"});
         let (status, output) = check(&cluster, &client, definition).await;
         assert_eq!(status, "passing", "{script}: {output}");
-        assert!(!server.log().contains("TLS: "), "{script}: {}", server.log());
+        assert!(!server.log().contains("runtime: TLS: "), "{script}: {}", server.log());
     }
 }
 

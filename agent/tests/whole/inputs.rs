@@ -157,3 +157,22 @@ async fn the_forwarded_address_decides_which_instance_is_near() {
     })
     .await;
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn readiness_is_sent_to_an_abstract_socket() {
+    use std::os::linux::net::SocketAddrExt as _;
+    use std::os::unix::net;
+    let cluster = Cluster::new();
+    let (ip, name) = (cluster.ip(1), cluster.dir.display());
+    let socket = net::UnixDatagram::bind_addr(&net::SocketAddr::from_abstract_name(name.to_string()).unwrap()).unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let mut agent = tokio::process::Command::new(LICTOR);
+    agent
+        .args(["agent", "-dev", &format!("-bind={ip}"), &format!("-client={ip}")])
+        .env("NOTIFY_SOCKET", format!("@{name}"));
+    let _agent = agent.stdout(std::process::Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    let mut message = [0; 64];
+    until("a notification", async || socket.recv(&mut message).ok()).await;
+    assert!(message.starts_with(b"READY=1\n"));
+}

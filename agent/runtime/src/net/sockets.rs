@@ -165,6 +165,15 @@ mod tests {
         assert!(text.contains("192.0.2.1:8301") && text.contains("correct bind_addr"), "{text}");
     }
 
+    #[tokio::test]
+    async fn accepted_connections_have_keepalive() {
+        let listener = tcp("HTTP", SocketAddr::from(([127, 0, 0, 1], 0)), GOSSIP).expect("any port");
+        let _client = std::net::TcpStream::connect(listener.local_addr().expect("bound")).expect("connects");
+        let listener = tokio::net::TcpListener::from_std(listener).expect("it does not block");
+        let (accepted, _) = listener.accept().await.expect("a connection");
+        assert!(socket2::SockRef::from(&accepted).keepalive().expect("an option"));
+    }
+
     #[test]
     fn a_dead_unix_socket_is_replaced_and_a_living_one_or_a_file_is_not() {
         let path = std::env::temp_dir().join(format!("lictor-sockets-{}", std::process::id()));

@@ -160,6 +160,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn docker_host_may_name_a_tcp_port() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let host = format!("tcp://:{}", listener.local_addr().unwrap().port());
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let connection = hyper::server::conn::http1::Builder::new();
+                tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
+            }
+        });
+        let args = ["check".to_owned(), "it".to_owned()];
+        assert!(matches!(run(&host, "web", &args, 100).await, Outcome::Exited { code: Some(1), .. }));
+        let Outcome::Failed(why) = run("ssh://a", "web", &args, 100).await else { panic!("not supported") };
+        assert!(why.contains("DOCKER_HOST must be"), "{why}");
+    }
+
+    #[tokio::test]
     async fn a_program_in_a_container_is_run_to_its_end() {
         let socket = std::env::temp_dir().join(format!("lictor-docker-{}.sock", std::process::id()));
         let host = format!("unix://{}", socket.display());

@@ -59,6 +59,7 @@ impl Proxies {
 
 /// The scheme may be left out.
 fn proxy(text: &str) -> Option<Url> {
+    let text = &*lictor_config::dial::with_host(text);
     let whole = Url::parse(text).ok().filter(Url::has_host);
     whole.or_else(|| Url::parse(&format!("http://{text}")).ok().filter(|_| !text.is_empty()))
 }

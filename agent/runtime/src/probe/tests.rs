@@ -370,6 +370,30 @@ async fn a_pong_that_arrives_with_goaway_counts() {
 }
 
 #[tokio::test]
+async fn a_grpc_response_that_arrives_with_goaway_counts() {
+    const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
+    const EMPTY_REQUEST: &[u8] = &[0, 0, 5, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0];
+    const GOAWAY: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
+    const STATUS_200: &[u8] = &[0, 0, 1, 1, 4, 0, 0, 0, 1, 0x88];
+    const SERVING: &[u8] = &[0, 0, 7, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 2, 8, 1];
+    const TRAILERS: &[u8] = b"\0\0\x0f\x01\x05\0\0\0\x01\0\x0bgrpc-status\x010";
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!(":{}", listener.local_addr().unwrap().port());
+    let server = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut received = Vec::new();
+        while !received.ends_with(EMPTY_REQUEST) {
+            received.push(stream.read_u8().await.unwrap());
+        }
+        stream.write_all(&[SETTINGS, GOAWAY, STATUS_200, SERVING, TRAILERS].concat()).await.unwrap();
+        stream
+    };
+    let probe = Probe::Grpc { address, service: String::new(), tls: None, timeout: LIMIT };
+    let (outcome, _stream) = tokio::join!(run(probe), server);
+    assert_eq!(outcome, Outcome::Connected);
+}
+
+#[tokio::test]
 async fn what_speaks_no_http2_fails() {
     let (address, _server) = server(vec!["HTTP/1.1 400 Bad Request\r\n\r\n".to_owned(); 2]).await;
     let address = address.to_string();

@@ -112,7 +112,7 @@ impl Options {
                 return Err(ClientError::Option { option: "-client-cert", problem });
             }
         };
-        options.tls_name = either("tls-server-name", "TLS_SERVER_NAME");
+        options.tls_name = either("tls-server-name", "TLS_SERVER_NAME").map(without_port);
         options.query.extend(given("datacenter").filter(|dc| !dc.is_empty()).map(|dc| ("dc", dc)));
         if matches.try_get_one::<bool>("stale").ok().flatten() == Some(&true) {
             options.query.push(("stale", String::new()));
@@ -177,6 +177,16 @@ impl Options {
             Some(path) => format!("unix://{}", path.display()),
             None => lictor_base::redact::url(&self.base),
         }
+    }
+}
+
+/// A server name may be written as `host:port`.
+fn without_port(name: String) -> String {
+    match name.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() && (!host.contains(':') || host.ends_with(']')) => {
+            host.to_owned()
+        }
+        _ => name,
     }
 }
 
@@ -245,7 +255,7 @@ pub(super) mod tests {
             ("CONSUL_CACERT", "/ca"),
             ("CONSUL_CLIENT_CERT", "/c"),
             ("CONSUL_CLIENT_KEY", "/k"),
-            ("CONSUL_TLS_SERVER_NAME", "n"),
+            ("CONSUL_TLS_SERVER_NAME", "n:8501"),
             ("CONSUL_NAMESPACE", "ns1"),
             ("CONSUL_PARTITION", "p1"),
         ];
