@@ -4,6 +4,7 @@ use crate::cluster::{Agent, lictor, until, write};
 use crate::port::client::{Port, certificate_of};
 use crate::port::closed;
 use crate::production::Secure;
+use lictor_agent::ca::agents::{self, NewAuthority};
 use lictor_agent::rpc::{AskedCertificate, encode};
 use lictor_agent::runtime::rpc::frame;
 use serde_json::{Value, json};
@@ -78,8 +79,9 @@ async fn a_certificate_needs_tls_and_a_credential_unless_allow_tls_is_set() {
     let plain = plain.post(format!("http://{}:8300/certificate", secure.servers[0].ip)).body(request(""));
     assert_eq!(plain.send().await.unwrap().status(), 403);
 
-    // The server's own certificate is not its CA, and `verify_outgoing` is not set.
-    let wrong = secure.folder.join("server1/certificate.pem");
+    // Another CA is trusted, and `verify_outgoing` is not set.
+    let wrong = secure.folder.join("other-ca.pem");
+    write(&wrong, &agents::found(&NewAuthority::default(), 0).unwrap().certificate);
     let tls = format!("-hcl=auto_encrypt {{ tls = true }} tls {{ defaults {{ ca_file = \"{}\" }} }}", wrong.display());
     let agent = secure.cluster.agent(3, "web2", &[&tls, &format!("-retry-join={}", secure.servers[0].ip)]);
     logged(&agent, "no TLS with the server").await;
