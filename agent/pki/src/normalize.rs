@@ -54,6 +54,10 @@ impl<'a> Normalized<'a> {
 
     fn rewritten(certificate: &'a [u8], role: Role) -> Option<Self> {
         let [original, algorithm, signature] = der::elements(certificate)?[..] else { return None };
+        // No signature covers the outer tag and length, so rewriting must not repair them.
+        if der::sequence(&[original, algorithm, signature]) != certificate {
+            return None;
+        }
         let fields = der::elements(original)?;
         let body = match fields.split_last()? {
             (last, others) if last.starts_with(&[EXTENSIONS]) => {
