@@ -5,6 +5,8 @@ use lictor_api::acl::jwt::{Signer, Trust};
 use lictor_api::acl::rules;
 use lictor_api::ca::{agents, authority};
 use lictor_api::call::filter::{Filter, shape};
+use lictor_pki::{TrustStore, Usage};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
@@ -53,5 +55,8 @@ pub(super) fn selector(bytes: &[u8]) -> Verdict {
 /// A peer's certificate in DER.
 pub(super) fn certificate(bytes: &[u8]) -> Verdict {
     let _ = (authority::holder(bytes), lictor_api::ca::identity::expiry(bytes));
+    let (certificate, now) = (CertificateDer::from(bytes), UnixTime::since_unix_epoch(std::time::Duration::ZERO));
+    let verified = TrustStore::default().verify(&certificate, std::slice::from_ref(&certificate), Usage::Client, now);
+    assert!(verified.is_err(), "nothing is trusted");
     agents::validity(bytes).map(drop).ok_or_else(|| "no certificate".to_owned())
 }
