@@ -144,7 +144,7 @@ impl Recursor {
 }
 
 /// `recursors` with their templates expanded, each once.
-pub(super) fn recursor_entries(settings: &Settings<'_>, host: &Host, warnings: &mut Vec<String>) -> Vec<String> {
+fn recursor_entries(settings: &Settings<'_>, host: &Host, warnings: &mut Vec<String>) -> Vec<String> {
     let mut entries: Vec<String> = Vec::new();
     for text in settings.texts("recursors") {
         let expanded = host.expand(&text).unwrap_or_default();
@@ -166,15 +166,15 @@ fn is_own(address: SocketAddr, own: &[SocketAddr]) -> bool {
     own.iter().any(|own| own.port() == address.port() && (own.ip() == address.ip() || everywhere(own)))
 }
 
-/// All but the recursors that are given by host name. `own`: where this agent answers.
+/// All but the recursors that are given by host name, and the entries of `recursors`. `own`: where this agent answers.
 pub(super) fn resolve(
     settings: &Settings<'_>,
-    recursors: &[String],
+    host: &Host,
     own: &[SocketAddr],
     warnings: &mut Vec<String>,
-) -> Result<DnsConfig, ConfigError> {
-    let mut config = read(settings)?;
-    for text in recursors {
+) -> Result<(DnsConfig, Vec<String>), ConfigError> {
+    let (mut config, entries) = (read(settings)?, recursor_entries(settings, host, warnings));
+    for text in &entries {
         match Recursor::parse(text).filter(|_| unix_path(text).is_none()) {
             Some(Recursor::Address(address)) if address.ip().is_unspecified() => {
                 return settings.refuse("recursors", format!("{text} is no address that can be asked"));
@@ -187,7 +187,7 @@ pub(super) fn resolve(
             None => warnings.push(format!("recursors: {text:?} is ignored; write host or host:port")),
         }
     }
-    Ok(config)
+    Ok((config, entries))
 }
 
 impl Resolved {

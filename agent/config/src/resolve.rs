@@ -407,8 +407,7 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
     let (trust_domain, signing) = settings.authority()?;
     let ports = settings.ports(server)?;
     let addresses = addresses(&settings, host, &ports, server, &mut warnings)?;
-    let recursors = dns::recursor_entries(&settings, host, &mut warnings);
-    let dns_config = dns::resolve(&settings, &recursors, &addresses.dns, &mut warnings)?;
+    let (dns_config, recursors) = dns::resolve(&settings, host, &addresses.dns, &mut warnings)?;
     let locality = settings.locality();
     let node_name = rules::node_name(&settings, host, &mut warnings)?;
     let resolved = Resolved {
