@@ -52,6 +52,7 @@ pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, Fai
     let mut warnings = resolved.warnings.clone();
     warnings.extend(amiss.map(|error| format!("on this machine no agent would start with it: {error}")));
     warnings.extend(watches::read(&resolved).err().map(|error| format!("no agent starts with it: {error}")));
+    warnings.extend(lictor_runtime::tls::problems(&resolved.tls).iter().map(|problem| format!("TLS: {problem}")));
     Ok(warnings)
 }
 

@@ -53,8 +53,7 @@ async fn server(answers: Vec<String>) -> (SocketAddr, tokio::task::JoinHandle<Ve
 }
 
 fn with_rustls() {
-    // Another test may have installed it already.
-    let _installed = rustls::crypto::ring::default_provider().install_default();
+    lictor_pki::install_provider();
 }
 
 #[tokio::test]
@@ -307,7 +306,7 @@ async fn health_server<S: AsyncRead + AsyncWrite + Unpin>(stream: S) {
 async fn grpc_and_http2_are_asked_with_and_without_tls() {
     let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(lictor_pki::provider());
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let mut config = config.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap();
     config.alpn_protocols = vec![b"h2".to_vec()];
@@ -367,6 +366,30 @@ async fn a_pong_that_arrives_with_goaway_counts() {
         stream
     };
     let (outcome, _stream) = tokio::join!(run(Probe::H2ping { address, tls: None, timeout: LIMIT }), server);
+    assert_eq!(outcome, Outcome::Connected);
+}
+
+#[tokio::test]
+async fn a_grpc_response_that_arrives_with_goaway_counts() {
+    const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
+    const EMPTY_REQUEST: &[u8] = &[0, 0, 5, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0];
+    const GOAWAY: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
+    const STATUS_200: &[u8] = &[0, 0, 1, 1, 4, 0, 0, 0, 1, 0x88];
+    const SERVING: &[u8] = &[0, 0, 7, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 2, 8, 1];
+    const TRAILERS: &[u8] = b"\0\0\x0f\x01\x05\0\0\0\x01\0\x0bgrpc-status\x010";
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!(":{}", listener.local_addr().unwrap().port());
+    let server = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut received = Vec::new();
+        while !received.ends_with(EMPTY_REQUEST) {
+            received.push(stream.read_u8().await.unwrap());
+        }
+        stream.write_all(&[SETTINGS, GOAWAY, STATUS_200, SERVING, TRAILERS].concat()).await.unwrap();
+        stream
+    };
+    let probe = Probe::Grpc { address, service: String::new(), tls: None, timeout: LIMIT };
+    let (outcome, _stream) = tokio::join!(run(probe), server);
     assert_eq!(outcome, Outcome::Connected);
 }
 
