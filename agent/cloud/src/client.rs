@@ -1,11 +1,13 @@
 //! An HTTP client for services outside the cluster, with limits on time, size and redirects.
 
-use crate::tls;
 use bytes::Bytes;
 use http::{Request, Response};
+use lictor_pki::{PrivateKey, ServerTrust, TrustStore, certificates};
 use reqwest::Url;
 use reqwest::redirect::{Attempt, Policy};
+use rustls::sign::SingleCertAndKey;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -22,6 +24,20 @@ pub struct Settings {
     pub insecure: bool,
     /// Follow redirects, except from HTTPS to HTTP. Only for requests without credentials.
     pub redirects: bool,
+}
+
+impl Settings {
+    /// reqwest's own verifier would refuse a self-signed certificate that is given as the CA.
+    fn tls(&self) -> Result<rustls::ClientConfig, rustls::Error> {
+        let trust = match &self.ca {
+            _ if self.insecure => ServerTrust::Anyone,
+            Some(ca) => ServerTrust::Named(TrustStore::new(&certificates(ca))),
+            None => ServerTrust::System,
+        };
+        let identity = |pem: &[u8]| PrivateKey::from_pem(&String::from_utf8_lossy(pem))?.certified(certificates(pem));
+        let identity = self.identity.as_deref().map(identity).transpose()?;
+        Ok(lictor_pki::client::config(trust, identity.map(|key| Arc::new(SingleCertAndKey::from(key))), &["http/1.1"]))
+    }
 }
 
 /// Limits of one request.
@@ -57,7 +73,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub fn new(settings: &Settings) -> Result<Self, ClientError> {
-        let tls = tls::config(settings).map_err(|error| ClientError::Tls(lictor_pki::describe(&error)))?;
+        let tls = settings.tls().map_err(|error| ClientError::Tls(lictor_pki::describe(&error)))?;
         let builder = || {
             reqwest::Client::builder()
                 .user_agent("lictor")

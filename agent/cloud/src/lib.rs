@@ -17,7 +17,6 @@ mod gce;
 mod k8s;
 mod signing;
 mod system;
-mod tls;
 
 pub use arguments::SyntaxError;
 pub use error::Error;

@@ -9,7 +9,7 @@ use rustls::{DigitallySignedStruct, Error, SignatureScheme, crypto};
 
 /// # Errors
 /// When the signature is not that of the certificate's key.
-pub fn verify_tls12(
+pub(crate) fn verify_tls12(
     message: &[u8],
     certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,
@@ -19,7 +19,7 @@ pub fn verify_tls12(
 
 /// # Errors
 /// When the signature is not that of the certificate's key.
-pub fn verify_tls13(
+pub(crate) fn verify_tls13(
     message: &[u8],
     certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,
@@ -28,7 +28,7 @@ pub fn verify_tls13(
 }
 
 #[must_use]
-pub fn schemes() -> Vec<SignatureScheme> {
+pub(crate) fn schemes() -> Vec<SignatureScheme> {
     ALGORITHMS.supported_schemes()
 }
 

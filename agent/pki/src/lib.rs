@@ -1,26 +1,30 @@
-//! Private keys, signature algorithms and certificate checks for lictor, without I/O.
+//! Private keys, signature algorithms and certificate checks for lictor.
 //!
 //! [`provider`] is the cryptography of every TLS connection. [`PrivateKey`] and [`certificates`] read PEM, and an
-//! [`Issuer`] signs certificates. A [`TrustStore`] verifies a peer's chain, [`verify_name`] its name, and [`handshake`]
-//! that it holds the key. [`describe`] puts the errors into words.
+//! [`Issuer`] signs certificates. [`ServerTrust`] and [`ClientTrust`] verify a peer against a [`TrustStore`], and
+//! [`client::config`] configures a client. [`describe`] puts the errors into words. The only I/O is that
+//! [`ServerTrust::System`] reads the machine's certificates.
 //!
 //! The aim is to accept what Go accepts. Paths are validated by webpki, and signatures by ring or RustCrypto.
 
+pub mod client;
 mod der;
 mod error;
-pub mod handshake;
+mod handshake;
 mod issuer;
 mod key;
 mod normalize;
 mod provider;
 mod secp521r1;
 mod trust;
+mod verifier;
 
 pub use error::{describe, explain, tls_error};
 pub use issuer::{IssueError, Issuer};
 pub use key::{KeyError, PrivateKey};
 pub use provider::{install_provider, provider};
 pub use trust::{TrustStore, Usage, verify_name};
+pub use verifier::{ClientTrust, ServerTrust};
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;

@@ -11,8 +11,8 @@ use lictor_base::cause::cause;
 use lictor_base::time::parse_duration;
 use lictor_config::Resolved;
 use lictor_config::dial::with_host;
+use lictor_pki::ServerTrust;
 use lictor_runtime::http::local::LocalApi;
-use lictor_runtime::tls::{self, ServerTrust};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, Url};
 use serde_json::{Map, Value};
@@ -192,10 +192,10 @@ impl Handler {
             }
         }
         let url = url.ok_or("path is missing: where is it to go?")?;
-        let tls = tls::client::config(
+        let tls = lictor_pki::client::config(
             if trusting { ServerTrust::Anyone } else { ServerTrust::System },
             None,
-            tls::client::HTTP,
+            lictor_pki::client::HTTP,
         );
         let client = reqwest::Client::builder().timeout(timeout).default_headers(headers);
         let client = client.tls_backend_preconfigured(tls).build().map_err(|error| causes(&error))?;

@@ -1,10 +1,11 @@
 //! Connections of checks, with or without TLS.
 
 use super::{Shared, failed};
-use crate::tls::{ServerTrust, Stream, Tls, client};
+use crate::tls::{Stream, Tls};
 use lictor_config::dial::{unix_path, with_host};
 use lictor_local::checks::{Outcome, TlsOptions};
 use lictor_pki::TrustStore;
+use lictor_pki::{ServerTrust, client};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::io;

@@ -1,10 +1,10 @@
 //! What TLS is made of, and what is made of it for each kind of port.
 
 use super::files::{Found, Own, TlsError};
-use super::verifier::{ClientTrust, ServerTrust};
 use lictor_api::ca::identity::Identity;
 use lictor_api::forward::port::Peer;
 use lictor_config::{TlsConfig, TlsFace};
+use lictor_pki::{ClientTrust, ServerTrust};
 use lictor_pki::{TrustStore, verify_name};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName};

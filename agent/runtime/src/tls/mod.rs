@@ -2,15 +2,12 @@
 //! new connections get the new ones, open ones go on while their client is trusted.
 //! If a file cannot be used, the last good ones stay.
 
-pub mod client;
 mod faces;
 mod files;
 pub(super) mod session;
-mod verifier;
 
 pub use faces::Trusted;
 pub use files::{TlsError, files_below, identity};
-pub use verifier::ServerTrust;
 
 use crate::http::linger;
 use crate::os::clock;

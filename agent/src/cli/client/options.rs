@@ -5,8 +5,9 @@ use clap::{Arg, ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_config::dial::with_host;
 use lictor_config::flags::switch;
+use lictor_pki::ServerTrust;
 use lictor_pki::TrustStore;
-use lictor_runtime::tls::{self, ServerTrust};
+use lictor_runtime::tls;
 use rustls::sign::SingleCertAndKey;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
@@ -168,7 +169,11 @@ impl Options {
         let identity = self.identity.as_ref().map(tls::identity).transpose();
         let identity =
             identity.map_err(|error| ClientError::Option { option: "-client-cert", problem: error.to_string() })?;
-        Ok(tls::client::config(trust, identity.map(|key| Arc::new(SingleCertAndKey::from(key))), tls::client::HTTP))
+        Ok(lictor_pki::client::config(
+            trust,
+            identity.map(|key| Arc::new(SingleCertAndKey::from(key))),
+            lictor_pki::client::HTTP,
+        ))
     }
 
     /// The address as shown in messages.

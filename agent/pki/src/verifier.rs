@@ -1,6 +1,6 @@
-//! rustls's verifiers of servers and of clients, on top of [`lictor_pki`].
+//! rustls's verifiers of servers and of clients.
 
-use lictor_pki::{TrustStore, Usage, handshake, verify_name};
+use crate::{TrustStore, Usage, handshake, verify_name};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -89,10 +89,10 @@ impl ServerCertVerifier for ServerTrust {
 
 /// Which clients a listener accepts.
 #[derive(Debug)]
-pub(super) struct ClientTrust {
-    pub(super) store: TrustStore,
+pub struct ClientTrust {
+    pub store: TrustStore,
     /// Whether a client without a certificate completes the handshake.
-    pub(super) optional: bool,
+    pub optional: bool,
 }
 
 impl ClientCertVerifier for ClientTrust {

@@ -1,6 +1,6 @@
-//! TLS for checks, watch handlers and the command line.
+//! TLS for clients of anything but the server port.
 
-use super::verifier::ServerTrust;
+use crate::verifier::ServerTrust;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::sign::SingleCertAndKey;
@@ -12,7 +12,7 @@ pub const HTTP: &[&str] = &["h2", "http/1.1"];
 /// `identity` is presented to servers that ask for a certificate, and `protocols` are offered by ALPN.
 #[must_use]
 pub fn config(trust: ServerTrust, identity: Option<Arc<SingleCertAndKey>>, protocols: &[&str]) -> ClientConfig {
-    let builder = ClientConfig::builder_with_provider(Arc::new(lictor_pki::provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(crate::provider()));
     let builder = builder.with_safe_default_protocol_versions().expect("the provider supports each version");
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
     let mut config = match identity {
