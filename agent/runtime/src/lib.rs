@@ -155,6 +155,9 @@ impl Started {
     }
 
     async fn stop(self, code: ExitCode) -> ExitCode {
+        if self.running.handle.stopping.send(()).is_ok() {
+            tokio::time::sleep(LAST_WORDS).await;
+        }
         self.running.stop(code).await
     }
 }

@@ -381,6 +381,7 @@ impl Host for Dispatcher {
             Act::JoinConfigured(names) => join::resolve_configured(&names, &self.handle.facts, &self.neighbours).await,
             Act::Reload { report } => return self.reload(report).await,
             Act::SetToken { which, secret } => return self.set_token(which, secret, deadline).await,
+            Act::Leave => return self.handle.leave(deadline).await,
             act => return self.handle.act(act, deadline).await,
         };
         match addresses {

@@ -47,6 +47,8 @@ pub struct Handle {
     pub(crate) probe_tls: ArcSwapOption<Tls>,
     /// Rises with every applied index, for reads that wait for their read index.
     pub applied: watch::Sender<u64>,
+    /// Signals that the agent is about to stop.
+    pub(crate) stopping: watch::Sender<()>,
     tickets: AtomicU64,
     waiting: Mutex<Waiting>,
 }
@@ -72,6 +74,7 @@ impl Handle {
             meter: Meter::default(),
             leadership: watch::Sender::new(0),
             applied: watch::Sender::new(0),
+            stopping: watch::Sender::new(()),
             tickets: AtomicU64::new(1),
             waiting: Mutex::default(),
         }
@@ -114,6 +117,16 @@ impl Handle {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => Answer::Unknown,
         }
+    }
+
+    /// Leaves the cluster, and returns only once the agent has drained: clients expect it to be gone after that.
+    pub(crate) async fn leave(&self, deadline: Instant) -> Answer {
+        let mut stopping = self.stopping.subscribe();
+        let answer = self.act(Act::Leave, deadline).await;
+        if answer == Answer::Done {
+            let _ = stopping.changed().await;
+        }
+        answer
     }
 
     /// Proposes a command on this server.
