@@ -7,6 +7,7 @@ use super::raw::Raw;
 use super::tree::{Json, Repeated};
 use serde::de::DeserializeSeed;
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -92,20 +93,44 @@ pub fn parse_once(text: &str) -> Result<Map<String, Value>, String> {
     }
 }
 
-/// As [`parse_once`], with a warning for each key that is written twice.
+/// As [`parse_once`], with a warning for each key that is written twice, and for text after the end of JSON.
 pub fn parse_policy(text: &str) -> Result<(Map<String, Value>, Vec<String>), String> {
     /// Enough for 32,000 rules of a policy.
     const CONTAINERS_MAX: usize = 1 << 16;
     let format = if text.trim_start().starts_with('{') { Format::Json } else { Format::Hcl };
     let mut warnings = Vec::new();
+    let mut text = Cow::Borrowed(text);
     if matches!(format, Format::Json) {
+        text = strict_json(&text, &mut warnings).into();
         lictor_base::json::check_size(text.as_bytes()).map_err(|error| error.to_string())?;
     }
-    let map = parse_bounded("", text, format, &mut warnings, CONTAINERS_MAX).map_err(|error| match error {
+    let map = parse_bounded("", &text, format, &mut warnings, CONTAINERS_MAX).map_err(|error| match error {
         ConfigError::Syntax { line, column, message, .. } => format!("At {line}:{column}: {message}"),
         error => error.to_string(),
     })?;
     Ok((map, warnings))
+}
+
+/// HCL's JSON allows a comma before a closing bracket, and ends with its first object. Positions are preserved.
+fn strict_json(text: &str, warnings: &mut Vec<String>) -> String {
+    let (mut json, mut depth, mut in_string, mut escaped) = (String::new(), 0_usize, false, false);
+    for (at, c) in text.char_indices() {
+        let rest = &text[at + c.len_utf8()..];
+        let is_surplus = !in_string && c == ',' && rest.trim_start().starts_with(['}', ']']);
+        json.push(if is_surplus { ' ' } else { c });
+        match c {
+            '"' if !escaped => in_string = !in_string,
+            '{' | '[' if !in_string => depth += 1,
+            '}' | ']' if !in_string && depth > 1 => depth -= 1,
+            '}' | ']' if !in_string => {
+                warnings.extend((!rest.trim().is_empty()).then(|| "there is text after the last brace".to_owned()));
+                break;
+            }
+            _ => {}
+        }
+        escaped = in_string && c == '\\' && !escaped;
+    }
+    json
 }
 
 /// The blocks of one key, each with its label: `key "a" { … } key "b" { … }`. `None` if something else stands there.

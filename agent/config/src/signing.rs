@@ -20,9 +20,11 @@ pub enum BadSigning {
     Field(#[from] BadField),
     #[error("unknown CA provider {0:?}: lictor has its own only, which is called \"consul\"")]
     Provider(String),
-    #[error("{0} cannot be set: the root is the one that the cluster has made for itself")]
+    #[error("{0} cannot be set: the cluster generates its root, or gets it from Consul's snapshot; remove the setting")]
     OtherRoot(&'static str),
-    #[error("private key type must be 'ec' with 256 bits: the root has such a key, and is not replaced")]
+    #[error(
+        "private key type must be 'ec' with 256 bits: lictor generates no other root. Remove the setting; a root from Consul's snapshot keeps its key"
+    )]
     OtherKey,
     #[error(
         "root cert TTL is set and is not greater than intermediate cert ttl. root cert ttl: {}, intermediate cert ttl: {}",

@@ -95,7 +95,7 @@ pub async fn resolve(names: &[String], port: u16) -> Result<Vec<SocketAddr>, Str
     let mut found = Vec::new();
     let mut problems = Vec::new();
     for name in names {
-        let name = name.trim();
+        let name = &*lictor_config::dial::with_host(name.trim());
         if let Ok(address) = name.parse::<SocketAddr>() {
             found.push(address);
         } else if let Ok(ip) = name.parse::<IpAddr>() {
