@@ -69,6 +69,31 @@ pub struct Histogram {
     pub sum: f64,
 }
 
+impl Histogram {
+    /// The position of the bucket that a duration falls into.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn bucket(seconds: f64) -> usize {
+        BOUNDS.partition_point(|bound| *bound < seconds)
+    }
+
+    /// Each bound with the number of durations up to it, as Prometheus has them. The last is `+Inf`.
+    #[doc(hidden)]
+    pub fn cumulative(&self) -> impl Iterator<Item = (String, u64)> {
+        let totals = self.buckets.iter().scan(0, |total, count| {
+            *total += count;
+            Some(*total)
+        });
+        BOUNDS.iter().map(f64::to_string).chain(["+Inf".to_owned()]).zip(totals)
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.buckets.iter().sum()
+    }
+}
+
 /// One metric: its name without prefix, its labels and its value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row<T> {

@@ -4,7 +4,7 @@ use crate::balancer::Outcome;
 use crate::settings::UpstreamSpec;
 use crate::upstream::Upstream;
 use http::StatusCode;
-use lictor_base::metrics::{BOUNDS, Histogram};
+use lictor_base::metrics::Histogram;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ impl Counters {
         match outcome {
             Outcome::Success(latency) => {
                 let seconds = latency.as_secs_f64();
-                self.latency.buckets[BOUNDS.partition_point(|bound| *bound < seconds)] += 1;
+                self.latency.buckets[Histogram::bucket(seconds)] += 1;
                 self.latency.sum += seconds;
             }
             Outcome::Failure => self.failures += 1,
@@ -105,14 +105,11 @@ impl Sample {
 }
 
 fn histogram(histogram: &Histogram) -> Vec<Sample> {
-    let bounds = BOUNDS.iter().map(f64::to_string).chain(["+Inf".to_owned()]);
-    let (mut samples, mut total) = (Vec::new(), 0);
-    for (bound, count) in bounds.zip(histogram.buckets) {
-        total += count;
-        samples.push(Sample::new("_bucket", format!(",le=\"{bound}\""), total));
-    }
-    samples.extend([Sample::new("_sum", String::new(), histogram.sum), Sample::new("_count", String::new(), total)]);
-    samples
+    let buckets =
+        histogram.cumulative().map(|(bound, count)| Sample::new("_bucket", format!(",le=\"{bound}\""), count));
+    let totals =
+        [Sample::new("_sum", String::new(), histogram.sum), Sample::new("_count", String::new(), histogram.count())];
+    buckets.chain(totals).collect()
 }
 
 fn labels(spec: &UpstreamSpec) -> String {

@@ -64,7 +64,7 @@ pub(crate) struct Buckets {
 
 impl Buckets {
     pub(crate) fn add(&self, times: u64, span: Duration) {
-        let place = BOUNDS.partition_point(|bound| *bound < span.as_secs_f64());
+        let place = Histogram::bucket(span.as_secs_f64());
         self.counts[place].fetch_add(times, Relaxed);
         self.sum_us.fetch_add(u64::try_from(span.as_micros()).unwrap_or(u64::MAX).saturating_mul(times), Relaxed);
     }

@@ -2,7 +2,7 @@
 
 use super::date::go_date;
 use lictor_base::escape::label;
-use lictor_base::metrics::{BOUNDS, Histogram, INTERVAL, Report, Row, Sample, Telemetry};
+use lictor_base::metrics::{Histogram, INTERVAL, Report, Row, Sample, Telemetry};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -117,18 +117,9 @@ pub fn prometheus(report: &Report, telemetry: &Telemetry) -> String {
 }
 
 /// The lines of a histogram: each bucket counts those below it too.
-fn buckets(name: &str, Histogram { buckets, sum }: &Histogram) -> Vec<String> {
-    let bounds = BOUNDS.iter().map(f64::to_string).chain(["+Inf".to_owned()]);
-    let mut count = 0;
-    let mut lines: Vec<String> = bounds
-        .zip(buckets)
-        .map(|(bound, more)| {
-            count += more;
-            format!("{name}_bucket{{le=\"{bound}\"}} {count}")
-        })
-        .collect();
-    lines.extend([format!("{name}_sum {sum}"), format!("{name}_count {count}")]);
-    lines
+fn buckets(name: &str, histogram: &Histogram) -> Vec<String> {
+    let buckets = histogram.cumulative().map(|(bound, count)| format!("{name}_bucket{{le=\"{bound}\"}} {count}"));
+    buckets.chain([format!("{name}_sum {}", histogram.sum), format!("{name}_count {}", histogram.count())]).collect()
 }
 
 /// The last interval as lines of text, in the form in which go-metrics writes it on a signal.
