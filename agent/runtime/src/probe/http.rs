@@ -3,7 +3,7 @@
 use super::{Shared, failed, refusal};
 use crate::http::HEADERS_MAX;
 use crate::os::clock;
-use crate::tls::{Stream, client};
+use crate::tls::Stream;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Request;
@@ -13,6 +13,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use lictor_base::time::Instant;
 use lictor_config::dial::with_host;
 use lictor_local::checks::{Outcome, Tail, TlsOptions};
+use lictor_pki::client;
 use reqwest::header::{
     ACCEPT, AUTHORIZATION, CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, LOCATION, USER_AGENT,
 };

@@ -100,11 +100,12 @@ fn certificates_are_made_by_what_was_set_last() {
         ),
         (
             config(r#"{"PrivateKeyType":"rsa","PrivateKeyBits":2048}"#),
-            "500 private key type must be 'ec' with 256 bits: the root has such a key, and is not replaced",
+            "500 private key type must be 'ec' with 256 bits: lictor generates no other root. Remove the setting; a \
+             root from Consul's snapshot keeps its key",
         ),
         (
             config(r#"{"RootCert":"x"}"#),
-            "500 RootCert cannot be set: the root is the one that the cluster has made for itself",
+            "500 RootCert cannot be set: the cluster generates its root, or gets it from Consul's snapshot; remove the setting",
         ),
     ] {
         let reply = super::shown(&world.ask(&request));
