@@ -4,7 +4,7 @@
 use super::definition::{self, Defined};
 use super::error::{ConfigError, Faults};
 use super::file::written_twice;
-use super::schema::{self, Found, Key, Kind};
+use super::schema::{self, Effect, Found, Key, Kind};
 use lictor_base::time::{NOTATION, parse_duration};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -214,7 +214,13 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
     let parts_of = |want| parts(value).map_err(|other| wrong(source, path, want, other));
     match key.kind {
         Kind::Boolean if !value.is_boolean() => refuse("true or false"),
-        Kind::Number if !value.is_number() => refuse("a number"),
+        Kind::Number if !value.is_number() => {
+            match (key.effect, value.as_str().map(str::parse::<serde_json::Number>)) {
+                // The first release did not check the keys that it ignored.
+                (Effect::Unused(_) | Effect::Moot(_), Some(Ok(number))) => Ok(number.into()),
+                _ => refuse("a number"),
+            }
+        }
         Kind::Text if !value.is_string() => refuse("a text"),
         Kind::Boolean | Kind::Number | Kind::Text | Kind::Anything => Ok(value.clone()),
         Kind::OneOf(words) => match value.as_str() {
