@@ -39,7 +39,7 @@ impl ExtendedKeyUsageValidator for Usage {
     }
 }
 
-/// Trusted certificates. Each is accepted itself (pinning), and as an issuer unless it says `CA:FALSE`.
+/// Trusted certificates. Each is accepted itself (pinning), and as an issuer if it is a CA.
 #[derive(Clone, Debug, Default)]
 pub struct TrustStore {
     certificates: Vec<CertificateDer<'static>>,
@@ -95,9 +95,13 @@ impl TrustStore {
     }
 }
 
+/// Old roots have no basic constraints, so without them only a certificate of another issuer is an end entity.
 fn is_end_entity(certificate: &[u8]) -> bool {
     let Ok((_, parsed)) = parse_x509_certificate(certificate) else { return false };
-    matches!(parsed.basic_constraints(), Ok(Some(constraints)) if !constraints.value.ca)
+    match parsed.basic_constraints() {
+        Ok(Some(constraints)) => !constraints.value.ca,
+        _ => parsed.subject().as_raw() != parsed.issuer().as_raw(),
+    }
 }
 
 fn verify_path(

@@ -160,7 +160,15 @@ impl Options {
         for path in &self.ca_files {
             trusted.extend(lictor_pki::certificates(&read_file("-ca-file", path)?));
         }
-        let trust = match (self.verify, trusted.is_empty()) {
+        if let Some(path) = self.ca_files.first()
+            && trusted.is_empty()
+            && self.verify
+            && self.base.starts_with("https://")
+        {
+            let problem = format!("{} holds no certificate in PEM form, or a damaged one", path.display());
+            return Err(ClientError::Option { option: "-ca-file", problem });
+        }
+        let trust = match (self.verify, self.ca_files.is_empty()) {
             (false, _) => ServerTrust::Anyone,
             (true, true) => ServerTrust::System,
             (true, false) => ServerTrust::Named(TrustStore::new(&trusted)),
@@ -248,6 +256,14 @@ pub(super) mod tests {
             error,
             "-http-addr: \"127.0.0.1:x\": invalid port number; use host:port, http://, https:// or unix:///path"
         );
+    }
+
+    #[test]
+    fn a_ca_file_without_a_certificate_does_not_mean_the_system() {
+        let tls = |address: &str| options_of(&[address, "--ca-file=/dev/null"], &[]).expect("options").tls().map(drop);
+        let error = tls("--http-addr=https://a:1").expect_err("no CA").to_string();
+        assert!(error.starts_with("-ca-file: /dev/null holds no certificate"), "{error}");
+        assert!(tls("--http-addr=a:1").is_ok());
     }
 
     #[test]
