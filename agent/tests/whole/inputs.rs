@@ -176,3 +176,14 @@ async fn readiness_is_sent_to_an_abstract_socket() {
     until("a notification", async || socket.recv(&mut message).ok()).await;
     assert!(message.starts_with(b"READY=1\n"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_header_of_a_proxy_is_no_parameter() {
+    let cluster = Cluster::new();
+    let agent = cluster.agent(1, "dev1", &["-dev"]);
+    cluster.leader(std::slice::from_ref(&agent)).await;
+    let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).build().unwrap();
+    let get = async |path| client.get(agent.url(path)).header("x-forwarded-for", "10.1.2.3").send().await.unwrap();
+    assert_eq!(get("/v1/watch?kv=a").await.status(), 200);
+    assert_eq!(get("/v1//kv/a?stale").await.headers()["location"], "/v1/kv/a?stale=");
+}

@@ -7,6 +7,16 @@ use serde::{Deserialize, Serialize};
 pub struct Params(Vec<(String, String)>);
 
 impl Params {
+    /// Headers that are passed on as parameters of the same name, so that they reach the server that executes a request.
+    #[doc(hidden)]
+    pub const HEADERS: [&str; 4] = ["last-event-id", "x-consul-namespace", "x-consul-partition", Self::FORWARDED_FOR];
+    pub(crate) const FORWARDED_FOR: &str = "x-forwarded-for";
+
+    /// The parameters of the query string alone.
+    pub(crate) fn without_headers(&self) -> Self {
+        Self(self.0.iter().filter(|(key, _)| !Self::HEADERS.contains(&key.as_str())).cloned().collect())
+    }
+
     #[must_use]
     pub fn parse(query: &str) -> Self {
         Self(form_urlencoded::parse(query.as_bytes()).into_owned().collect())

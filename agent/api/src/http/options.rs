@@ -150,7 +150,10 @@ fn near(context: &Context<'_>, call: &Call) -> Option<String> {
 /// The address by which results are sorted: the first of `X-Forwarded-For`, or that of the connection. A client can
 /// claim any address, so it must never decide access.
 pub(super) fn client_address(call: &Call) -> Option<std::net::IpAddr> {
-    let forwarded = call.params.get("x-forwarded-for").and_then(|list| list.split(',').next()?.trim().parse().ok());
+    let forwarded = call
+        .params
+        .get(crate::call::Params::FORWARDED_FOR)
+        .and_then(|list| list.split(',').next()?.trim().parse().ok());
     forwarded.or(call.source)
 }
 

@@ -439,8 +439,7 @@ pub fn call(head: &Parts, source: Option<IpAddr>) -> Option<Call> {
         Some(query) => Params::parse_strict(query)?,
         None => Params::default(),
     };
-    // Headers that mean the same as parameters.
-    for name in ["last-event-id", "x-consul-namespace", "x-consul-partition", "x-forwarded-for"] {
+    for name in Params::HEADERS {
         let said = text(HeaderName::from_static(name));
         if !said.is_empty() {
             params.push(name, said);

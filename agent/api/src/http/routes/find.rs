@@ -37,7 +37,8 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
         return Found::Answer(Reply::empty(400));
     }
     if let Cow::Owned(clean) = clean(path) {
-        let query = if call.params == Params::default() { String::new() } else { format!("?{}", call.params.encode()) };
+        let params = call.params.without_headers();
+        let query = if params == Params::default() { String::new() } else { format!("?{}", params.encode()) };
         return Found::Answer(Reply::empty(301).with("location", clean + &query));
     }
     if is_blocked(&facts.config.http_config.block_endpoints, path) {

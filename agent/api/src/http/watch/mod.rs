@@ -103,8 +103,9 @@ pub fn stream(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
         match name {
             "service" | "kv" | "key" | "checks" => named.push((name, value)),
             name if LISTS.contains(&name) => named.push((name, value)),
-            // These come from headers; a value other than the default was already refused.
-            "last-event-id" | "x-consul-namespace" | "x-consul-partition" => {}
+            Params::FORWARDED_FOR => options.push(name, value),
+            // A namespace or partition other than the default was already refused.
+            header if Params::HEADERS.contains(&header) => {}
             option if OPTIONS.contains(&option) => options.push(option, value),
             "index" | "wait" => {
                 return Err(Reply::text(
