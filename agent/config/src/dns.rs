@@ -147,7 +147,13 @@ impl Recursor {
 fn recursor_entries(settings: &Settings<'_>, host: &Host, warnings: &mut Vec<String>) -> Vec<String> {
     let mut entries: Vec<String> = Vec::new();
     for text in settings.texts("recursors") {
-        let expanded = host.expand(&text).unwrap_or_default();
+        let expanded = match host.expand(&text) {
+            Ok(expanded) => expanded,
+            Err(error) => {
+                warnings.push(format!("recursors: {text:?} is ignored: {error}"));
+                continue;
+            }
+        };
         if expanded.trim().is_empty() {
             warnings.push(format!("recursors: {text:?} yields no address, and is ignored"));
         }

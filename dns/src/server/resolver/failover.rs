@@ -1,7 +1,7 @@
 //! Tries one recursor after the other, and remembers which of them are silent.
 //!
 //! A silent recursor keeps its place in the order, since it may know names that the others do not. It gets only a short
-//! head start, and its first response ends that.
+//! head start, and its first response ends that. It may also just be slow, so a response that overtakes it is provisional.
 
 use super::exchange;
 use crate::message::Transport;
@@ -15,10 +15,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 /// How long the next recursor waits for one that is known to be silent.
 const HEAD_START: Duration = Duration::from_millis(50);
+/// How much longer it is waited for if the next one has no records.
+const NEGATIVE_GRACE: Duration = Duration::from_millis(450);
+/// Maximum TTL of a provisional response, in seconds.
+const PROVISIONAL_TTL: u32 = 5;
 /// Maximum number of unanswered queries to one silent recursor. Beyond it, the recursor is skipped.
 const PROBES_MAX: usize = 8;
 
@@ -82,8 +87,10 @@ impl Failover {
                 skipped.push(query);
                 None
             };
-            if response.is_some() {
-                return response;
+            match response {
+                Some(response) if probes.is_empty() && skipped.is_empty() => return Some(response),
+                Some(response) => return Some(provisional(response, probes.first_mut()).await),
+                None => {}
             }
         }
         for probe in probes {
@@ -104,6 +111,18 @@ impl Failover {
         known.retain(|(server, _), _| recursors.servers.contains(server));
         Arc::clone(known.entry((server, transport)).or_default())
     }
+}
+
+/// The response to give while an earlier recursor has not responded: its own, if that still comes in time.
+async fn provisional(mut response: Message, probe: Option<&mut JoinHandle<Option<Message>>>) -> Message {
+    if response.answers.is_empty()
+        && let Some(probe) = probe
+        && let Ok(Ok(Some(preferred))) = timeout(NEGATIVE_GRACE, probe).await
+    {
+        return preferred;
+    }
+    super::records(&mut response).for_each(|record| record.ttl = record.ttl.min(PROVISIONAL_TTL));
+    response
 }
 
 async fn attempt(
@@ -128,6 +147,19 @@ async fn attempt(
 mod tests {
     use super::*;
     use crate::tests::fixture::{NameServer, question, reply};
+    use hickory_proto::rr::RData;
+
+    #[tokio::test]
+    async fn a_response_that_overtakes_a_slow_recursor_is_provisional() {
+        let query = question("db.corp. A");
+        let record = |ttl| (ttl, RData::A(std::net::Ipv4Addr::LOCALHOST.into()));
+        let preferred = reply(&query, ResponseCode::NoError, vec![record(900)]);
+        let mut probe = tokio::spawn(std::future::ready(Some(preferred)));
+        let response = provisional(reply(&query, ResponseCode::NXDomain, Vec::new()), Some(&mut probe)).await;
+        assert_eq!(response.answers[0].ttl, 900, "the earlier recursor knows the name");
+        let response = provisional(reply(&query, ResponseCode::NoError, vec![record(900)]), None).await;
+        assert_eq!(response.answers[0].ttl, PROVISIONAL_TTL);
+    }
 
     #[tokio::test]
     async fn a_silent_recursor_is_not_waited_for_again() {
