@@ -412,7 +412,7 @@ fn feature_level_5_is_pinned() {
 #[test]
 fn feature_level_6_is_pinned() {
     let token = Token { accessor: Uuid::from_u128(0xa), ..Token::default() };
-    let spelling = TokenSpelling { accessor: "A".to_owned(), expiry: "E".to_owned() };
+    let spelling = TokenSpelling { accessor: "A".to_owned(), creation: "C".to_owned(), expiry: "E".to_owned() };
     let command = Command::Acl(AclCommand::Create(AclRow::spelled(token, spelling)));
     let entry = Entry { time_ms: 2000, id: 7, command };
     let stored = unhex(include_str!("entries.6.hex"));

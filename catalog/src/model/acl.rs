@@ -163,6 +163,8 @@ impl Token {
 pub struct TokenSpelling {
     /// The accessor, with capital letters.
     pub accessor: String,
+    /// The time of creation, with its zone and precision, if another system recorded it.
+    pub creation: String,
     /// The time of expiry, with its zone and precision.
     pub expiry: String,
 }

@@ -9,6 +9,7 @@ use lictor_api::http::wire::read_rfc3339;
 use lictor_base::json::Object;
 use lictor_catalog::model::{
     AclPolicy, AclRole, AuthMethod, BindingRule, Grants, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token,
+    TokenSpelling,
 };
 use lictor_catalog::store::{Acl, ImportRow};
 use lictor_catalog::{AclRow, Index};
@@ -22,6 +23,7 @@ const LEGACY_TOKENS: Reason =
     Reason::changed("legacy tokens", "their own rules no longer apply; link a policy to each accessor");
 const IGNORED_RULES: Reason = Reason::changed("parts of policies", "they have no effect, as in Consul");
 const TEMPLATES: Reason = Reason::changed("templated policies", "lictor does not know them, so they grant nothing");
+const RENAMED: Reason = Reason::changed("datacenter names", "requests and DNS names with the old one fail");
 const OTHER_DATACENTER: Reason = Reason::changed(
     "policies, roles and tokens",
     "they name the old datacenter but not this one, and do not apply there",
@@ -75,7 +77,8 @@ pub(super) fn role(state: &mut State, record: &Value) -> Result<(), BadRow> {
 
 pub(super) fn token(state: &mut State, record: &Value) -> Result<(), BadRow> {
     let row = Object::of(record)?;
-    let (secret, expiry) = (row.string("SecretID")?, row.string("ExpirationTime")?);
+    let (secret, creation, expiry) =
+        (row.string("SecretID")?, row.string("CreateTime")?, row.string("ExpirationTime")?);
     if secret.is_empty() {
         return Err(BadRow::Invalid("SecretID"));
     }
@@ -94,7 +97,7 @@ pub(super) fn token(state: &mut State, record: &Value) -> Result<(), BadRow> {
         grants: grants(state, &row)?,
         local: row.boolean("Local")?,
         method: row.string("AuthMethod")?,
-        created_ms: read_rfc3339(&row.string("CreateTime")?).unwrap_or_default(),
+        created_ms: read_rfc3339(&creation).unwrap_or_default(),
         expires_ms: expires_ms.transpose()?,
         create_index,
         modify_index,
@@ -102,7 +105,7 @@ pub(super) fn token(state: &mut State, record: &Value) -> Result<(), BadRow> {
     if !row.string("Rules")?.is_empty() {
         state.report.add(LEGACY_TOKENS, token.accessor);
     }
-    state.import.insert(ImportRow::Acl(tokens::spelled(token, &accessor, &expiry)));
+    state.import.insert(ImportRow::Acl(tokens::spelled(token, TokenSpelling { accessor, creation, expiry })));
     Ok(())
 }
 
@@ -198,7 +201,8 @@ pub(super) fn finish(state: &mut State, datacenter: Option<&str>) {
         // Releases before 1.17 lack the read-only policy.
         state.import.complete_acl();
     }
-    if let Some(new) = datacenter.filter(|new| *new != state.datacenter) {
+    if let Some(new) = datacenter.filter(|new| !state.datacenter.is_empty() && *new != state.datacenter) {
+        state.report.add(RENAMED, format_args!("{} becomes {new}", state.datacenter));
         for name in restricted(&acl, &state.datacenter, new) {
             state.report.add(OTHER_DATACENTER, name);
         }

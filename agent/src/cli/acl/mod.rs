@@ -162,7 +162,10 @@ fn whole_id(client: &Client, list: &str, field: &str, kind: &str, start: &str) -
     }
     let doing = format!("Error determining {kind} ID");
     let rows: Vec<Map<String, Value>> = client.get(list, &[]).map_err(Failure::doing(doing.clone()))?;
-    let ids = rows.iter().filter_map(|row| row.get(field)?.as_str()).filter(|id| id.starts_with(start));
+    let ids = rows
+        .iter()
+        .filter_map(|row| row.get(field)?.as_str())
+        .filter(|id| id.to_lowercase().starts_with(&start.to_lowercase()));
     match ids.collect::<Vec<_>>()[..] {
         [id] => Ok(id.to_owned()),
         [] => Err(Failure::Refused(format!("{doing}: No such {kind} ID with prefix: {start}"))),

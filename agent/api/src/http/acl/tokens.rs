@@ -130,21 +130,24 @@ fn created(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<AclR
     if context.view.store.feature_level() < SPELLING_LEVEL {
         return Ok(AclRow::Token(Arc::new(token)));
     }
-    Ok(spelled(token, &written_accessor, &end(object)?))
+    Ok(spelled(token, TokenSpelling { accessor: written_accessor, creation: String::new(), expiry: end(object)? }))
 }
 
-/// The row of a token whose accessor and time of expiry were written as these texts, which may be empty.
+/// The row of a token that was written with these texts. Only those that would be shown differently are stored.
 #[must_use]
-pub fn spelled(token: Token, accessor: &str, expiry: &str) -> AclRow {
+pub fn spelled(token: Token, written: TokenSpelling) -> AclRow {
     /// RFC 3339 allows any number of digits; Go writes at most 35 bytes.
     const TEXT_MAX: usize = 64;
-    let unusual = |text: &str, usual: Option<String>| match usual {
-        Some(usual) if usual != text && text.len() <= TEXT_MAX => text.to_owned(),
+    let unusual = |text: String, usual: Option<String>| match usual {
+        Some(usual) if usual != text && text.len() <= TEXT_MAX => text,
         _ => String::new(),
     };
-    let accessor = unusual(accessor, Some(token.accessor.to_string()));
-    let expiry = unusual(expiry, token.expires_ms.map(wire::rfc3339_exact));
-    AclRow::spelled(token, TokenSpelling { accessor, expiry })
+    let spelling = TokenSpelling {
+        accessor: unusual(written.accessor, Some(token.accessor.to_string())),
+        creation: unusual(written.creation, Some(wire::rfc3339(token.created_ms))),
+        expiry: unusual(written.expiry, token.expires_ms.map(wire::rfc3339)),
+    };
+    AclRow::spelled(token, spelling)
 }
 
 /// An accessor or a secret that the client chose. None may serve as the other, even of another token.
@@ -222,7 +225,7 @@ fn changed(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &str) ->
     let time = end(object)?;
     let given_ms = if time.is_empty() { old.expires_ms } else { Some(given_time(&time)?) };
     let ttl = object.duration("ExpirationTTL").map_err(field(KIND))?.filter(|ttl| !ttl.is_zero());
-    // Earlier releases showed times in whole seconds.
+    // Times are shown in whole seconds.
     if ttl.is_some() || given_ms.map(|ms| ms / 1000) != old.expires_ms.map(|ms| ms / 1000) {
         return Err(wrong(format!("Cannot change expiration time of {text}")));
     }

@@ -1,6 +1,6 @@
 //! Policies, roles, tokens, auth methods and binding rules.
 
-use super::date::rfc3339_exact;
+use super::date::rfc3339;
 use super::{Each, Encoded, go};
 use crate::acl::digest;
 use crate::call::Shown;
@@ -10,6 +10,7 @@ use lictor_base::time::format_duration;
 use lictor_catalog::acl::PolicyTemplate;
 use lictor_catalog::model::{
     AclPolicy, AclRole, AuthMethod, BindingRule, Grants, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token,
+    TokenSpelling,
 };
 use lictor_catalog::query::{AclQuery, Linked};
 use lictor_catalog::{AclRow, Query};
@@ -250,22 +251,22 @@ impl<'a> WireToken<'a> {
             modify_index,
         } = token;
         let grants = WireGrants::of(grants, linked);
-        let (written_accessor, written_expiry) = match &linked.row {
-            AclRow::SpelledToken(_, spelling) => (spelling.accessor.as_str(), spelling.expiry.as_str()),
-            _ => ("", ""),
+        let written = match &linked.row {
+            AclRow::SpelledToken(_, spelling) => &**spelling,
+            _ => &TokenSpelling::default(),
         };
         let prefer = |written: &str, usual| if written.is_empty() { usual } else { written.to_owned() };
         Self {
             id: None,
-            accessor: prefer(written_accessor, accessor.to_string()),
+            accessor: prefer(&written.accessor, accessor.to_string()),
             secret: secret.reveal(),
             description,
             hash: hash(&(description, &grants, local)),
             grants,
             local: *local,
             auth_method: method,
-            expiration_time: expires_ms.map(|ms| prefer(written_expiry, rfc3339_exact(ms))),
-            create_time: rfc3339_exact(*created_ms),
+            expiration_time: expires_ms.map(|ms| prefer(&written.expiry, rfc3339(ms))),
+            create_time: prefer(&written.creation, rfc3339(*created_ms)),
             create_index: create_index.0,
             modify_index: modify_index.0,
         }

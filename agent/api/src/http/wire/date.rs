@@ -16,13 +16,6 @@ pub fn rfc3339(unix_ms: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
-/// As [`rfc3339`], with a fraction of a second unless that is zero.
-#[must_use]
-pub fn rfc3339_exact(unix_ms: u64) -> String {
-    let fraction = format!(".{:03}", unix_ms % 1000);
-    rfc3339(unix_ms).replace('Z', &format!("{}Z", fraction.trim_end_matches('0').trim_end_matches('.')))
-}
-
 /// The Unix time in ms of a text in RFC 3339; `None` if it is none, or before 1970.
 #[must_use]
 pub fn read_rfc3339(text: &str) -> Option<u64> {
@@ -54,8 +47,6 @@ mod tests {
             assert_eq!(go_date(unix_ms), shown);
         }
         assert_eq!(rfc3339(1_795_656_030_999), "2026-11-26T01:20:30Z");
-        let exact = [1_795_656_030_000, 1_795_656_030_050].map(rfc3339_exact);
-        assert_eq!(exact, ["2026-11-26T01:20:30Z", "2026-11-26T01:20:30.05Z"]);
         assert_eq!(read_rfc3339("2026-11-26T02:20:30.5+01:00"), Some(1_795_656_030_500));
         assert_eq!([read_rfc3339("0001-01-01T00:00:00Z"), read_rfc3339("soon"), read_rfc3339("")], [None; 3]);
     }

@@ -58,7 +58,7 @@ pub(super) use check::WireTransition;
 pub use connect::Leaf;
 pub(super) use connect::{WireConfiguration, WireRoots};
 pub use coordinate::{WireCoordinate, WirePlace};
-pub use date::{read_rfc3339, rfc3339, rfc3339_exact};
+pub use date::{read_rfc3339, rfc3339};
 pub(super) use event::WireEvent;
 pub use event::{events, fired};
 pub use gzip::gzip;
