@@ -135,6 +135,8 @@ async fn a_move_is_checked_before_and_verified_afterwards() {
     assert_eq!(lictor(Some(&new), &["acl", "role", "delete", &root, "-name=operators"]).0, 0);
     let (code, out, _) = verify(&root);
     assert!(code == 2 && out.contains("keys: \"counter\" differs in Value\n") && out.contains("\nroles: "), "{out}");
+    let (code, _, err) = lictor(Some(&old), &["migrate", "verify", &from, &root]);
+    assert!(code == 1 && err.starts_with("Both addresses lead to one cluster"), "{err}");
     let (code, _, err) = verify(&format!("-token={OLD_SHOP}"));
     assert!(code == 1 && err.contains("Error reading the keys of Consul"), "a narrow token verifies nothing: {err}");
 }

@@ -106,7 +106,12 @@ fn values_out_of_range_lose_no_row() {
         (0, Status::Warning)
     );
     assert_eq!((store.sizes().instances, store.sizes().checks), (2, 2));
-    let expected = [("registrations of peers", 1), ("rows with values out of range", 3), ("invalid rows", 1)];
+    let expected = [
+        ("registrations of peers", 1),
+        ("rows with values out of range", 3),
+        ("invalid rows", 1),
+        ("datacenter names", 1),
+    ];
     assert_eq!(notes(&report), expected);
 }
 
@@ -154,7 +159,7 @@ fn access_control_moves_without_granting_more() {
     assert!(acl.policy_named("root").unwrap().rules.contains(&Rule::every(Resource::Acl, Level::Write)));
     assert!(acl.policy(AclPolicy::READ_ONLY).is_some());
     assert_ne!(acl.bootstrapped(), Index(0), "tokens exist, so bootstrapping is closed");
-    let subjects = ["legacy tokens", "auth methods", "binding rules", "policies, roles and tokens"];
+    let subjects = ["legacy tokens", "auth methods", "binding rules", "datacenter names", "policies, roles and tokens"];
     assert_eq!(notes(&report), subjects.map(|subject| (subject, 1)));
     assert!(!report.to_string().contains("any text"));
 }

@@ -165,7 +165,12 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
                     servers.push(server);
                 }
             }
-            obtain(&Certificate { client, tls, config }, facts, servers, tokens.for_agent()).await
+            let obtained = obtain(&Certificate { client, tls, config }, facts, servers, tokens.for_agent()).await;
+            // Before it has joined, an agent cannot know the port of the servers.
+            let has_other_ports =
+                addresses.is_empty() && found.iter().any(|member| member.port() != config.ports.serf_lan);
+            let hint = if has_other_ports { "; if the servers have another ports.server, set it here too" } else { "" };
+            obtained.map_err(|problem| format!("{problem}{hint}"))
         };
         let Err(problem) = asked.await else { return Ok(()) };
         if !show_kept(tls, config) {

@@ -93,6 +93,8 @@ pub(super) fn failure(address: &str, error: &reqwest::Error) -> ClientError {
         ClientError::NoTls { address }
     } else if let Some(rustls::Error::InvalidCertificate(fault)) = fault {
         ClientError::Untrusted { address, reason: distrust(fault) }
+    } else if let Some(rustls::Error::AlertReceived(rustls::AlertDescription::CertificateRequired)) = fault {
+        ClientError::Option { option: "-client-cert", problem: format!("{address} requires one, with -client-key") }
     } else if error.is_connect() {
         let unsaid = if names_no_port(&address) { "; no port is named, and agents listen on 8500" } else { "" };
         ClientError::Unreachable { cause: causes(error) + unsaid, address }

@@ -8,7 +8,7 @@ use crate::cli::verb::{Failure, Output, World};
 use crate::cli::{host, validate};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_catalog::Store;
-use lictor_config::AgentArgs;
+use lictor_config::{AgentArgs, Host};
 use lictor_migrate::report::Report;
 use lictor_migrate::snapshot::{self, Snapshot, Target};
 use serde::Serialize;
@@ -58,11 +58,10 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         return Err(Failure::Usage("Give -from ADDRESS, Consul's configuration files, or both".to_owned()));
     }
     let mut findings = Findings::default();
+    let args = (!paths.is_empty()).then(|| AgentArgs { paths, ..AgentArgs::default() });
+    let datacenter = args.and_then(|args| findings.configuration(&args));
     if let Some(consul) = consul {
-        findings.cluster(&consul)?;
-    }
-    if !paths.is_empty() {
-        findings.configuration(&AgentArgs { paths, ..AgentArgs::default() });
+        findings.cluster(&consul, Target { datacenter: datacenter.as_deref(), ..Target::default() })?;
     }
     let output = match format {
         Format::Json => format::json(&findings),
@@ -72,9 +71,9 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 }
 
 impl Findings {
-    fn cluster(&mut self, consul: &Client) -> Result<(), Failure> {
-        let reading = || Failure::doing("Error reading from Consul");
-        let datacenters: Vec<String> = consul.get("/v1/catalog/datacenters", &[]).map_err(reading())?;
+    fn cluster(&mut self, consul: &Client, target: Target<'_>) -> Result<(), Failure> {
+        let datacenters: Vec<String> =
+            consul.get("/v1/catalog/datacenters", &[]).map_err(super::reading("the datacenters"))?;
         // The nearest one is the agent's own.
         let (own, others) = datacenters.split_first().map_or(("", &[][..]), |(own, others)| (own, others));
         let agent = consul.get::<Value>("/v1/agent/self", &[]).unwrap_or_default();
@@ -84,9 +83,12 @@ impl Findings {
             let others = others.join(", ");
             self.warnings.push(format!("lictor has no WAN federation: this datacenter loses its link to {others}"));
         }
-        match download(consul) {
+        match download(consul, target) {
             Ok(Ok(Snapshot { store, report, .. })) => {
                 self.moves = rows(&store);
+                if report.is_none() {
+                    self.source = format!("lictor, datacenter {own}");
+                }
                 self.report = report.unwrap_or_default();
             }
             Ok(Err(error)) => self.errors.push(error.to_string()),
@@ -94,16 +96,18 @@ impl Findings {
                 self.errors
                     .push(format!("Consul's data was not checked: {error}; a snapshot needs a management token"));
             }
-            Err(error) => return Err(reading()(error)),
+            Err(error) => return Err(super::reading("a snapshot")(error)),
         }
         Ok(())
     }
 
-    fn configuration(&mut self, args: &AgentArgs) {
+    /// Returns the configured datacenter.
+    fn configuration(&mut self, args: &AgentArgs) -> Option<String> {
         match validate::warnings(args, &host::gather()) {
             Ok(warnings) => self.warnings.extend(warnings),
             Err(error) => self.errors.push(error.to_string()),
         }
+        lictor_config::load(args, &Host::any()).ok().map(|config| config.datacenter)
     }
 
     /// The exit code, and its meaning.
@@ -119,13 +123,13 @@ impl Findings {
 }
 
 /// Reads a snapshot while it arrives. It holds secrets, so it is not stored.
-fn download(consul: &Client) -> Result<Result<Snapshot, snapshot::Error>, ClientError> {
+fn download(consul: &Client, target: Target<'_>) -> Result<Result<Snapshot, snapshot::Error>, ClientError> {
     let (reader, mut writer) = match std::io::pipe() {
         Ok(pipe) => pipe,
         Err(error) => return Ok(Err(snapshot::Error::Archive(error.into()))),
     };
     std::thread::scope(|scope| {
-        let unpacked = scope.spawn(|| snapshot::unpack(std::io::BufReader::new(reader), Target::default()));
+        let unpacked = scope.spawn(|| snapshot::unpack(std::io::BufReader::new(reader), target));
         let progress = Progress::unbounded("reading");
         let mut is_refused = false;
         let fetched = consul.fetch("/v1/snapshot", &[], |piece| {

@@ -4,7 +4,7 @@ mod check;
 mod verify;
 
 use super::Verb;
-use super::client::Client;
+use super::client::{Client, ClientError};
 use super::verb::{Failure, World};
 use clap::{Arg, ArgMatches};
 
@@ -15,6 +15,20 @@ pub(super) const VERBS: &[Verb] = &[
 
 fn from_flag() -> Arg {
     Arg::new("from").long("from").value_name("ADDRESS").help("The HTTP address of a Consul agent; https:// for TLS")
+}
+
+/// For `map_err` of a request to Consul. The client's own advice would name `-http-addr`.
+fn reading(what: &str) -> impl FnOnce(ClientError) -> Failure {
+    move |error| {
+        let problem = match error {
+            ClientError::Unreachable { address, cause } | ClientError::Broken { address, cause } => {
+                format!("no answer from {address} ({cause}); check the address and scheme of -from, and -client-cert")
+            }
+            ClientError::NoTls { address } => format!("{address} speaks no TLS; check the port and scheme of -from"),
+            other => return Failure::doing(format!("Error reading {what} of Consul"))(other),
+        };
+        Failure::Refused(format!("Error reading {what} of Consul: {problem}"))
+    }
 }
 
 /// A client for Consul, with the token and the certificates of the other flags.

@@ -133,15 +133,17 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let consul = super::consul(matches, world)?;
     let consul = consul.ok_or_else(|| Failure::Usage("Give the address of a Consul agent with -from".to_owned()))?;
     let lictor = world.client(matches)?;
+    check_sides(&consul, &lictor)?;
     let servers = list(&consul, &format!("/v1/catalog/service/{SERVERS_SERVICE}"), &[]);
-    let servers = servers.map_err(Failure::doing("Error reading the servers of Consul"))?;
+    let servers = servers.map_err(super::reading("the servers"))?;
     let servers: BTreeSet<&str> = servers.iter().filter_map(|server| server["Node"].as_str()).collect();
     let mut comparisons = Vec::new();
     for table in TABLES {
-        let reading = |side| Failure::doing(format!("Error reading the {} of {side}", table.name));
-        let mut old = table.read(&consul).map_err(reading("Consul"))?;
+        let what = format!("the {}", table.name);
+        let mut old = table.read(&consul).map_err(super::reading(&what))?;
         old.retain(|row| !is_of_server(table, row, &servers));
-        comparisons.push(table.compare(&old, &table.read(&lictor).map_err(reading("lictor"))?));
+        let new = table.read(&lictor).map_err(Failure::doing(format!("Error reading {what} of lictor")))?;
+        comparisons.push(table.compare(&old, &new));
     }
     let is_complete = comparisons.iter().all(|table| table.missing.is_empty() && table.different.is_empty());
     let output = match format {
@@ -149,6 +151,21 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         Format::Pretty => Output::table(pretty(&comparisons, is_complete, world.bold)),
     };
     Ok(Output { code: if is_complete { 0 } else { 2 }, ..output })
+}
+
+/// A cluster would pass a comparison with itself, which happens while `CONSUL_HTTP_ADDR` still names Consul.
+fn check_sides(consul: &Client, lictor: &Client) -> Result<(), Failure> {
+    const LEADER: &str = "/v1/status/leader";
+    let old: String = consul.get(LEADER, &[]).map_err(super::reading("the leader"))?;
+    let new: String = lictor.get(LEADER, &[]).map_err(Failure::doing("Error reading the leader of lictor"))?;
+    // Consul does not have this endpoint.
+    let is_consul = lictor.get::<Value>("/v1/status/servers", &[]).is_err_and(|error| error.is_not_found());
+    if is_consul || (old == new && !old.is_empty()) {
+        let advice = "-from must name Consul, and -http-addr or CONSUL_HTTP_ADDR lictor";
+        let found = if is_consul { "The second cluster is not lictor" } else { "Both addresses lead to one cluster" };
+        return Err(Failure::Usage(format!("{found}: {advice}")));
+    }
+    Ok(())
 }
 
 /// Whether a row only describes a server of Consul.
@@ -215,6 +232,8 @@ fn is_preserved(field: &str, old_row: &Value, new_row: &Value) -> bool {
     match field {
         // Consul sees the agents that have moved as failed, and their checks as they were last.
         "Status" => new == "passing" || old != "passing",
+        // Consul releases the locks of the agents that have moved.
+        "Session" if is_empty(old) => true,
         // Older releases leave it out of lists.
         "SecretID" if old.is_null() => true,
         "Rules" if is_built_in() => true,
