@@ -15,7 +15,7 @@ pub struct Report {
     pub notes: Vec<Note>,
 }
 
-/// Rows that share a [`Reason`].
+/// Rows that were skipped or changed for the same reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Note {
