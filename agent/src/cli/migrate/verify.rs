@@ -300,7 +300,7 @@ fn get<T: serde::de::DeserializeOwned>(
 ) -> Result<Option<T>, ClientError> {
     let answer = client.ask(reqwest::Method::GET, path, query, Vec::new())?;
     match answer.status {
-        200 if answer.filtered => Err(ClientError::Option {
+        200 | 404 if answer.filtered => Err(ClientError::Option {
             option: "-token",
             problem: "it cannot read all of them; use a management token".to_owned(),
         }),
