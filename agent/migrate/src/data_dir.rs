@@ -1,12 +1,12 @@
 //! The registrations in the data directory of a Consul agent: one JSON file for each service, check and TTL status.
 
-use crate::repair::{cause, repair};
-use lictor_api::http::registration::{self, read_service};
+use crate::repair::{cause, read_service, repair};
+use lictor_api::http::registration;
 use lictor_base::json::{BadField, Object};
 use lictor_catalog::Status;
 use lictor_catalog::model::CheckId;
 use lictor_local::checks::{CheckSpec, Placement, SpecError};
-use lictor_local::{Write, extension, records};
+use lictor_local::{Write, records};
 use serde_json::Value;
 
 /// A folder of the data directory. Its files are named by hashes, which differ between releases.
@@ -68,14 +68,13 @@ impl Folder {
 
 fn service(file: &Object<'_>) -> Result<Write, BadFile> {
     // The oldest releases stored the service without an envelope.
-    let mut service = read_service(&file.object("Service").ok().flatten().unwrap_or(*file))?;
+    let service = read_service(&file.object("Service").ok().flatten().unwrap_or(*file))?;
     if service.id.is_empty() || service.name.is_empty() {
         return Err(BadFile::NoId);
     }
     if file.boolean("LocallyRegisteredAsSidecar")? {
         return Err(BadFile::Sidecar(service.id.to_string()));
     }
-    service.port = extension::port(service.port, &service.extension.ports).unwrap_or(service.port);
     Ok(records::service(service, file.string("Token")?))
 }
 

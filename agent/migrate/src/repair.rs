@@ -1,8 +1,11 @@
 //! Consul stores values that no client can use and that lictor cannot hold, such as a negative timeout. Skipping such a
 //! check would make its service healthy, so the value is reset instead.
 
-use lictor_catalog::Status;
+use lictor_api::http::registration;
+use lictor_base::json::Object;
 use lictor_catalog::model::ServiceKind;
+use lictor_catalog::{Service, Status};
+use lictor_local::extension;
 use serde_json::Value;
 
 /// Fields whose content is a client's own, or may be negative.
@@ -38,6 +41,13 @@ fn reset_numbers(record: &mut Value, repaired: &mut Vec<String>) {
         }
         reset_numbers(value, repaired);
     }
+}
+
+/// Decodes a stored service. Its port is the default one of its named ports, unless those are invalid.
+pub(crate) fn read_service(row: &Object<'_>) -> Result<Service, registration::Bad> {
+    let service = registration::read_service(row)?;
+    let port = extension::port(service.port, &service.extension.ports).unwrap_or(service.port);
+    Ok(Service { port, ..service })
 }
 
 /// The text of an error of the HTTP API, without its mention of a request.

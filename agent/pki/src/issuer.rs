@@ -53,6 +53,12 @@ impl Issuer {
         Ok(Self { name: parsed.subject().as_raw().to_vec(), key_id, key: key.clone() })
     }
 
+    /// The CA's subject key identifier.
+    #[must_use]
+    pub fn key_id(&self) -> Option<&[u8]> {
+        self.key_id.as_deref()
+    }
+
     /// Signs a certificate for the key `subject`. Its issuer is the CA's subject byte for byte, and its authority key
     /// identifier is the CA's subject key identifier, if there is one.
     ///

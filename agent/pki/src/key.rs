@@ -1,10 +1,12 @@
 //! Private keys in the encodings that openssl, cfssl and Vault write.
 
-use crate::{der, handshake, secp521r1};
+use crate::normalize::{Normalized, Role};
+use crate::{der, secp521r1};
 use p256::pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _};
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, alg_id};
+use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SigningKey};
 use rustls::{InconsistentKeys, SignatureAlgorithm};
 use std::fmt;
@@ -122,7 +124,9 @@ impl PrivateKey {
     /// # Errors
     /// When the first certificate is unusable, or is for another key.
     pub fn certified(&self, chain: Vec<CertificateDer<'static>>) -> Result<CertifiedKey, rustls::Error> {
-        let public = handshake::public_key(chain.first().ok_or(rustls::Error::NoCertificatesPresented)?)?;
+        let first = Normalized::new(chain.first().ok_or(rustls::Error::NoCertificatesPresented)?, Role::EndEntity);
+        // Fails for a certificate that no peer could verify.
+        let public = ParsedCertificate::try_from(&first.der)?.subject_public_key_info();
         if !self.has_public_key(&public) {
             return Err(InconsistentKeys::KeyMismatch.into());
         }

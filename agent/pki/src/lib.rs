@@ -10,7 +10,6 @@
 pub mod client;
 mod der;
 mod error;
-mod handshake;
 mod issuer;
 mod key;
 mod normalize;

@@ -1,10 +1,12 @@
 //! rustls's verifiers of servers and of clients.
 
-use crate::{TrustStore, Usage, handshake, verify_name};
+use crate::normalize::Normalized;
+use crate::provider::ALGORITHMS;
+use crate::{TrustStore, Usage, verify_name};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme, crypto};
 use std::sync::OnceLock;
 
 /// Which servers a client accepts. In every case the server must hold the key of its certificate.
@@ -36,7 +38,7 @@ fn system() -> Result<&'static TrustStore, Error> {
     Ok(STORE.get_or_init(|| store))
 }
 
-/// The methods that both traits share.
+/// The methods that both traits share. They verify that a peer holds the key of its certificate.
 macro_rules! handshake_signatures {
     () => {
         fn verify_tls12_signature(
@@ -45,7 +47,7 @@ macro_rules! handshake_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            handshake::verify_tls12(message, certificate, signature)
+            crypto::verify_tls12_signature(message, &Normalized::key_only(certificate), signature, &ALGORITHMS)
         }
 
         fn verify_tls13_signature(
@@ -54,11 +56,11 @@ macro_rules! handshake_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            handshake::verify_tls13(message, certificate, signature)
+            crypto::verify_tls13_signature(message, &Normalized::key_only(certificate), signature, &ALGORITHMS)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            handshake::schemes()
+            ALGORITHMS.supported_schemes()
         }
     };
 }

@@ -57,6 +57,12 @@ impl AclPolicy {
     pub const MANAGEMENT: Uuid = Uuid::from_u128(1);
     /// Its rules allow to see everything.
     pub const READ_ONLY: Uuid = Uuid::from_u128(2);
+
+    /// Whether this is the ID of a policy that every datacenter has.
+    #[must_use]
+    pub const fn is_built_in(id: Uuid) -> bool {
+        matches!(id, Self::MANAGEMENT | Self::READ_ONLY)
+    }
 }
 
 /// What a token or a role gives. Links to what has been deleted give nothing.

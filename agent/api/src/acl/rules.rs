@@ -87,7 +87,7 @@ impl Rules {
     pub fn parse_stored(text: &str) -> Result<Self, BadRules> {
         let (mut tree, _warnings) = config::file::parse_policy(text).map_err(BadRules::Syntax)?;
         // Releases that did not know these words took any value for them.
-        let is_valid = |value: &Value| value.as_str().and_then(Level::named).is_some_and(|level| level != Level::List);
+        let is_valid = |value: &Value| value.as_str().and_then(|word| level_of(Resource::Mesh, word)).is_some();
         tree.retain(|kind, value| !matches!(kind.as_str(), "mesh" | "peering") || is_valid(value));
         for blocks in tree.values_mut() {
             match blocks {
@@ -118,7 +118,7 @@ impl Rules {
                         value.as_str().ok_or_else(|| BadRules::Shape(kind.clone(), "a text: read, write or deny"))?;
                     // An empty one counts as none.
                     if !level.is_empty() {
-                        let known = Level::named(level).filter(|level| *level != Level::List);
+                        let known = level_of(resource, level);
                         let level = known.ok_or_else(|| BadRules::Word(resource.word(), level.to_owned()))?;
                         parsed.rules.push(Rule::exact(resource, "", level));
                     }
@@ -148,7 +148,7 @@ impl Rules {
                 _ => self.ignored.push(Ignored::Field { kind: kind.to_owned(), field: field.clone() }),
             }
         }
-        let known = Level::named(level).filter(|level| *level != Level::List || resource == Resource::Key);
+        let known = level_of(resource, level);
         let level = known.ok_or_else(|| match self.ignored.last() {
             // It is probably the misspelt `policy`.
             Some(Ignored::Field { field, .. }) if level.is_empty() && body.contains_key(field) => {
@@ -161,13 +161,18 @@ impl Rules {
         })?;
         self.rules.push(Rule { resource, name: name.to_owned(), prefix, level });
         if !intentions.is_empty() {
-            let known = Level::named(intentions).filter(|level| *level != Level::List);
+            let known = level_of(Resource::Intention, intentions);
             let level =
                 known.ok_or_else(|| BadRules::Intentions { name: name.to_owned(), level: intentions.to_owned() })?;
             self.rules.push(Rule { resource: Resource::Intention, name: name.to_owned(), prefix, level });
         }
         Ok(())
     }
+}
+
+/// The level that a word names. Only keys can be listed.
+fn level_of(resource: Resource, word: &str) -> Option<Level> {
+    Level::named(word).filter(|level| *level != Level::List || resource == Resource::Key)
 }
 
 /// Consul reads `key { policy = "read" }`, which lacks its name, as a rule for the key `policy`.

@@ -18,7 +18,6 @@ use ring::digest;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use time::OffsetDateTime;
 use uuid::Uuid;
-use x509_parser::extensions::ParsedExtension;
 
 /// Allowed clock difference between two machines, in seconds.
 const SKEW: u64 = 60;
@@ -98,17 +97,12 @@ pub enum ImportError {
 pub fn import(trust_domain: Uuid, certificate: &str, key: &str) -> Result<Authority, ImportError> {
     let certificates = lictor_pki::certificates(certificate.as_bytes());
     let (certificate, key) = (certificates.first().ok_or(IssueError::Certificate)?, PrivateKey::from_pem(key)?);
-    Issuer::new(certificate, &key)?;
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).or(Err(IssueError::Certificate))?;
-    let key_id = parsed.iter_extensions().find_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::SubjectKeyIdentifier(id) => Some(Bytes::copy_from_slice(id.0)),
-        _ => None,
-    });
+    let issuer = Issuer::new(certificate, &key)?;
     let (not_before, not_after) = super::agents::validity(certificate).unwrap_or_default();
     Ok(Authority {
         trust_domain,
         id: fingerprint(certificate),
-        key_id: key_id.unwrap_or_default(),
+        key_id: Bytes::copy_from_slice(issuer.key_id().unwrap_or_default()),
         not_before,
         not_after,
         certificate: Bytes::copy_from_slice(certificate),

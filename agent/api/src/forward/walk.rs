@@ -61,7 +61,13 @@ pub enum By<'a> {
     Token(&'a str),
 }
 
-impl Way<'_> {
+impl<'a> Way<'a> {
+    /// For a call from a client of this agent.
+    fn new<H: Host>(host: &H, call: &'a Call, route: &'static Route, rest: Cow<'a, str>) -> Self {
+        let (secret, begun) = (host.speakers().secret_for(call.secret()), host.now());
+        Self { call, route, rest, secret, hops: 0, begun, deadline: begun + CALL_TIMEOUT, issuers: None }
+    }
+
     /// Whether this call may be repeated if its answer is lost.
     pub(super) fn operation(&self) -> Operation {
         if self.call.method == Method::Get { Operation::Read } else { Operation::Write }
@@ -76,9 +82,7 @@ impl Way<'_> {
 /// Whether the client of a call may use its route now.
 pub async fn admits<H: Host>(host: &H, call: &Call) -> bool {
     let Found::Route(route, rest) = routes::find(host.facts(), call) else { return false };
-    let secret = host.speakers().secret_for(call.secret());
-    let begun = host.now();
-    let way = Way { call, route, rest, secret, hops: 0, begun, deadline: begun + CALL_TIMEOUT, issuers: None };
+    let way = Way::new(host, call, route, rest);
     doors::admitted(host, host.view(), &way).await.is_ok()
 }
 
@@ -93,9 +97,7 @@ pub async fn serve_with<H: Host>(host: &H, issuers: Option<&Issuers>, call: &Cal
     match routes::find(host.facts(), call) {
         Found::Answer(reply) => (reply, None),
         Found::Route(route, rest) => {
-            let secret = host.speakers().secret_for(call.secret());
-            let begun = host.now();
-            let way = Way { call, route, rest, secret, hops: 0, begun, deadline: begun + CALL_TIMEOUT, issuers };
+            let way = Way { issuers, ..Way::new(host, call, route, rest) };
             let reply = match way.over_rate(host) {
                 Some(refusal) => refusal,
                 None => walk(host, &way).await.unwrap_or_else(given_up),

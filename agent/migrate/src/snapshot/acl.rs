@@ -29,12 +29,6 @@ const OTHER_DATACENTER: Reason = Reason::changed(
     "they name the old datacenter but not this one, and do not apply there",
 );
 
-/// Rows that wait for later ones.
-#[derive(Debug, Default)]
-pub(super) struct Pending {
-    binding_rules: Vec<BindingRule>,
-}
-
 /// Of all indexes that Consul records, only this one cannot be derived from the rows.
 pub(super) fn bootstrap_index(state: &mut State, record: &Value) -> Result<(), BadRow> {
     let row = Object::of(record)?;
@@ -48,8 +42,8 @@ pub(super) fn bootstrap_index(state: &mut State, record: &Value) -> Result<(), B
 pub(super) fn policy(state: &mut State, record: &Value) -> Result<(), BadRow> {
     let row = Object::of(record)?;
     let (id, name, text) = (uuid(&row, "ID")?, row.string("Name")?, row.string("Rules")?);
-    let is_built_in = matches!(id, AclPolicy::MANAGEMENT | AclPolicy::READ_ONLY);
-    let Rules { rules, ignored } = if is_built_in { Rules::default() } else { Rules::parse_stored(&text)? };
+    let Rules { rules, ignored } =
+        if AclPolicy::is_built_in(id) { Rules::default() } else { Rules::parse_stored(&text)? };
     for ignored in ignored {
         state.report.add(IGNORED_RULES, format_args!("{name}: {ignored}"));
     }
@@ -163,7 +157,7 @@ pub(super) fn auth_method(state: &mut State, record: &Value) -> Result<(), BadRo
 pub(super) fn binding_rule(state: &mut State, record: &Value) -> Result<(), BadRow> {
     let row = Object::of(record)?;
     let (create_index, modify_index) = indexes(&row)?;
-    state.acl.binding_rules.push(BindingRule {
+    state.binding_rules.push(BindingRule {
         id: uuid(&row, "ID")?,
         description: row.string("Description")?,
         method: row.string("AuthMethod")?,
@@ -179,7 +173,7 @@ pub(super) fn binding_rule(state: &mut State, record: &Value) -> Result<(), BadR
 
 /// Completes the tables once all records were read. `datacenter`: that of the new cluster.
 pub(super) fn finish(state: &mut State, datacenter: Option<&str>) {
-    for mut rule in std::mem::take(&mut state.acl.binding_rules) {
+    for mut rule in std::mem::take(&mut state.binding_rules) {
         // Consul compares the names of auth methods regardless of case.
         let acl = state.import.store().acl();
         let method = acl.method(&rule.method);
@@ -195,7 +189,7 @@ pub(super) fn finish(state: &mut State, datacenter: Option<&str>) {
     // A secondary datacenter has tokens but no record of a bootstrap. Without one, any caller could get a management
     // token.
     if acl.bootstrapped() == Index(0) && acl.tokens().any(|token| token.accessor != Token::ANONYMOUS) {
-        state.import.insert(ImportRow::AclBootstrap(state.last_index().max(Index(1))));
+        state.import.insert(ImportRow::AclBootstrap(state.last_index.max(Index(1))));
     }
     if acl.is_founded() {
         // Releases before 1.17 lack the read-only policy.

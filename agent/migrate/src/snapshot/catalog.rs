@@ -2,6 +2,7 @@
 
 use super::state::{BadRow, KeyRecord, State, indexes, uuid};
 use crate::SERVERS_SERVICE;
+use crate::repair::read_service;
 use crate::report::Reason;
 use lictor_api::http::{autopilot, prepared, registration};
 use lictor_base::json::Object;
@@ -10,7 +11,6 @@ use lictor_catalog::store::ImportRow;
 use lictor_catalog::{
     Autopilot, Check, Coordinate, Index, KvEntry, Node, NodeCoordinate, PreparedQuery, Service, Session,
 };
-use lictor_local::extension;
 use serde_json::Value;
 
 const OF_PEERS: Reason = Reason::skipped("registrations of peers", "they belong to another cluster");
@@ -39,7 +39,7 @@ pub(super) fn registration(state: &mut State, record: &Value) -> Result<(), BadR
 
 fn node(state: &mut State, row: &Object<'_>) -> Result<(), BadRow> {
     let (create_index, modify_index) = match indexes(row)? {
-        (Index(0), _) => (state.last_index(), state.last_index()),
+        (Index(0), _) => (state.last_index, state.last_index),
         indexes => indexes,
     };
     let node = Node {
@@ -56,7 +56,7 @@ fn node(state: &mut State, row: &Object<'_>) -> Result<(), BadRow> {
 }
 
 fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), BadRow> {
-    let mut service = registration::read_service(row)?;
+    let mut service = read_service(row)?;
     // Clients would be sent to the servers of the old cluster.
     if *service.id == *SERVERS_SERVICE && *service.name == *SERVERS_SERVICE {
         return Ok(());
@@ -66,14 +66,7 @@ fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), B
         service.proxy = row.get("Proxy").and_then(without_zeros).map(|proxy| proxy.to_string()).unwrap_or_default();
     }
     let (create_index, modify_index) = indexes(row)?;
-    let port = extension::port(service.port, &service.extension.ports).unwrap_or(service.port);
-    state.import.insert(ImportRow::Service(Service {
-        node: node.clone(),
-        port,
-        create_index,
-        modify_index,
-        ..service
-    }));
+    state.import.insert(ImportRow::Service(Service { node: node.clone(), create_index, modify_index, ..service }));
     Ok(())
 }
 

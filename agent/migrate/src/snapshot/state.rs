@@ -6,6 +6,7 @@ use super::{Count, Target, acl, catalog};
 use crate::repair::{cause, repair};
 use crate::report::{Reason, Report};
 use lictor_base::json::{BadField, Object};
+use lictor_catalog::model::BindingRule;
 use lictor_catalog::store::{Import, ImportRow};
 use lictor_catalog::{Damaged, Index, Store};
 use serde::Deserialize;
@@ -115,13 +116,15 @@ const TYPES: &[(u8, &str, Handling)] = &[
 pub struct State {
     pub(super) import: Import,
     pub(super) report: Report,
-    pub(super) acl: acl::Pending,
+    /// They wait for their auth methods, which may come later.
+    pub(super) binding_rules: Vec<BindingRule>,
     pub(super) authorities: Authorities,
     /// The name of the datacenter that wrote the snapshot.
     pub(super) datacenter: String,
     target_datacenter: Option<String>,
     pub(super) session_ttl_exact: bool,
-    last_index: Index,
+    /// The index of the header, for rows that have none.
+    pub(super) last_index: Index,
     census: BTreeMap<u8, Count>,
 }
 
@@ -228,11 +231,6 @@ impl State {
             Handling::Ignore => drop(record::typed::<IgnoredAny>(input).map_err(undecoded)?),
         }
         Ok(())
-    }
-
-    /// The index of the header, for rows that have none.
-    pub(super) const fn last_index(&self) -> Index {
-        self.last_index
     }
 
     /// The records by type, the largest first.

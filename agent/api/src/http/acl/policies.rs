@@ -69,7 +69,7 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
         Some(acl.policy(policy.id).ok_or_else(|| wrong(format!("cannot find policy {text}")))?)
     };
     check_name(&policy.name, old)?;
-    if let Some(old) = old.filter(|old| matches!(old.id, AclPolicy::MANAGEMENT | AclPolicy::READ_ONLY))
+    if let Some(old) = old.filter(|old| AclPolicy::is_built_in(old.id))
         && (old.text != policy.text || old.datacenters != policy.datacenters)
     {
         let what = if old.datacenters == policy.datacenters { "Rules for the builtin" } else { "Datacenters of the" };
@@ -112,7 +112,7 @@ pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply
         return Ok(Plan::Leader);
     }
     let id = policy_id(text)?;
-    if matches!(id, AclPolicy::MANAGEMENT | AclPolicy::READ_ONLY) {
+    if AclPolicy::is_built_in(id) {
         let name = context.view.store.acl().policy(id).map_or("", |policy| &policy.name);
         return Err(wrong(format!("Delete operation not permitted on the builtin {name} policy")));
     }
