@@ -1,10 +1,10 @@
 //! Reads of checks, and of services with their checks.
 
-use super::services::{rows, service_index};
+use super::services::{rows_within, service_index};
 use super::{Instance, Wanted, may_read, may_read_instance, meta_match};
 use crate::acl::Authorizer;
 use crate::model::{Check, Index, Node, Service, Status, folded};
-use crate::store::Store;
+use crate::store::{NodeRange, Store};
 use std::sync::Arc;
 
 pub(super) fn service(
@@ -16,7 +16,7 @@ pub(super) fn service(
 ) -> (Index, Vec<Instance>) {
     let index = service_index(store, name, true);
     let passing = |instance: &Instance| instance.checks.iter().all(|check| check.status == Status::Passing);
-    let found = rows(store, &folded(name))
+    let found = rows_within(store, &folded(name), wanted.range)
         .filter(|(node, service)| wanted.is(node, service) && may_read_instance(may, service))
         .map(|(node, service)| instance(store, node, service))
         .filter(|instance| !only_passing || passing(instance))
@@ -28,11 +28,12 @@ pub(super) fn checks(
     store: &Store,
     service: &str,
     meta: &[(String, String)],
+    range: NodeRange<'_>,
     may: &dyn Authorizer,
 ) -> (Index, Vec<Arc<Check>>) {
     let index = service_index(store, service, true);
     let mut found = Vec::new();
-    for (_, service) in rows(store, &folded(service)).filter(|(node, _)| meta_match(&node.meta, meta)) {
+    for (_, service) in rows_within(store, &folded(service), range).filter(|(node, _)| meta_match(&node.meta, meta)) {
         if service.id.is_empty() || !may_read_instance(may, service) {
             continue;
         }
@@ -47,14 +48,15 @@ pub(super) fn state(
     store: &Store,
     state: Option<Status>,
     meta: &[(String, String)],
+    range: NodeRange<'_>,
     may: &dyn Authorizer,
 ) -> (Index, Vec<Arc<Check>>) {
     let on_node =
         |check: &Check| meta.is_empty() || store.node(&check.node).is_some_and(|node| meta_match(&node.meta, meta));
     let seen =
-        |check: &&Arc<Check>| state.is_none_or(|state| check.status == state) && on_node(check) && may_read(may, check);
+        |check: &&Arc<Check>| on_node(check) && may_read(may, check);
     let nodes = if meta.is_empty() { Index(0) } else { store.nodes.index };
-    (store.checks.index.max(nodes), store.checks.iter().filter(seen).cloned().collect())
+    (store.checks.index.max(nodes), store.checks.with_status(state, range).filter(seen).cloned().collect())
 }
 
 /// An instance with its checks.

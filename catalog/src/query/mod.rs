@@ -17,6 +17,7 @@ pub mod order;
 mod prepared;
 mod services;
 mod sessions;
+mod size;
 mod standing;
 mod troubles;
 mod txn;
@@ -26,7 +27,7 @@ use crate::model::{
     Authority, Check, EventKind, Index, JournalEntry, KvRow, Node, NodeCoordinate, PreparedQuery, Service, Session,
     Status, Transition, folded,
 };
-use crate::store::{Store, Watch};
+use crate::store::{NodeRange, Store, Watch};
 use crate::txn::{TxnLook, TxnResult};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -266,29 +267,49 @@ impl Query {
     /// The answer and its index (Consul's rules: per key, prefix, service or table), which is never 0.
     #[must_use]
     pub fn run(&self, store: &Store, authorizer: &dyn Authorizer) -> (Index, Rows) {
-        let (index, rows) = self.answer(store, authorizer);
+        self.run_within(store, NodeRange::ALL, authorizer)
+    }
+
+    /// Whether its rows are a list in the order of their nodes, in which each row depends only on what is on its node.
+    #[must_use]
+    pub const fn lists_by_node(&self) -> bool {
+        matches!(
+            self,
+            Self::Nodes { .. }
+                | Self::ServiceNodes { .. }
+                | Self::HealthService { .. }
+                | Self::HealthChecks { .. }
+                | Self::HealthState { .. }
+        )
+    }
+
+    /// As [`Self::run`]. A query that [lists by node](Self::lists_by_node) returns only the rows of these nodes, with the
+    /// index of the whole list.
+    #[must_use]
+    pub fn run_within(&self, store: &Store, range: NodeRange<'_>, authorizer: &dyn Authorizer) -> (Index, Rows) {
+        let (index, rows) = self.answer(store, range, authorizer);
         (index.max(Index(1)), rows)
     }
 
-    fn answer(&self, store: &Store, may: &dyn Authorizer) -> (Index, Rows) {
+    fn answer(&self, store: &Store, range: NodeRange<'_>, may: &dyn Authorizer) -> (Index, Rows) {
         match self {
-            Self::Nodes { meta } => with(nodes::nodes(store, meta, may), Rows::Nodes),
+            Self::Nodes { meta } => with(nodes::nodes(store, meta, range, may), Rows::Nodes),
             Self::Services { meta } => with(services::names(store, meta, may), Rows::Services),
             Self::Node { name } => with(nodes::node(store, name, may), Rows::Node),
             Self::Dump { node: None } => with(dump::all(store, may), Rows::Dump),
             Self::Dump { node: Some(name) } => with(dump::one(store, name, may), Rows::Dump),
             Self::ServiceNodes { name, native, tags, meta } => {
-                let wanted = Wanted { native: *native, tags, meta };
+                let wanted = Wanted { native: *native, tags, meta, range };
                 with(services::instances(store, name, &wanted, may), Rows::Instances)
             }
             Self::HealthService { name, native, tags, meta, passing } => {
-                let wanted = Wanted { native: *native, tags, meta };
+                let wanted = Wanted { native: *native, tags, meta, range };
                 with(health::service(store, name, &wanted, *passing, may), Rows::Instances)
             }
             Self::HealthNode { name } => with(nodes::checks(store, name, may), Rows::Checks),
             Self::History { node, check } => with(nodes::history(store, node, check, may), Rows::Transitions),
-            Self::HealthChecks { service, meta } => with(health::checks(store, service, meta, may), Rows::Checks),
-            Self::HealthState { state, meta } => with(health::state(store, *state, meta, may), Rows::Checks),
+            Self::HealthChecks { service, meta } => with(health::checks(store, service, meta, range, may), Rows::Checks),
+            Self::HealthState { state, meta } => with(health::state(store, *state, meta, range, may), Rows::Checks),
             Self::Standings { passing, after } => with(standing::all(store, *passing, *after, may), Rows::Standings),
             Self::Troubles => with(troubles::all(store, may), Rows::Troubles),
             Self::Journal(wanted) => with(journal::entries(store, wanted, may), Rows::Journal),
@@ -410,6 +431,7 @@ struct Wanted<'a> {
     native: bool,
     tags: &'a [String],
     meta: &'a [(String, String)],
+    range: NodeRange<'a>,
 }
 
 impl Wanted<'_> {

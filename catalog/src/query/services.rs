@@ -1,15 +1,35 @@
 //! Reads of services without their health.
 
 use super::{Instance, Wanted, may_read_instance, meta_match};
-use crate::acl::Authorizer;
+use crate::acl::{Access, Authorizer, Resource};
 use crate::model::{Index, Node, Service, folded};
-use crate::store::Store;
+use crate::store::{NodeRange, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) type Names = BTreeMap<String, BTreeSet<String>>;
 
 pub(super) fn names(store: &Store, meta: &[(String, String)], may: &dyn Authorizer) -> (Index, Names) {
+    let sees_all_nodes = meta.is_empty() && store.nodes().all(|node| may.allows(Access::Read, Resource::Node, &node.name));
+    let names = if sees_all_nodes { indexed_names(store, may) } else { scanned_names(store, meta, may) };
+    let nodes = if meta.is_empty() { Index(0) } else { store.nodes.index };
+    (store.services.list_index.max(nodes), names)
+}
+
+/// From the index of tags, which does not know nodes.
+fn indexed_names(store: &Store, may: &dyn Authorizer) -> Names {
+    let mut names = Names::new();
+    let mut tags = store.services.tags().filter(|[_, spelling, _]| may.service_read(spelling)).peekable();
+    while let Some(&[name, ..]) = tags.peek() {
+        let own = std::iter::from_fn(|| tags.next_if(|[next, ..]| *next == name));
+        let own = own.filter(|[.., tag]| !tag.is_empty()).map(|[.., tag]| tag.to_owned()).collect();
+        let spelling = store.services.of_name(name).next().map_or(name, |first| first.name.as_str());
+        names.insert(spelling.to_owned(), own);
+    }
+    names
+}
+
+fn scanned_names(store: &Store, meta: &[(String, String)], may: &dyn Authorizer) -> Names {
     let mut names = Names::new();
     let mut instances = store.services.by_name().peekable();
     while let Some((name, first)) = instances.next() {
@@ -33,8 +53,7 @@ pub(super) fn names(store: &Store, meta: &[(String, String)], may: &dyn Authoriz
             names.insert(first.name.as_str().to_owned(), tags);
         }
     }
-    let nodes = if meta.is_empty() { Index(0) } else { store.nodes.index };
-    (store.services.list_index.max(nodes), names)
+    names
 }
 
 pub(super) fn instances(
@@ -44,7 +63,7 @@ pub(super) fn instances(
     may: &dyn Authorizer,
 ) -> (Index, Vec<Instance>) {
     let index = service_index(store, name, false);
-    let found = rows(store, &folded(name))
+    let found = rows_within(store, &folded(name), wanted.range)
         .filter(|(node, service)| wanted.is(node, service) && may_read_instance(may, service))
         .map(|(node, service)| Instance { node: Arc::clone(node), service: Arc::clone(service), checks: Vec::new() })
         .collect();
@@ -57,6 +76,15 @@ pub(super) fn rows<'a>(
     name: &str,
 ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Service>)> + use<'a> {
     store.services.of_name(name).filter_map(|service| Some((node_of(store, service)?, service)))
+}
+
+/// As [`rows`], on these nodes only.
+pub(super) fn rows_within<'a>(
+    store: &'a Store,
+    name: &'a str,
+    range: NodeRange<'a>,
+) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Service>)> {
+    store.services.within(name, range).filter_map(|service| Some((node_of(store, service)?, service)))
 }
 
 /// The index of reads of one service. One that is missing has the index of the last time that any service went missing,

@@ -1,7 +1,8 @@
 //! The table of checks.
 
-use super::key::{Key, Parts, at, under};
-use crate::model::{Check, Index, folded};
+use super::NodeRange;
+use super::key::{Key, Parts, at, from, under};
+use crate::model::{Check, Index, Status, folded};
 use imbl::OrdMap;
 use std::sync::Arc;
 
@@ -13,6 +14,8 @@ pub(crate) struct Checks {
     /// By node, service id; each list by check id. Lists are short and read far more often than written, so a reader pays
     /// one look-up for an instance, and a writer a copy of its list.
     by_instance: OrdMap<Key<2>, Arc<[Arc<Check>]>>,
+    /// Those of `rows` that do not pass. Most checks do, and are found as quickly without an index.
+    failing: OrdMap<Key<2>, Arc<Check>>,
     /// Last change of any check.
     pub(crate) index: Index,
 }
@@ -29,6 +32,21 @@ impl Checks {
     /// Every check, by node and id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Check>> {
         self.rows.values()
+    }
+
+    pub(crate) fn failing_len(&self) -> usize {
+        self.failing.len()
+    }
+
+    /// The checks on these nodes that have this status, or any, by node and id.
+    pub(crate) fn with_status<'a>(
+        &'a self,
+        status: Option<Status>,
+        range: NodeRange<'a>,
+    ) -> impl Iterator<Item = &'a Arc<Check>> {
+        let rows = if status.is_some_and(|status| status != Status::Passing) { &self.failing } else { &self.rows };
+        let within = from(rows, [range.start, ""]).take_while(move |(key, _)| range.reaches(&key.0[0]));
+        within.map(|(_, check)| check).filter(move |check| status.is_none_or(|status| check.status == status))
     }
 
     pub(crate) fn rows(&self) -> &OrdMap<Key<2>, Arc<Check>> {
@@ -48,6 +66,11 @@ impl Checks {
     pub(crate) fn insert(&mut self, check: Arc<Check>) {
         let (node, id, service) = (check.node.folded(), check.id.folded(), check.service_id.folded());
         let old = self.rows.insert(Key([Arc::clone(&node), Arc::clone(&id)]), Arc::clone(&check));
+        if check.status != Status::Passing {
+            self.failing.insert(Key([Arc::clone(&node), Arc::clone(&id)]), Arc::clone(&check));
+        } else if old.as_ref().is_some_and(|old| old.status != Status::Passing) {
+            self.failing.remove(&[&*node, &*id] as &dyn Parts<2>);
+        }
         if let Some(old_service) = old.map(|old| old.service_id.folded()).filter(|old| *old != service) {
             self.list(node.clone(), old_service, &id, None);
         }
@@ -56,6 +79,9 @@ impl Checks {
 
     pub(crate) fn remove(&mut self, node: &str, id: &str) -> Option<Arc<Check>> {
         let (key, check) = self.rows.remove_with_key(&[node, id] as &dyn Parts<2>)?;
+        if check.status != Status::Passing {
+            self.failing.remove(&key);
+        }
         let Key([node, id]) = key;
         self.list(node, check.service_id.folded(), &id, None);
         Some(check)

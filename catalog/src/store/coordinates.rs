@@ -30,6 +30,10 @@ impl Coordinates {
     pub(crate) fn insert(&mut self, row: Arc<NodeCoordinate>) {
         self.rows.insert(row.node.folded(), row);
     }
+
+    pub(super) fn remove(&mut self, key: &str) -> Option<Arc<NodeCoordinate>> {
+        self.rows.remove(key)
+    }
 }
 
 impl Store {
@@ -47,7 +51,7 @@ impl Store {
 
     /// The node is gone.
     pub(super) fn displace_node(&mut self, key: &str, change: &mut Change) {
-        if self.coordinates.rows.remove(key).is_some() {
+        if self.coordinates.remove(key).is_some() {
             self.coordinates.index = change.index;
             change.touch(Watch::Coordinates);
         }

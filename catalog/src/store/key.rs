@@ -71,6 +71,14 @@ pub(crate) fn at<'a, const N: usize, V: Clone>(map: &'a imbl::OrdMap<Key<N>, V>,
     map.get(parts as &dyn Parts<N>)
 }
 
+/// The rows from these names on, in order, with their keys.
+pub(crate) fn from<'a, const N: usize, V: Clone>(
+    map: &'a imbl::OrdMap<Key<N>, V>,
+    low: [&str; N],
+) -> impl Iterator<Item = (&'a Key<N>, &'a V)> + use<'a, N, V> {
+    map.range::<_, dyn Parts<N>>((Bound::Included(&low as &dyn Parts<N>), Bound::Unbounded))
+}
+
 /// The rows whose keys begin with the first `M` names, in order.
 pub(crate) fn under<'a, const M: usize, const N: usize, V: Clone>(
     map: &'a imbl::OrdMap<Key<N>, V>,
@@ -81,9 +89,8 @@ pub(crate) fn under<'a, const M: usize, const N: usize, V: Clone>(
     low[..M].copy_from_slice(&first);
     // The upper end is found by walking: a range needs an upper bound that names cannot express. The shared first key
     // gives the names to compare with, so that the iterator borrows nothing from its caller.
-    let range = map.range::<_, dyn Parts<N>>((Bound::Included(&low as &dyn Parts<N>), Bound::Unbounded));
     let begins = move |key: &Key<N>| key.0.iter().zip(first).all(|(part, name)| &**part == name);
-    let mut range = range.peekable();
+    let mut range = from(map, low).peekable();
     let head = range.peek().map(|(key, _)| *key).filter(|key| begins(key));
     range.take_while(move |(key, _)| head.is_some_and(|head| key.0[..M] == head.0[..M])).map(|(_, value)| value)
 }

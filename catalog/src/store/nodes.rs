@@ -1,7 +1,9 @@
 //! The table of nodes.
 
+use super::NodeRange;
 use crate::model::{Index, Node};
 use imbl::OrdMap;
+use std::ops::Bound;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -36,6 +38,11 @@ impl Nodes {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &NodeRow> {
         self.rows.values()
+    }
+
+    pub(crate) fn within<'a>(&'a self, range: NodeRange<'a>) -> impl Iterator<Item = (&'a Arc<str>, &'a NodeRow)> {
+        let rows = self.rows.range::<_, str>((Bound::Included(range.start), Bound::Unbounded));
+        rows.take_while(move |(name, _)| range.reaches(name))
     }
 
     pub(crate) fn rows(&self) -> &OrdMap<Arc<str>, NodeRow> {

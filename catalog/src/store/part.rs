@@ -2,11 +2,11 @@
 //!
 //! A part answers every query about what it covers exactly as the whole store would, index included.
 
-use super::{Store, Watch};
+use super::delta::mix;
+use super::{NodeRange, Store, Watch};
 use crate::acl::Authorizer;
 use crate::model::{Index, NodeCoordinate, PreparedQuery, Service, folded, is_below};
 use crate::query;
-use crate::splitmix::SplitMix64;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -61,13 +61,22 @@ impl Store {
     /// Only the rows that `scope` needs, with their indexes.
     #[must_use]
     pub fn part(&self, scope: &Scope) -> Self {
+        self.part_within(scope, &[NodeRange::ALL])
+    }
+
+    /// The part of a service or a prepared query, with the instances on these nodes only.
+    pub(super) fn part_on(&self, scope: &Scope, nodes: &[Arc<str>]) -> Self {
+        self.part_within(scope, &nodes.iter().map(|node| NodeRange::only(node)).collect::<Vec<_>>())
+    }
+
+    fn part_within(&self, scope: &Scope, ranges: &[NodeRange<'_>]) -> Self {
         let scope = scope.canonical();
         let mut part = Self { scope: Some(scope.clone()), ..self.without_rows() };
         match scope {
-            Scope::Service(name) => part.take_instances(self, &name),
+            Scope::Service(name) => part.take_instances(self, &name, ranges),
             Scope::Node(name) => part.take_node(self, &name),
             Scope::Address(address) => part.take_address(self, address),
-            Scope::Prepared(name) => part.take_prepared(self, &name),
+            Scope::Prepared(name) => part.take_prepared(self, &name, ranges),
             Scope::Servers => {}
         }
         part
@@ -117,9 +126,7 @@ impl Store {
         for query in self.prepared.rows().values().filter(|query| query.modify_index > since) {
             changes.prepared.insert(Arc::clone(query));
         }
-        for (name, row) in self.services.names() {
-            changes.services.set_name_index(Arc::clone(name), row.index);
-        }
+        changes.copy_name_indexes(self);
         changes.take_near(self);
         changes
     }
@@ -161,10 +168,7 @@ impl Store {
     #[must_use]
     pub fn fingerprint(&self) -> Option<u64> {
         self.scope.as_ref()?;
-        Some(
-            self.changes_of_rows()
-                .fold(self.feature_level.into(), |sum, Index(index)| SplitMix64::new(sum ^ index).below(u64::MAX)),
-        )
+        Some(self.changes_of_rows().fold(self.feature_level.into(), |sum, Index(index)| mix(sum, index)))
     }
 
     /// This store as releases before feature level 2 read it: without the named ports of services.
@@ -210,8 +214,16 @@ impl Store {
         self.prepared.index = whole.prepared.index;
     }
 
-    fn take_instances(&mut self, whole: &Self, name: &str) {
-        whole.services.of_name(name).for_each(|service| self.take_instance(whole, service));
+    pub(super) fn copy_name_indexes(&mut self, part: &Self) {
+        for (name, row) in part.services.names() {
+            self.services.set_name_index(Arc::clone(name), row.index);
+        }
+    }
+
+    fn take_instances(&mut self, whole: &Self, name: &str, ranges: &[NodeRange<'_>]) {
+        for service in ranges.iter().flat_map(|range| whole.services.within(name, *range)) {
+            self.take_instance(whole, service);
+        }
         self.take_name_index(whole, name);
     }
 
@@ -254,13 +266,13 @@ impl Store {
         }
     }
 
-    fn take_prepared(&mut self, whole: &Self, name: &str) {
+    fn take_prepared(&mut self, whole: &Self, name: &str, ranges: &[NodeRange<'_>]) {
         let Some(row) = whole.prepared.resolve(name) else { return };
         self.prepared.insert(Arc::clone(row));
         if let Some(query) = query::resolve(whole, name) {
             let name = folded(&query.service.service);
             // The query's own token must not reveal the instances that the query leaves out.
-            for service in whole.services.of_name(&name) {
+            for service in ranges.iter().flat_map(|range| whole.services.within(&name, *range)) {
                 if whole.node(&service.node).is_some_and(|node| query.service.selects(node, service)) {
                     self.take_instance(whole, service);
                 }

@@ -1,6 +1,7 @@
 //! The table of instances, and the list of service names.
 
-use super::key::{Key, Parts, at, under};
+use super::NodeRange;
+use super::key::{Key, Parts, at, from, under};
 use crate::model::{Index, Service, ServiceName};
 use imbl::OrdMap;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 pub(crate) struct NameRow {
     /// Last change to an instance, its checks, its node or that node's checks.
     pub(crate) index: Index,
-    instances: u32,
+    pub(crate) instances: u32,
 }
 
 /// Instances by node and id, and by service.
@@ -21,6 +22,9 @@ pub(crate) struct Services {
     /// By service name, node, id.
     instances: OrdMap<Key<3>, Arc<Service>>,
     names: OrdMap<Arc<str>, NameRow>,
+    /// The number of uses of each tag, by service name, the name as instances spell it, and the tag as they spell it.
+    /// Every instance also counts under the empty tag.
+    tags: OrdMap<Key<3>, u32>,
     /// Last change of any instance's own row.
     pub(crate) index: Index,
     /// Last time an instance came or went or changed its name or tags: the index of the list of services.
@@ -58,6 +62,17 @@ impl Services {
         under(&self.instances, [name])
     }
 
+    /// As [`Self::of_name`], on these nodes only.
+    pub(crate) fn within<'a>(&'a self, name: &'a str, range: NodeRange<'a>) -> impl Iterator<Item = &'a Arc<Service>> {
+        let rows = from(&self.instances, [name, range.start, ""]);
+        rows.take_while(move |(key, _)| &*key.0[0] == name && range.reaches(&key.0[1])).map(|(_, service)| service)
+    }
+
+    /// The folded name, a spelling of it, and a tag of instances with that spelling or the empty one; in this order.
+    pub(crate) fn tags(&self) -> impl Iterator<Item = [&str; 3]> {
+        self.tags.keys().map(Parts::parts)
+    }
+
     /// Every instance with the folded name of its service, by name, node and id.
     pub(crate) fn by_name(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Service>)> {
         self.instances.iter().map(|(key, service)| (&key.0[0], service))
@@ -88,6 +103,10 @@ impl Services {
     pub(crate) fn insert(&mut self, service: Arc<Service>) -> Option<(Arc<str>, bool)> {
         let (node, id, name) = (service.node.folded(), service.id.folded(), service.name.folded());
         let old = self.rows.insert(Key([Arc::clone(&node), Arc::clone(&id)]), Arc::clone(&service));
+        if old.as_ref().is_none_or(|old| old.name != service.name || old.tags != service.tags) {
+            self.count_tags(&name, &service);
+            old.iter().for_each(|old| self.uncount_tags(old));
+        }
         let old_name = old.map(|old| old.name.folded());
         let left = match old_name {
             Some(old_name) if old_name == name => None,
@@ -106,6 +125,7 @@ impl Services {
     /// The removed instance, and whether it was the last of its service.
     pub(crate) fn remove(&mut self, node: &str, id: &str) -> Option<(Arc<Service>, bool)> {
         let service = self.rows.remove(&[node, id] as &dyn Parts<2>)?;
+        self.uncount_tags(&service);
         let last = self.leave(&service.name.folded(), node, id);
         Some((service, last))
     }
@@ -122,6 +142,29 @@ impl Services {
         self.names.entry(name).or_default().index = index;
     }
 
+    fn count_tags(&mut self, name: &Arc<str>, service: &Service) {
+        let spelling = service.name.as_str();
+        for tag in counted_tags(service) {
+            if let Some(count) = self.tags.get_mut(&[name, spelling, tag] as &dyn Parts<3>) {
+                *count += 1;
+            } else {
+                let spelling = if spelling == &**name { Arc::clone(name) } else { spelling.into() };
+                self.tags.insert(Key([Arc::clone(name), spelling, tag.into()]), 1);
+            }
+        }
+    }
+
+    fn uncount_tags(&mut self, service: &Service) {
+        let name = service.name.folded();
+        for tag in counted_tags(service) {
+            let key: &dyn Parts<3> = &[&*name, service.name.as_str(), tag];
+            match self.tags.get_mut(key) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => drop(self.tags.remove(key)),
+            }
+        }
+    }
+
     fn leave(&mut self, name: &str, node: &str, id: &str) -> bool {
         self.instances.remove(&[name, node, id] as &dyn Parts<3>);
         let Some(row) = self.names.get_mut(name) else { return false };
@@ -132,4 +175,8 @@ impl Services {
         }
         last
     }
+}
+
+fn counted_tags(service: &Service) -> impl Iterator<Item = &str> {
+    std::iter::once("").chain(service.tags.iter().map(String::as_str))
 }

@@ -1,5 +1,6 @@
 //! The store against a naive model of it, under random logs.
 
+mod incremental;
 mod naive;
 mod strategy;
 

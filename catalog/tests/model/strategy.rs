@@ -338,6 +338,8 @@ pub(crate) fn queries() -> Vec<Query> {
         Query::Dump { node: None },
         Query::HealthState { state: None, meta: vec![] },
         Query::HealthState { state: Some(Status::Critical), meta: zone.clone() },
+        Query::HealthState { state: Some(Status::Warning), meta: vec![] },
+        Query::HealthState { state: Some(Status::Passing), meta: vec![] },
     ];
     for meta in [vec![], zone] {
         queries.push(Query::Nodes { meta: meta.clone() });

@@ -1,0 +1,98 @@
+//! What a read will cost, known before it runs.
+
+use super::{AclQuery, Query, resolve};
+use crate::model::{KvRow, Status, folded};
+use crate::store::{Scope, Store};
+use crate::txn::TxnLook;
+
+/// Rough size in bytes of an encoded node, instance, check or other row.
+const ROW: usize = 512;
+/// The work of looking at a row that is probably left out, in bytes of a result that take as long.
+const SKIPPED_ROW: usize = 16;
+/// Maximum number of keys that are counted. A prefix with more is taken for the whole table.
+const COUNTED_KEYS_MAX: usize = 16_384;
+
+impl Query {
+    /// A rough size in bytes of the encoded result, without regard to filters and permissions. Much cheaper than
+    /// [`Self::run`].
+    #[must_use]
+    pub fn estimate_size(&self, store: &Store) -> usize {
+        let sizes = store.sizes();
+        match self {
+            Self::Nodes { .. } | Self::Coordinates => sizes.nodes * ROW,
+            Self::Services { .. } => sizes.instances * SKIPPED_ROW,
+            Self::Node { name } | Self::HealthNode { name } | Self::Dump { node: Some(name) } => node(store, name),
+            Self::Dump { node: None } | Self::Standings { .. } => (sizes.nodes + sizes.instances + sizes.checks) * ROW,
+            Self::ServiceNodes { name, .. }
+            | Self::HealthService { name, .. }
+            | Self::HealthChecks { service: name, .. } => service(store, name),
+            Self::HealthState { state: None | Some(Status::Passing), .. } => sizes.checks * ROW,
+            Self::HealthState { .. } => store.checks.failing_len() * ROW,
+            Self::Troubles => sizes.checks * SKIPPED_ROW + store.checks.failing_len() * ROW,
+            Self::KvGet { key } => store.key(key).map_or(0, entry),
+            Self::KvList { prefix } => keys(store, prefix, entry),
+            Self::KvKeys { prefix, .. } => keys(store, prefix, |row| row.key().len() + SKIPPED_ROW),
+            Self::Sessions => sizes.sessions * ROW,
+            Self::SessionsOfNode { node } => store.sessions.of_node(&folded(node)).count() * ROW,
+            Self::PreparedQueries => sizes.prepared * ROW,
+            Self::Execute(execution) => prepared(store, &execution.name),
+            Self::Txn { looks } => looks.iter().map(|look| transaction(store, look)).fold(0, usize::saturating_add),
+            Self::Acl(AclQuery::Tokens(_)) => store.acl().tokens().size_hint().0 * ROW,
+            Self::Acl(AclQuery::Policies) => store.acl().policies().size_hint().0 * ROW,
+            Self::Acl(_)
+            | Self::History { .. }
+            | Self::Journal(_)
+            | Self::Coordinate { .. }
+            | Self::Session { .. }
+            | Self::PreparedQuery { .. }
+            | Self::Explain { .. }
+            | Self::Authority => ROW,
+        }
+    }
+}
+
+impl Scope {
+    /// As [`Query::estimate_size`], for [`Store::part`].
+    #[must_use]
+    pub fn estimate_size(&self, store: &Store) -> usize {
+        match self {
+            Self::Service(name) => service(store, name),
+            Self::Node(name) => node(store, name),
+            Self::Prepared(name) => prepared(store, name),
+            Self::Address(_) => (store.nodes.len() + store.services.len()) * SKIPPED_ROW,
+            Self::Servers => ROW,
+        }
+    }
+}
+
+/// Each instance comes with its node and about one check.
+fn service(store: &Store, name: &str) -> usize {
+    store.services.name(&folded(name)).map_or(0, |row| row.instances as usize) * 3 * ROW
+}
+
+fn prepared(store: &Store, name: &str) -> usize {
+    resolve(store, name).map_or(0, |query| service(store, &query.service.service))
+}
+
+fn node(store: &Store, name: &str) -> usize {
+    (store.services_of(name).count() + store.checks_of(name).count()) * ROW
+}
+
+/// Values are encoded in base64.
+fn entry(row: &KvRow) -> usize {
+    row.packed().len() / 3 * 4 + ROW / 4
+}
+
+fn keys(store: &Store, prefix: &str, size: impl Fn(&KvRow) -> usize) -> usize {
+    let counted = store.keys_under(prefix).take(COUNTED_KEYS_MAX);
+    let (count, bytes) = counted.fold((0, 0), |(count, bytes), row| (count + 1, bytes + size(row)));
+    if count < COUNTED_KEYS_MAX { bytes } else { bytes / count * store.kv.len() }
+}
+
+fn transaction(store: &Store, look: &TxnLook) -> usize {
+    match look {
+        TxnLook::Tree(prefix) => keys(store, prefix, entry),
+        TxnLook::Key(key) | TxnLook::KeyOrEmpty(key) => store.key(key).map_or(0, entry),
+        _ => ROW,
+    }
+}

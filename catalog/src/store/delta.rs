@@ -1,0 +1,156 @@
+//! Exact deltas of partial stores. A server finds one, and a client applies it, at the cost of the nodes that changed.
+
+use super::{NodeVersions, Scope, Store};
+use crate::acl::Authorizer;
+use crate::model::Index;
+use crate::splitmix::SplitMix64;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// Maximum number of versions from which a delta can be made.
+const VERSIONS_MAX: usize = 256;
+/// Maximum number of changed nodes that those versions list together.
+const LISTED_MAX: usize = 16_384;
+/// Estimated memory for one node, in bytes: its digest, and its share of the node table that is kept.
+const NODE_BYTES: usize = 128;
+
+/// Turns one version of a partial store into another: see [`Store::apply_delta`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct Delta {
+    /// The version that results.
+    pub version: u64,
+    /// The folded names of the nodes whose rows are replaced. Empty if nothing has changed.
+    pub nodes: Vec<Arc<str>>,
+    /// The rows that these nodes have now.
+    pub rows: Store,
+}
+
+#[derive(Debug)]
+struct Version {
+    /// A hash of the changes that led to it. The first one is a fingerprint.
+    id: u64,
+    /// Its second name, if a reader has got it whole: computing that takes every row.
+    fingerprint: Option<u64>,
+    /// The nodes in which it differs from the version before.
+    nodes: Vec<Arc<str>>,
+}
+
+/// The recent versions of what one authorizer sees of a service or a prepared query.
+#[derive(Debug)]
+pub struct PartHistory {
+    scope: Scope,
+    nodes: NodeVersions,
+    /// What changes the part without changing a node.
+    basis: (u32, Option<Index>),
+    /// A hash of the rows of each node in the part.
+    digests: BTreeMap<Arc<str>, u64>,
+    /// The oldest first. Never empty.
+    versions: VecDeque<Version>,
+}
+
+impl PartHistory {
+    /// Starts at `part`, which is what the authorizer sees of a part of `whole`. `None` for scopes that have no deltas.
+    #[must_use]
+    pub fn new(whole: &Store, part: &Store) -> Option<Self> {
+        let scope = part.scope.clone().filter(|scope| matches!(scope, Scope::Service(_) | Scope::Prepared(_)))?;
+        let digests = part.nodes.rows().keys().filter_map(|node| Some((Arc::clone(node), digest(part, node)?)));
+        Some(Self {
+            nodes: whole.node_versions(),
+            basis: basis(whole, &scope),
+            scope,
+            digests: digests.collect(),
+            versions: [Version { id: part.fingerprint()?, fingerprint: None, nodes: Vec::new() }].into(),
+        })
+    }
+
+    /// Moves on to a later state of the same log. `None` if the history must start again.
+    #[must_use]
+    pub fn advance(mut self, whole: &Store, may: &dyn Authorizer) -> Option<Self> {
+        let mut nodes = whole.changed_nodes(&self.nodes).filter(|_| basis(whole, &self.scope) == self.basis)?;
+        self.nodes = whole.node_versions();
+        let rows = whole.part_on(&self.scope, &nodes).seen_by(may);
+        let mut id = self.versions.back()?.id;
+        nodes.retain(|node| {
+            let new = digest(&rows, node);
+            let old = match new {
+                Some(new) => self.digests.insert(Arc::clone(node), new),
+                None => self.digests.remove(node),
+            };
+            if old != new {
+                id = mix(mix(id, crc32c::crc32c(node.as_bytes()).into()), new.unwrap_or_default());
+            }
+            old != new
+        });
+        if !nodes.is_empty() {
+            self.versions.push_back(Version { id, fingerprint: None, nodes });
+        }
+        while self.versions.len() > VERSIONS_MAX || (self.versions.len() > 1 && self.listed() > LISTED_MAX) {
+            self.versions.pop_front();
+        }
+        Some(self)
+    }
+
+    /// Lets readers name the newest version by the fingerprint of its rows.
+    pub fn set_fingerprint(&mut self, fingerprint: u64) {
+        if let Some(newest) = self.versions.back_mut() {
+            newest.fingerprint = Some(fingerprint);
+        }
+    }
+
+    /// What a reader with this version lacks of `whole`, the state of the last [`Self::advance`]. `None` if the version is
+    /// not known here.
+    #[must_use]
+    pub fn delta(&self, version: u64, whole: &Store, may: &dyn Authorizer) -> Option<Delta> {
+        let at = self.versions.iter().rposition(|known| known.id == version || known.fingerprint == Some(version))?;
+        let later = self.versions.range(at + 1..);
+        let version = later.clone().next_back().map_or(version, |newest| newest.id);
+        let nodes: BTreeSet<&Arc<str>> = later.flat_map(|later| &later.nodes).collect();
+        let nodes: Vec<Arc<str>> = nodes.into_iter().cloned().collect();
+        let unfiltered = whole.part_on(&self.scope, &nodes);
+        let mut rows = unfiltered.seen_by(may);
+        // The service's index also rises when an instance is only removed.
+        rows.copy_name_indexes(&unfiltered);
+        Some(Delta { version, nodes, rows })
+    }
+
+    /// Estimated memory in bytes.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        (self.digests.len() + self.listed()) * NODE_BYTES
+    }
+
+    fn listed(&self) -> usize {
+        self.versions.iter().map(|version| version.nodes.len()).sum()
+    }
+}
+
+fn basis(whole: &Store, scope: &Scope) -> (u32, Option<Index>) {
+    (whole.feature_level, matches!(scope, Scope::Prepared(_)).then_some(whole.prepared.index))
+}
+
+/// Changes with every row of a node in a part; `None` if the part lacks the node.
+fn digest(part: &Store, node: &str) -> Option<u64> {
+    let own = part.nodes.get(node)?.node.modify_index;
+    let services = part.services.of_node(node).map(|row| row.modify_index);
+    let checks = part.checks.of_node(node).map(|row| row.modify_index);
+    Some(services.chain(checks).fold(mix(0, own.0), |sum, index| mix(sum, index.0)))
+}
+
+pub(super) const fn mix(sum: u64, value: u64) -> u64 {
+    SplitMix64::new(sum ^ value).below(u64::MAX)
+}
+
+impl Store {
+    /// Replaces everything on `nodes` in this partial store by `rows`: the fields of a [`Delta`] from its version.
+    pub fn apply_delta(&mut self, nodes: &[Arc<str>], rows: &Self) {
+        for node in nodes {
+            let services: Vec<_> = self.services.of_node(node).map(|service| service.id.folded()).collect();
+            services.iter().for_each(|id| drop(self.services.remove(node, id)));
+            let checks: Vec<_> = self.checks.of_node(node).map(|check| check.id.folded()).collect();
+            checks.iter().for_each(|id| drop(self.checks.remove(node, id)));
+            self.nodes.remove(node);
+            self.coordinates.remove(node);
+        }
+        self.take_changes(rows);
+    }
+}

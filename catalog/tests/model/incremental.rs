@@ -1,0 +1,138 @@
+//! Deltas, ranges of nodes and indexes give what a computation from all rows gives.
+
+use super::strategy::{PREPARED, queries, short_log};
+use super::{cases, restored, scope_of};
+use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::query::Rows;
+use lictor_catalog::store::{NodeRange, PartHistory};
+use lictor_catalog::{AllowAll, Authorizer, Command, Entry, Index, Node, Query, Register, Scope, Store};
+use proptest::prelude::*;
+
+/// Sees everything but the nodes and services with these spellings.
+#[derive(Clone, Copy, Debug)]
+struct Except(&'static [&'static str]);
+
+impl Authorizer for Except {
+    fn allows(&self, _: Access, _: Resource, name: &str) -> bool {
+        !self.0.contains(&name)
+    }
+}
+
+fn authorizer() -> impl Strategy<Value = Except> {
+    prop::sample::select(vec![Except(&[]), Except(&["beta"]), Except(&["Web"]), Except(&["alpha", "db"])])
+}
+
+fn states(log: &[Entry]) -> Vec<Store> {
+    let mut store = Store::default();
+    let apply = |(entry, index)| {
+        store.apply(Index(index), entry);
+        store.clone()
+    };
+    std::iter::once(Store::default()).chain(log.iter().zip(1..).map(apply)).collect()
+}
+
+fn on_node(name: &str) -> Register {
+    Register { node: Node { name: name.into(), ..Node::default() }, ..Register::default() }
+}
+
+fn lines(rows: Rows) -> Vec<String> {
+    match rows {
+        Rows::Nodes(rows) => rows.iter().map(|row| format!("{row:?}")).collect(),
+        Rows::Instances(rows) => rows.iter().map(|row| format!("{row:?}")).collect(),
+        Rows::Checks(rows) => rows.iter().map(|row| format!("{row:?}")).collect(),
+        other => panic!("{other:?} is no list"),
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(128))]
+
+    /// A reader that asks after every `lag` entries has the rows of a new part each time, deletions included.
+    #[test]
+    fn deltas_keep_a_part_current(log in short_log(60), lag in 1usize..5, may in authorizer()) {
+        let services = ["WEB", "db"].map(|name| Scope::Service(name.to_owned()));
+        let states = states(&log);
+        for scope in services.into_iter().chain(PREPARED.iter().map(|name| Scope::Prepared((*name).to_owned()))) {
+            let mut reader: Option<(PartHistory, Store, u64)> = None;
+            for (step, whole) in states.iter().enumerate() {
+                let expected = whole.part(&scope).seen_by(&may);
+                let advanced = reader.and_then(|(history, part, version)| Some((history.advance(whole, &may)?, part, version)));
+                let (history, mut part, mut version) = advanced.unwrap_or_else(|| {
+                    (PartHistory::new(whole, &expected).unwrap(), expected.clone(), expected.fingerprint().unwrap())
+                });
+                if step % lag == 0 {
+                    let delta = history.delta(version, whole, &may).unwrap();
+                    prop_assert_eq!(delta.nodes.is_empty(), delta.version == version);
+                    if lag == 1 {
+                        prop_assert_eq!(delta.nodes.is_empty(), part.fingerprint() == expected.fingerprint());
+                    }
+                    part.apply_delta(&delta.nodes, &restored(&delta.rows));
+                    version = delta.version;
+                    prop_assert_eq!(part.fingerprint(), expected.fingerprint(), "{:?}", scope);
+                    for query in queries().iter().filter(|query| scope_of(query).as_ref() == Some(&scope)) {
+                        prop_assert_eq!(query.run(&part, &AllowAll).1, query.run(&expected, &AllowAll).1);
+                        if may.0.is_empty() && expected.sizes().instances > 0 {
+                            prop_assert_eq!(query.run(&part, &AllowAll).0, query.run(whole, &AllowAll).0);
+                        }
+                    }
+                }
+                reader = Some((history, part, version));
+            }
+        }
+    }
+
+    /// A list is its ranges put together, and a range stays the same unless one of its nodes has changed.
+    #[test]
+    fn lists_are_made_of_ranges(log in short_log(40), may in authorizer()) {
+        let bounds = [("", Some("beta")), ("beta", Some("c")), ("c", None)];
+        let states = states(&log);
+        for query in queries().into_iter().filter(Query::lists_by_node) {
+            for pair in states.windows(2) {
+                let (index, whole) = query.run(&pair[1], &may);
+                let changed = pair[1].changed_nodes(&pair[0].node_versions());
+                let mut joined = Vec::new();
+                for (start, end) in bounds {
+                    let [old, new] = [0, 1].map(|at| query.run_within(&pair[at], NodeRange::new(start, end), &may));
+                    let inside = |node: &str| node >= start && end.is_none_or(|end| node < end);
+                    if changed.as_ref().is_some_and(|changed| !changed.iter().any(|node| inside(node))) {
+                        prop_assert_eq!(&old.1, &new.1, "{:?}", query);
+                    }
+                    prop_assert_eq!(new.0, index);
+                    joined.extend(lines(new.1));
+                }
+                prop_assert_eq!(joined, lines(whole), "{:?}", query);
+            }
+        }
+    }
+
+    /// A hidden node without services makes the list come from the instances instead of the index of tags.
+    #[test]
+    fn the_index_of_tags_agrees_with_the_instances(log in short_log(40), hidden in prop::sample::select(vec!["Web", "web", "db", ""])) {
+        let may = Except(vec![hidden, "hidden"].leak());
+        let indexed = states(&log).pop().unwrap();
+        let mut scanned = indexed.clone();
+        let register = on_node("hidden");
+        scanned.apply(Index(1000), &Entry { time_ms: 0, id: 0, command: Command::Register(Box::new(register)) });
+        let [indexed, scanned] = [indexed, scanned].map(|store| {
+            let noting = Noting::new(&may);
+            (Query::Services { meta: Vec::new() }.run(&store, &noting), noting.left_out())
+        });
+        prop_assert_eq!(indexed, scanned);
+    }
+}
+
+#[test]
+fn a_history_forgets_old_versions() {
+    let (scope, mut store) = (Scope::Service("web".to_owned()), Store::default());
+    let mut history = PartHistory::new(&store, &store.part(&scope)).unwrap();
+    let mut versions = vec![store.part(&scope).fingerprint().unwrap()];
+    for index in 1..=300 {
+        let service = lictor_catalog::Service { name: "web".into(), port: index, ..Default::default() };
+        let register = Register { service: Some(service), ..on_node("n") };
+        store.apply(Index(index.into()), &Entry { time_ms: 0, id: 0, command: Command::Register(Box::new(register)) });
+        history = history.advance(&store, &AllowAll).unwrap();
+        versions.push(history.delta(*versions.last().unwrap(), &store, &AllowAll).unwrap().version);
+    }
+    assert_eq!(history.delta(versions[0], &store, &AllowAll), None);
+    assert_eq!(history.delta(versions[100], &store, &AllowAll).unwrap().nodes, ["n".into()]);
+}
