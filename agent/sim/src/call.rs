@@ -3,7 +3,7 @@
 use super::bug;
 use super::host::Given;
 use super::world::{Happening, MS, World};
-use lictor_api::hub::{Found, Full, Unheard, WaitId, Waiter};
+use lictor_api::hub::{Evaluated, Found, Full, Thresholds, Unheard, WaitId, Waiter};
 use lictor_catalog::Touched;
 use lictor_core::view::{LocalView, View};
 use std::sync::Arc;
@@ -14,6 +14,12 @@ pub(super) enum Message {
     Cancel(WaitId),
     Published(Arc<View>, Touched),
     Told(Arc<LocalView>),
+    Evaluated(Box<Evaluated>),
+}
+
+/// Simulated catalogs are small, so half of the processes treat every result with rows as large.
+pub(super) const fn thresholds(coin: u8) -> Thresholds {
+    if coin.is_multiple_of(2) { Thresholds::DEFAULT } else { Thresholds { large: 1, block_rows: 1 } }
 }
 
 impl World {
@@ -47,6 +53,7 @@ impl World {
             Message::Cancel(id) => process.hub.cancel(id),
             Message::Published(view, touched) => process.hub.published(view, &touched, &mut answers),
             Message::Told(local) => process.hub.told(local, &mut answers),
+            Message::Evaluated(evaluated) => process.hub.evaluated(*evaluated, &mut answers),
         }
         process.hub.timer(now, &mut answers);
         if let Some(id) = refused {
@@ -68,6 +75,10 @@ impl World {
         for (id, found) in answers {
             self.trace.mix(&[self.now, node as u64, 200, id, found.index.0]);
             self.give(node, id, Given::Found(Ok(found)));
+        }
+        while let Some(evaluation) = self.running(node).and_then(|process| process.hub.next_evaluation()) {
+            let when = self.now + self.rng.below(20 * MS);
+            self.at(when, node, Happening::Hub(Message::Evaluated(Box::new(evaluation.run()))));
         }
         let clock = self.nodes[node].clock;
         let Some(process) = self.running(node) else { return };

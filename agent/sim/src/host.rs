@@ -12,7 +12,7 @@ use lictor_api::acl::Speakers;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
 use lictor_api::forward::lookup::Followed;
 use lictor_api::forward::views::ClusterMember;
-use lictor_api::forward::{Attempt, Held, Host, Operation};
+use lictor_api::forward::{Attempt, Held, Host, KnownServers, Operation};
 use lictor_api::hub::{Found, Recent, Unheard};
 use lictor_api::rpc::{self, Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use lictor_api::tasks::dependencies::Dependencies;
@@ -61,6 +61,7 @@ pub(super) struct Desk {
     speakers: Speakers,
     recent: Recent,
     pub(super) cache: Followed,
+    pub(super) servers: KnownServers,
     pub(super) dependencies: Dependencies,
     pub(super) tls: Mutex<Tls>,
     pub(super) outbox: Outbox,
@@ -100,8 +101,8 @@ impl Desk {
             numbers: 0,
         };
         let speakers = Speakers::new(&facts.config.acl, DATACENTER, &facts.node_name);
-        let (recent, cache, dependencies, tls, outbox) = Default::default();
-        Self { facts, speakers, recent, cache, dependencies, tls, outbox, state: Mutex::new(state) }
+        let (recent, servers, cache, dependencies, tls, outbox) = Default::default();
+        Self { facts, speakers, recent, servers, cache, dependencies, tls, outbox, state: Mutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -170,10 +171,14 @@ impl Desk {
     }
 
     pub(super) async fn remote(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
-        match self.ask(Ask::Remote { to, request, timeout }).await {
+        let response = match self.ask(Ask::Remote { to, request, timeout }).await {
             Given::Remote(answer) => answer,
             _ => Err(Failed::Lost),
+        };
+        if matches!(response, Err(Failed::NotSent | Failed::Lost)) {
+            self.servers.failed(to, self.now());
         }
+        response
     }
 }
 
@@ -290,9 +295,14 @@ impl Host for Desk {
         Attempt::Done(absent())
     }
 
+    fn known_servers(&self) -> Option<&KnownServers> {
+        Some(&self.servers)
+    }
+
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, _: bool) -> Result<Answered, Failed> {
         let timeout = Duration::from_millis(forwarded.budget_ms);
-        decoded(&self.remote(to, Request::Unary { path: "/call", body: rpc::encode(forwarded) }, timeout).await?)
+        let response = self.remote(to, Request::Unary { path: "/call", body: rpc::encode(forwarded) }, timeout).await?;
+        rpc::decode_answered(&response).or(Err(Failed::Lost))
     }
 
     async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {

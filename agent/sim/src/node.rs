@@ -1,6 +1,7 @@
 //! A machine with its clock, its disk and its files, and the process that may run on it.
 
 use super::bug::{self, Bug};
+use super::call;
 use super::clock::Clock;
 use super::disk::ByteDisk;
 use super::host::Desk;
@@ -186,7 +187,7 @@ impl Node {
         let desk = Arc::new(Desk::new(Arc::clone(&facts), rng));
         let process = Process {
             agent,
-            hub: Hub::new(DATACENTER.to_owned(), Arc::clone(&view)),
+            hub: Hub::offloading(DATACENTER.to_owned(), Arc::clone(&view), call::thresholds(seed[0])),
             view,
             local: Arc::new(LocalView { node: Arc::new(node), ..LocalView::default() }),
             facts,

@@ -113,7 +113,10 @@ impl World {
             _ if !self.handshake(asker.node, node) => self.respond(node, asker, Err(Failed::NotSent)),
             Request::Unary { path, body } => {
                 self.spawn(node, origin, async move |desk| match port::admit(&*desk, &caller, path) {
-                    Ok(Endpoint::Unary(request)) => response(port::serve(&*desk, None, &caller, request, body).await),
+                    Ok(Endpoint::Unary(request)) => {
+                        let message = port::serve(&*desk, None, &caller, request, body).await;
+                        response(message.map(|message| message.0.concat().into()))
+                    }
                     Ok(other) => unreachable!("{other:?} is sent as a request of its own kind"),
                     Err(error) => response(Err(error)),
                 })
@@ -132,11 +135,22 @@ impl World {
     pub(super) fn respond(&mut self, node: usize, asker: Asker, response: Result<Bytes, Failed>) {
         let way = self.net.way(&mut self.rng);
         if self.net.reaches(node, asker.node) {
+            if response.is_ok() {
+                self.report_leader(node, asker.node);
+            }
             let answered = Happening::Answered { id: asker.id, answer: response };
             self.at_life(self.now + way, asker.node, asker.life, answered);
         } else if self.nodes[asker.node].life == asker.life {
             // TCP sends it again. If the partition lasts, the keep-alive of the waiting agent ends the connection.
             self.at(self.now + RESEND, node, Happening::Respond { asker, response });
+        }
+    }
+
+    /// What the header of a response does.
+    fn report_leader(&self, server: usize, client: usize) {
+        let address = self.nodes[server].rpc_address();
+        if let Some((server, client)) = self.process(server).zip(self.process(client)) {
+            client.desk.servers.responded(address, server.view.leader.as_ref().map(|leader| leader.rpc));
         }
     }
 

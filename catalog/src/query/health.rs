@@ -53,8 +53,7 @@ pub(super) fn state(
 ) -> (Index, Vec<Arc<Check>>) {
     let on_node =
         |check: &Check| meta.is_empty() || store.node(&check.node).is_some_and(|node| meta_match(&node.meta, meta));
-    let seen =
-        |check: &&Arc<Check>| on_node(check) && may_read(may, check);
+    let seen = |check: &&Arc<Check>| on_node(check) && may_read(may, check);
     let nodes = if meta.is_empty() { Index(0) } else { store.nodes.index };
     (store.checks.index.max(nodes), store.checks.with_status(state, range).filter(seen).cloned().collect())
 }

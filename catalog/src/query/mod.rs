@@ -308,7 +308,9 @@ impl Query {
             }
             Self::HealthNode { name } => with(nodes::checks(store, name, may), Rows::Checks),
             Self::History { node, check } => with(nodes::history(store, node, check, may), Rows::Transitions),
-            Self::HealthChecks { service, meta } => with(health::checks(store, service, meta, range, may), Rows::Checks),
+            Self::HealthChecks { service, meta } => {
+                with(health::checks(store, service, meta, range, may), Rows::Checks)
+            }
             Self::HealthState { state, meta } => with(health::state(store, *state, meta, range, may), Rows::Checks),
             Self::Standings { passing, after } => with(standing::all(store, *passing, *after, may), Rows::Standings),
             Self::Troubles => with(troubles::all(store, may), Rows::Troubles),

@@ -6,7 +6,12 @@ use crate::model::{Check, Index, Node, Service, Transition, folded};
 use crate::store::{NodeRange, Store};
 use std::sync::Arc;
 
-pub(super) fn nodes(store: &Store, meta: &[(String, String)], range: NodeRange<'_>, may: &dyn Authorizer) -> (Index, Vec<Arc<Node>>) {
+pub(super) fn nodes(
+    store: &Store,
+    meta: &[(String, String)],
+    range: NodeRange<'_>,
+    may: &dyn Authorizer,
+) -> (Index, Vec<Arc<Node>>) {
     let seen = |node: &&Arc<Node>| meta_match(&node.meta, meta) && may.node_read(&node.name);
     (store.nodes.index, store.nodes.within(range).map(|(_, row)| &row.node).filter(seen).cloned().collect())
 }

@@ -10,7 +10,8 @@ use std::sync::Arc;
 pub(super) type Names = BTreeMap<String, BTreeSet<String>>;
 
 pub(super) fn names(store: &Store, meta: &[(String, String)], may: &dyn Authorizer) -> (Index, Names) {
-    let sees_all_nodes = meta.is_empty() && store.nodes().all(|node| may.allows(Access::Read, Resource::Node, &node.name));
+    let sees_all_nodes =
+        meta.is_empty() && store.nodes().all(|node| may.allows(Access::Read, Resource::Node, &node.name));
     let names = if sees_all_nodes { indexed_names(store, may) } else { scanned_names(store, meta, may) };
     let nodes = if meta.is_empty() { Index(0) } else { store.nodes.index };
     (store.services.list_index.max(nodes), names)

@@ -12,7 +12,7 @@ use crate::acl::{KeySource, May};
 use bytes::Bytes;
 use filter::Filter;
 use lictor_catalog::model::{AuthMethod, NodeName, Secret};
-use lictor_catalog::{Command, Index, Query, Scope};
+use lictor_catalog::{Command, Index, Query, Scope, Store};
 use lictor_config::LogLevel;
 use lictor_local::Change;
 use serde::{Deserialize, Serialize};
@@ -277,6 +277,13 @@ pub enum Subject {
     Service { id: String },
     /// What has changed in a part of the catalog after this index. The index of the answer is the part's fingerprint.
     Part { scope: Scope, since: Index },
+    /// As [`Self::Part`], for a reader that can apply deltas. `known`: its version, and the index of its last change.
+    /// The index of the answer is the new version.
+    #[doc(hidden)]
+    View { scope: Scope, known: Option<(u64, Index)> },
+    /// Nothing. It is answered after every wait for a [`Self::View`] that an earlier change has ended.
+    #[doc(hidden)]
+    Barrier,
 }
 
 impl Subject {
@@ -291,7 +298,16 @@ impl Subject {
     pub fn shows_what_it_watches(&self) -> bool {
         match self {
             Self::Catalog(query) => query.shows_what_it_watches(),
-            Self::Events { .. } | Self::Service { .. } | Self::Part { .. } => true,
+            Self::Events { .. } | Self::Service { .. } | Self::Part { .. } | Self::View { .. } | Self::Barrier => true,
+        }
+    }
+
+    /// See [`Query::estimate_size`]. The agent's own data counts as empty.
+    pub(crate) fn estimate_size(&self, store: &Store) -> usize {
+        match self {
+            Self::Catalog(query) => query.estimate_size(store),
+            Self::Part { scope, .. } | Self::View { scope, .. } => scope.estimate_size(store),
+            Self::Events { .. } | Self::Service { .. } | Self::Barrier => 0,
         }
     }
 }

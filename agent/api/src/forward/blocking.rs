@@ -4,15 +4,18 @@
 //! leader if that server knows one, else back to its sender. Wherever it goes, it waits for the rest of its time.
 
 use super::host::Host;
-use super::timing::unless;
+use super::timing::{sleep, unless};
 use super::walk::{CALL_TIMEOUT, Way, pass, trusted};
-use super::{Attempt, Where, place_write};
+use super::{Attempt, Where, place_write, still_leads};
 use crate::call::{Blocking, Call, Consistency, Method, Read, Reply, Subject};
 use crate::http::options;
-use crate::hub::{Found, RELEASE_INTERVAL, Unheard};
+use crate::hub::{Found, RELEASE_INTERVAL, Thresholds, Unheard};
 use lictor_base::time::Instant;
+use lictor_catalog::Index;
 use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// An attempt that took this long has waited at a server, which does not count towards the hold time. Below the hub's
@@ -76,10 +79,7 @@ pub(super) async fn wait<H: Host>(
         {
             return Err(done);
         }
-        let found = host.wait(read, until).await.map_err(|unheard| match unheard {
-            Unheard::Full(full) => Attempt::Done(Reply::text(429, full.to_string())),
-            Unheard::Stopped => Attempt::Unserved(Unserved::Unreachable),
-        })?;
+        let found = host.wait(read, until).await.map_err(unanswered)?;
         if !replicated {
             return Ok(found);
         }
@@ -101,6 +101,36 @@ pub(super) async fn wait<H: Host>(
             Where::Nowhere(why) => return Err(Attempt::Unserved(why)),
         }
     }
+}
+
+fn unanswered(unheard: Unheard) -> Attempt<Reply> {
+    match unheard {
+        Unheard::Full(full) => Attempt::Done(Reply::text(429, full.to_string())),
+        Unheard::Stopped => Attempt::Unserved(Unserved::Unreachable),
+    }
+}
+
+/// Evaluates a read in `view` or a later state, as [`Host::find`] does. A large one goes through the hub, which runs it
+/// on another thread, within the memory budget, and once for equal reads.
+pub(super) async fn find<H: Host>(host: &H, view: &Arc<View>, read: &Read) -> Result<(Found, bool), Attempt<Reply>> {
+    if read.subject.estimate_size(&view.store) < Thresholds::DEFAULT.large {
+        return Ok(host.find(view, read));
+    }
+    // Boxed, so that it does not make every waiting query larger.
+    Box::pin(find_large(host, read)).await.map(|found| (found, false))
+}
+
+async fn find_large<H: Host>(host: &H, read: &Read) -> Result<Found, Attempt<Reply>> {
+    let read = Read { blocking: Some(Blocking { min_index: Index(0), wait: Duration::ZERO }), ..read.clone() };
+    let until = host.now() + CALL_TIMEOUT;
+    let found = unless(sleep(host, CALL_TIMEOUT), host.wait(&read, until)).await;
+    let found = found.ok_or(Attempt::Unserved(Unserved::Busy))?.map_err(unanswered)?;
+    if read.consistency != Consistency::Stale {
+        still_leads(&found.view).map_err(Attempt::Unserved)?;
+    }
+    // The hub gets a view before readers do: the client's next read must not show an older one.
+    host.reach(found.view.applied, until).await;
+    Ok(found)
 }
 
 /// Forwards a request to the leader. A blocking query is withdrawn when that server no longer leads, since a leader

@@ -2,7 +2,7 @@
 
 use super::blocking::Wait;
 use super::host::Host;
-use super::walk::{Way, ask_each, pass_to, servers};
+use super::walk::{Way, ask_each, pass_to, servers, servers_from_leader};
 use super::{Attempt, doors};
 use crate::acl::May;
 use crate::call::{Consistency, Method, Plan, Read, Reply, Subject};
@@ -69,8 +69,8 @@ pub(super) async fn ask_servers<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Rep
         }
         Err(Failed::NotSent)
     };
-    let asked = ask_each(servers(host), way.operation(), ask).await;
     let is_stale = way.call.params.has("stale") || way.call.params.has("cached");
+    let asked = ask_each(if is_stale { servers(host) } else { servers_from_leader(host) }, way.operation(), ask).await;
     // A server without a leader also hands a stale blocking query back, after it has accepted the token.
     let needs_leader = !is_stale || Wait::of(host, way).is_some();
     let refusal = refusal.lock().unwrap_or_else(PoisonError::into_inner).take();

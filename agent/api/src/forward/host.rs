@@ -2,7 +2,7 @@
 
 use crate::acl::Speakers;
 use crate::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
-use crate::forward::{Attempt, Held, Operation};
+use crate::forward::{Attempt, Held, KnownServers, Operation};
 use crate::hub::{Found, Unheard};
 use crate::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use bytes::Bytes;
@@ -85,6 +85,12 @@ pub trait Host: Sync {
 
     /// Signs a certificate with the cluster's root.
     fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply>;
+
+    /// What this host remembers of the servers between requests, if anything.
+    #[doc(hidden)]
+    fn known_servers(&self) -> Option<&KnownServers> {
+        None
+    }
 
     /// Forwards a call; `waiting`: its answer may take long.
     fn forward_call(

@@ -3,7 +3,8 @@
 //! `walk` takes a call through any [`Host`]: the program (`runtime/src/driver/dispatch.rs`) and the simulator (`sim/src/host.rs`)
 //! drive the same functions. Nothing here opens a socket, reads a clock or starts a task.
 //!
-//! The rules: a call is forwarded at most twice inside a datacenter, to the leader or, by client agents, to any server.
+//! The rules: a call is forwarded at most twice inside a datacenter: to the leader, and by a client agent that does
+//! not know or reach it, to any server first.
 //! Only the origin holds a call: while there is no leader it retries for the hold time (7 s), then answers `No cluster
 //! leader`. A write is retried only if it surely was not proposed; if its answer was lost, the client gets the error
 //! that the outcome is unknown. Reads may always be retried.
@@ -16,6 +17,7 @@ mod filtered;
 mod follow;
 mod host;
 mod join;
+mod known_servers;
 pub mod lookup;
 mod parts;
 pub mod port;
@@ -30,6 +32,7 @@ pub use doors::{identify, identify_here, may_save};
 pub use enrol::{NotEnrolled, certificate, settings};
 pub use host::Host;
 pub use join::join;
+pub use known_servers::KnownServers;
 pub use parts::{Held, Parts, STALE, ToSave};
 pub(crate) use parts::{Position, Relation};
 pub use rows::{aliased, own_rows, part, seen, seen_by_agent};

@@ -42,7 +42,7 @@ pub const STALE: Duration = Duration::from_secs(5);
 pub struct Held {
     pub store: Arc<Store>,
     pub age: Duration,
-    /// Its fingerprint.
+    /// Differs whenever the rows do: their fingerprint, or the version that a delta named.
     pub version: u64,
 }
 
@@ -59,8 +59,10 @@ enum Watch {
 
 #[derive(Debug, Default)]
 struct CachedView {
-    /// With their fingerprint.
+    /// With their version.
     rows: Option<(Arc<Store>, u64)>,
+    /// The rows lack no change up to this index, which is that of a row.
+    last_change: Index,
     /// The highest index at which the catalog is known to have had these rows.
     index: Index,
     confirmed: Confirmation,
@@ -84,9 +86,24 @@ impl CachedView {
         self.rows.as_ref().map_or(0, |(store, _)| row_count(store))
     }
 
-    fn fingerprint(&self) -> Option<u64> {
-        self.rows.as_ref().map(|(_, fingerprint)| *fingerprint)
+    fn version(&self) -> Option<u64> {
+        self.rows.as_ref().map(|(_, version)| *version)
     }
+}
+
+/// How the rows of a response relate to those of a view.
+enum Replacement {
+    Whole {
+        fingerprint: u64,
+    },
+    /// They are added. Deleted rows are not listed, and show only in the fingerprint.
+    Additions {
+        fingerprint: u64,
+    },
+    Delta {
+        version: u64,
+        nodes: Vec<Arc<str>>,
+    },
 }
 
 /// See the module documentation.
@@ -195,7 +212,11 @@ impl Parts {
                 return None;
             }
             Content::Denied(scope) => (scope, None),
-            Content::Rows { scope, whole, fingerprint } => (scope, Some((rows, whole, fingerprint))),
+            Content::Rows { scope, whole: true, fingerprint } => {
+                (scope, Some((rows, Replacement::Whole { fingerprint })))
+            }
+            Content::Rows { scope, fingerprint, .. } => (scope, Some((rows, Replacement::Additions { fingerprint }))),
+            Content::Delta { scope, version, nodes } => (scope, Some((rows, Replacement::Delta { version, nodes }))),
         };
         let mut view = self.detach(&scope, now);
         let watched = view.watch == Watch::Open(request);
@@ -203,14 +224,16 @@ impl Parts {
             view.watch = Watch::Closed;
         }
         // A delta applies only to the version that its watch named.
-        if is_current(view.index) && (watched || rows.as_ref().is_none_or(|(_, whole, _)| *whole)) {
-            let before = view.fingerprint();
+        if is_current(view.index)
+            && (watched || rows.as_ref().is_none_or(|(_, how)| matches!(how, Replacement::Whole { .. })))
+        {
+            let before = view.version();
             if view.replace_rows(rows) {
                 view.index = stamp.index.unwrap_or(view.index);
                 view.confirmed = view.confirmed.max(confirmed);
                 view.live |= watched;
             }
-            self.changed |= view.wanted && view.fingerprint() != before;
+            self.changed |= view.wanted && view.version() != before;
             if view.wanted {
                 self.unwatched.insert(scope.clone());
             }
@@ -301,26 +324,36 @@ impl Parts {
 }
 
 impl CachedView {
-    /// Applies rows, whole or as a delta, with their expected fingerprint; `None` removes the rows. Returns `false` if a
-    /// delta does not suffice: it does not list deleted rows.
-    fn replace_rows(&mut self, rows: Option<(Store, bool, u64)>) -> bool {
-        let Some((mut store, whole, fingerprint)) = rows else {
+    /// Applies the rows of a response; `None` removes the rows. Returns `false` if they do not suffice.
+    fn replace_rows(&mut self, rows: Option<(Store, Replacement)>) -> bool {
+        let Some((rows, how)) = rows else {
             (self.rows, self.watch, self.live) = (None, Watch::Refused, false);
             return true;
         };
-        if let Some((base, _)) = self.rows.as_ref().filter(|_| !whole) {
-            let delta = std::mem::replace(&mut store, (**base).clone());
-            store.take_changes(&delta);
-        }
-        self.needs_whole = store.fingerprint() != Some(fingerprint);
-        if self.needs_whole {
-            return false;
-        }
-        if self.fingerprint() != Some(fingerprint) {
+        let base = self.rows.as_ref().map(|(base, _)| (**base).clone());
+        let verified = |store: Store, fingerprint| {
+            (store.fingerprint() == Some(fingerprint)).then(|| (store.last_change(), store, fingerprint))
+        };
+        let replaced = match (how, base) {
+            (Replacement::Whole { fingerprint }, _) | (Replacement::Additions { fingerprint }, None) => {
+                verified(rows, fingerprint)
+            }
+            (Replacement::Additions { fingerprint }, Some(mut store)) => {
+                store.take_changes(&rows);
+                verified(store, fingerprint)
+            }
+            (Replacement::Delta { version, nodes }, base) => base.map(|mut store| {
+                store.apply_delta(&nodes, &rows);
+                (self.last_change.max(rows.last_change()), store, version)
+            }),
+        };
+        self.needs_whole = replaced.is_none();
+        let Some((last_change, store, version)) = replaced else { return false };
+        if self.version() != Some(version) {
             // An open watch compares with the previous rows, and would miss a change back to them.
             self.watch = Watch::Closed;
         }
-        self.rows = Some((Arc::new(store), fingerprint));
+        (self.rows, self.last_change) = (Some((Arc::new(store), version)), last_change);
         true
     }
 }
@@ -385,8 +418,7 @@ impl Parts {
         }
         view.watch = Watch::Open(sent);
         view.live |= view.confirmed.age(now) < STALE;
-        let rows = view.rows.as_ref().filter(|_| !view.needs_whole);
-        let known = rows.map(|(store, fingerprint)| (*fingerprint, store.last_change()));
+        let known = view.version().filter(|_| !view.needs_whole).map(|version| (version, view.last_change));
         Some(Request::Watch { sent, view: AskedToFollow { scope, known }, min_index: view.index })
     }
 }

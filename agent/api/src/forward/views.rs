@@ -5,7 +5,7 @@ use super::walk::current;
 use super::{doors, rows};
 use crate::acl::May;
 use crate::call::{Blocking, Consistency, Encoding, Read, Subject};
-use crate::hub::{Found, Unheard};
+use crate::hub::{Found, Thresholds, Unheard};
 use crate::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
 use crate::rpc::{self, AskedToFollow, News, Told, write_news};
 use bytes::Bytes;
@@ -84,6 +84,11 @@ impl Response {
 pub(super) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> Result<Bytes, Unserved> {
     let ViewRequest { sent, scope, token, max_age } = request;
     let (view, age) = recent_view(host, max_age).await?;
+    if scope.estimate_size(&view.store) >= Thresholds::DEFAULT.large {
+        // The hub has this state or a later one, and shares the work between agents.
+        let response = next_change(host, &AskedToFollow { scope, known: None }, &token, Format::Deltas).await;
+        return Ok(response.ok_or(Unserved::NotCaughtUp)?.encode(host, &token, sent, age));
+    }
     let response = match rows::filtered(host, &view, &scope, &token) {
         Ok(rows) => {
             let content = Content::Rows { scope, whole: true, fingerprint: rows.fingerprint().unwrap_or_default() };
@@ -148,20 +153,50 @@ async fn respond<H: Host>(host: &H, token: &str, request: Request) -> Option<(u6
     match request {
         Request::Watch { sent, view, min_index } => {
             host.reach(min_index, host.now() + REEVALUATE).await.then_some(())?;
-            Some((sent, next_change(host, &view, token).await?))
+            Some((sent, next_change(host, &view, token, Format::Deltas).await?))
         }
         Request::Heartbeat { sent } => {
             let view = Some(host.view()).filter(|view| view.caught_up)?;
-            // The hub works in order: when this returns, it has woken every watch that `view` changes.
-            let barrier = AskedToFollow { scope: Scope::Service(String::new()), known: None };
-            let stopped = matches!(wait(host, &barrier, May::default(), Duration::ZERO).await, Err(Unheard::Stopped));
-            (!stopped).then(|| (sent, Response::without_rows(view, Content::Unchanged)))
+            // When this returns, the hub has woken every watch that `view` changes.
+            wait(host, Subject::Barrier, 0, May::default(), Duration::ZERO).await.ok()?;
+            Some((sent, Response::without_rows(view, Content::Unchanged)))
         }
     }
 }
 
+/// What a subscriber can apply.
+#[derive(Clone, Copy)]
+enum Format {
+    /// Only new rows, as on `/follow`.
+    Rows,
+    Deltas,
+}
+
+impl Format {
+    fn subject(self, AskedToFollow { scope, known }: &AskedToFollow) -> Subject {
+        match self {
+            Self::Rows => Subject::Part { scope: scope.clone(), since: known.unwrap_or_default().1 },
+            Self::Deltas => Subject::View { scope: scope.clone(), known: *known },
+        }
+    }
+
+    /// The content and rows of the hub's answer about [`Self::subject`].
+    fn content(self, watch: &AskedToFollow, version: u64, body: &Bytes) -> Option<(Content, Bytes)> {
+        let (nodes, rows) = match self {
+            Self::Rows => (None, &body[..]),
+            Self::Deltas => postcard::take_from_bytes(body).ok()?,
+        };
+        let scope = watch.scope.clone();
+        let content = match nodes {
+            Some(nodes) => Content::Delta { scope, version, nodes },
+            None => Content::Rows { scope, whole: watch.known.is_none(), fingerprint: version },
+        };
+        Some((content, body.slice_ref(rows)))
+    }
+}
+
 /// Waits until a view differs from what the client has. `None`: this server cannot serve it.
-async fn next_change<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> Option<Response> {
+async fn next_change<H: Host>(host: &H, watch: &AskedToFollow, token: &str, format: Format) -> Option<Response> {
     let AskedToFollow { scope, known } = watch;
     let acl = host.speakers().config();
     let timeout = if acl.enabled { acl.ttl.max(REEVALUATE_MIN) } else { REEVALUATE };
@@ -172,7 +207,7 @@ async fn next_change<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> O
         };
         // A waiting watch must not keep an old catalog in memory.
         drop(view);
-        let found = match wait(host, watch, may.clone(), timeout).await {
+        let found = match wait(host, format.subject(watch), known.unwrap_or_default().0, may.clone(), timeout).await {
             Ok(found) => found,
             Err(Unheard::Full(_)) => {
                 return Some(Response::without_rows(host.view(), Content::Overloaded(scope.clone())));
@@ -180,22 +215,27 @@ async fn next_change<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> O
             Err(_) => return None,
         };
         view = found.view;
-        let fingerprint = found.index.0;
+        let version = found.index.0;
         // The permissions may have changed during the wait.
-        if known.is_none_or(|(known, _)| known != fingerprint) && doors::reader(host, &view, scope, token) == Ok(may) {
-            let content = Content::Rows { scope: scope.clone(), whole: known.is_none(), fingerprint };
-            return Some(Response { view, content, rows: found.encoded.body });
+        if known.is_none_or(|(known, _)| known != version) && doors::reader(host, &view, scope, token) == Ok(may) {
+            let (content, rows) = format.content(watch, version, &found.encoded.body)?;
+            return Some(Response { view, content, rows });
         }
     }
 }
 
-async fn wait<H: Host>(host: &H, watch: &AskedToFollow, may: May, timeout: Duration) -> Result<Found, Unheard> {
-    let (fingerprint, since) = watch.known.unwrap_or_default();
+async fn wait<H: Host>(
+    host: &H,
+    subject: Subject,
+    version: u64,
+    may: May,
+    timeout: Duration,
+) -> Result<Found, Unheard> {
     let read = Read {
-        subject: Subject::Part { scope: watch.scope.clone(), since },
+        subject,
         encoding: Encoding::default(),
         consistency: Consistency::Stale,
-        blocking: Some(Blocking { min_index: Index(fingerprint), wait: timeout }),
+        blocking: Some(Blocking { min_index: Index(version), wait: timeout }),
         may,
     };
     host.wait(&read, host.now() + timeout).await
@@ -204,7 +244,7 @@ async fn wait<H: Host>(host: &H, watch: &AskedToFollow, may: May, timeout: Durat
 /// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it. `None`:
 /// this server cannot serve it.
 pub async fn changes<H: Host>(host: &H, followed: &AskedToFollow, token: &str) -> Option<Bytes> {
-    let Response { view, content, rows } = next_change(host, followed, token).await?;
+    let Response { view, content, rows } = next_change(host, followed, token, Format::Rows).await?;
     let news = match content {
         Content::Rows { scope, whole, fingerprint } => News::Changed { scope, whole, fingerprint },
         _ if doors::identify_here(host, &view, token).is_err() => News::Unknown,

@@ -251,8 +251,19 @@ pub(crate) fn follows_log<H: Host>(host: &H) -> bool {
 
 /// The living servers of this datacenter, in random order.
 pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
-    let mut servers = lictor_core::server::rpc_addresses(&host.local().members, &host.facts().config.datacenter);
+    let (members, datacenter) = (&host.local().members, &host.facts().config.datacenter);
+    let mut servers = match host.known_servers() {
+        Some(known) => known.addresses(members, datacenter),
+        None => lictor_core::server::rpc_addresses(members, datacenter),
+    };
     host.rng().shuffle(&mut servers);
+    servers
+}
+
+/// As [`servers`], with the presumed leader first.
+pub(super) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
+    let mut servers = servers(host);
+    host.known_servers().into_iter().for_each(|known| known.order(&mut servers, host.now()));
     servers
 }
 
@@ -260,7 +271,7 @@ pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
 /// asks any server.
 pub fn elsewhere<H: Host>(host: &H, place: Where, hops: u8) -> Result<Option<Vec<SocketAddr>>, Unserved> {
     if !host.facts().config.server {
-        return Ok(Some(servers(host)));
+        return Ok(Some(servers_from_leader(host)));
     }
     match place {
         Where::Here => Ok(None),
@@ -505,7 +516,10 @@ async fn read<H: Host>(
             host.reach(found.view.applied, host.now() + CALL_TIMEOUT).await;
             match doors::still_admitted(host, &found.view, &mut read, way).await {
                 Ok(true) => (found, false),
-                Ok(false) => host.find(&found.view, &read),
+                Ok(false) => match blocking::find(host, &found.view, &read).await {
+                    Ok(found) => found,
+                    Err(ended) => return ended,
+                },
                 Err(refusal) => return Attempt::Done(refusal),
             }
         }
@@ -514,7 +528,10 @@ async fn read<H: Host>(
                 // Shuffled anew for each request, to spread the clients over the instances.
                 execution.seed = host.rng().number();
             }
-            host.find(&view, &read)
+            match blocking::find(host, &view, &read).await {
+                Ok(found) => found,
+                Err(ended) => return ended,
+            }
         }
     };
     let mut freshness = Freshness::of(&found.view, host.now());

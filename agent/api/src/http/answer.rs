@@ -62,7 +62,9 @@ pub fn read_reply(read: &Read, index: Index, encoded: &Encoded, freshness: Fresh
         Subject::Service { .. } if encoded.status == 200 => {
             return Reply::from(encoded.clone()).with("x-consul-contenthash", format!("{:x}", index.0));
         }
-        Subject::Service { .. } | Subject::Part { .. } => return Reply::from(encoded.clone()),
+        Subject::Service { .. } | Subject::Part { .. } | Subject::View { .. } | Subject::Barrier => {
+            return Reply::from(encoded.clone());
+        }
     };
     let mut add = |name: &'static str, value: Cow<'static, str>| headers.push((Cow::Borrowed(name), value));
     if let Some(content_type) = encoded.content_type {

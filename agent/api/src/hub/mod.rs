@@ -19,23 +19,38 @@
 //! other than the client's is answered, as is the removal of a service. So are the parts of the catalog that agents follow:
 //! their index is a fingerprint.
 //!
+//! A large result is not evaluated here, so that it delays no small one. Its group gets an [`Evaluation`], which the
+//! hub's owner runs elsewhere. Changes that arrive meanwhile lead to one more evaluation, and members that join after
+//! such a change wait for that one. A watched list is encoded again only where its nodes have changed (`list.rs`), and
+//! subscribers get only those nodes. When a result becomes large or small, its members may be answered once with the
+//! same content at a higher index.
+//!
 //! The hub knows no socket, no clock and no thread. One thread owns it in production (`runtime/src/driver/hub.rs`); the simulator
 //! owns it directly.
 
+mod evaluation;
+mod find;
+mod list;
+mod offload;
 mod recent;
+mod retained;
 #[cfg(test)]
 mod tests;
 
+pub use evaluation::{BULK, Evaluated, Evaluation, Thresholds};
+pub use find::find;
 pub use recent::Recent;
 
 use crate::acl::May;
 use crate::call::{Blocking, Encoding, Read, Subject};
-use crate::http::wire::{self, Encoded};
+use crate::http::wire::Encoded;
+use evaluation::Evaluator;
+use find::Shown;
 use lictor_base::time::Instant;
-use lictor_catalog::acl::{Noting, Resource};
-use lictor_catalog::{Authorizer, Index, Query, Rows, Service, Store, Touched, Watch};
+use lictor_catalog::acl::Noting;
+use lictor_catalog::{Index, Touched, Watch};
 use lictor_core::view::{LocalView, View};
-use lictor_gossip::UserEvent;
+use offload::{Progress, Queues};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -45,6 +60,8 @@ use std::time::Duration;
 pub const WAITERS_MAX: usize = 100_000;
 /// Interval at which waiters are woken while the view is outdated.
 pub(crate) const RELEASE_INTERVAL: Duration = Duration::from_secs(3);
+/// Interval at which the state of large results that nobody watches is freed.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Identifies a waiting read; its answer carries the same id.
 pub type WaitId = u64;
@@ -81,75 +98,9 @@ pub struct Found {
     pub view: Arc<View>,
 }
 
-/// The answer about a subject, before it is encoded.
-enum Shown<'a> {
-    Rows(&'a Query, Rows),
-    Events(Vec<&'a UserEvent>),
-    /// With its content hash.
-    Service(&'a str, Option<(&'a Service, u64)>),
-    Part(Box<Store>),
-}
-
-impl<'a> Shown<'a> {
-    /// Evaluates a subject.
-    fn look(
-        view: &View,
-        local: &'a LocalView,
-        subject: &'a Subject,
-        near: Option<&str>,
-        may: &dyn Authorizer,
-    ) -> (Index, Self) {
-        match subject {
-            Subject::Catalog(query) => {
-                let (index, mut rows) = query.run(&view.store, may);
-                if let Some(near) = near {
-                    rows.sort_by_nearness(&view.store, near);
-                }
-                (index, Self::Rows(query, rows))
-            }
-            Subject::Events { name } => {
-                let named = local.events.iter().filter(|event| name.is_empty() || event.announcement.name == *name);
-                let seen = named.filter(|event| may.shows(Resource::Event, &event.announcement.name));
-                let shown: Vec<&UserEvent> = seen.map(|event| &**event).collect();
-                (Index(shown.last().map_or(1, |last| last.index())), Self::Events(shown))
-            }
-            Subject::Service { id } => {
-                let service = local.services.get(id.as_str()).map(|service| (&**service, wire::content_hash(service)));
-                (Index(service.map_or(0, |(_, hash)| hash)), Self::Service(id, service))
-            }
-            Subject::Part { scope, since } => {
-                let part = view.store.part(scope).seen_by(may);
-                (Index(part.fingerprint().unwrap_or_default()), Self::Part(Box::new(part.changes(*since))))
-            }
-        }
-    }
-
-    fn encode(&self, encoding: &Encoding, datacenter: &str) -> Encoded {
-        match self {
-            Self::Rows(query, rows) => wire::encode(query, rows, encoding, datacenter),
-            Self::Events(events) => wire::events(events, encoding),
-            Self::Service(id, service) => wire::own_service(id, *service, encoding, datacenter),
-            Self::Part(rows) => Encoded::bytes(rows.chunks().flatten().collect()),
-        }
-    }
-}
-
 /// Whether an answer at `index` is new to a client that has seen the one at `seen`.
 const fn is_news(rises: bool, index: Index, seen: Index) -> bool {
     if rises { index.0 > seen.0 } else { index.0 != seen.0 }
-}
-
-/// Evaluates and encodes a read at once.
-#[must_use]
-pub fn find(
-    view: &Arc<View>,
-    local: &LocalView,
-    (subject, encoding, may): (&Subject, &Encoding, &May),
-    datacenter: &str,
-) -> Found {
-    let noting = Noting::new(may);
-    let (index, shown) = Shown::look(view, local, subject, encoding.near.as_deref(), &noting);
-    Found { index, encoded: shown.encode(encoding, datacenter), filtered: noting.left_out(), view: Arc::clone(view) }
 }
 
 /// Whether anything that can be waited for differs between two views of the agent's own data.
@@ -183,6 +134,25 @@ struct Group {
     changed: Option<Index>,
     /// Hash of the last answer, for queries whose index can rise without a visible change.
     print: Option<u64>,
+    progress: Progress,
+    /// Members that get the next large result whatever its index.
+    expired: BTreeSet<WaitId>,
+}
+
+impl Group {
+    /// Notes the present answer, and returns the members that have not seen it.
+    fn update(&mut self, key: &Key, index: Index, print: Option<u64>) -> Vec<WaitId> {
+        if self.changed.is_none() || print.is_none() || self.print != print {
+            self.changed = Some(index);
+        }
+        self.print = print;
+        let seen = self.changed.unwrap_or(index);
+        let mut passed: Vec<WaitId> = self.members.range(..(seen, 0)).map(|&(_, id)| id).collect();
+        if !key.0.index_rises() {
+            passed.extend(self.members.range((seen, WaitId::MAX)..).map(|&(_, id)| id));
+        }
+        passed
+    }
 }
 
 /// Counters of the hub's work; evaluations and encodes that are missing from `answers` were saved by sharing.
@@ -196,7 +166,8 @@ pub struct Counters {
 /// All waiting reads of one agent.
 #[derive(Debug)]
 pub struct Hub {
-    datacenter: String,
+    evaluator: Arc<Evaluator>,
+    queues: Queues,
     view: Arc<View>,
     local: Arc<LocalView>,
     groups: HashMap<Key, Group>,
@@ -211,8 +182,9 @@ pub struct Hub {
     next_name: u64,
     /// The earliest time at which an outdated view wakes the waiters again.
     next_release: Instant,
-    /// Randomly keyed, so that clients cannot craft colliding answers.
-    hasher: RandomState,
+    next_expiry: Instant,
+    /// As of the last call of [`Hub::timer`].
+    now: Instant,
     /// The answers for the present view that clients may wait upon next.
     recent: recent::Cache,
     pub counters: Counters,
@@ -224,10 +196,19 @@ fn needs_print((subject, encoding, _): &Key, filtered: bool) -> bool {
 }
 
 impl Hub {
+    /// A hub that evaluates everything itself.
     #[must_use]
     pub fn new(datacenter: String, view: Arc<View>) -> Self {
+        Self::offloading(datacenter, view, Thresholds::NEVER)
+    }
+
+    /// A hub whose owner runs the large evaluations: see [`Hub::next_evaluation`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn offloading(datacenter: String, view: Arc<View>, thresholds: Thresholds) -> Self {
         Self {
-            datacenter,
+            evaluator: Arc::new(Evaluator::new(datacenter, RandomState::new(), thresholds)),
+            queues: Queues::default(),
             view,
             local: Arc::default(),
             groups: HashMap::new(),
@@ -239,7 +220,8 @@ impl Hub {
             deadlines: BTreeSet::new(),
             next_name: 0,
             next_release: Instant::default(),
-            hasher: RandomState::new(),
+            next_expiry: Instant::default(),
+            now: Instant::default(),
             recent: recent::Cache::default(),
             counters: Counters::default(),
         }
@@ -251,25 +233,32 @@ impl Hub {
     /// [`Full`]; nothing was filed.
     pub fn wait(&mut self, waiter: Waiter, answers: &mut Vec<(WaitId, Found)>) -> Result<(), Full> {
         // Agents that follow parts of the catalog must leave room for clients.
-        let max = if matches!(waiter.subject, Subject::Part { .. }) { WAITERS_MAX / 2 } else { WAITERS_MAX };
-        if self.waiters.len() >= max {
+        let follows = matches!(waiter.subject, Subject::Part { .. } | Subject::View { .. });
+        if waiter.subject == Subject::Barrier && self.queues.barriers() < WAITERS_MAX {
+            self.add_barrier(waiter.id, answers);
+            return Ok(());
+        }
+        if waiter.subject == Subject::Barrier
+            || self.waiters.len() >= if follows { WAITERS_MAX / 2 } else { WAITERS_MAX }
+        {
             return Err(Full);
         }
         let key = (waiter.subject, waiter.encoding, waiter.may);
         let name = match self.names.get(&key) {
             Some(&name) => name,
             None => match self.recent.get(&self.view, &key) {
-                Some(found) if found.index > waiter.min_index => {
+                Some((found, _)) if found.index > waiter.min_index => {
                     self.counters.answers += 1;
                     answers.push((waiter.id, found));
                     return Ok(());
                 }
-                found => self.open(&key, found.as_ref()),
+                found => self.open(&key, found.map(|(found, print)| (found.index, print))),
             },
         };
         let rises = key.0.index_rises();
         let group = self.groups.entry(key).or_default();
         group.members.insert((waiter.min_index, waiter.id));
+        group.progress.admit(waiter.id);
         let sleeps = group.changed.is_some_and(|changed| !is_news(rises, changed, waiter.min_index));
         self.waiters.insert(waiter.id, (name, waiter.min_index, waiter.deadline));
         self.deadlines.insert((waiter.deadline, waiter.id));
@@ -288,13 +277,17 @@ impl Hub {
     pub fn published(&mut self, view: Arc<View>, touched: &Touched, answers: &mut Vec<(WaitId, Found)>) {
         self.view = view;
         let woken: BTreeSet<u64> = if touched.all {
+            let Evaluator { datacenter, hasher, thresholds, .. } = &*self.evaluator;
+            self.evaluator = Arc::new(Evaluator::new(datacenter.clone(), hasher.clone(), *thresholds));
+            self.keys.keys().copied().collect::<Vec<_>>().into_iter().for_each(|name| self.outdate(name));
             // A restored store may have a lower index, so that every waiter gets its content now.
-            self.release(|subject| matches!(subject, Subject::Catalog(_) | Subject::Part { .. }), answers);
+            self.release(|subject| !matches!(subject, Subject::Events { .. } | Subject::Service { .. }), answers);
             BTreeSet::new()
         } else {
             touched.watches.iter().flat_map(|watch| self.watchers(watch)).collect()
         };
         for name in woken {
+            self.outdate(name);
             self.wake(name, answers);
         }
     }
@@ -309,6 +302,7 @@ impl Hub {
 
     /// Answers every waiter whose deadline has come, with the current state.
     pub fn timer(&mut self, now: Instant, answers: &mut Vec<(WaitId, Found)>) {
+        self.now = now;
         let due: Vec<WaitId> = self.deadlines.range(..=(now, WaitId::MAX)).map(|&(_, id)| id).collect();
         self.answer_all(due, answers);
         // This needs no deadline: a server publishes a view ten times a second.
@@ -316,6 +310,12 @@ impl Hub {
             self.next_release = now + RELEASE_INTERVAL;
             self.release(|subject| matches!(subject, Subject::Catalog(_)), answers);
         }
+        if now >= self.next_expiry {
+            self.next_expiry = now + EXPIRY_INTERVAL;
+            self.evaluator.expire(now, |key| self.groups.contains_key(key));
+        }
+        // A cancelled member may have been all that they waited for.
+        self.pass_barriers(answers);
     }
 
     /// Answers all waiters for these subjects, whatever their index.
@@ -337,8 +337,8 @@ impl Hub {
         self.waiters.len()
     }
 
-    /// Opens a group. `found`: the present answer, if it is known.
-    fn open(&mut self, key: &Key, found: Option<&Found>) -> u64 {
+    /// Opens a group. `found`: the index and hash of the present answer, if it is known.
+    fn open(&mut self, key: &Key, found: Option<(Index, Option<u64>)>) -> u64 {
         let name = self.next_name;
         self.next_name += 1;
         self.names.insert(key.clone(), name);
@@ -346,7 +346,10 @@ impl Hub {
         let watches = match &key.0 {
             Subject::Catalog(query) => query.watches(),
             // What a prepared query looks up is known only now; if that changes, so does the answer.
-            Subject::Part { scope, .. } => scope.watches(&self.view.store).unwrap_or_default(),
+            Subject::Part { scope, .. } | Subject::View { scope, .. } => {
+                scope.watches(&self.view.store).unwrap_or_default()
+            }
+            Subject::Barrier => Vec::new(),
             Subject::Events { .. } | Subject::Service { .. } => {
                 self.by_own.insert(name);
                 Vec::new()
@@ -355,8 +358,8 @@ impl Hub {
         for watch in &watches {
             self.by_watch.entry(watch.clone()).or_default().insert(name);
         }
-        let changed = found.map(|found| found.index);
-        let print = found.and_then(|found| self.print(key, found.filtered, &found.encoded));
+        let changed = found.map(|(index, _)| index);
+        let print = found.and_then(|(_, print)| print);
         self.groups.insert(key.clone(), Group { watches, changed, print, ..Group::default() });
         name
     }
@@ -377,13 +380,11 @@ impl Hub {
         found
     }
 
-    /// What tells two answers apart whose index alone does not.
-    fn print(&self, key: &Key, filtered: bool, encoded: &Encoded) -> Option<u64> {
-        needs_print(key, filtered).then(|| self.hasher.hash_one(encoded))
-    }
-
     /// Evaluates a group once, and answers the members that have not seen the current answer.
     fn wake(&mut self, name: u64, answers: &mut Vec<(WaitId, Found)>) {
+        if self.offload(name, None) {
+            return;
+        }
         let Some(key) = self.keys.get(&name).cloned() else { return };
         let noting = Noting::new(&key.2);
         let (index, shown) = Shown::look(&self.view, &self.local, &key.0, key.1.near.as_deref(), &noting);
@@ -392,64 +393,70 @@ impl Hub {
         let Some(group) = self.groups.get_mut(&key) else { return };
         let mut encode = || {
             self.counters.encodes += 1;
-            shown.encode(&key.1, &self.datacenter)
+            shown.encode(&key.1, &self.evaluator.datacenter)
         };
-        let mut encoded = None;
-        let mut print = None;
-        if needs_print(&key, filtered) {
-            let encoded = encoded.insert(encode());
-            print = Some(self.hasher.hash_one(&*encoded));
-        }
-        if group.changed.is_none() || print.is_none() || group.print != print {
-            group.changed = Some(index);
-        }
-        group.print = print;
-        let seen = group.changed.unwrap_or(index);
-        let mut passed: Vec<WaitId> = group.members.range(..(seen, 0)).map(|&(_, id)| id).collect();
-        if !key.0.index_rises() {
-            passed.extend(group.members.range((seen, WaitId::MAX)..).map(|&(_, id)| id));
-        }
+        let encoded = needs_print(&key, filtered).then(&mut encode);
+        let print = encoded.as_ref().map(|encoded| self.evaluator.hasher.hash_one(encoded));
+        let mut passed = group.update(&key, index, print);
+        passed.extend(&group.expired);
         if passed.is_empty() {
             return;
         }
-        let encoded = encoded.unwrap_or_else(encode);
-        let found = Found { index, encoded, filtered, view: Arc::clone(&self.view) };
+        let found = Found { index, encoded: encoded.unwrap_or_else(encode), filtered, view: Arc::clone(&self.view) };
+        self.remember(&key, &found, print);
+        self.answer(passed, &found, answers);
+    }
+
+    /// Caches an answer while its state is the present one: most clients wait again at once.
+    fn remember(&mut self, key: &Key, found: &Found, print: Option<u64>) {
         if recent::lasts(&key.0) {
-            // Most clients wait again at once.
-            self.recent.get(&self.view, &key);
-            self.recent.put(key, &found);
+            self.recent.get(&self.view, key);
+            self.recent.put(key.clone(), found, print);
         }
-        for id in passed {
-            self.remove(id);
-            self.counters.answers += 1;
-            answers.push((id, found.clone()));
+    }
+
+    fn answer(&mut self, ids: Vec<WaitId>, found: &Found, answers: &mut Vec<(WaitId, Found)>) {
+        for id in ids {
+            if self.remove(id) {
+                self.counters.answers += 1;
+                answers.push((id, found.clone()));
+            }
         }
     }
 
     /// Answers these waiters whatever their index, encoding once per group.
     fn answer_all(&mut self, ids: Vec<WaitId>, answers: &mut Vec<(WaitId, Found)>) {
-        let mut ready: BTreeMap<u64, Found> = BTreeMap::new();
+        let mut names = BTreeSet::new();
         for id in ids {
-            let Some(&(name, ..)) = self.waiters.get(&id) else { continue };
-            let Some((subject, encoding, may)) = self.keys.get(&name) else { continue };
-            let found = ready.entry(name).or_insert_with(|| {
-                self.counters.evaluations += 1;
-                self.counters.encodes += 1;
-                find(&self.view, &self.local, (subject, encoding, may), &self.datacenter)
-            });
-            answers.push((id, found.clone()));
-            self.remove(id);
-            self.counters.answers += 1;
+            let Some(&(name, _, deadline)) = self.waiters.get(&id) else { continue };
+            let Some(group) = self.keys.get(&name).and_then(|key| self.groups.get_mut(key)) else { continue };
+            group.expired.insert(id);
+            group.progress.admit(id);
+            self.deadlines.remove(&(deadline, id));
+            names.insert(name);
+        }
+        for name in names {
+            self.wake(name, answers);
         }
     }
 
-    fn remove(&mut self, id: WaitId) {
-        let Some((name, min_index, deadline)) = self.waiters.remove(&id) else { return };
+    /// Returns whether it was waiting.
+    fn remove(&mut self, id: WaitId) -> bool {
+        let Some((name, min_index, deadline)) = self.waiters.remove(&id) else { return false };
         self.deadlines.remove(&(deadline, id));
-        let Some(key) = self.keys.get(&name) else { return };
-        let Some(group) = self.groups.get_mut(key) else { return };
-        group.members.remove(&(min_index, id));
-        if group.members.is_empty() {
+        if let Some(group) = self.keys.get(&name).and_then(|key| self.groups.get_mut(key)) {
+            group.members.remove(&(min_index, id));
+            group.expired.remove(&id);
+            group.progress.forget(id);
+        }
+        self.close_if_unused(name);
+        true
+    }
+
+    /// A group stays while its evaluation runs, so that there is never a second one.
+    fn close_if_unused(&mut self, name: u64) {
+        let group = self.keys.get(&name).and_then(|key| self.groups.get(key));
+        if group.is_some_and(|group| group.members.is_empty() && !matches!(group.progress, Progress::Running { .. })) {
             self.close(name);
         }
     }
@@ -459,6 +466,7 @@ impl Hub {
         self.names.remove(&key);
         self.by_own.remove(&name);
         let Some(group) = self.groups.remove(&key) else { return };
+        self.queues.cancel(&group.progress);
         for watch in &group.watches {
             if let Some(names) = self.by_watch.get_mut(watch) {
                 names.remove(&name);

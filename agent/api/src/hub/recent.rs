@@ -25,7 +25,8 @@ pub struct Recent(Mutex<Cache>);
 pub(super) struct Cache {
     applied: Index,
     epoch: u64,
-    found: HashMap<Key, Found>,
+    /// In the hub, with the hash that tells it from other answers.
+    found: HashMap<Key, (Found, Option<u64>)>,
     bytes: usize,
     key_bytes: usize,
 }
@@ -38,11 +39,11 @@ impl Recent {
             return (found(), false);
         }
         let key = (read.subject.clone(), read.encoding.clone(), read.may.clone());
-        if let Some(cached) = self.lock().get(view, &key) {
+        if let Some((cached, _)) = self.lock().get(view, &key) {
             return (cached, true);
         }
         let found = found();
-        self.lock().put(key, &found);
+        self.lock().put(key, &found, None);
         (found, false)
     }
 
@@ -57,28 +58,32 @@ pub(super) const fn lasts(subject: &Subject) -> bool {
         // Shuffled anew for each request.
         Subject::Catalog(Query::Execute(_)) => false,
         Subject::Catalog(_) => true,
-        Subject::Events { .. } | Subject::Service { .. } | Subject::Part { .. } => false,
+        Subject::Events { .. }
+        | Subject::Service { .. }
+        | Subject::Part { .. }
+        | Subject::View { .. }
+        | Subject::Barrier => false,
     }
 }
 
 impl Cache {
-    pub(super) fn get(&mut self, view: &Arc<View>, key: &Key) -> Option<Found> {
+    pub(super) fn get(&mut self, view: &Arc<View>, key: &Key) -> Option<(Found, Option<u64>)> {
         // Answers for an earlier state are useless.
         if (self.applied, self.epoch) != (view.applied, view.epoch) {
             *self = Self { applied: view.applied, epoch: view.epoch, ..Self::default() };
         }
-        self.found.get(key).map(|found| Found { view: Arc::clone(view), ..found.clone() })
+        self.found.get(key).map(|(found, print)| (Found { view: Arc::clone(view), ..found.clone() }, *print))
     }
 
     /// Caches an answer, if it belongs to the current state and there is room.
-    pub(super) fn put(&mut self, key: Key, found: &Found) {
+    pub(super) fn put(&mut self, key: Key, found: &Found, print: Option<u64>) {
         let bytes = self.bytes + found.encoded.body.len();
         let current = (self.applied, self.epoch) == (found.view.applied, found.view.epoch);
         let key_bytes = self.key_bytes + key_size(&key);
         let fits = bytes <= BYTES_MAX && key_bytes <= KEY_BYTES_MAX && self.found.len() < ANSWERS_MAX;
         if current && fits && !self.found.contains_key(&key) {
             (self.bytes, self.key_bytes) = (bytes, key_bytes);
-            self.found.insert(key, found.clone());
+            self.found.insert(key, (found.clone(), print));
         }
     }
 }
@@ -126,7 +131,7 @@ mod tests {
         for number in 0..10 {
             let query = Query::KvGet { key: number.to_string().repeat(KEY_BYTES_MAX / 4) };
             let key = (Subject::Catalog(query), Encoding::default(), May::default());
-            cache.put(key.clone(), &answer(&view, &key));
+            cache.put(key.clone(), &answer(&view, &key), None);
         }
         assert_eq!(cache.found.len(), 3);
     }
@@ -138,19 +143,19 @@ mod tests {
         for number in 0..ANSWERS_MAX + 10 {
             let key = key(number);
             assert!(cache.get(&old, &key).is_none());
-            cache.put(key.clone(), &answer(&old, &key));
+            cache.put(key.clone(), &answer(&old, &key), None);
         }
         assert_eq!(cache.found.len(), ANSWERS_MAX, "even empty answers");
         assert!(cache.get(&old, &key(1)).is_some());
         let new = view(6, 1);
         assert!(cache.get(&new, &key(1)).is_none());
-        cache.put(key(1), &answer(&old, &key(1)));
+        cache.put(key(1), &answer(&old, &key(1)), None);
         assert!(cache.found.is_empty(), "an answer to an older state came too late");
         let mut large = answer(&new, &key(1));
         large.encoded.body = vec![0; BYTES_MAX].into();
-        cache.put(key(1), &large);
-        cache.put(key(1), &large);
-        cache.put(key(2), &large);
+        cache.put(key(1), &large, None);
+        cache.put(key(1), &large, None);
+        cache.put(key(2), &large, None);
         assert_eq!((cache.found.len(), cache.bytes), (1, BYTES_MAX));
         assert!(cache.get(&view(6, 2), &key(1)).is_none());
         assert_eq!((cache.found.len(), cache.bytes), (0, 0));

@@ -1,8 +1,13 @@
+mod large;
+
 use super::*;
 use crate::call::Form;
+use crate::http::wire;
 use lictor_catalog::command::KvCommand;
 use lictor_catalog::model::ServiceQuery;
 use lictor_catalog::{Command, Entry as LogEntry, Node, PreparedCommand, PreparedQuery, Register, Scope, Store};
+use lictor_catalog::{Query, Service};
+use lictor_gossip::UserEvent;
 use proptest::prelude::*;
 use uuid::Uuid;
 

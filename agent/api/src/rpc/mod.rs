@@ -17,7 +17,7 @@
 //! | `/part/current` | [`AskedPart`] | the same, once the server holds all that was committed before |
 //! | `/follow` | a framed secret of a token, then an endless stream of framed [`AskedToFollow`] | an endless stream of framed [`News`] |
 //! | `/view` | a `ViewRequest` | an `Update` and its rows |
-//! | `/subscribe` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows |
+//! | `/subscribe/2` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows |
 //! | `/identify/2` | the secret of a token | [`Told`], and the age of the server's state |
 //! | `/registration` | nothing | the `Registration` of the caller's node |
 //! | `/save` | [`AskedToSave`] | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
@@ -35,9 +35,11 @@
 //!
 //! This module opens no socket, and no term or ballot passes through it in the clear.
 
+mod answered;
 mod bounded;
 pub mod views;
 
+pub use answered::{Message, decode_answered};
 pub use bounded::decode_request;
 
 use crate::acl::{Identified, Stranger};
@@ -85,6 +87,8 @@ pub const ENVELOPE_MAX: usize = COMMAND_BYTES_MAX + (1 << 20);
 pub const CALL_MAX: usize = 256 << 20;
 /// The optional header of `/settings` by which a machine is recognized when it retries: a random id.
 pub const MACHINE: &str = "x-lictor-machine";
+/// The optional header of responses that names the server's leader, by the address of its server port.
+pub const LEADER: &str = "x-lictor-leader";
 /// Maximum number of times that a call may be forwarded inside a datacenter.
 pub const HOPS_MAX: u8 = 2;
 

@@ -6,11 +6,12 @@
 use super::{AskedToFollow, Failed};
 use lictor_catalog::{Index, Scope};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
 pub const VIEW: &str = "/view";
-pub const SUBSCRIBE: &str = "/subscribe";
+pub const SUBSCRIBE: &str = "/subscribe/2";
 pub const IDENTIFY: &str = "/identify/2";
 pub const REGISTRATION: &str = "/registration";
 pub(super) const PATHS: [&str; 4] = [VIEW, SUBSCRIBE, IDENTIFY, REGISTRATION];
@@ -81,6 +82,8 @@ pub enum Content {
     Denied(Scope),
     /// The client's token does not exist.
     UnknownToken,
+    /// Rows follow that replace everything on these nodes in the version that the watch named.
+    Delta { scope: Scope, version: u64, nodes: Vec<Arc<str>> },
 }
 
 /// What an agent's rows in the catalog rest on. When it changes, they may be gone.

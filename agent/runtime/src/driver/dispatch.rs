@@ -27,7 +27,7 @@ use lictor_api::acl::{ANYONE, Issuers, Speakers};
 use lictor_api::ca::authority;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Method, Read, Reply, Subject, Survey};
 use lictor_api::forward::views::ClusterMember;
-use lictor_api::forward::{self, Attempt, By, Held, Host, Operation};
+use lictor_api::forward::{self, Attempt, By, Held, Host, KnownServers, Operation};
 use lictor_api::http::answer;
 use lictor_api::http::route::{Route, ServedBy};
 use lictor_api::http::{self, Context, autopilot, wire};
@@ -401,13 +401,13 @@ impl Host for Dispatcher {
     }
 
     async fn wait(&self, read: &Read, until: Instant) -> Result<Found, Unheard> {
-        let follows = matches!(read.subject, Subject::Part { .. });
-        let heartbeat = follows && read.blocking.is_some_and(|blocking| blocking.wait.is_zero());
-        if !heartbeat {
+        if read.subject != Subject::Barrier {
             self.handle.meter.count(Event::RpcQuery, 1);
         }
         let _permit = self.reserve_waiter(read)?;
-        let _counted = (!follows).then(|| self.handle.meter.blocks());
+        let follows = matches!(read.subject, Subject::Part { .. } | Subject::View { .. });
+        let blocks = read.blocking.is_some_and(|blocking| !blocking.wait.is_zero());
+        let _counted = (blocks && !follows).then(|| self.handle.meter.blocks());
         let found = self.hub.wait(read, until).await?;
         let seen = read.blocking.is_some_and(|blocking| found.index <= blocking.min_index);
         if seen && read.subject.index_rises() && clock::now() < until {
@@ -452,6 +452,10 @@ impl Host for Dispatcher {
 
     fn leaf<'a>(&'a self, read: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
         Box::pin(self.leaves.read(self, read))
+    }
+
+    fn known_servers(&self) -> Option<&KnownServers> {
+        Some(&self.client.servers)
     }
 
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {

@@ -1,10 +1,11 @@
 //! The thread that owns the hub, and the handle to it.
 
 use crate::driver::handle::Handle;
+use crate::http::budget::Budget;
 use crate::os::clock;
 use crate::telemetry::meter::{Event, Meter};
 use lictor_api::call::Read;
-use lictor_api::hub::{self, Counters, Found, Full, Unheard, WaitId, Waiter};
+use lictor_api::hub::{self, Counters, Evaluated, Evaluation, Found, Full, Thresholds, Unheard, WaitId, Waiter};
 use lictor_base::time::Instant;
 use lictor_catalog::Touched;
 use lictor_core::view::{LocalView, View};
@@ -23,6 +24,7 @@ enum Message {
     /// A newer view, and when it came.
     Published(Arc<View>, Touched, Instant),
     Told(Arc<LocalView>),
+    Evaluated(Box<Evaluated>),
     Stop,
 }
 
@@ -34,13 +36,17 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// Starts the thread.
+    /// Starts the thread. Large results are evaluated on the current tokio runtime's blocking threads, if there is one.
     ///
     /// # Errors
     /// When the system gives no thread.
     pub fn start(datacenter: String, handle: Arc<Handle>) -> std::io::Result<Arc<Self>> {
         let (messages, received) = mpsc::channel();
-        std::thread::Builder::new().name("hub".to_owned()).spawn(move || run(received, datacenter, &handle))?;
+        let runtime = tokio::runtime::Handle::try_current().ok();
+        let workers = runtime.map(|runtime| Workers { runtime, budget: Budget::default(), results: messages.clone() });
+        std::thread::Builder::new()
+            .name("hub".to_owned())
+            .spawn(move || run(received, datacenter, &handle, workers))?;
         Ok(Arc::new(Self { messages, ids: AtomicU64::new(1) }))
     }
 
@@ -74,6 +80,34 @@ impl Hub {
 
     pub fn stop(&self) {
         let _ = self.messages.send(Message::Stop);
+    }
+}
+
+/// The thread holds a sender itself, so its queue does not close.
+impl Drop for Hub {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// Runs large evaluations. The hub limits their number.
+struct Workers {
+    runtime: tokio::runtime::Handle,
+    budget: Budget,
+    results: mpsc::Sender<Message>,
+}
+
+impl Workers {
+    fn start(&self, evaluation: Evaluation) {
+        let (budget, results) = (self.budget.clone(), self.results.clone());
+        self.runtime.spawn(async move {
+            let reservation = budget.reserve(evaluation.reservation()).await;
+            tokio::task::spawn_blocking(move || {
+                let mut evaluated = evaluation.run();
+                evaluated.wrap_body(|body| reservation.cover(body));
+                let _ = results.send(Message::Evaluated(Box::new(evaluated)));
+            });
+        });
     }
 }
 
@@ -128,9 +162,12 @@ impl Inbox {
     }
 }
 
-fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle) {
+fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, workers: Option<Workers>) {
     let mut inbox = Inbox { messages, next: None };
-    let mut hub = hub::Hub::new(datacenter, Arc::new(View::default()));
+    let mut hub = match workers {
+        Some(_) => hub::Hub::offloading(datacenter, Arc::default(), Thresholds::DEFAULT),
+        None => hub::Hub::new(datacenter, Arc::default()),
+    };
     let mut askers: HashMap<WaitId, Reply> = HashMap::new();
     let mut answers = Vec::new();
     loop {
@@ -157,10 +194,14 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle) {
                 handle.show_local(&local);
                 hub.told(local, &mut answers);
             }
+            Ok(Message::Evaluated(evaluated)) => hub.evaluated(*evaluated, &mut answers),
             Err(RecvTimeoutError::Timeout) => {}
             Ok(Message::Stop) | Err(RecvTimeoutError::Disconnected) => return,
         }
         hub.timer(clock::now(), &mut answers);
+        while let Some((workers, evaluation)) = workers.as_ref().zip(hub.next_evaluation()) {
+            workers.start(evaluation);
+        }
         count(&handle.meter, std::mem::take(&mut hub.counters));
         for (id, found) in answers.drain(..) {
             if let Some(asker) = askers.remove(&id) {

@@ -1,5 +1,6 @@
 //! The HTTP listeners, their streamed bodies and limits, and the web UI.
 
+pub(crate) mod budget;
 pub mod guarded;
 pub mod linger;
 pub mod local;
@@ -9,6 +10,7 @@ pub(crate) mod quota;
 pub mod rates;
 pub mod server;
 pub mod silence;
+pub(crate) mod slices;
 pub mod typed;
 pub mod watch;
 

@@ -8,6 +8,7 @@ use crate::http::linger::{self, DISCARD_MAX, DISCARD_TIME};
 use crate::http::page;
 use crate::http::quota::Permit;
 use crate::http::silence::unless_silent;
+use crate::http::slices::Slices;
 use crate::http::typed::AsTyped;
 use crate::http::watch;
 use crate::net::listener;
@@ -20,7 +21,7 @@ use http::header::{HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{Request, Response, StatusCode, header};
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt as _, Either, Full};
+use http_body_util::{BodyExt as _, Either};
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -246,7 +247,7 @@ where
 }
 
 type Endless = UnsyncBoxBody<Bytes, std::io::Error>;
-type Outgoing = Response<Either<Full<Bytes>, Endless>>;
+type Outgoing = Response<Either<Slices, Endless>>;
 
 async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &Arc<Dispatcher>) -> Outgoing {
     let facts = &dispatcher.handle.facts;
@@ -461,7 +462,7 @@ pub fn call(head: &Parts, source: Option<IpAddr>) -> Option<Call> {
 
 fn respond(reply: Reply, gzip: bool) -> Outgoing {
     let Reply { status, headers, body, stream: _ } = reply;
-    let mut response = Response::new(Either::Left(Full::default()));
+    let mut response = Response::new(Either::Left(Slices::default()));
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     response.headers_mut().reserve(headers.len() + 2);
     for (name, value) in headers {
@@ -485,6 +486,6 @@ fn respond(reply: Reply, gzip: bool) -> Outgoing {
     } else {
         body
     };
-    *response.body_mut() = Either::Left(Full::new(body));
+    *response.body_mut() = Either::Left(body.into());
     response
 }

@@ -2,10 +2,13 @@
 //! each consensus peer. One of them carries log entries, so that heartbeats do not wait behind them.
 
 use super::lines::{CALLS_MAX, Class, Lines, Link};
-use super::{Frames, frame, whole};
+use super::{Frames, frame, read_into, whole};
 use crate::driver::handle::Handle;
 use crate::driver::mailbox::Lane;
+use crate::http::budget::Budget;
 use crate::http::pieces::Pieces;
+use crate::http::slices::SLICE_MAX;
+use crate::os::clock;
 use crate::tls::Tls;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
@@ -13,6 +16,8 @@ use http_body_util::{BodyExt as _, Full, combinators::UnsyncBoxBody};
 use hyper::body::{Body, Frame, Incoming};
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use lictor_api::forward::KnownServers;
+use lictor_api::hub::BULK;
 use lictor_api::rpc::{
     self, Answered, AskedCertificate, AskedPart, AskedSettings, AskedToSave, CALL_MAX, Failed, Forwarded, Hello, Paths,
     Saved, Signature, Submission, Submitted, Told,
@@ -48,6 +53,10 @@ const ENVELOPES_MAX: usize = 4096;
 const ENVELOPES_BYTES_MAX: usize = 128 << 20;
 /// Maximum number of queued chunks of a store.
 const CHUNKS_MAX: usize = 8;
+/// Maximum number of unread bytes of one response.
+const STREAM_WINDOW: u32 = 1 << 20;
+/// The largest that HTTP/2 allows, so that responses that wait for memory leave room for the others.
+const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 
 pub(super) type Payload = UnsyncBoxBody<Bytes, Infallible>;
 pub(super) type Sender = SendRequest<Payload>;
@@ -86,6 +95,8 @@ pub struct Client {
     hello: Mutex<Hello>,
     tls: Arc<Tls>,
     lines: Lines,
+    responses: Budget,
+    pub(crate) servers: KnownServers,
     envelopes: Mutex<HashMap<Way, Stream>>,
     streams: AtomicU64,
     from: OnceLock<EngineId>,
@@ -100,6 +111,8 @@ impl Client {
             hello: Mutex::new(hello),
             tls,
             lines: Lines::default(),
+            responses: Budget::default(),
+            servers: KnownServers::default(),
             envelopes: Mutex::default(),
             streams: AtomicU64::new(0),
             from: OnceLock::new(),
@@ -187,6 +200,9 @@ impl Client {
             .keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .max_frame_size(u32::try_from(SLICE_MAX).ok())
             // Many callers may give up at once; answers that still arrive for them are no fault of the server.
             .max_concurrent_reset_streams(CALLS_MAX)
             .max_local_error_reset_streams(None)
@@ -199,6 +215,20 @@ impl Client {
 
     /// Sends a request and waits for the answer, at most `timeout`. Of several paths, the first that the server has is used.
     async fn ask(
+        &self,
+        to: SocketAddr,
+        class: Class,
+        requests: &[Asked<'_>],
+        timeout: Duration,
+    ) -> Result<Bytes, Failed> {
+        let response = self.exchange(to, class, requests, timeout).await;
+        if matches!(response, Err(Failed::NotSent | Failed::Lost)) {
+            self.servers.failed(to, clock::now());
+        }
+        response
+    }
+
+    async fn exchange(
         &self,
         to: SocketAddr,
         class: Class,
@@ -224,12 +254,23 @@ impl Client {
             if response.status() != StatusCode::OK {
                 return Err(refusal(response).await);
             }
-            whole(response.into_body(), CALL_MAX).await.or(Err(Failed::Lost))
+            let leader = response.headers().get(rpc::LEADER).and_then(|leader| leader.to_str().ok()?.parse().ok());
+            self.servers.responded(to, leader);
+            self.receive(response.into_body()).await
         };
         match tokio::time::timeout(timeout, asked).await {
             Ok(answer) => answer,
             Err(_) => Err(Failed::Lost),
         }
+    }
+
+    /// Reads a response. A very large one first waits for memory, while flow control holds it at the server.
+    async fn receive(&self, body: Incoming) -> Result<Bytes, Failed> {
+        let length = usize::try_from(body.size_hint().lower()).ok().filter(|length| *length <= CALL_MAX);
+        let length = length.ok_or(Failed::Lost)?;
+        let reservation = self.responses.reserve(if length < BULK { 0 } else { length }).await;
+        let body = read_into(Vec::with_capacity(length), body, CALL_MAX).await.or(Err(Failed::Lost))?;
+        Ok(reservation.cover(body))
     }
 
     /// Sends an encoded request; `None` if the server lacks the path.
@@ -255,7 +296,7 @@ impl Client {
         let class = if blocking { Class::Waiting } else { Class::Short };
         let timeout = Duration::from_millis(forwarded.budget_ms);
         let answer = self.ask(to, class, &[("/call", &|| rpc::encode(forwarded))], timeout).await?;
-        rpc::decode(&answer).or(Err(Failed::Lost))
+        rpc::decode_answered(&answer).or(Err(Failed::Lost))
     }
 
     /// Forwards a command.

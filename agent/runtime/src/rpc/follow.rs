@@ -1,4 +1,4 @@
-//! `/follow`, the subscription of releases without `/subscribe`: a stream of [`AskedToFollow`] to a server, and one of
+//! `/follow`, the subscription of releases without `/subscribe/2`: a stream of [`AskedToFollow`] to a server, and one of
 //! [`News`] back.
 
 use super::BadBody;

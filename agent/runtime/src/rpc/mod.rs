@@ -28,8 +28,13 @@ where
     B: Body<Data = Bytes>,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
+    read_into(Vec::new(), body, max).await
+}
+
+/// As [`whole`], into a buffer that may have room for it already.
+async fn read_into(mut bytes: Vec<u8>, body: impl Body<Data = Bytes>, max: usize) -> Result<Bytes, BadBody> {
     // Copied as it arrives: a list of tiny frames would take many times their size.
-    let (mut body, mut bytes) = (std::pin::pin!(body), Vec::new());
+    let mut body = std::pin::pin!(body);
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.or(Err(BadBody::Broken))?.into_data() else { continue };
         if data.len() > max - bytes.len() {

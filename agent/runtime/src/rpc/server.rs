@@ -5,6 +5,7 @@ use crate::driver::dispatch::Dispatcher;
 use crate::driver::mailbox::Lane;
 use crate::http::pieces::Pieces;
 use crate::http::silence::unless_silent;
+use crate::http::slices::Slices;
 use crate::net::listener;
 use crate::telemetry::meter::Event as Figure;
 use crate::telemetry::throttle::throttled;
@@ -12,13 +13,15 @@ use crate::tls::Tls;
 use crate::tls::session::CHECK_INTERVAL;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
-use http_body_util::{Either, Full};
+use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use lictor_api::forward::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
 use lictor_api::forward::{self, NotEnrolled, enrol};
-use lictor_api::rpc::{self, AskedSettings, ENVELOPE_MAX, Failed, MACHINE, Malformed, Paths, Saved, Signature};
+use lictor_api::rpc::{
+    self, AskedSettings, ENVELOPE_MAX, Failed, LEADER, MACHINE, Malformed, Message, Paths, Saved, Signature,
+};
 use lictor_catalog::store::Restore;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope};
@@ -146,8 +149,10 @@ impl Connection {
         Ok(rpc::decode_request(&body)?)
     }
 
-    async fn unary(&self, request: Unary, body: Incoming) -> Result<Bytes, PortError> {
-        let Some((body, _permit)) = self.read(body, request.body_max()).await? else { return request.busy() };
+    async fn unary(&self, request: Unary, body: Incoming) -> Result<Message, PortError> {
+        let Some((body, _permit)) = self.read(body, request.body_max()).await? else {
+            return request.busy().map(Message::from);
+        };
         // Idle agents poll their registration, which would drown the metric.
         if request != Unary::Registration {
             self.dispatcher.handle.meter.count(Figure::RpcRequest, 1);
@@ -156,10 +161,10 @@ impl Connection {
     }
 }
 
-type Answer = Response<Either<Full<Bytes>, Pieces>>;
+type Answer = Response<Either<Slices, Pieces>>;
 
 fn reply(status: StatusCode, body: impl Into<Bytes>) -> Answer {
-    let mut response = Response::new(Either::Left(Full::new(body.into())));
+    let mut response = Response::new(Either::Left(Slices::from(body.into())));
     *response.status_mut() = status;
     response
 }
@@ -181,7 +186,14 @@ async fn answer(request: Request<Incoming>, connection: &Connection) -> Result<A
             greeted.inspect_err(|refusal| throttled!(warn, "refused an RPC connection: {refusal}"))?;
             reply(StatusCode::OK, Paths::of_this_release())
         }
-        Endpoint::Unary(request) => reply(StatusCode::OK, connection.unary(request, body).await?),
+        Endpoint::Unary(request) => {
+            let mut response = Response::new(Either::Left(Slices(connection.unary(request, body).await?.0)));
+            let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc.to_string());
+            if let Some(leader) = leader.and_then(|leader| leader.try_into().ok()) {
+                response.headers_mut().insert(LEADER, leader);
+            }
+            response
+        }
         Endpoint::Follow => Response::new(Either::Right(follow::feed(body, dispatcher).await?)),
         Endpoint::Subscribe => Response::new(Either::Right(subscription::serve(body, dispatcher).await?)),
         Endpoint::Save { token } => save(body, token, connection).await?,

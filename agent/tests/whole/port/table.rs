@@ -33,7 +33,7 @@ const TABLE: [(&str, &str); 22] = [
     ("/part/current", "--ooooY"),
     ("/view", "--ooooY"),
     ("/follow", "--ooooY"),
-    ("/subscribe", "--ooooY"),
+    ("/subscribe/2", "--ooooY"),
     // It is about the node in the greeting, which the certificate or the node's id must confirm.
     ("/registration", "--YYooY"),
     ("/save", "-------"),
@@ -62,7 +62,7 @@ fn request(path: &str, token: &str) -> Bytes {
         "/part/3" | "/part/current" => encode(&AskedPart { scope, known: None, token, current: false }),
         "/view" => encode(&(1_u64, scope, token, Duration::ZERO)),
         "/follow" => stream(encode(&watch)),
-        "/subscribe" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
+        "/subscribe/2" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
         "/save" => encode(&save),
         "/save/2" => encode(&(save, token)),
         "/certificate" => {
@@ -75,7 +75,7 @@ fn request(path: &str, token: &str) -> Bytes {
 }
 
 async fn response(port: &Port, path: &str, token: &str) -> (u16, Bytes) {
-    if !matches!(path, "/follow" | "/subscribe") {
+    if !matches!(path, "/follow" | "/subscribe/2") {
         return port.post(path, request(path, token)).await;
     }
     let mut stream = port.stream(path, request(path, token)).await;

@@ -113,8 +113,9 @@ impl Parts {
             let index = index.max(store.index());
             self.position.index = self.position.index.max(index);
             self.position.confirmed = self.position.confirmed.max(confirmed);
+            let last_change = store.last_change();
             let rows = store.fingerprint().map(|fingerprint| (store, fingerprint));
-            let view = CachedView { rows, index, confirmed, wanted: true, ..self.detach(&scope, now) };
+            let view = CachedView { rows, last_change, index, confirmed, wanted: true, ..self.detach(&scope, now) };
             // Without a history, an equal fingerprint may be that of another cluster's rows.
             self.attach(scope, CachedView { needs_whole: header.history.is_none(), ..view });
         }

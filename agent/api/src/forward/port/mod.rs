@@ -15,7 +15,7 @@ use crate::acl::Issuers;
 use crate::acl::Stranger;
 use crate::http::registration;
 use crate::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
-use crate::rpc::{self, Answered, AskedPart, Forwarded, Malformed, Submission, Submitted, decode_request};
+use crate::rpc::{self, Answered, AskedPart, Forwarded, Malformed, Message, Submission, Submitted, decode_request};
 use bytes::Bytes;
 use lictor_consensus::COMMAND_BYTES_MAX;
 use lictor_core::unserved::Unserved;
@@ -183,9 +183,9 @@ pub async fn serve<H: ClusterMember>(
     caller: &Caller,
     request: Unary,
     body: Bytes,
-) -> Result<Bytes, PortError> {
-    Ok(match request {
-        Unary::Call => rpc::encode(&serve_forwarded_with(host, issuers, forwarded(caller, body)?).await),
+) -> Result<Message, PortError> {
+    let response = match request {
+        Unary::Call => return Ok(serve_forwarded_with(host, issuers, forwarded(caller, body)?).await.into()),
         Unary::Submit { token } => {
             let ((submission, token), size) = (with_token(&body, token)?, body.len());
             drop(body);
@@ -199,7 +199,8 @@ pub async fn serve<H: ClusterMember>(
         Unary::Part(format) => part(host, caller, format, &body).await?,
         Unary::View => views::fetch(host, decode_request(&body)?).await?,
         Unary::Registration => rpc::encode(&views::registration(host, caller.node(&host.view().store))?),
-    })
+    };
+    Ok(response.into())
 }
 
 /// Decodes a message and the token after it. The paths of the first release have none.

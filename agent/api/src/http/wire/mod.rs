@@ -31,6 +31,7 @@ mod connect;
 mod coordinate;
 mod date;
 mod event;
+mod fragment;
 mod go;
 mod gzip;
 mod hash;
@@ -61,6 +62,7 @@ pub use coordinate::{WireCoordinate, WirePlace};
 pub use date::{read_rfc3339, rfc3339};
 pub(super) use event::WireEvent;
 pub use event::{events, fired};
+pub(crate) use fragment::Fragment;
 pub use gzip::gzip;
 pub use hash::content_hash;
 pub(super) use kv::{WireKv, WireSequencer};
@@ -80,7 +82,9 @@ pub(super) use ui::{Listed, Overview, Topology, WireDump};
 use super::Context;
 use crate::call::{Call, Reply};
 use bytes::Bytes;
+use lictor_catalog::Store;
 use serde::{Serialize, Serializer};
+use std::sync::Arc;
 
 /// The body of a read, ready to be sent any number of times, with its status and headers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -113,6 +117,13 @@ impl Encoded {
         let content_type = Some("text/plain; charset=utf-8");
         Self { status: 404, content_type, body: what.into(), gzip: false, headers: &[] }
     }
+}
+
+/// The rows of a subscribed view, after the nodes whose rows they replace. Without those, they are only added.
+pub(crate) fn view(replaced: Option<&[Arc<str>]>, rows: &Store) -> Encoded {
+    let mut body = postcard::to_allocvec(&replaced).expect("names are plain values and memory is the only sink");
+    rows.chunks().for_each(|chunk| body.extend_from_slice(&chunk));
+    Encoded::bytes(body)
 }
 
 /// Any value as JSON, indented or not.

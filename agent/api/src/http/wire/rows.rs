@@ -47,7 +47,7 @@ pub fn encode(query: &Query, rows: &Rows, encoding: &Encoding, datacenter: &str)
     }
 }
 
-fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter: &str) -> Encoded {
+pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter: &str) -> Encoded {
     let pretty = encoding.pretty;
     if encoding.form == Form::Absent {
         return Encoded::json(go::to_vec(&[(); 0], pretty, 8));

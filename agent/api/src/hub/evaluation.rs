@@ -1,0 +1,215 @@
+//! Evaluations that are too large for the hub's own thread.
+
+use super::find::Shown;
+use super::list::{self, EncodedList, ListRead};
+use super::retained::Retained;
+use super::{Key, is_news, needs_print};
+use crate::acl::May;
+use crate::call::Subject;
+use crate::http::wire::{self, Encoded};
+use bytes::Bytes;
+use lictor_base::time::Instant;
+use lictor_catalog::acl::Noting;
+use lictor_catalog::store::PartHistory;
+use lictor_catalog::{Index, Scope};
+use lictor_core::view::{LocalView, View};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Estimated size in bytes from which a result counts towards an agent's memory for responses.
+pub const BULK: usize = 4 << 20;
+/// Maximum memory for the last responses of watched lists, in bytes.
+const LISTS_MAX: usize = 128 << 20;
+/// Maximum memory for the histories of subscribed views, in bytes.
+const HISTORIES_MAX: usize = 64 << 20;
+/// How long a list is kept after its last watcher has gone.
+const LIST_IDLE: Duration = Duration::from_secs(30);
+/// How long an unused history is kept: longer than a subscription's watch waits.
+const HISTORY_IDLE: Duration = Duration::from_secs(660);
+
+/// What counts as large.
+#[derive(Clone, Copy, Debug)]
+pub struct Thresholds {
+    /// Estimated size in bytes from which a result is not evaluated by the hub itself.
+    pub large: usize,
+    /// Number of rows of a watched list that are encoded together.
+    pub block_rows: usize,
+}
+
+impl Thresholds {
+    /// The hub itself spends at most about a millisecond on a result.
+    pub const DEFAULT: Self = Self { large: 256 << 10, block_rows: 64 };
+    pub(super) const NEVER: Self = Self { large: usize::MAX, ..Self::DEFAULT };
+}
+
+/// A queue of evaluations. None waits for those of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    /// Deltas for subscriptions, which barriers wait for.
+    Deltas,
+    Large,
+    /// These may have to wait for memory.
+    Bulk,
+}
+
+impl Lane {
+    pub(super) const ALL: [Self; 3] = [Self::Deltas, Self::Large, Self::Bulk];
+
+    /// Maximum number of evaluations in progress.
+    pub(super) const fn width(self) -> usize {
+        match self {
+            // All readers of a view use its one history.
+            Self::Deltas => 1,
+            Self::Large | Self::Bulk => 2,
+        }
+    }
+
+    pub(super) const fn of(subject: &Subject, size: usize) -> Self {
+        match subject {
+            Subject::View { known: Some(_), .. } => Self::Deltas,
+            // Views are far smaller than JSON, and DNS waits for them.
+            Subject::Catalog(_) if size >= BULK => Self::Bulk,
+            _ => Self::Large,
+        }
+    }
+}
+
+/// What the evaluations of one hub share. It is replaced together with the store.
+#[derive(Debug)]
+pub(super) struct Evaluator {
+    pub(super) datacenter: String,
+    /// Randomly keyed, so that clients cannot craft colliding answers.
+    pub(super) hasher: RandomState,
+    pub(super) thresholds: Thresholds,
+    lists: Retained<Key, EncodedList>,
+    histories: Retained<(Scope, May), PartHistory>,
+}
+
+impl Evaluator {
+    pub(super) fn new(datacenter: String, hasher: RandomState, thresholds: Thresholds) -> Self {
+        Self {
+            datacenter,
+            hasher,
+            thresholds,
+            lists: Retained::new(LISTS_MAX),
+            histories: Retained::new(HISTORIES_MAX),
+        }
+    }
+
+    /// Frees what is no longer watched.
+    pub(super) fn expire(&self, now: Instant, is_watched: impl Fn(&Key) -> bool) {
+        self.lists.retain(|key, used| is_watched(key) || now.since(used) < LIST_IDLE);
+        self.histories.retain(|_, used| now.since(used) < HISTORY_IDLE);
+    }
+}
+
+/// The work for one group. Run it on any thread, and pass the result to [`super::Hub::evaluated`].
+#[derive(Debug)]
+#[must_use]
+pub struct Evaluation {
+    pub(super) group: u64,
+    pub(super) lane: Lane,
+    pub(super) key: Key,
+    pub(super) view: Arc<View>,
+    pub(super) size: usize,
+    /// An index at which no member needs a response.
+    pub(super) seen: Option<Index>,
+    /// Whether a member has seen an earlier response, and so will probably ask again.
+    pub(super) watched: bool,
+    pub(super) started: Instant,
+    pub(super) evaluator: Arc<Evaluator>,
+}
+
+/// What an evaluation found.
+#[derive(Debug)]
+pub(super) struct Outcome {
+    pub(super) index: Index,
+    pub(super) filtered: bool,
+    pub(super) print: Option<u64>,
+    /// `None` if no member needed it.
+    pub(super) encoded: Option<Encoded>,
+}
+
+/// A finished [`Evaluation`].
+#[derive(Debug)]
+#[must_use]
+pub struct Evaluated {
+    pub(super) evaluation: Evaluation,
+    pub(super) outcome: Outcome,
+}
+
+impl Evaluated {
+    /// Replaces the body of the response by an equal one, such as one that holds a reservation.
+    pub fn wrap_body(&mut self, wrap: impl FnOnce(Bytes) -> Bytes) {
+        if let Some(encoded) = &mut self.outcome.encoded {
+            encoded.body = wrap(std::mem::take(&mut encoded.body));
+        }
+    }
+}
+
+impl Evaluation {
+    /// The memory in bytes to reserve before it runs.
+    #[must_use]
+    pub fn reservation(&self) -> usize {
+        if self.lane == Lane::Bulk { self.size } else { 0 }
+    }
+
+    pub fn run(self) -> Evaluated {
+        let outcome = match &self.key.0 {
+            Subject::View { scope, known: Some(known) } => self.delta(scope, *known),
+            _ => self.list().unwrap_or_else(|| self.whole()),
+        };
+        Evaluated { evaluation: self, outcome }
+    }
+
+    fn whole(&self) -> Outcome {
+        let ((subject, encoding, may), local) = (&self.key, LocalView::default());
+        let noting = Noting::new(may);
+        let (index, shown) = Shown::look(&self.view, &local, subject, encoding.near.as_deref(), &noting);
+        let filtered = noting.left_out();
+        let needs_print = self.watched && needs_print(&self.key, filtered);
+        let is_needed = needs_print || self.seen.is_none_or(|seen| is_news(subject.index_rises(), index, seen));
+        let encoded = is_needed.then(|| shown.encode(encoding, &self.evaluator.datacenter));
+        let print = encoded.as_ref().filter(|_| needs_print).map(|encoded| self.evaluator.hasher.hash_one(encoded));
+        Outcome { index, filtered, print, encoded }
+    }
+
+    fn list(&self) -> Option<Outcome> {
+        let Evaluator { datacenter, hasher, thresholds, lists, .. } = &*self.evaluator;
+        let (query, key) = (list::query_of(&self.key)?, &self.key);
+        let earlier = lists.take(key);
+        if earlier.is_none() && !self.watched {
+            return None;
+        }
+        let read =
+            ListRead { query, key, store: &self.view.store, datacenter, hasher, block_rows: thresholds.block_rows };
+        let list = read.encode(earlier);
+        let (filtered, size) = (list.filtered(), list.size());
+        let print = needs_print(key, filtered).then(|| list.hash(hasher));
+        let outcome = Outcome { index: read.index(), filtered, print, encoded: Some(list.encoded.clone()) };
+        lists.put(key.clone(), list, size, self.started);
+        Some(outcome)
+    }
+
+    fn delta(&self, scope: &Scope, (version, since): (u64, Index)) -> Outcome {
+        let (store, may) = (&self.view.store, &self.key.2);
+        let key = (scope.clone(), may.clone());
+        let mut history = self.evaluator.histories.take(&key).and_then(|history| history.advance(store, may));
+        let (version, encoded) = match history.as_ref().and_then(|history| history.delta(version, store, may)) {
+            Some(delta) => (delta.version, wire::view(Some(&delta.nodes), &delta.rows)),
+            None => {
+                let part = store.part(scope).seen_by(may);
+                let fingerprint = part.fingerprint().unwrap_or_default();
+                history = history.or_else(|| PartHistory::new(store, &part));
+                history.iter_mut().for_each(|history| history.set_fingerprint(fingerprint));
+                (fingerprint, wire::view(None, &part.changes(since)))
+            }
+        };
+        if let Some(history) = history {
+            let size = history.size();
+            self.evaluator.histories.put(key, history, size, self.started);
+        }
+        Outcome { index: Index(version), filtered: false, print: None, encoded: Some(encoded) }
+    }
+}

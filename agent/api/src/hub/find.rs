@@ -1,0 +1,93 @@
+//! Evaluates and encodes one read from the start.
+
+use super::Found;
+use crate::acl::May;
+use crate::call::{Encoding, Subject};
+use crate::http::wire::{self, Encoded};
+use lictor_catalog::acl::{Noting, Resource};
+use lictor_catalog::{Authorizer, Index, Query, Rows, Scope, Service, Store};
+use lictor_core::view::{LocalView, View};
+use lictor_gossip::UserEvent;
+use std::sync::Arc;
+
+/// The answer about a subject, before it is encoded.
+pub(super) enum Shown<'a> {
+    Rows(&'a Query, Rows),
+    Events(Vec<&'a UserEvent>),
+    /// With its content hash.
+    Service(&'a str, Option<(&'a Service, u64)>),
+    Part(Box<Store>),
+    View(Box<Store>),
+    Nothing,
+}
+
+impl<'a> Shown<'a> {
+    /// Evaluates a subject.
+    pub(super) fn look(
+        view: &View,
+        local: &'a LocalView,
+        subject: &'a Subject,
+        near: Option<&str>,
+        may: &dyn Authorizer,
+    ) -> (Index, Self) {
+        match subject {
+            Subject::Catalog(query) => {
+                let (index, mut rows) = query.run(&view.store, may);
+                if let Some(near) = near {
+                    rows.sort_by_nearness(&view.store, near);
+                }
+                (index, Self::Rows(query, rows))
+            }
+            Subject::Events { name } => {
+                let named = local.events.iter().filter(|event| name.is_empty() || event.announcement.name == *name);
+                let seen = named.filter(|event| may.shows(Resource::Event, &event.announcement.name));
+                let shown: Vec<&UserEvent> = seen.map(|event| &**event).collect();
+                (Index(shown.last().map_or(1, |last| last.index())), Self::Events(shown))
+            }
+            Subject::Service { id } => {
+                let service = local.services.get(id.as_str()).map(|service| (&**service, wire::content_hash(service)));
+                (Index(service.map_or(0, |(_, hash)| hash)), Self::Service(id, service))
+            }
+            Subject::Part { scope, since } => {
+                let (fingerprint, rows) = changes(&view.store, scope, Some(*since), may);
+                (fingerprint, Self::Part(rows))
+            }
+            Subject::View { scope, known } => {
+                let (fingerprint, rows) = changes(&view.store, scope, known.map(|(_, since)| since), may);
+                (fingerprint, Self::View(rows))
+            }
+            Subject::Barrier => (Index(0), Self::Nothing),
+        }
+    }
+
+    pub(super) fn encode(&self, encoding: &Encoding, datacenter: &str) -> Encoded {
+        match self {
+            Self::Rows(query, rows) => wire::encode(query, rows, encoding, datacenter),
+            Self::Events(events) => wire::events(events, encoding),
+            Self::Service(id, service) => wire::own_service(id, *service, encoding, datacenter),
+            Self::Part(rows) => Encoded::bytes(rows.chunks().flatten().collect()),
+            Self::View(rows) => wire::view(None, rows),
+            Self::Nothing => Encoded::bytes(Vec::new()),
+        }
+    }
+}
+
+/// The fingerprint of a part, and its rows that are newer than `since`.
+fn changes(store: &Store, scope: &Scope, since: Option<Index>, may: &dyn Authorizer) -> (Index, Box<Store>) {
+    let part = store.part(scope).seen_by(may);
+    let fingerprint = Index(part.fingerprint().unwrap_or_default());
+    (fingerprint, Box::new(since.map(|since| part.changes(since)).unwrap_or(part)))
+}
+
+/// Evaluates and encodes a read at once.
+#[must_use]
+pub fn find(
+    view: &Arc<View>,
+    local: &LocalView,
+    (subject, encoding, may): (&Subject, &Encoding, &May),
+    datacenter: &str,
+) -> Found {
+    let noting = Noting::new(may);
+    let (index, shown) = Shown::look(view, local, subject, encoding.near.as_deref(), &noting);
+    Found { index, encoded: shown.encode(encoding, datacenter), filtered: noting.left_out(), view: Arc::clone(view) }
+}

@@ -1,0 +1,138 @@
+//! Large lists that are watched. They are kept in blocks of nodes, and a change is encoded by repeating one block.
+
+use super::Key;
+use crate::call::{Form, Subject};
+use crate::http::wire::{Encoded, Fragment};
+use lictor_catalog::acl::Noting;
+use lictor_catalog::store::{NodeRange, NodeVersions};
+use lictor_catalog::{Index, Query, Rows, Store};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+
+/// The rows on the nodes from `start` up to the next block's.
+#[derive(Debug)]
+struct Block {
+    start: Arc<str>,
+    /// With more rows than this, the list is cut again.
+    rows_max: usize,
+    fragment: Fragment,
+    hash: u64,
+    filtered: bool,
+}
+
+/// The last response to one read.
+#[derive(Debug)]
+pub(super) struct EncodedList {
+    nodes: NodeVersions,
+    /// Never empty, and the first starts at the empty name.
+    blocks: Vec<Block>,
+    pub(super) encoded: Encoded,
+}
+
+/// A read of a list in one state.
+pub(super) struct ListRead<'a> {
+    pub(super) query: &'a Query,
+    pub(super) key: &'a Key,
+    pub(super) store: &'a Store,
+    pub(super) datacenter: &'a str,
+    pub(super) hasher: &'a RandomState,
+    /// The usual number of rows in a block.
+    pub(super) block_rows: usize,
+}
+
+/// The query of a read whose response is a list in the order of nodes.
+pub(super) fn query_of((subject, encoding, _): &Key) -> Option<&Query> {
+    let Subject::Catalog(query) = subject else { return None };
+    (query.lists_by_node() && encoding.form == Form::Plain && encoding.near.is_none()).then_some(query)
+}
+
+impl ListRead<'_> {
+    pub(super) fn index(&self) -> Index {
+        self.query.run_within(self.store, NodeRange::new("", Some("")), &self.key.2).0
+    }
+
+    /// Encodes the list, reusing what still holds of an earlier response.
+    pub(super) fn encode(&self, earlier: Option<EncodedList>) -> EncodedList {
+        earlier.and_then(|earlier| self.update(earlier)).unwrap_or_else(|| {
+            let (_, rows) = self.query.run(self.store, &self.key.2);
+            let mut starts = vec![Arc::from("")];
+            starts.extend(node_names(&rows).step_by(self.block_rows).skip(1));
+            starts.dedup();
+            let block = |(at, start)| self.block(start, starts.get(at + 1)).0;
+            let mut blocks: Vec<Block> = starts.iter().enumerate().map(block).collect();
+            let encoded = self.join(&mut blocks);
+            EncodedList { nodes: self.store.node_versions(), blocks, encoded }
+        })
+    }
+
+    /// `None` if the list must be cut again.
+    fn update(&self, EncodedList { nodes, mut blocks, mut encoded }: EncodedList) -> Option<EncodedList> {
+        let block_of = |node: &Arc<str>| blocks.partition_point(|block| block.start <= *node) - 1;
+        let mut touched: Vec<usize> = self.store.changed_nodes(&nodes)?.iter().map(block_of).collect();
+        touched.dedup();
+        let mut changed = false;
+        for at in touched {
+            let (new, rows) = self.block(&blocks[at].start, blocks.get(at + 1).map(|next| &next.start));
+            let old = &mut blocks[at];
+            old.filtered = new.filtered;
+            if new.hash != old.hash {
+                if rows > old.rows_max {
+                    return None;
+                }
+                (old.fragment, old.hash, changed) = (new.fragment, new.hash, true);
+            }
+        }
+        if changed {
+            encoded = self.join(&mut blocks);
+        }
+        Some(EncodedList { nodes: self.store.node_versions(), blocks, encoded })
+    }
+
+    /// A block, and its number of rows.
+    fn block(&self, start: &Arc<str>, end: Option<&Arc<str>>) -> (Block, usize) {
+        let (_, encoding, may) = self.key;
+        let noting = Noting::new(may);
+        let (_, rows) = self.query.run_within(self.store, NodeRange::new(start, end.map(|end| &**end)), &noting);
+        let count = node_names(&rows).len();
+        let fragment = Fragment::new(self.query, &rows, encoding, self.datacenter);
+        let block = Block {
+            start: Arc::clone(start),
+            rows_max: 4 * count.max(self.block_rows),
+            hash: self.hasher.hash_one(fragment.bytes()),
+            fragment,
+            filtered: noting.left_out(),
+        };
+        (block, count)
+    }
+
+    fn join(&self, blocks: &mut [Block]) -> Encoded {
+        Fragment::join(blocks.iter_mut().map(|block| &mut block.fragment), &self.key.1)
+    }
+}
+
+impl EncodedList {
+    /// Whether the client may not see all of it.
+    pub(super) fn filtered(&self) -> bool {
+        self.blocks.iter().any(|block| block.filtered)
+    }
+
+    /// Changes with the response.
+    pub(super) fn hash(&self, hasher: &RandomState) -> u64 {
+        hasher.hash_one(self.blocks.iter().map(|block| block.hash).collect::<Vec<_>>())
+    }
+
+    /// Estimated memory in bytes.
+    pub(super) fn size(&self) -> usize {
+        self.encoded.body.len() + self.blocks.len() * size_of::<Block>()
+    }
+}
+
+/// The folded name of each row's node.
+fn node_names(rows: &Rows) -> Box<dyn ExactSizeIterator<Item = Arc<str>> + '_> {
+    match rows {
+        Rows::Nodes(nodes) => Box::new(nodes.iter().map(|node| node.name.folded())),
+        Rows::Instances(instances) => Box::new(instances.iter().map(|instance| instance.node.name.folded())),
+        Rows::Checks(checks) => Box::new(checks.iter().map(|check| check.node.folded())),
+        _ => Box::new(std::iter::empty()),
+    }
+}
