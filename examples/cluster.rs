@@ -214,6 +214,36 @@ impl Agent {
         self.child.as_ref().map(Child::id)
     }
 
+    /// A line of `/proc/PID/status`, such as `VmRSS`.
+    pub fn memory_kib(&self, field: &str) -> Result<u64> {
+        self.process_field("status", field)
+    }
+
+    /// The bytes that the process has caused to be written to disks.
+    pub fn disk_bytes(&self) -> Result<u64> {
+        self.process_field("io", "write_bytes")
+    }
+
+    /// The CPU time of the process, in steps of 10 ms.
+    pub fn cpu_time(&self) -> Result<Duration> {
+        let stat = self.process_file("stat")?;
+        let fields = stat.rsplit_once(')').ok_or("the process's stat has no name")?.1.split_whitespace();
+        // In user and in kernel mode.
+        let ticks = fields.skip(11).take(2).map(str::parse::<u64>).sum::<std::result::Result<u64, _>>()?;
+        Ok(Duration::from_millis(ticks * 10))
+    }
+
+    fn process_file(&self, name: &str) -> Result<String> {
+        Ok(fs::read_to_string(format!("/proc/{}/{name}", self.pid().ok_or("the agent does not run")?))?)
+    }
+
+    fn process_field(&self, file: &str, field: &str) -> Result<u64> {
+        let text = self.process_file(file)?;
+        let value =
+            text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.split_whitespace().next());
+        Ok(value.ok_or_else(|| format!("the process's {file} has no {field}"))?.parse()?)
+    }
+
     pub fn log(&self) -> PathBuf {
         self.dir.with_extension("log")
     }

@@ -112,7 +112,7 @@ async fn memory() -> Result<()> {
     // By then the memory needed only for the start has been released.
     tokio::time::sleep(Duration::from_secs(5)).await;
     for (what, agent) in &agents {
-        let mib = resident(agent)? as f64 / 1024.0;
+        let mib = agent.memory_kib("VmRSS")? as f64 / 1024.0;
         println!("{:<58} {mib:.1} MiB", format!("idle resident memory, one server, {what}"));
     }
     Ok(())
@@ -147,12 +147,4 @@ fn print(what: &str, mut times: Vec<Duration>) {
     times.sort();
     let (least, most, median) = (times[0], times[times.len() - 1], times[times.len() / 2]);
     println!("{what:<58} median {median:>10.1?}  min {least:>10.1?}  max {most:>10.1?}  ({} runs)", times.len());
-}
-
-/// Resident memory of a process in KiB.
-fn resident(agent: &Agent) -> Result<u64> {
-    let pid = agent.pid().ok_or("the agent runs")?;
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find(|line| line.starts_with("VmRSS")).ok_or("no VmRSS")?;
-    Ok(line.split_whitespace().nth(1).ok_or("no figure")?.parse()?)
 }

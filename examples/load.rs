@@ -1,6 +1,6 @@
 //! End-to-end load: starts its own durable cluster, and sends it requests on a fixed number of connections, one at a
-//! time on each. Prints a rate and percentiles for each kind of request. The clients run on the same machine, so
-//! compare only lines of one run, or runs with the same arguments.
+//! time on each. Prints a rate and percentiles for each kind of request, at the leader and at a client agent. The
+//! clients run on the same machine, so compare only lines of one run, or runs with the same arguments.
 //!
 //! `cargo build --release && cargo run --release --example load -- --seconds 5 --connections 64 --servers 1`
 #![expect(clippy::print_stdout, reason = "a program to watch")]
@@ -34,6 +34,7 @@ struct Options {
 enum Kind {
     Health,
     Write,
+    Read,
     Srv,
 }
 
@@ -45,13 +46,25 @@ async fn main() -> Result<()> {
     let leader = &servers[cluster.leader(&servers).await?];
     register(&cluster, leader).await?;
     println!("{} connections for {} s each, servers: {}", options.connections, options.seconds, options.servers);
-    for (what, kind) in [
-        ("GET /v1/health/service/web?passing, 3 instances", Kind::Health),
-        ("PUT /v1/kv/load/…", Kind::Write),
-        ("DNS SRV web.service.consul by UDP, 3 instances", Kind::Srv),
-    ] {
-        let times = run(leader.ip, kind, &options).await?;
-        report(what, options.seconds, times);
+    let client = cluster.client(6)?;
+    cluster.write(&client, "value", "a value").await?;
+    for (place, agent) in [("the leader", leader), ("a client agent", &client)] {
+        println!("At {place}:");
+        for (what, kind) in [
+            ("GET /v1/health/service/web?passing, 3 instances", Kind::Health),
+            ("PUT /v1/kv/load/…", Kind::Write),
+            ("GET /v1/kv/value", Kind::Read),
+            ("DNS SRV web.service.consul by UDP, 3 instances", Kind::Srv),
+        ] {
+            let before = leader.disk_bytes();
+            let times = run(agent.ip, kind, &options).await?;
+            let requests = times.len() as u64;
+            report(what, options.seconds, times);
+            // Not every kernel counts them.
+            if let (Kind::Write, Ok(before), Ok(after)) = (kind, before, leader.disk_bytes()) {
+                println!("  the leader wrote {} bytes to its disk for each", (after - before) / requests);
+            }
+        }
     }
     Ok(())
 }
@@ -91,7 +104,7 @@ async fn run(agent: Ipv4Addr, kind: Kind, options: &Options) -> Result<Vec<Durat
     let mut connections = JoinSet::new();
     for connection in 0..options.connections {
         match kind {
-            Kind::Health | Kind::Write => connections.spawn(http(agent, kind, connection, end)),
+            Kind::Health | Kind::Write | Kind::Read => connections.spawn(http(agent, kind, connection, end)),
             Kind::Srv => connections.spawn(dns(agent, connection, end)),
         };
     }
@@ -113,6 +126,7 @@ async fn http(agent: Ipv4Addr, kind: Kind, connection: u16, end: Instant) -> Res
             // Each value is different: a write that changes nothing would not reach the log.
             Kind::Write => Request::put(format!("/v1/kv/load/{connection}"))
                 .body(Full::from(format!("{connection} {}", times.len())))?,
+            Kind::Read => Request::get("/v1/kv/value").body(Full::default())?,
             Kind::Health | Kind::Srv => Request::get("/v1/health/service/web?passing").body(Full::default())?,
         };
         let begun = Instant::now();

@@ -168,9 +168,15 @@ async fn three_servers_shows_a_failover() {
 }
 
 #[tokio::test]
+async fn growth_prints_a_line_for_each_watcher() {
+    let text = output(example("growth", None, &["200", "2"]), 2).await;
+    check(&text, &["200 nodes", "full reads", "no watcher", "everywhere?passing, gzip", "asked by DNS"]);
+}
+
+#[tokio::test]
 async fn load_prints_a_rate_for_each_kind() {
     let text = output(example("load", None, &["--seconds", "1", "--connections", "4"]), 2).await;
-    for kind in ["GET /v1/health", "PUT /v1/kv", "DNS SRV"] {
+    for kind in ["GET /v1/health", "PUT /v1/kv", "GET /v1/kv", "DNS SRV"] {
         let line = text.lines().find(|line| line.starts_with(kind)).unwrap_or_else(|| panic!("no {kind} in\n{text}"));
         let rate = line.split("/s ").next().unwrap().split_whitespace().last().unwrap();
         assert!(rate.parse::<u32>().unwrap() > 0, "{line}");
