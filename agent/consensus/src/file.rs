@@ -1,13 +1,12 @@
-//! The log store's file; nothing else in `consensus` touches the file system. Locks the file against a second agent,
-//! keeps it private, and makes a new file's name as durable as its content.
+//! The log store's files; nothing else in `consensus` touches the file system. Locks the database against a second
+//! agent, keeps the files private, and makes a new file's name as durable as its content.
 
-use super::store::OpenError;
-use super::store::Shown;
+use super::store::{Directory, OpenError, Shown, io_refused, segment_name};
 use redb::StorageBackend;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A locked file. The lock is released when the value is dropped or the process ends.
 #[derive(Debug)]
@@ -21,7 +20,7 @@ impl FileBackend {
     /// # Errors
     /// [`OpenError::Locked`] when another agent holds it; otherwise as its variants say.
     pub fn open(path: &Path) -> Result<Self, OpenError> {
-        let refused = |cause| refused(path, cause);
+        let refused = |cause| io_refused(path, cause);
         let existed = path.try_exists().map_err(refused)?;
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path);
         let file = file.map_err(refused)?;
@@ -46,19 +45,59 @@ impl FileBackend {
 /// As [`FileBackend::open`].
 pub fn rename(from: &Path, to: &Path) -> Result<(), OpenError> {
     let renamed = std::fs::rename(from, to).and_then(|()| File::open(directory(to))?.sync_all());
-    renamed.map_err(|cause| refused(to, cause))
+    renamed.map_err(|cause| io_refused(to, cause))
 }
 
 fn directory(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
 }
 
-fn refused(path: &Path, cause: io::Error) -> OpenError {
-    let path = Shown(path.to_owned());
-    match cause.kind() {
-        io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => OpenError::Permission { path, cause },
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => OpenError::Full { path, cause },
-        _ => OpenError::Io { path, cause },
+/// The segments in the directory of a store's database, whose lock also covers them.
+#[derive(Debug)]
+pub struct FileDirectory {
+    path: PathBuf,
+}
+
+impl FileDirectory {
+    /// Touches no file yet.
+    #[must_use]
+    pub fn beside(database: &Path) -> Self {
+        Self { path: directory(database).to_owned() }
+    }
+
+    fn segment(&self, number: u64) -> PathBuf {
+        self.path.join(segment_name(number))
+    }
+}
+
+impl Directory for FileDirectory {
+    fn list(&self) -> io::Result<Vec<u64>> {
+        let mut numbers = Vec::new();
+        for entry in std::fs::read_dir(&self.path)? {
+            let name = entry?.file_name();
+            let number = name.to_str().and_then(|name| name.split('.').next()?.parse().ok());
+            numbers.extend(number.filter(|number| name == *segment_name(*number)));
+        }
+        Ok(numbers)
+    }
+
+    fn open(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
+        Ok(Box::new(FileBackend { file: OpenOptions::new().read(true).write(true).open(self.segment(number))? }))
+    }
+
+    fn create(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
+        self.remove(number)?;
+        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(self.segment(number))?;
+        file.sync_all()?;
+        File::open(&self.path)?.sync_all()?;
+        Ok(Box::new(FileBackend { file }))
+    }
+
+    fn remove(&self, number: u64) -> io::Result<()> {
+        match std::fs::remove_file(self.segment(number)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
     }
 }
 

@@ -25,14 +25,13 @@
 //!
 //! # Storage and algorithm
 //!
-//! [`store`] keeps the log in redb. Compaction starts after 32 MiB of log, keeps the last entries for peers that lag,
+//! [`store`] keeps the log in segment files, and snapshots in redb. Compaction starts after 32 MiB of log, keeps the last entries for peers that lag,
 //! and writes the state in small steps between other batches. A message waits for the disk only if it promises
 //! something. The first servers agree on one cluster in [`bootstrap`]; its id includes the [`Algorithm`].
 
 mod algorithm;
 pub mod bootstrap;
 mod config;
-#[cfg(unix)]
 pub mod file;
 pub mod lease;
 #[cfg(feature = "malformed")]
@@ -225,6 +224,9 @@ pub enum Write {
     Promise(Option<Bytes>),
     /// The cluster this store belongs to. It changes only in the recovery from a lost quorum.
     Cluster(Uuid),
+    /// Every server can read a log in segments, so the store may change to that format. It does so in the background
+    /// and forgets the request when it is closed; the host repeats it.
+    UseSegments,
 }
 
 /// Number of a batch; later batches have greater ones.

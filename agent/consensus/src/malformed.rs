@@ -14,7 +14,7 @@ use lictor_base::time::Instant;
 use std::collections::VecDeque;
 use uuid::Uuid;
 
-pub use super::store::malformed::{log_row, log_rows};
+pub use super::store::malformed::{log_row, log_rows, log_segment, log_segments};
 
 /// Maximum number of turns until an engine has nothing left to do after one event.
 const TURNS: usize = 64;

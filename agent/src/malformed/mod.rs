@@ -109,6 +109,7 @@ pub static DECODERS: &[Decoder] = &[
     decoder("local_record", local::malformed::record, local::malformed::records, 128, 256),
     decoder("lock_sequencer", catalog::sequencer, by_hand, 16, 64),
     decoder("log_row", consensus::malformed::log_row, consensus::malformed::log_rows, 4096, 64),
+    decoder("log_segment", consensus::malformed::log_segment, consensus::malformed::log_segments, 64, 1024),
     decoder("log_text", text::logged, by_hand, 16, 256),
     decoder("paxos_envelope", paxos::malformed::envelope, paxos::malformed::envelopes, 1024, 512),
     decoder("paxos_record", paxos::malformed::record, paxos::malformed::records, 512, 512),

@@ -111,31 +111,36 @@ impl LogStore {
         Ok(more)
     }
 
-    /// Removes some obsolete rows; `false`: nothing was left.
-    fn sweep(&self, budget: usize) -> Result<bool, redb::Error> {
+    /// Removes obsolete segments and some obsolete rows; `false`: no row was left.
+    fn sweep(&mut self, budget: usize) -> Result<bool, redb::Error> {
         let transaction = self.database().begin_write()?;
-        let swept = sweep(&transaction, self.compaction.needed_from, budget)?;
+        let index = snapshot_index(&transaction)?;
+        let before = self.compaction.needed_from.min(index + 1);
+        let swept = sweep(&transaction, index, before, budget)?;
         if swept {
             transaction.commit()?
         } else {
             transaction.abort()?
         }
+        self.sweep_segments(before)?;
         Ok(swept)
     }
 }
 
-fn sweep(transaction: &WriteTransaction, needed_from: u64, budget: usize) -> Result<bool, redb::Error> {
-    let held = {
-        let meta = transaction.open_table(META)?;
-        let row = meta.get(row::SNAPSHOT)?;
-        row.and_then(|row| record::decode_snapshot(record::open(row::SNAPSHOT.as_bytes(), row.value())?))
-    };
-    let index = held.map_or(0, |(snapshot, _)| snapshot.index.0);
+fn snapshot_index(transaction: &WriteTransaction) -> Result<u64, redb::Error> {
+    let meta = transaction.open_table(META)?;
+    let row = meta.get(row::SNAPSHOT)?;
+    let held = row.and_then(|row| record::decode_snapshot(record::open(row::SNAPSHOT.as_bytes(), row.value())?));
+    Ok(held.map_or(0, |(snapshot, _)| snapshot.index.0))
+}
+
+/// Removes rows of other snapshots than the one at `index`, and log records below `before`.
+fn sweep(transaction: &WriteTransaction, index: u64, before: u64, budget: usize) -> Result<bool, redb::Error> {
     let mut chunks = transaction.open_table(CHUNKS)?;
     let mut log = transaction.open_table(LOG)?;
     let mut swept = remove(chunks.extract_from_if(..(index, 0), |_, _| true)?, budget)?;
     swept |= remove(chunks.extract_from_if((index + 1, 0).., |_, _| true)?, budget)?;
-    swept |= remove(log.extract_from_if(..needed_from.min(index + 1), |_, _| true)?, budget)?;
+    swept |= remove(log.extract_from_if(..before, |_, _| true)?, budget)?;
     Ok(swept)
 }
 

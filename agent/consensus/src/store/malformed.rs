@@ -1,7 +1,9 @@
-//! Rows of a log store with valid checksums and any content: see `lictor_agent::malformed`. Damage below the rows, in the
+//! Rows and frames of a log store with valid checksums and any content: see `lictor_agent::malformed`. Damage below the rows, in the
 //! pages, is tested in `tests.rs`.
 
+use super::frame::{self, Frame, Origin, Suffix};
 use super::record;
+use super::segments::Manifest;
 use super::{CHUNKS, Identity, LOG, LogStore, META, row};
 use crate::raft::{Raft, bootstrap};
 use crate::{Config, EngineId, Member, Members};
@@ -11,6 +13,7 @@ use redb::backends::InMemoryBackend;
 use std::path::Path;
 use uuid::Uuid;
 
+const ORIGIN: Origin = Origin { engine: EngineId(1), segment: 1 };
 const NAMES: [&str; 7] = [row::FORMAT, row::ENGINE, row::NODE, row::CLUSTER, row::PROMISE, row::VOTE, row::SNAPSHOT];
 
 /// The first byte says which row, the second whether it has a checksum; the rest is its content. Either the store is
@@ -22,7 +25,7 @@ pub fn log_row(bytes: &[u8]) -> Verdict {
     };
     let identity = Identity { node: Uuid::from_u128(1), fresh: EngineId(1) };
     let store = LogStore::open(InMemoryBackend::new(), Path::new("log.redb"), identity, 1 << 20);
-    let (store, _) = store.expect("an empty store");
+    let (mut store, _) = store.expect("an empty store");
     put(&store, place, sealed, content).expect("memory takes every row");
     let recovered = store.recover(identity).map_err(|error| error.to_string())?;
     let engine = Raft::new(&recovered, Config::default(), Rng::new(1)).map_err(|error| error.to_string())?;
@@ -42,6 +45,43 @@ fn put(store: &LogStore, place: usize, sealed: bool, content: &[u8]) -> Result<(
     }
     transaction.commit()?;
     Ok(())
+}
+
+/// The first byte says whether the rest is a segment, the payload of a valid frame, or a list of segments.
+pub fn log_segment(bytes: &[u8]) -> Verdict {
+    let segment = match bytes {
+        [0, segment @ ..] => segment.to_vec(),
+        [1, payload @ ..] => ORIGIN.seal(0, payload).ok_or("too large")?,
+        [2, payload @ ..] => {
+            let manifest = Manifest::decode(payload).ok_or("no list of segments")?;
+            assert_eq!(Manifest::decode(&manifest.encode()), Some(manifest));
+            return Ok(());
+        }
+        _ => return Err("no part of a segment".to_owned()),
+    };
+    let content = frame::scan(&segment, ORIGIN, 1).map_err(|damage| damage.to_string())?;
+    assert!(content.length <= segment.len());
+    let mut log = Vec::new();
+    for (_, frame) in content.frames {
+        let again = ORIGIN.seal(0, &frame.encode()).expect("it was read from a frame");
+        assert_eq!(frame::scan(&again, ORIGIN, again.len() as u64).expect("valid").frames, [(0, frame.clone())]);
+        frame.suffixes.into_iter().for_each(|suffix| suffix.apply(&mut log));
+    }
+    assert!(log.is_sorted_by(|earlier, later| earlier.0 < later.0));
+    Ok(())
+}
+
+pub fn log_segments() -> Seeds {
+    let append = Suffix { from: 5, records: vec!["five".into(), "six".into()] };
+    let suffixes = vec![append, Suffix { from: 6, records: Vec::new() }];
+    let payload = Frame { provisional: false, vote: Some("vote".into()), suffixes }.encode();
+    let mut segment = ORIGIN.seal(0, &payload).expect("a small frame");
+    segment.extend(ORIGIN.seal(segment.len() as u64, &payload).expect("a small frame"));
+    vec![
+        ("segment", [&[0], segment.as_slice(), &[0; 16]].concat()),
+        ("frame", [&[1], payload.as_slice()].concat()),
+        ("manifest", [vec![2], Manifest { first: 3, lengths: vec![4 << 20, 100] }.encode()].concat()),
+    ]
 }
 
 pub fn log_rows() -> Seeds {

@@ -1,16 +1,28 @@
-//! The log store: keeps what an engine has promised and agreed durable, in redb on a given storage backend.
+//! The log store: keeps what an engine has promised and agreed durable, in a redb database and in segment files.
 //!
 //! It owns the records (each with its own checksum and place, all verified when the store is opened), the order of a
-//! transaction and the meaning of a failed write. It never opens a file itself: the [`redb::StorageBackend`] is a file
-//! in production, and one that tears, loses and refuses writes in the simulator.
+//! transaction and the meaning of a failed write. It reaches files only through a [`redb::StorageBackend`] and a
+//! [`Directory`], which tear, lose and refuse writes in the simulator.
+//!
+//! # Formats
+//!
+//! In format 1, which a new store has and every release reads, everything is in the database. [`Write::UseSegments`] turns
+//! it into format 2 with one transaction. From then on a batch is one frame (`frame.rs`), appended to a preallocated
+//! segment with one write and one sync (`segments.rs`). A batch that needs no sync, such as a new commit index, waits
+//! in memory for the next frame. The database keeps the identity, the snapshot, the list of segments and the vote as of
+//! the last checkpoint (`checkpoint.rs`). The log is the records that are left in the database, with all frames applied
+//! to them in order (`replay.rs`). Frames are never overwritten and files never reused: a truncation is a frame too.
 //!
 //! # Damage
 //!
 //! A torn last write is rolled back to the last synced batch. With any other damage the store does not open, and the
 //! error names the file and the remedy. A batch that changes a vote, a promise or the cluster, or installs a snapshot,
-//! is committed in two phases (two syncs), so that later damage to it can be told from a torn write and is refused:
+//! is committed to the database in two phases, so that later damage to it can be told from a torn write and is refused:
 //! losing it silently could elect two leaders. Batches that only append are committed with one sync. After a kill,
-//! damage to the newest of them cannot be told from a torn write and is rolled back.
+//! damage to them that no intact batch follows cannot be told from a torn write and is rolled back.
+//!
+//! An append rewrites the sector in which the previous frame ends, with that frame unchanged. This relies on a disk
+//! that leaves a sector either old or new when the power fails.
 //!
 //! # Compaction
 //!
@@ -21,17 +33,28 @@
 //! Some records that the snapshot covers stay, for peers that lag a little. This server does not start from them, so
 //! the first release, which does not know such records, can open the same file; it sweeps them.
 
+mod checkpoint;
 mod compaction;
+mod directory;
+mod frame;
 #[cfg(feature = "malformed")]
 pub mod malformed;
 mod open;
 mod record;
+mod replay;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "an unwrap that fails is a test that fails")]
+mod segment_tests;
+mod segments;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "an unwrap that fails is a test that fails")]
 mod tests;
 mod witness;
 
-pub use open::{Identity, LogStore, OpenError, Shown, open_database};
+pub(crate) use directory::segment_name;
+pub use directory::{Directory, SEGMENT_BYTES, SegmentOptions};
+pub(crate) use open::io_refused;
+pub use open::{Identity, LogStore, OpenError, Shown, open_database, open_log};
 pub use witness::Witness;
 
 use super::{EngineId, Snapshot, Write};
@@ -43,7 +66,7 @@ use std::io;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Records by index.
+/// Records by index. In format 2, only those from before the migration.
 const LOG: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("log");
 /// Single values, by name.
 const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta");
@@ -59,6 +82,7 @@ mod row {
     pub(super) const PROMISE: &str = "promise";
     pub(super) const VOTE: &str = "vote";
     pub(super) const SNAPSHOT: &str = "snapshot";
+    pub(super) const MANIFEST: &str = "manifest";
 }
 /// Maximum size of a row of state, in bytes.
 pub const CHUNK_BYTES_MAX: usize = 256 << 10;
@@ -188,13 +212,17 @@ impl Storage for LogStore {
                 return Err(WriteError::StateMissing(snapshot.index.0));
             }
         }
-        self.transact(batch, states, sync).map_err(|refused| self.explain(refused))?;
+        self.attempt(|store| match store.segments {
+            Some(_) => store.write_segmented(batch, states, sync),
+            None => store.transact(batch, states, sync),
+        })?;
         for write in batch {
             match write {
                 Write::Append(records) => self.compaction.wrote(records.iter().map(|(_, record)| record.len()).sum()),
                 Write::Install(_) => self.compaction.overtaken(),
                 Write::Compact(snapshot) => self.compaction.begin(snapshot.clone(), states[&snapshot.index.0].clone()),
                 Write::Forget(before) => self.compaction.forget(*before),
+                Write::UseSegments => self.migration_is_due = self.options.migrate,
                 _ => {}
             }
         }
@@ -202,22 +230,32 @@ impl Storage for LogStore {
     }
 
     fn go_on(&mut self) -> Result<bool, WriteError> {
-        self.step().map_err(|refused| self.explain(refused))
+        self.attempt(|store| store.prepare_segment().and_then(|()| store.step()))
     }
 }
 
 impl LogStore {
+    /// After a failure nothing more is written: what is in memory no longer describes the files.
+    fn attempt<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, redb::Error>) -> Result<T, WriteError> {
+        let result = if self.has_failed { Err(redb::Error::PreviousIo) } else { work(self) };
+        self.has_failed = result.is_err();
+        result.map_err(|refused| self.explain(refused))
+    }
+
+    /// In format 2, this is the transaction of a checkpoint.
     fn transact(&self, batch: &[Write], states: &States, sync: bool) -> Result<(), redb::Error> {
         let mut transaction = self.database().begin_write()?;
         let durability = if sync { redb::Durability::Immediate } else { redb::Durability::None };
         transaction.set_durability(durability)?;
-        transaction.set_two_phase_commit(sync && batch.iter().any(is_guarded));
+        let segmented = self.segments.is_some();
+        transaction.set_two_phase_commit(segmented || (sync && batch.iter().any(is_guarded)));
         {
             let mut meta = transaction.open_table(META)?;
             let mut log = transaction.open_table(LOG)?;
             let mut chunks = transaction.open_table(CHUNKS)?;
             for write in batch {
                 match write {
+                    Write::Append(_) | Write::Truncate(_) | Write::Vote { .. } if segmented => {}
                     Write::Append(records) => append(&mut log, records)?,
                     Write::Truncate(from) => log.retain_in(*from.., |_, _| false)?,
                     Write::Vote { record, .. } => put(&mut meta, row::VOTE, record)?,
@@ -230,8 +268,11 @@ impl LogStore {
                         log.retain(|_, _| false)?;
                         install(&mut meta, &mut chunks, snapshot, &states[&snapshot.index.0])?;
                     }
-                    Write::Compact(_) | Write::Forget(_) => {}
+                    Write::Compact(_) | Write::Forget(_) | Write::UseSegments => {}
                 }
+            }
+            if let Some(segments) = &self.segments {
+                checkpoint::record(segments, &mut meta, &mut log)?;
             }
         }
         transaction.commit()?;
@@ -253,7 +294,7 @@ fn is_guarded(write: &Write) -> bool {
     match write {
         Write::Vote { guard, .. } => *guard,
         Write::Promise(_) | Write::Cluster(_) | Write::Install(_) => true,
-        Write::Append(_) | Write::Truncate(_) | Write::Compact(_) | Write::Forget(_) => false,
+        Write::Append(_) | Write::Truncate(_) | Write::Compact(_) | Write::Forget(_) | Write::UseSegments => false,
     }
 }
 

@@ -1,20 +1,26 @@
 //! Opening a log store: making a new one, or verifying every record of the one that is there.
 
 use super::compaction::Compaction;
+use super::directory::{SEGMENT_BYTES, SegmentOptions};
 use super::record;
+use super::replay::Replayed;
+use super::segments::Segments;
 use super::witness::{Watched, Witness};
 use super::{CHUNKS, LOG, META, Recovered, row};
+use crate::file::FileDirectory;
 use crate::{EngineId, Snapshot};
 use bytes::Bytes;
-use redb::{Builder, Database, DatabaseError, ReadableDatabase as _, StorageBackend, StorageError};
+use redb::{Builder, Database, DatabaseError, ReadableDatabase as _, ReadableTable as _, StorageBackend, StorageError};
 use std::fmt;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// Version of the layout of the tables.
+/// The format of a new store: everything is in the database.
 const FORMAT: u8 = 1;
+/// The format of a store whose log continues in segments.
+pub(super) const SEGMENTED_FORMAT: u8 = 2;
 
 /// The identity with which a store is opened.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +44,7 @@ pub enum OpenError {
     Full { path: Shown, cause: io::Error },
     #[error("{path}: is not a consensus log; move it away if the data directory is the right one")]
     Foreign { path: Shown },
-    #[error("{path}: has format {found}, this version reads {FORMAT}; run the version that wrote it")]
+    #[error("{path}: has format {found}, this version reads up to {SEGMENTED_FORMAT}; run the version that wrote it")]
     Format { path: Shown, found: u8 },
     #[error("{path}: belongs to node {stored}, but this agent is node {own}; give each agent its own data directory")]
     OtherNode { path: Shown, stored: Uuid, own: Uuid },
@@ -47,6 +53,11 @@ pub enum OpenError {
          server joins again as a new one. Alone: restore a snapshot or a backup of the file"
     )]
     Damaged { path: Shown, what: String },
+    #[error(
+        "{path}: damaged log segment ({what}); nothing was changed. With other servers alive: move the directory of this \
+         file away and restart, this server joins again as a new one. Alone: restore a snapshot or a backup of the directory"
+    )]
+    Segment { path: Shown, what: String },
 }
 
 /// A path as it is printed.
@@ -64,7 +75,41 @@ pub struct LogStore {
     database: Database,
     witness: Witness,
     path: PathBuf,
+    pub(super) engine: EngineId,
     pub(super) compaction: Compaction,
+    pub(super) options: SegmentOptions,
+    /// `None` in format 1.
+    pub(super) segments: Option<Segments>,
+    pub(super) migration_is_due: bool,
+    pub(super) has_failed: bool,
+}
+
+/// Opens the store in `backend` and `options.directory`, or creates one if `backend` is empty. `path` names the
+/// database in messages.
+///
+/// # Errors
+/// [`OpenError`], each naming the file and the remedy.
+pub fn open_log(
+    backend: impl StorageBackend,
+    options: SegmentOptions,
+    path: &Path,
+    identity: Identity,
+    cache_bytes: usize,
+) -> Result<(LogStore, Recovered), OpenError> {
+    let (database, witness) = open_database(backend, path, cache_bytes)?;
+    let mut store = LogStore {
+        database,
+        witness,
+        path: path.to_owned(),
+        engine: identity.fresh,
+        compaction: Compaction::default(),
+        options,
+        segments: None,
+        migration_is_due: false,
+        has_failed: false,
+    };
+    let recovered = store.recover(identity)?;
+    Ok((store, recovered))
 }
 
 /// Opens the database in `backend`, or creates one if it is empty. The witness knows why a later call fails. `path` is
@@ -92,7 +137,8 @@ pub fn open_database(
 }
 
 impl LogStore {
-    /// Opens the store in `backend`, or creates one if it is empty. `path` is for messages only.
+    /// Opens the store in `backend`, or creates one if it is empty. The store keeps its format. In format 1, which a new
+    /// one has, `path` is for messages only; in format 2 the segments are the files beside it.
     ///
     /// # Errors
     /// [`OpenError`], each naming the file and the remedy.
@@ -102,10 +148,13 @@ impl LogStore {
         identity: Identity,
         cache_bytes: usize,
     ) -> Result<(Self, Recovered), OpenError> {
-        let (database, witness) = open_database(backend, path, cache_bytes)?;
-        let store = Self { database, witness, path: path.to_owned(), compaction: Compaction::default() };
-        let recovered = store.recover(identity)?;
-        Ok((store, recovered))
+        let directory = Box::new(FileDirectory::beside(path));
+        let options = SegmentOptions { directory, segment_bytes: SEGMENT_BYTES, migrate: false };
+        open_log(backend, options, path, identity, cache_bytes)
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
     }
 
     pub(super) const fn database(&self) -> &Database {
@@ -124,7 +173,7 @@ impl LogStore {
         damaged(&self.path, format!("{what} does not match its checksum"))
     }
 
-    pub(super) fn recover(&self, identity: Identity) -> Result<Recovered, OpenError> {
+    pub(super) fn recover(&mut self, identity: Identity) -> Result<Recovered, OpenError> {
         let empty = self.is_empty().map_err(|error| self.damaged(error))?;
         if empty {
             return match self.initialise(identity) {
@@ -132,8 +181,9 @@ impl LogStore {
                 Err(error) => Err(self.write_refused(error)),
             };
         }
-        let recovered = self.read(identity)?;
+        let (recovered, replayed) = self.read(identity)?;
         self.verify_state()?;
+        replayed.map_or(Ok(()), |replayed| self.resume(replayed))?;
         Ok(recovered)
     }
 
@@ -165,10 +215,10 @@ impl LogStore {
         }
     }
 
-    fn read(&self, identity: Identity) -> Result<Recovered, OpenError> {
+    fn read(&mut self, identity: Identity) -> Result<(Recovered, Option<Replayed>), OpenError> {
         let path = || Shown(self.path.clone());
         let format = self.meta(row::FORMAT)?.ok_or_else(|| OpenError::Foreign { path: path() })?;
-        if *format != [FORMAT] {
+        if !matches!(*format, [FORMAT | SEGMENTED_FORMAT]) {
             return Err(OpenError::Format { path: path(), found: format.first().copied().unwrap_or(0) });
         }
         let number = |bytes: &[u8]| bytes.try_into().ok().map(u64::from_le_bytes);
@@ -180,19 +230,28 @@ impl LogStore {
         }
         let snapshot = self.snapshot()?.map(|(snapshot, _chunks)| snapshot);
         let base = snapshot.as_ref().map_or(0, |snapshot| snapshot.index.0);
-        Ok(Recovered {
+        self.engine = engine;
+        let mut records = self.records(base)?;
+        let replayed = (*format == [SEGMENTED_FORMAT]).then(|| self.replay(&mut records)).transpose()?;
+        let log = records.split_off(records.partition_point(|(index, _)| *index <= base));
+        // They must follow the snapshot without a gap.
+        if let Some(count) = log.iter().zip(1..).position(|((index, _), distance)| index - base != distance) {
+            return Err(damaged(&self.path, format!("log record {} is missing", base + 1 + count as u64)));
+        }
+        let recovered = Recovered {
             engine,
             was_new: false,
             cluster: self.uuid(row::CLUSTER)?,
             promise: self.meta(row::PROMISE)?,
-            vote: self.meta(row::VOTE)?,
+            vote: replayed.as_ref().and_then(|replayed| replayed.vote.clone()).or(self.meta(row::VOTE)?),
             snapshot,
-            trailing: self.trailing(base)?,
-            log: self.log(base)?,
-        })
+            trailing: trailing(records, base),
+            log,
+        };
+        Ok((recovered, replayed))
     }
 
-    fn meta(&self, name: &'static str) -> Result<Option<Bytes>, OpenError> {
+    pub(super) fn meta(&self, name: &'static str) -> Result<Option<Bytes>, OpenError> {
         let found = || -> Result<Option<Option<Bytes>>, redb::Error> {
             let read = self.database.begin_read()?;
             let table = match read.open_table(META) {
@@ -220,46 +279,21 @@ impl LogStore {
         record::decode_snapshot(&payload).map(Some).ok_or_else(|| self.broken("the snapshot's record"))
     }
 
-    /// The records that are left up to the snapshot. They are not needed to start, so everything up to the last missing
-    /// or damaged one is left out.
-    fn trailing(&self, base: u64) -> Result<Vec<(u64, Bytes)>, OpenError> {
-        let rows = || -> Result<Vec<(u64, Bytes)>, redb::Error> {
-            let table = self.database.begin_read()?.open_table(LOG)?;
-            let mut rows = Vec::new();
-            for row in table.range(..=base)?.rev() {
-                let (index, sealed) = row?;
-                let index = index.value();
-                let record = record::open(&index.to_le_bytes(), sealed.value());
-                let Some(record) = record.filter(|_| index + rows.len() as u64 == base) else { break };
-                rows.push((index, Bytes::copy_from_slice(record)));
+    /// The log records in the database. A damaged one is left out if the snapshot covers it.
+    fn records(&self, base: u64) -> Result<Vec<(u64, Bytes)>, OpenError> {
+        let read = self.database.begin_read().map_err(|error| self.damaged(error.into()))?;
+        let table = read.open_table(LOG).map_err(|error| self.damaged(error.into()))?;
+        let mut records = Vec::new();
+        for row in table.iter().map_err(|error| self.damaged(error.into()))? {
+            let (index, sealed) = row.map_err(|error| self.damaged(error.into()))?;
+            let index = index.value();
+            match record::open(&index.to_le_bytes(), sealed.value()) {
+                Some(record) => records.push((index, Bytes::copy_from_slice(record))),
+                None if index <= base => {}
+                None => return Err(self.broken(&format!("log record {index}"))),
             }
-            rows.reverse();
-            Ok(rows)
-        };
-        rows().map_err(|error| self.damaged(error))
-    }
-
-    /// The records after the snapshot, which must follow it without a gap.
-    fn log(&self, base: u64) -> Result<Vec<(u64, Bytes)>, OpenError> {
-        let rows = || -> Result<Vec<(u64, Option<Bytes>)>, redb::Error> {
-            let table = self.database.begin_read()?.open_table(LOG)?;
-            let mut rows = Vec::new();
-            for row in table.range(base + 1..)? {
-                let (index, sealed) = row?;
-                let index = index.value();
-                rows.push((index, record::open(&index.to_le_bytes(), sealed.value()).map(Bytes::copy_from_slice)));
-            }
-            Ok(rows)
-        };
-        let mut log = Vec::new();
-        for (at, (index, payload)) in rows().map_err(|error| self.damaged(error))?.into_iter().enumerate() {
-            let payload = payload.ok_or_else(|| self.broken(&format!("log record {index}")))?;
-            if index != base + 1 + at as u64 {
-                return Err(damaged(&self.path, format!("log record {} is missing", base + 1 + at as u64)));
-            }
-            log.push((index, payload));
         }
-        Ok(log)
+        Ok(records)
     }
 
     /// Checks that every row of the stored state is there and valid.
@@ -274,6 +308,22 @@ impl LogStore {
             return Err(damaged(&self.path, "pieces of the snapshot's state are missing".to_owned()));
         }
         self.chunks()?.try_for_each(|chunk| chunk.map(|_bytes| ()))
+    }
+}
+
+/// The records that are left up to the snapshot. They are not needed to start, so everything up to the last missing one
+/// is left out.
+fn trailing(mut records: Vec<(u64, Bytes)>, base: u64) -> Vec<(u64, Bytes)> {
+    let count = records.iter().rev().zip(0..).take_while(|((index, _), distance)| base - index == *distance).count();
+    records.split_off(records.len() - count)
+}
+
+pub(crate) fn io_refused(path: &Path, cause: io::Error) -> OpenError {
+    let path = Shown(path.to_owned());
+    match cause.kind() {
+        io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => OpenError::Permission { path, cause },
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => OpenError::Full { path, cause },
+        _ => OpenError::Io { path, cause },
     }
 }
 

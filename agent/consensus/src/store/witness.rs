@@ -5,6 +5,14 @@ use redb::StorageBackend;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
+/// The system, or the process, has no free file descriptor. They have no `io::ErrorKind`.
+const ENFILE: i32 = 23;
+const EMFILE: i32 = 24;
+
+const fn is_full(kind: io::ErrorKind) -> bool {
+    matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// The first call that failed.
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -16,8 +24,7 @@ pub struct Failure {
 impl Failure {
     /// The disk is full; nothing else is wrong with it.
     pub fn is_full(&self) -> bool {
-        matches!(self.call, "write" | "grow")
-            && matches!(self.kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+        matches!(self.call, "write" | "grow") && is_full(self.kind)
     }
 
     pub const fn call(&self) -> &'static str {
@@ -38,12 +45,20 @@ impl Witness {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn saw<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<T> {
+    pub(super) fn saw<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<T> {
         if let Err(error) = &result {
             let mut first = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             first.get_or_insert_with(|| Failure { call, kind: error.kind(), text: error.to_string() });
         }
         result
+    }
+
+    /// For work that can wait: a lack of space or of file descriptors is `None`, and no failure.
+    pub(super) fn saw_unless_short<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<Option<T>> {
+        match result {
+            Err(error) if is_full(error.kind()) || matches!(error.raw_os_error(), Some(ENFILE | EMFILE)) => Ok(None),
+            result => self.saw(call, result).map(Some),
+        }
     }
 }
 

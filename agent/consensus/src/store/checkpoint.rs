@@ -1,0 +1,109 @@
+//! Keeps the database and the segments consistent with each other.
+//!
+//! A checkpoint is a two-phase transaction that stores the [`Manifest`](super::segments::Manifest) and the vote. It
+//! is the commit point of everything that involves both: a guarded batch, the migration, a new segment and the removal
+//! of old ones. A file is created before the checkpoint that names it, and removed after the one that no longer does.
+
+use super::open::SEGMENTED_FORMAT;
+use super::segments::{Extents, Segments};
+use super::{LogStore, LogTable, MetaTable, States, is_guarded, put, row};
+use crate::Write;
+use redb::StorageBackend;
+use std::io;
+
+impl LogStore {
+    /// Writes a batch to a store of format 2.
+    pub(super) fn write_segmented(&mut self, batch: &[Write], states: &States, sync: bool) -> Result<(), redb::Error> {
+        let Some(segments) = &mut self.segments else { return Ok(()) };
+        batch.iter().for_each(|write| segments.stage(write));
+        if batch.iter().any(is_guarded) {
+            return self.checkpoint(batch, states);
+        }
+        // A snapshot must not become durable before the writes that precede it.
+        if sync || segments.is_overfull() || batch.iter().any(|write| matches!(write, Write::Compact(_))) {
+            segments.flush()?;
+        }
+        Ok(())
+    }
+
+    /// Commits what is staged, together with the part of `batch` that belongs in the database.
+    fn checkpoint(&mut self, batch: &[Write], states: &States) -> Result<(), redb::Error> {
+        self.segments.as_mut().map_or(Ok(()), Segments::flush_provisionally)?;
+        self.transact(batch, states, true)?;
+        if let Some(segments) = &mut self.segments {
+            (segments.vote, segments.changed) = (None, false);
+        }
+        Ok(())
+    }
+
+    /// Prepares the space for the next batches, so that none of them waits for it.
+    pub(super) fn prepare_segment(&mut self) -> Result<(), redb::Error> {
+        let segment_bytes = self.options.segment_bytes;
+        match &self.segments {
+            None if std::mem::take(&mut self.migration_is_due) => self.migrate()?,
+            Some(segments) if segments.extents.active.length >= segment_bytes => self.roll(segments.extents.last())?,
+            _ => {}
+        }
+        Ok(self.segments.as_mut().map_or(Ok(()), |segments| segments.preallocate(segment_bytes))?)
+    }
+
+    /// Nothing is copied: the records in the database stay the beginning of the log until a compaction sweeps them.
+    fn migrate(&mut self) -> Result<(), redb::Error> {
+        // Left by an interrupted migration, or by a store that was moved away.
+        let leftovers = self.witness().saw_unless_short("list", self.options.directory.list())?;
+        self.remove(leftovers.into_iter().flatten())?;
+        let Some(file) = self.create(1)? else { return Ok(()) };
+        self.segments = Some(Segments::new(self.engine, self.witness().clone(), Extents::new(1), file));
+        self.checkpoint(&[], &States::new())
+    }
+
+    fn roll(&mut self, last: u64) -> Result<(), redb::Error> {
+        let (Some(file), Some(segments)) = (self.create(last + 1)?, &mut self.segments) else { return Ok(()) };
+        // A segment gets no frame before the manifest names it.
+        segments.flush()?;
+        segments.continue_in(file);
+        self.checkpoint(&[], &States::new())
+    }
+
+    /// Removes the segments that hold no record from this index on.
+    pub(super) fn sweep_segments(&mut self, before: u64) -> Result<(), redb::Error> {
+        let released = self.segments.as_mut().map_or(0..0, |segments| segments.extents.release(before));
+        if !released.is_empty() {
+            self.checkpoint(&[], &States::new())?;
+            self.remove(released)?;
+        }
+        Ok(())
+    }
+
+    /// `None`: not now, for lack of space or descriptors.
+    fn create(&self, number: u64) -> io::Result<Option<Box<dyn StorageBackend>>> {
+        self.witness().saw_unless_short("create", self.options.directory.create(number))
+    }
+
+    fn remove(&self, mut numbers: impl Iterator<Item = u64>) -> io::Result<()> {
+        numbers.try_for_each(|number| self.witness().saw("remove", self.options.directory.remove(number)))
+    }
+}
+
+/// The rows of a checkpoint.
+pub(super) fn record(segments: &Segments, meta: &mut MetaTable<'_>, log: &mut LogTable<'_>) -> Result<(), redb::Error> {
+    put(meta, row::FORMAT, &[SEGMENTED_FORMAT])?;
+    put(meta, row::MANIFEST, &segments.extents.manifest().encode())?;
+    if let Some(vote) = &segments.vote {
+        put(meta, row::VOTE, vote)?;
+    }
+    // They would be valid again once the segment that replaced them is removed.
+    log.retain_in(segments.extents.replaced_from.., |_, _| false)?;
+    Ok(())
+}
+
+impl Drop for LogStore {
+    /// After a last checkpoint, no damage can be taken for a torn write.
+    fn drop(&mut self) {
+        let changed = self.segments.as_ref().is_some_and(|segments| segments.changed);
+        if changed && !self.has_failed && !std::thread::panicking() {
+            // If it fails, the store is as after a kill.
+            let _ = self.checkpoint(&[], &States::new());
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Where a log store keeps its segments: files in production, a simulated disk in tests.
+
+use redb::StorageBackend;
+use std::io;
+
+/// Size in bytes from which a segment is followed by the next one.
+pub const SEGMENT_BYTES: u64 = 4 << 20;
+
+/// Files by number. Only one store uses a directory at a time.
+pub trait Directory: Send {
+    /// The numbers of all segments, in any order.
+    ///
+    /// # Errors
+    /// The system's error.
+    fn list(&self) -> io::Result<Vec<u64>>;
+
+    /// # Errors
+    /// The system's error; [`io::ErrorKind::NotFound`] if there is no such segment.
+    fn open(&self, number: u64) -> io::Result<Box<dyn StorageBackend>>;
+
+    /// Creates an empty segment in the place of any with that number. On return it survives a power failure.
+    ///
+    /// # Errors
+    /// The system's error. The segment may exist.
+    fn create(&self, number: u64) -> io::Result<Box<dyn StorageBackend>>;
+
+    /// A power failure may undo the removal.
+    ///
+    /// # Errors
+    /// The system's error.
+    fn remove(&self, number: u64) -> io::Result<()>;
+}
+
+/// How a store uses segments.
+pub struct SegmentOptions {
+    pub directory: Box<dyn Directory>,
+    /// See [`SEGMENT_BYTES`].
+    pub segment_bytes: u64,
+    /// Whether a store of format 1 follows [`Write::UseSegments`](crate::Write::UseSegments).
+    pub migrate: bool,
+}
+
+/// The file name of a segment.
+pub(crate) fn segment_name(number: u64) -> String {
+    format!("{number:010}.segment")
+}

@@ -1,0 +1,189 @@
+//! The content of a segment: one frame for each synced batch, then zeros.
+//!
+//! ```text
+//! format (1) | length of the payload (4) | CRC32C of the length (4) | CRC32C of the payload (4) | payload
+//! ```
+//!
+//! Both checksums also cover the store, the segment and the offset, so a frame is valid only where it was written. A
+//! frame is synced before the next one is written: an invalid frame that a valid one follows was not torn, but damaged.
+
+use crate::EngineId;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// First byte of every frame.
+const FORMAT: u8 = 1;
+const HEADER: usize = 13;
+
+/// The segment that a frame belongs to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
+    pub(super) engine: EngineId,
+    pub(super) segment: u64,
+}
+
+impl Origin {
+    fn checksum(self, offset: u64, bytes: &[u8]) -> [u8; 4] {
+        let place = [self.engine.0, self.segment, offset].map(u64::to_le_bytes);
+        crc32c::crc32c_append(crc32c::crc32c(place.as_flattened()), bytes).to_le_bytes()
+    }
+
+    /// The header and the payload; `None` if the payload has 4 GiB or more.
+    pub(super) fn seal(self, offset: u64, payload: &[u8]) -> Option<Vec<u8>> {
+        let length = u32::try_from(payload.len()).ok()?.to_le_bytes();
+        Some(
+            [&[FORMAT][..], &length, &self.checksum(offset, &length), &self.checksum(offset, payload), payload]
+                .concat(),
+        )
+    }
+
+    /// The payload of the frame at this offset, if there is a valid one.
+    fn open(self, segment: &[u8], offset: usize) -> Option<&[u8]> {
+        let (header, rest) = segment.get(offset..)?.split_first_chunk::<HEADER>()?;
+        let length = header.strip_prefix(&[FORMAT])?.first_chunk::<4>()?;
+        let payload = rest.get(..u32::from_le_bytes(*length) as usize)?;
+        let offset = offset as u64;
+        (header[5..9] == self.checksum(offset, length) && header[9..] == self.checksum(offset, payload))
+            .then_some(payload)
+    }
+}
+
+/// Replaces the log from an index on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Suffix {
+    pub(super) from: u64,
+    pub(super) records: Vec<Bytes>,
+}
+
+impl Suffix {
+    /// The index after its last record.
+    pub(super) const fn end(&self) -> u64 {
+        self.from.saturating_add(self.records.len() as u64)
+    }
+
+    /// `log` is sorted by index.
+    pub(super) fn apply(self, log: &mut Vec<(u64, Bytes)>) {
+        log.truncate(log.partition_point(|(index, _)| *index < self.from));
+        log.extend((self.from..self.end()).zip(self.records));
+    }
+}
+
+/// What one sync makes durable.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Frame {
+    /// The rest of the batch is in the database: the frame applies only if a checkpoint includes it.
+    pub(super) provisional: bool,
+    pub(super) vote: Option<Bytes>,
+    pub(super) suffixes: Vec<Suffix>,
+}
+
+impl Frame {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        postcard::to_allocvec(self).expect("memory takes every value of our own types")
+    }
+
+    fn decode(payload: &[u8]) -> Option<Self> {
+        match postcard::take_from_bytes(payload) {
+            Ok((frame, [])) => Some(frame),
+            _ => None,
+        }
+    }
+}
+
+/// What a torn write cannot have caused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Damage {
+    #[error("it is valid up to byte {valid}, but {synced} bytes were synced")]
+    Short { valid: usize, synced: u64 },
+    #[error("the batch at byte {invalid} is invalid, and a later one is at byte {later}")]
+    Middle { invalid: usize, later: usize },
+    #[error("the batch at byte {0} does not decode")]
+    Undecodable(usize),
+}
+
+/// The valid beginning of a segment.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Content {
+    /// Each frame with its offset.
+    pub(super) frames: Vec<(usize, Frame)>,
+    /// What follows is zeros or a torn write.
+    pub(super) length: usize,
+}
+
+/// Reads a segment, of which the last checkpoint includes `synced` bytes.
+pub(super) fn scan(segment: &[u8], origin: Origin, synced: u64) -> Result<Content, Damage> {
+    let mut content = Content::default();
+    while let Some(payload) = origin.open(segment, content.length) {
+        let frame = Frame::decode(payload).ok_or(Damage::Undecodable(content.length))?;
+        let end = content.length + HEADER + payload.len();
+        if frame.provisional && end as u64 > synced {
+            break;
+        }
+        content.frames.push((content.length, frame));
+        content.length = end;
+    }
+    let valid = content.length;
+    if (valid as u64) < synced {
+        return Err(Damage::Short { valid, synced });
+    }
+    match (valid + 1..segment.len()).find(|at| segment[*at] == FORMAT && origin.open(segment, *at).is_some()) {
+        Some(later) => Err(Damage::Middle { invalid: valid, later }),
+        None => Ok(content),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ORIGIN: Origin = Origin { engine: EngineId(77), segment: 3 };
+
+    fn frame(from: u64, provisional: bool) -> Frame {
+        let suffixes = vec![Suffix { from, records: vec!["one".into(), "two".into()] }];
+        Frame { provisional, vote: Some("vote".into()), suffixes }
+    }
+
+    /// The bytes, and the end of each frame.
+    fn segment(frames: &[Frame]) -> (Vec<u8>, Vec<usize>) {
+        let (mut bytes, mut ends) = (Vec::new(), Vec::new());
+        for frame in frames {
+            bytes.extend(ORIGIN.seal(bytes.len() as u64, &frame.encode()).unwrap());
+            ends.push(bytes.len());
+        }
+        bytes.extend([0; 64]);
+        (bytes, ends)
+    }
+
+    #[test]
+    fn only_an_invalid_last_frame_after_the_checkpoint_is_a_torn_write() {
+        let (bytes, ends) = segment(&[frame(5, false), frame(7, false), frame(9, false)]);
+        for at in 0..ends[2] {
+            let mut damaged = bytes.clone();
+            damaged[at] ^= 1;
+            let length = |synced: usize| scan(&damaged, ORIGIN, synced as u64).map(|content| content.length);
+            assert!(matches!(length(ends[2]), Err(Damage::Short { .. })), "byte {at}");
+            if at < ends[1] {
+                assert!(matches!(length(0), Err(Damage::Middle { .. })), "byte {at}");
+            } else {
+                assert_eq!(length(0), Ok(ends[1]), "byte {at}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_frame_is_valid_only_where_it_was_written() {
+        let (bytes, ends) = segment(&[frame(5, false), frame(7, false)]);
+        assert_eq!(scan(&bytes, ORIGIN, 0).unwrap().frames, [(0, frame(5, false)), (ends[0], frame(7, false))]);
+        assert_eq!(scan(&bytes, Origin { segment: 4, ..ORIGIN }, 0), Ok(Content::default()));
+        assert_eq!(scan(&bytes, Origin { engine: EngineId(78), ..ORIGIN }, 0), Ok(Content::default()));
+        assert_eq!(scan(&bytes[ends[0]..], ORIGIN, 0), Ok(Content::default()));
+    }
+
+    #[test]
+    fn a_provisional_frame_needs_its_checkpoint() {
+        let (bytes, ends) = segment(&[frame(5, false), frame(7, true), frame(9, false)]);
+        assert_eq!(scan(&bytes[..ends[1]], ORIGIN, 0).unwrap().length, ends[0]);
+        assert_eq!(scan(&bytes, ORIGIN, ends[1] as u64).unwrap().length, ends[2]);
+        assert_eq!(scan(&bytes, ORIGIN, 0), Err(Damage::Middle { invalid: ends[0], later: ends[1] }));
+    }
+}

@@ -1,0 +1,125 @@
+//! Opening the segments of a store: verifies every frame, applies them to what the database holds, and cuts off a torn
+//! write.
+
+use super::directory::segment_name;
+use super::frame::{self, Content, Origin};
+use super::open::{OpenError, Shown, io_refused};
+use super::segments::{Extents, Manifest, Segments};
+use super::{LogStore, row};
+use bytes::Bytes;
+use redb::StorageBackend;
+use std::io;
+use std::path::PathBuf;
+
+/// One verified segment.
+struct Segment {
+    file: Box<dyn StorageBackend>,
+    bytes: Vec<u8>,
+    content: Content,
+}
+
+/// Segments that were verified, and not changed yet.
+pub(super) struct Replayed {
+    extents: Extents,
+    file: Box<dyn StorageBackend>,
+    /// The last frame with its offset, if it follows the checkpoint.
+    tail: Option<(u64, Vec<u8>)>,
+    /// The last vote after the checkpoint.
+    pub(super) vote: Option<Bytes>,
+    /// Segments that the manifest does not name.
+    leftovers: Vec<u64>,
+}
+
+impl LogStore {
+    /// Applies all segments to `log`, which holds the records of the database.
+    pub(super) fn replay(&self, log: &mut Vec<(u64, Bytes)>) -> Result<Replayed, OpenError> {
+        let manifest = self.meta(row::MANIFEST)?.and_then(|payload| Manifest::decode(&payload));
+        let Manifest { first, mut lengths } = manifest.ok_or_else(|| self.broken("the list of segments"))?;
+        let synced = lengths.pop().unwrap_or_default();
+        let mut extents = Extents::new(first);
+        for length in lengths {
+            let Segment { content, .. } = self.segment(extents.last(), length)?;
+            if content.length as u64 != length {
+                return Err(self.segment_damaged(extents.last(), OUTDATED.to_owned()));
+            }
+            apply(content, &mut extents, log);
+            extents.seal();
+        }
+        let Segment { file, bytes, content } = self.segment(extents.last(), synced)?;
+        let mut recent = content.frames.iter().rev().take_while(|(offset, _)| *offset as u64 >= synced).peekable();
+        let tail = recent.peek().map(|(offset, _)| (*offset as u64, bytes[*offset..content.length].to_vec()));
+        let vote = recent.find_map(|(_, frame)| frame.vote.clone());
+        apply(content, &mut extents, log);
+        let leftovers = self.leftovers(first, extents.last())?;
+        Ok(Replayed { extents, file, tail, vote, leftovers })
+    }
+
+    /// Makes exactly what was replayed durable, and continues from there.
+    pub(super) fn resume(&mut self, replayed: Replayed) -> Result<(), OpenError> {
+        let Replayed { extents, file, tail, vote, leftovers } = replayed;
+        let repair = || -> io::Result<()> {
+            // The rest of a torn frame must not end up between later ones.
+            file.set_len(extents.active.length)?;
+            // After a failed sync the kernel may show a frame that it will never write.
+            tail.iter().try_for_each(|(offset, frame)| file.write(*offset, frame))?;
+            file.sync_data()
+        };
+        repair().map_err(|cause| io_refused(&self.segment_path(extents.last()), cause))?;
+        for number in leftovers {
+            self.options.directory.remove(number).map_err(|cause| io_refused(&self.segment_path(number), cause))?;
+        }
+        let mut segments = Segments::new(self.engine, self.witness().clone(), extents, file);
+        (segments.vote, segments.changed) = (vote, tail.is_some());
+        self.segments = Some(segments);
+        Ok(())
+    }
+
+    fn segment(&self, number: u64, synced: u64) -> Result<Segment, OpenError> {
+        let read = || -> io::Result<_> {
+            let file = self.options.directory.open(number)?;
+            let length = usize::try_from(file.len()?).map_err(io::Error::other)?;
+            let mut bytes = Vec::new();
+            bytes.try_reserve_exact(length)?;
+            bytes.resize(length, 0);
+            file.read(0, &mut bytes)?;
+            Ok((file, bytes))
+        };
+        let (file, bytes) = read().map_err(|cause| match cause.kind() {
+            io::ErrorKind::NotFound => self.segment_damaged(number, "the file is missing".to_owned()),
+            _ => io_refused(&self.segment_path(number), cause),
+        })?;
+        let content = frame::scan(&bytes, Origin { engine: self.engine, segment: number }, synced);
+        let content = content.map_err(|damage| self.segment_damaged(number, damage.to_string()))?;
+        Ok(Segment { file, bytes, content })
+    }
+
+    /// Segments that were about to be removed or used when the process ended.
+    fn leftovers(&self, first: u64, last: u64) -> Result<Vec<u64>, OpenError> {
+        let mut numbers = self.options.directory.list().map_err(|cause| io_refused(self.path(), cause))?;
+        numbers.retain(|number| !(first..=last).contains(number));
+        for number in numbers.iter().filter(|number| **number > last) {
+            if self.segment(*number, 0)?.content.length > 0 {
+                return Err(self.segment_damaged(*number, OUTDATED.to_owned()));
+            }
+        }
+        Ok(numbers)
+    }
+
+    fn segment_path(&self, number: u64) -> PathBuf {
+        self.path().with_file_name(segment_name(number))
+    }
+
+    fn segment_damaged(&self, number: u64, what: String) -> OpenError {
+        OpenError::Segment { path: Shown(self.segment_path(number)), what }
+    }
+}
+
+const OUTDATED: &str = "it is newer than the list of segments";
+
+fn apply(content: Content, extents: &mut Extents, log: &mut Vec<(u64, Bytes)>) {
+    extents.active.length = content.length as u64;
+    for suffix in content.frames.into_iter().flat_map(|(_, frame)| frame.suffixes) {
+        extents.add(&suffix);
+        suffix.apply(log);
+    }
+}

@@ -1,0 +1,175 @@
+//! The store in format 2, on real files. Power failures and full disks are tested on the simulator's disk.
+
+use super::*;
+use crate::file::{FileBackend, FileDirectory};
+use crate::{Index, Members};
+use std::fs;
+use std::ops::Range;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+
+const IDENTITY: Identity = Identity { node: Uuid::from_u128(5), fresh: EngineId(77) };
+
+struct Scratch(PathBuf);
+
+impl Scratch {
+    fn new(name: &str) -> Self {
+        let path = std::env::temp_dir().join(format!("lictor-segments-{}-{name}", std::process::id()));
+        fs::create_dir_all(&path).unwrap();
+        Self(path)
+    }
+
+    fn database(&self) -> PathBuf {
+        self.0.join("log.redb")
+    }
+
+    fn segment(&self, number: u64) -> PathBuf {
+        self.0.join(segment_name(number))
+    }
+
+    fn numbers(&self) -> Vec<u64> {
+        let mut numbers = FileDirectory::beside(&self.database()).list().unwrap();
+        numbers.sort_unstable();
+        numbers
+    }
+
+    fn open(&self) -> Result<(LogStore, Recovered), OpenError> {
+        let path = self.database();
+        let directory = Box::new(FileDirectory::beside(&path));
+        let options = SegmentOptions { directory, segment_bytes: 4096, migrate: true };
+        open_log(FileBackend::open(&path)?, options, &path, IDENTITY, 1 << 20)
+    }
+
+    /// Records 1 to 4 in the database, and an empty segment.
+    fn migrated(&self) -> LogStore {
+        let (mut store, _) = self.open().unwrap();
+        write(&mut store, &[records(1..5, 1), Write::UseSegments]);
+        store
+    }
+
+    fn refusal(&self) -> String {
+        self.open().err().unwrap().to_string()
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn records(indexes: Range<u64>, byte: u8) -> Write {
+    Write::Append(indexes.map(|index| (index, Bytes::from(vec![byte; 1500]))).collect())
+}
+
+fn compact(index: u64) -> Write {
+    Write::Compact(Snapshot { index: Index(index), members: Members::default(), engine: Bytes::new() })
+}
+
+fn write(store: &mut LogStore, batch: &[Write]) {
+    let states = (0..20).map(|index| (index, State::new(std::iter::empty))).collect();
+    store.write(batch, &states, true).unwrap();
+    while store.go_on().unwrap() {}
+}
+
+/// The index and the first byte of each record.
+fn summary(records: &[(u64, Bytes)]) -> Vec<(u64, u8)> {
+    records.iter().map(|(index, record)| (*index, record[0])).collect()
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[test]
+fn format_2_is_pinned() {
+    let scratch = Scratch::new("pinned");
+    let mut store = scratch.migrated();
+    let vote = |record: &'static str, guard| Write::Vote { record: record.into(), guard };
+    write(&mut store, &[Write::Append(vec![(5, "five".into()), (6, "six".into())]), vote("commit", false)]);
+    write(&mut store, &[Write::Truncate(6), vote("term", true)]);
+    assert_eq!(store.meta(row::FORMAT).unwrap().unwrap(), [2].as_slice());
+    assert_eq!(hex(&store.meta(row::MANIFEST).unwrap().unwrap()), "010134");
+    let bytes = fs::read(scratch.0.join("0000000001.segment")).unwrap();
+    let frames = [
+        "011500000099006cbb4887084e000106636f6d6d6974010502046669766503736978",
+        "0105000000e2a9b802e94ebf7c0100010600",
+    ];
+    assert_eq!(hex(&bytes), format!("{:0<8192}", frames.concat()));
+    drop(store);
+    let (_, found) = scratch.open().unwrap();
+    assert_eq!((found.log.last(), found.vote), (Some(&(5, "five".into())), Some("term".into())));
+}
+
+#[test]
+fn the_released_way_to_open_a_store_reads_both_formats_and_keeps_them() {
+    let scratch = Scratch::new("released");
+    let path = scratch.database();
+    let open = || LogStore::open(FileBackend::open(&path).unwrap(), &path, IDENTITY, 1 << 20).unwrap();
+    let (mut store, _) = open();
+    write(&mut store, &[Write::UseSegments]);
+    assert_eq!(store.meta(row::FORMAT).unwrap().unwrap(), [1].as_slice());
+    assert_eq!((store.meta(row::MANIFEST).unwrap(), scratch.numbers()), (None, vec![]));
+    drop(store);
+    write(&mut scratch.migrated(), &[records(4..6, 2)]);
+    assert_eq!(summary(&open().1.log), [(1, 1), (2, 1), (3, 1), (4, 2), (5, 2)]);
+    assert_eq!(fs::metadata(scratch.segment(1)).unwrap().permissions().mode() & 0o777, 0o600);
+}
+
+#[test]
+fn segments_are_removed_once_a_snapshot_covers_them_and_no_peer_needs_them() {
+    let scratch = Scratch::new("removed");
+    let mut store = scratch.migrated();
+    [5..8, 8..11, 11..14].into_iter().for_each(|indexes| write(&mut store, &[records(indexes, 2)]));
+    write(&mut store, &[compact(12), Write::Forget(10)]);
+    assert_eq!(scratch.numbers(), [2, 3, 4]);
+    write(&mut store, &[Write::Forget(100)]);
+    assert_eq!(scratch.numbers(), [3, 4]);
+    drop(store);
+    let (_, found) = scratch.open().unwrap();
+    assert_eq!((summary(&found.trailing), summary(&found.log)), (vec![(11, 2), (12, 2)], vec![(13, 2)]));
+}
+
+#[test]
+fn replaced_records_of_the_database_do_not_outlive_the_segment_that_replaced_them() {
+    let scratch = Scratch::new("replaced");
+    let (mut store, _) = scratch.open().unwrap();
+    write(&mut store, &[records(1..10, 1), Write::UseSegments]);
+    write(&mut store, &[records(2..5, 2)]);
+    write(&mut store, &[compact(4), Write::Forget(5)]);
+    assert_eq!(scratch.numbers(), [2]);
+    drop(store);
+    assert_eq!(scratch.open().unwrap().1.log, []);
+}
+
+#[test]
+fn a_missing_short_or_newer_segment_is_refused_by_name() {
+    let scratch = Scratch::new("missing");
+    drop(scratch.migrated());
+    let outdated = fs::read(scratch.database()).unwrap();
+    let (mut store, _) = scratch.open().unwrap();
+    [5..8, 8..11, 11..12].into_iter().for_each(|indexes| write(&mut store, &[records(indexes, 2)]));
+    drop(store);
+    for number in 1..=3 {
+        let (path, name) = (scratch.segment(number), segment_name(number));
+        let whole = fs::read(&path).unwrap();
+        fs::remove_file(&path).unwrap();
+        assert!(scratch.refusal().contains(&format!("{name}: damaged log segment (the file is missing)")));
+        fs::write(&path, &whole[..100]).unwrap();
+        assert!(scratch.refusal().contains(&format!("{name}: damaged log segment (it is valid up to byte 0,")));
+        fs::write(&path, &whole).unwrap();
+    }
+    assert_eq!(scratch.open().unwrap().1.log.len(), 11);
+    fs::write(scratch.database(), outdated).unwrap();
+    assert!(scratch.refusal().contains("it is newer than the list of segments"));
+    assert_eq!(scratch.numbers(), [1, 2, 3]);
+}
+
+#[test]
+fn a_new_store_does_not_read_the_segments_of_one_that_was_moved_away() {
+    let scratch = Scratch::new("moved");
+    write(&mut scratch.migrated(), &[records(5..8, 2)]);
+    fs::remove_file(scratch.database()).unwrap();
+    drop(scratch.migrated());
+    assert_eq!((scratch.open().unwrap().1.log.len(), scratch.numbers()), (4, vec![1]));
+}

@@ -1,0 +1,211 @@
+//! The segments of an open store: appends to the newest one, and keeps track of what each one holds.
+
+use super::frame::{Frame, Origin, Suffix};
+use super::witness::Witness;
+use crate::{EngineId, Write};
+use bytes::Bytes;
+use redb::StorageBackend;
+use serde::{Deserialize, Serialize};
+use std::io;
+
+/// Zeros are written a page at a time. For a larger write Linux caches a larger folio, which every later append would
+/// mark as dirty in full.
+const PAGE: u64 = 4096;
+/// Maximum number of bytes that one step preallocates.
+const PREALLOCATION_BYTES: u64 = 256 << 10;
+/// Maximum size of the records that wait in memory for a sync.
+const STAGED_BYTES_MAX: usize = 1 << 20;
+
+/// Which segments belong to the store, and how many bytes of each are known to be synced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    /// The number of the oldest one; the others follow without a gap.
+    pub(super) first: u64,
+    /// Never empty.
+    pub(super) lengths: Vec<u64>,
+}
+
+impl Manifest {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        postcard::to_allocvec(self).expect("memory takes every value of our own types")
+    }
+
+    pub(super) fn decode(payload: &[u8]) -> Option<Self> {
+        let (manifest, []) = postcard::take_from_bytes::<Self>(payload).ok()? else { return None };
+        // The numbers must not overflow while the store runs.
+        (!manifest.lengths.is_empty() && manifest.first < u64::MAX / 2).then_some(manifest)
+    }
+}
+
+/// What one segment holds.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Extent {
+    pub(super) length: u64,
+    /// Its records from this index on, if any, have been replaced.
+    end: u64,
+}
+
+/// What all segments hold.
+#[derive(Debug)]
+pub(super) struct Extents {
+    /// The number of the oldest segment.
+    first: u64,
+    sealed: Vec<Extent>,
+    pub(super) active: Extent,
+    /// The records in the database from this index on have been replaced.
+    pub(super) replaced_from: u64,
+}
+
+impl Extents {
+    pub(super) fn new(first: u64) -> Self {
+        Self { first, sealed: Vec::new(), active: Extent::default(), replaced_from: u64::MAX }
+    }
+
+    /// The number of the active segment.
+    pub(super) const fn last(&self) -> u64 {
+        self.first + self.sealed.len() as u64
+    }
+
+    /// The active segment holds this suffix.
+    pub(super) fn add(&mut self, suffix: &Suffix) {
+        self.replaced_from = self.replaced_from.min(suffix.from);
+        self.sealed.iter_mut().for_each(|extent| extent.end = extent.end.min(suffix.from));
+        self.active.end = suffix.end();
+    }
+
+    pub(super) fn seal(&mut self) {
+        self.sealed.push(std::mem::take(&mut self.active));
+    }
+
+    /// Gives up the oldest segments that hold no record from this index on, and returns their numbers.
+    pub(super) fn release(&mut self, before: u64) -> std::ops::Range<u64> {
+        let count = self.sealed.iter().take_while(|extent| extent.end <= before).count();
+        self.sealed.drain(..count);
+        self.first += count as u64;
+        self.first - count as u64..self.first
+    }
+
+    pub(super) fn manifest(&self) -> Manifest {
+        let lengths = self.sealed.iter().chain([&self.active]).map(|extent| extent.length).collect();
+        Manifest { first: self.first, lengths }
+    }
+}
+
+/// See the module documentation.
+pub(super) struct Segments {
+    engine: EngineId,
+    witness: Witness,
+    pub(super) extents: Extents,
+    /// The active segment.
+    file: Box<dyn StorageBackend>,
+    /// The file has zeros from its last frame up to here.
+    allocated: u64,
+    /// Size of the last frame.
+    last_bytes: u64,
+    /// What waits for the next sync. It is not written earlier, so that only one frame is ever unsynced.
+    staged: Frame,
+    staged_bytes: usize,
+    /// The newest vote, if it is not the one in the database.
+    pub(super) vote: Option<Bytes>,
+    /// Something was written or staged since the last checkpoint.
+    pub(super) changed: bool,
+}
+
+impl Segments {
+    /// `file` ends with its last frame.
+    pub(super) fn new(engine: EngineId, witness: Witness, extents: Extents, file: Box<dyn StorageBackend>) -> Self {
+        Self {
+            engine,
+            witness,
+            allocated: extents.active.length,
+            extents,
+            file,
+            last_bytes: 0,
+            staged: Frame::default(),
+            staged_bytes: 0,
+            vote: None,
+            changed: false,
+        }
+    }
+
+    /// Adds what the write does to the log and the vote to the next frame.
+    pub(super) fn stage(&mut self, write: &Write) {
+        match write {
+            Write::Append(records) => {
+                let Some((from, _)) = records.first() else { return };
+                self.staged_bytes += records.iter().map(|(_, record)| record.len()).sum::<usize>();
+                self.stage_suffix(*from, records.iter().map(|(_, record)| record.clone()).collect());
+            }
+            Write::Truncate(from) => self.stage_suffix(*from, Vec::new()),
+            Write::Install(_) => self.stage_suffix(0, Vec::new()),
+            Write::Vote { record, .. } => {
+                self.staged.vote = Some(record.clone());
+                self.vote = Some(record.clone());
+            }
+            Write::Compact(_) | Write::Forget(_) | Write::Promise(_) | Write::Cluster(_) | Write::UseSegments => return,
+        }
+        self.changed = true;
+    }
+
+    fn stage_suffix(&mut self, from: u64, records: Vec<Bytes>) {
+        self.staged_bytes += size_of::<Suffix>();
+        self.staged.suffixes.push(Suffix { from, records });
+    }
+
+    pub(super) const fn is_overfull(&self) -> bool {
+        self.staged_bytes > STAGED_BYTES_MAX
+    }
+
+    /// Makes what is staged durable, with one write and one sync. A frame never spans segments: the file grows if
+    /// necessary.
+    pub(super) fn flush(&mut self) -> io::Result<()> {
+        let frame = std::mem::take(&mut self.staged);
+        self.staged_bytes = 0;
+        if frame.vote.is_none() && frame.suffixes.is_empty() {
+            return Ok(());
+        }
+        let origin = Origin { engine: self.engine, segment: self.extents.last() };
+        let offset = self.extents.active.length;
+        let bytes = origin.seal(offset, &frame.encode()).ok_or(io::ErrorKind::FileTooLarge)?;
+        self.witness.saw("write", self.file.write(offset, &bytes))?;
+        self.witness.saw("sync", self.file.sync_data())?;
+        frame.suffixes.iter().for_each(|suffix| self.extents.add(suffix));
+        self.last_bytes = bytes.len() as u64;
+        self.extents.active.length += self.last_bytes;
+        self.allocated = self.allocated.max(self.extents.active.length);
+        Ok(())
+    }
+
+    /// As [`Self::flush`], for a checkpoint that follows. That also stores the vote.
+    pub(super) fn flush_provisionally(&mut self) -> io::Result<()> {
+        (self.staged.provisional, self.staged.vote) = (true, None);
+        self.flush()
+    }
+
+    /// Continues in an empty file.
+    pub(super) fn continue_in(&mut self, file: Box<dyn StorageBackend>) {
+        self.extents.seal();
+        (self.file, self.allocated) = (file, 0);
+    }
+
+    /// Writes zeros ahead of the frames, so that the sync of a frame has no metadata to write. Without space, frames
+    /// go on to use what there is.
+    pub(super) fn preallocate(&mut self, segment_bytes: u64) -> io::Result<()> {
+        let step = PREALLOCATION_BYTES.min(segment_bytes / 2);
+        let (length, margin) = (self.extents.active.length, step / 4);
+        // Large batches would be written twice, and gain little.
+        if self.allocated >= segment_bytes.min(length + margin) || self.last_bytes > margin {
+            return Ok(());
+        }
+        let goal = segment_bytes.min(self.allocated + step);
+        while self.allocated < goal {
+            let count = PAGE - self.allocated % PAGE;
+            let written = self.file.write(self.allocated, &[0; PAGE as usize][..count as usize]);
+            if self.witness.saw_unless_short("write", written)?.is_none() {
+                return Ok(());
+            }
+            self.allocated += count;
+        }
+        self.witness.saw("sync", self.file.sync_data())
+    }
+}
