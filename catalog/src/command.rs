@@ -19,8 +19,8 @@ use uuid::Uuid;
 ///
 /// Level 2 adds services with named ports, the log's clock, and with it the history of checks; level 3 access control; level 4
 /// the journal, and which services are asked for from where; level 5 drains that keep a minimum of instances;
-/// level 6 the spelling of tokens, and imported catalogs.
-pub const FEATURE_LEVEL: u32 = 6;
+/// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments.
+pub const FEATURE_LEVEL: u32 = 7;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
@@ -30,6 +30,9 @@ pub const DRAIN_LEVEL: u32 = 5;
 
 /// The feature level of [`AclRow::SpelledToken`].
 pub const SPELLING_LEVEL: u32 = 6;
+
+/// The feature level from which on servers keep their log in segments. It adds no command.
+pub const SEGMENTS_LEVEL: u32 = 7;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;

@@ -1,45 +1,79 @@
 //! A simulated disk below the real log store: synced bytes stay, others may be lost, torn or kept by a crash.
 
+mod file;
+#[cfg(test)]
+mod store_tests;
+
+use file::{File, SECTOR};
 use lictor_base::rng::Rng;
+use lictor_consensus::store::{Directory, SegmentOptions};
 use redb::StorageBackend;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Size of the unit that a disk writes atomically.
-const SECTOR: usize = 512;
+/// Small, so that short runs fill and remove many segments.
+const SEGMENT_BYTES: u64 = 8 << 10;
 
-#[derive(Debug)]
-enum Change {
-    Write { offset: usize, data: Vec<u8> },
-    Length(usize),
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Space {
+    #[default]
+    Free,
+    /// Files cannot grow, but can be overwritten.
+    Exhausted,
+    /// Nothing can be written, as on a full copy-on-write file system.
+    Full,
 }
 
 #[derive(Debug, Default)]
 struct Image {
-    synced: Vec<u8>,
-    current: Vec<u8>,
-    /// Changes since the last sync.
-    pending: Vec<Change>,
+    database: File,
+    segments: BTreeMap<u64, File>,
+    /// What each number stood for when the directory was last synced, if that has changed since.
+    unsynced_names: BTreeMap<u64, Option<File>>,
     /// Rises with each crash; processes that mounted the disk before get only errors.
     life: u64,
     /// Number of further calls until the power fails.
     calls_left: Option<u64>,
-    full: bool,
+    space: Space,
     sync_fails: bool,
     syncs: u64,
     /// Additional duration of each sync, in ns.
     slowness: u64,
 }
 
+impl Image {
+    fn file(&mut self, segment: Option<u64>) -> io::Result<&mut File> {
+        match segment {
+            None => Ok(&mut self.database),
+            Some(number) => self.segments.get_mut(&number).ok_or_else(|| io::ErrorKind::NotFound.into()),
+        }
+    }
+
+    fn files(&mut self) -> impl Iterator<Item = &mut File> {
+        std::iter::once(&mut self.database).chain(self.segments.values_mut())
+    }
+
+    fn begin_sync(&mut self) -> io::Result<()> {
+        if std::mem::take(&mut self.sync_fails) {
+            return Err(io::Error::other("input/output error"));
+        }
+        self.syncs += 1;
+        Ok(())
+    }
+}
+
 /// A simulated disk. Clones are handles of the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct ByteDisk(Arc<Mutex<Image>>);
 
-/// A disk in use by one process.
+/// One file of a disk, in use by one process.
 #[derive(Debug)]
 pub struct Mounted {
     disk: ByteDisk,
     life: u64,
+    /// `None`: the database.
+    segment: Option<u64>,
 }
 
 impl ByteDisk {
@@ -49,16 +83,25 @@ impl ByteDisk {
 
     #[must_use]
     pub fn mount(&self) -> Mounted {
-        Mounted { disk: self.clone(), life: self.image().life }
+        Mounted { disk: self.clone(), life: self.image().life, segment: None }
+    }
+
+    pub(crate) fn segment_options(&self, migrate: bool) -> SegmentOptions {
+        SegmentOptions { directory: Box::new(MountedDirectory(self.mount())), segment_bytes: SEGMENT_BYTES, migrate }
     }
 
     /// Fills the disk or frees space. While it is full, nothing can be written.
     pub fn fill(&self, full: bool) {
-        self.image().full = full;
+        self.image().space = if full { Space::Full } else { Space::Free };
+    }
+
+    /// Fills the disk, but leaves its files the space that they have.
+    pub(crate) fn exhaust(&self) {
+        self.image().space = Space::Exhausted;
     }
 
     pub fn is_full(&self) -> bool {
-        self.image().full
+        self.image().space != Space::Free
     }
 
     /// From now on each sync takes this much longer, in ns.
@@ -99,60 +142,28 @@ impl ByteDisk {
         image.life += 1;
         image.calls_left = None;
         image.sync_fails = false;
-        let pending = std::mem::take(&mut image.pending);
-        let mut bytes = std::mem::take(&mut image.synced);
-        let count = pending.len() as u64;
-        // No change, all, the first ones, or a random selection.
-        let kept = match rng.below(4) {
-            0 => 0,
-            1 => count,
-            _ => rng.below(count + 1),
-        };
-        let any = rng.below(2) == 0;
-        for (at, change) in pending.iter().enumerate() {
-            let at = at as u64;
-            match change {
-                Change::Length(length) => {
-                    if at < kept || (any && rng.below(2) == 0) {
-                        bytes.resize(*length, 0);
-                    }
-                }
-                Change::Write { offset, data } => {
-                    for (number, sector) in data.chunks(SECTOR).enumerate() {
-                        let lands = at < kept || ((any || at == kept) && rng.below(2) == 0);
-                        let start = offset + number * SECTOR;
-                        if let Some(room) = bytes.get_mut(start..start + sector.len()).filter(|_| lands) {
-                            room.copy_from_slice(sector);
-                        }
-                    }
-                }
+        for (number, former) in std::mem::take(&mut image.unsynced_names) {
+            if rng.below(2) == 0 {
+                image.segments.remove(&number);
+                image.segments.extend(former.map(|file| (number, file)));
             }
         }
-        image.synced.clone_from(&bytes);
-        image.current = bytes;
+        image.files().for_each(|file| file.crash(rng));
     }
 
     /// Damages the medium while it is not written: one bit of a random sector flips, or the whole sector becomes zeros.
-    /// Returns the position.
+    /// Returns the position in its file.
     pub fn rot(&self, rng: &mut Rng) -> usize {
         let mut image = self.image();
-        let sector = usize::try_from(rng.below((image.current.len() / SECTOR) as u64)).unwrap_or(0);
-        let flipped = (rng.below(2) == 0).then(|| (rng.below(SECTOR as u64), rng.below(8)));
-        let image = &mut *image;
-        for bytes in [&mut image.synced, &mut image.current] {
-            let Some(bytes) = bytes.get_mut(sector * SECTOR..(sector + 1) * SECTOR) else { continue };
-            match flipped {
-                Some((byte, bit)) => bytes[usize::try_from(byte).unwrap_or(0)] ^= 1 << bit,
-                None => bytes.fill(0),
-            }
-        }
-        sector
+        let mut files: Vec<&mut File> = image.files().filter(|file| file.bytes().len() >= SECTOR).collect();
+        let chosen = usize::try_from(rng.below(files.len() as u64)).unwrap_or(0);
+        files.get_mut(chosen).map_or(0, |file| file.rot(rng))
     }
 
     /// Whether the disk holds no data.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.image().current.is_empty()
+        self.image().database.bytes().is_empty()
     }
 
     /// Removes all data, as if the directory was emptied.
@@ -160,6 +171,12 @@ impl ByteDisk {
         let mut image = self.image();
         *image = Image { life: image.life + 1, slowness: image.slowness, ..Image::default() };
     }
+}
+
+/// Whether the log store on this disk has begun to use segments.
+#[must_use]
+pub fn has_segments(disk: &ByteDisk) -> bool {
+    !disk.image().segments.is_empty()
 }
 
 impl Mounted {
@@ -179,58 +196,84 @@ fn place(offset: u64) -> io::Result<usize> {
 
 impl StorageBackend for Mounted {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.disk.image().current.len() as u64)
+        Ok(self.disk.image().file(self.segment)?.bytes().len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let image = self.disk.image();
+        let mut image = self.disk.image();
         let start = place(offset)?;
-        let found = image.current.get(start..start + out.len());
+        let found = image.file(self.segment)?.bytes().get(start..start + out.len());
         out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut image = self.image()?;
-        let length = place(len)?;
-        if image.full && length > image.current.len() {
+        let (length, space) = (place(len)?, image.space);
+        let file = image.file(self.segment)?;
+        if space != Space::Free && length > file.bytes().len() {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        image.current.resize(length, 0);
-        image.pending.push(Change::Length(length));
+        file.set_len(length);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let mut image = self.image()?;
-        if std::mem::take(&mut image.sync_fails) {
-            return Err(io::Error::other("input/output error"));
-        }
-        let image = &mut *image;
-        for change in image.pending.drain(..) {
-            match change {
-                Change::Length(length) => image.synced.resize(length, 0),
-                Change::Write { offset, data } => image.synced[offset..offset + data.len()].copy_from_slice(&data),
-            }
-        }
-        image.syncs += 1;
+        image.begin_sync()?;
+        image.file(self.segment)?.sync();
         Ok(())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut image = self.image()?;
-        let start = place(offset)?;
-        if image.full {
+        let (start, space) = (place(offset)?, image.space);
+        let file = image.file(self.segment)?;
+        let fitting = match space {
+            Space::Free => data.len(),
+            Space::Exhausted => data.len().min(file.bytes().len().saturating_sub(start)),
+            Space::Full => 0,
+        };
+        if fitting > 0 {
+            file.write(start, &data[..fitting]);
+        }
+        if fitting < data.len() { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    }
+}
+
+/// The segments of a disk, in use by one process.
+struct MountedDirectory(Mounted);
+
+impl Directory for MountedDirectory {
+    fn list(&self) -> io::Result<Vec<u64>> {
+        Ok(self.0.disk.image().segments.keys().copied().collect())
+    }
+
+    fn open(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
+        self.0.disk.image().file(Some(number))?;
+        Ok(Box::new(Mounted { disk: self.0.disk.clone(), life: self.0.life, segment: Some(number) }))
+    }
+
+    fn create(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
+        self.remove(number)?;
+        let mut image = self.0.image()?;
+        if image.space != Space::Free {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let end = start + data.len();
-        if end > image.current.len() {
-            // A write beyond the end extends the disk, as it would a file; redb itself extends the file first.
-            image.current.resize(end, 0);
-            image.pending.push(Change::Length(end));
-        }
-        image.current[start..end].copy_from_slice(data);
-        image.pending.push(Change::Write { offset: start, data: data.to_vec() });
+        image.segments.insert(number, File::default());
+        drop(image);
+        // The sync of the directory is a call of its own.
+        let mut image = self.0.image()?;
+        image.begin_sync()?;
+        image.unsynced_names.clear();
+        drop(image);
+        self.open(number)
+    }
+
+    fn remove(&self, number: u64) -> io::Result<()> {
+        let mut image = self.0.image()?;
+        let former = image.segments.remove(&number);
+        image.unsynced_names.entry(number).or_insert(former);
         Ok(())
     }
 }

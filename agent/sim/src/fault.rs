@@ -207,8 +207,13 @@ fn full_disk(storm: &mut Storm) -> bool {
         return false;
     }
     let Some(server) = storm.any_server() else { return false };
-    storm.note(format!("the disk of server {server} is full"));
-    storm.world.nodes[server].disk.fill(true);
+    if storm.below(2) == 0 {
+        storm.note(format!("the disk of server {server} is full"));
+        storm.world.nodes[server].disk.fill(true);
+    } else {
+        storm.note(format!("the files of server {server} cannot grow"));
+        storm.world.nodes[server].disk.exhaust();
+    }
     true
 }
 

@@ -41,7 +41,7 @@ mod world;
 pub use bug::Bug;
 pub use client::call;
 pub use clock::Clock;
-pub use disk::{ByteDisk, Mounted};
+pub use disk::{ByteDisk, Mounted, has_segments};
 pub use fault::names as fault_names;
 pub use history::{Ended, Kind, Mode, Op, Seen, Sight};
 pub use invariant::{INVARIANTS, Invariant, broken};

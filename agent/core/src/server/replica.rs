@@ -16,6 +16,7 @@ use crate::view::{Leader, OUTDATED_AFTER, Server, View};
 use failover::Failover;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_catalog::command::SEGMENTS_LEVEL;
 use lictor_catalog::model::NodeName;
 use lictor_catalog::{Command, Entry, Index, Outcome, Store, Touched, Watch};
 use lictor_consensus::lease::Lease;
@@ -405,7 +406,7 @@ impl Replica {
         !self.reads.asked.is_empty()
     }
 
-    fn carry_out(&mut self, ready: Ready, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+    fn carry_out(&mut self, mut ready: Ready, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
         self.send(ready.now, effects);
         let mut state = None;
         for write in &ready.store {
@@ -421,6 +422,10 @@ impl Replica {
             let before = self.saved.replace((snapshot.index, store.clone()));
             effects.extend(before.map(|(_, store)| Effect::Retire(store)));
             state = Some(store);
+        }
+        // With every synced batch, since a store that is reopened after a full disk has forgotten it.
+        if ready.sync && self.store.feature_level() >= SEGMENTS_LEVEL {
+            ready.store.push(Write::UseSegments);
         }
         // Each heartbeat yields an empty batch, which must not pile up. A later batch reports it as stored.
         let empty = ready.store.is_empty() && !ready.sync && ready.then == 0;

@@ -5,7 +5,8 @@
 //! starts               number of starts, so that a restarted node overrides what members knew of it before
 //! peers                gossip addresses that were alive last, tried again at the next start
 //! lock                 held while an agent runs
-//! raft/log.redb        servers: log, vote and snapshot
+//! raft/log.redb        servers: vote and snapshot, and the log below feature level 7
+//! raft/*.segment       servers: the log
 //! local.redb           what is registered with this agent, and the status of its checks
 //! acl-tokens.json      the agent's own tokens that were set over the API
 //! auto-config.json     settings from the servers

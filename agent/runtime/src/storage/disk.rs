@@ -67,8 +67,8 @@ impl Disk {
         }
     }
 
-    /// Does one step of compaction, which no write waits for. When the disk is full it stops until the next write
-    /// succeeds.
+    /// Does one step of preallocation and compaction, which no write waits for. When the disk is full it stops until
+    /// the next write succeeds.
     fn go_on(&mut self) -> Result<bool, String> {
         match self.storage.as_mut().map(|storage| storage.go_on()) {
             Some(Ok(true)) => {

@@ -6,8 +6,11 @@ use lictor_catalog::Store;
 use lictor_catalog::store::Restore;
 use lictor_config::Resolved;
 use lictor_consensus::EngineId;
-use lictor_consensus::file::{self, FileBackend};
-use lictor_consensus::store::{Identity as StoreIdentity, LogStore, OpenError, Recovered, Storage, Volatile};
+use lictor_consensus::file::{self, FileBackend, FileDirectory};
+use lictor_consensus::store::{
+    Identity as StoreIdentity, LogStore, OpenError, Recovered, SEGMENT_BYTES, SegmentOptions, Storage, Volatile,
+    open_log,
+};
 use std::path::Path;
 use uuid::Uuid;
 
@@ -56,7 +59,9 @@ fn open_store(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recover
 }
 
 fn open_made(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recovered), OpenError> {
-    LogStore::open(FileBackend::open(path)?, path, identity, STORE_CACHE)
+    let directory = Box::new(FileDirectory::beside(path));
+    let options = SegmentOptions { directory, segment_bytes: SEGMENT_BYTES, migrate: true };
+    open_log(FileBackend::open(path)?, options, path, identity, STORE_CACHE)
 }
 
 fn recover_state(log: &LogStore, path: &Path) -> Result<Store, String> {

@@ -4,7 +4,7 @@ use crate::cluster::{first_acked, settled, value};
 use crate::replay;
 use lictor_api::call::Method;
 use lictor_consensus::Algorithm;
-use lictor_sim::{Ended, Kind, MS, SECOND, Setup, World};
+use lictor_sim::{Ended, Kind, MS, SECOND, Setup, World, has_segments};
 use std::collections::BTreeMap;
 
 #[test]
@@ -40,6 +40,7 @@ fn acknowledged_writes_survive_a_crash_of_all_servers() {
                 assert_eq!(value(&mut world, 1, &key), Some(kept), "{key}");
             }
         }
+        assert!(world.nodes.iter().all(|node| has_segments(&node.disk)), "every server has migrated");
     });
 }
 

@@ -1,0 +1,97 @@
+//! One file of the simulated disk: what a process reads, and what a power failure leaves.
+
+use lictor_base::rng::Rng;
+
+/// Size of the unit that a disk writes atomically.
+pub(super) const SECTOR: usize = 512;
+
+#[derive(Debug)]
+enum Change {
+    Write { offset: usize, data: Vec<u8> },
+    Length(usize),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct File {
+    synced: Vec<u8>,
+    current: Vec<u8>,
+    /// Changes since the last sync.
+    pending: Vec<Change>,
+}
+
+impl File {
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.current
+    }
+
+    pub(super) fn set_len(&mut self, length: usize) {
+        self.current.resize(length, 0);
+        self.pending.push(Change::Length(length));
+    }
+
+    pub(super) fn write(&mut self, offset: usize, data: &[u8]) {
+        let end = offset + data.len();
+        if end > self.current.len() {
+            self.set_len(end);
+        }
+        self.current[offset..end].copy_from_slice(data);
+        self.pending.push(Change::Write { offset, data: data.to_vec() });
+    }
+
+    pub(super) fn sync(&mut self) {
+        for change in self.pending.drain(..) {
+            match change {
+                Change::Length(length) => self.synced.resize(length, 0),
+                Change::Write { offset, data } => self.synced[offset..offset + data.len()].copy_from_slice(&data),
+            }
+        }
+    }
+
+    /// Keeps a random part of the unsynced changes.
+    pub(super) fn crash(&mut self, rng: &mut Rng) {
+        let pending = std::mem::take(&mut self.pending);
+        let count = pending.len() as u64;
+        // No change, all, the first ones, or a random selection.
+        let kept = match rng.below(4) {
+            0 => 0,
+            1 => count,
+            _ => rng.below(count + 1),
+        };
+        let any = rng.below(2) == 0;
+        for (at, change) in (0..).zip(&pending) {
+            match change {
+                Change::Length(length) => {
+                    if at < kept || (any && rng.below(2) == 0) {
+                        self.synced.resize(*length, 0);
+                    }
+                }
+                Change::Write { offset, data } => {
+                    let (head, rest) = data.split_at(data.len().min(SECTOR - offset % SECTOR));
+                    let mut start = *offset;
+                    for sector in std::iter::once(head).chain(rest.chunks(SECTOR)) {
+                        let lands = at < kept || ((any || at == kept) && rng.below(2) == 0);
+                        if let Some(room) = self.synced.get_mut(start..start + sector.len()).filter(|_| lands) {
+                            room.copy_from_slice(sector);
+                        }
+                        start += sector.len();
+                    }
+                }
+            }
+        }
+        self.current.clone_from(&self.synced);
+    }
+
+    /// Flips one bit of a random sector, or turns the whole sector into zeros. Returns its number.
+    pub(super) fn rot(&mut self, rng: &mut Rng) -> usize {
+        let sector = usize::try_from(rng.below((self.current.len() / SECTOR) as u64)).unwrap_or(0);
+        let flipped = (rng.below(2) == 0).then(|| (rng.below(SECTOR as u64), rng.below(8)));
+        for bytes in [&mut self.synced, &mut self.current] {
+            let Some(bytes) = bytes.get_mut(sector * SECTOR..(sector + 1) * SECTOR) else { continue };
+            match flipped {
+                Some((byte, bit)) => bytes[usize::try_from(byte).unwrap_or(0)] ^= 1 << bit,
+                None => bytes.fill(0),
+            }
+        }
+        sector
+    }
+}
