@@ -6,7 +6,7 @@ use crate::plain;
 use crate::provoke::{self, Ran, Violation};
 use crate::replay;
 use lictor_consensus::Algorithm;
-use lictor_sim::{Bug, Plan, World, broken};
+use lictor_sim::{Bug, World, broken};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 type Situation = fn(u64, Option<Bug>) -> Ran;
@@ -30,9 +30,8 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::VoteNotPersisted if replay::algorithm() == Algorithm::Paxos => {
             (provoke::power_cut_after_a_vote, 4, "deposed")
         }
-        Bug::AckBeforeSync if replay::algorithm() == Algorithm::Paxos => (storm, 12, "state_machine"),
         Bug::VoteNotPersisted => (provoke::power_cut_after_a_vote, 4, "election"),
-        Bug::AckBeforeSync => (storm, 12, "election"),
+        Bug::AckBeforeSync => (provoke::power_cut_everywhere, 3, "survives"),
         Bug::StaleReadIndex => (provoke::paused_leader, 3, "fresh_reads"),
         Bug::LostWakeup => (provoke::waiting_readers, 3, "waiters"),
         Bug::RefutationIgnored => (provoke::short_pauses, 4, "false_alarm"),
@@ -41,15 +40,11 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::ForgetfulSync => (provoke::registered_without_a_leader, 9, "catalog"),
         Bug::VoteInsideLease => (provoke::restart_inside_a_lease, 3, "fresh_reads"),
         Bug::LeaseInTransfer => (provoke::cut_off_while_handing_over, 3, "fresh_reads"),
-        Bug::ElectionWhileInstalling => (storm, 10, "panic"),
+        Bug::ElectionWhileInstalling => (provoke::cut_off_while_installing, 3, "panic"),
         Bug::SnapshotOfEarlier => (provoke::restarts_from_snapshots, 3, "state_machine"),
         Bug::RunawayClock => (provoke::wanted_lock, 5, "holders"),
         Bug::LostTakenForUnsent => (provoke::lost_answers, 3, "refused"),
     }
-}
-
-fn storm(seed: u64, bug: Option<Bug>) -> Ran {
-    Ran { storm: Plan { bug, ..Plan::of(replay::algorithm(), seed) }.run(), violated: None, dense: false }
 }
 
 /// The result of a run.
@@ -62,10 +57,9 @@ struct Outcome {
 
 fn outcome(situation: Situation, seed: u64, bug: Option<Bug>) -> Outcome {
     match catch_unwind(AssertUnwindSafe(|| situation(seed, bug))) {
-        Ok(Ran { storm, violated, dense }) => {
-            let general = broken(&storm).into_iter().filter(|(name, _)| !dense || !OF_STORMS.contains(name));
-            let plain =
-                PLAIN.iter().filter(|_| dense).filter_map(|(name, holds)| Some((*name, holds(&storm.world).err()?)));
+        Ok(Ran { storm, violated }) => {
+            let general = broken(&storm).into_iter().filter(|(name, _)| !OF_STORMS.contains(name));
+            let plain = PLAIN.iter().filter_map(|(name, holds)| Some((*name, holds(&storm.world).err()?)));
             let violations = violated.into_iter().chain(general).chain(plain).collect();
             Outcome { trace: storm.world.trace.hash(), violations, plan: storm.plan }
         }

@@ -20,8 +20,6 @@ pub(crate) type Violation = (&'static str, String);
 pub(crate) struct Ran {
     pub(crate) storm: Storm,
     pub(crate) violated: Option<Violation>,
-    /// Whether one key has too many operations for the checker of linearizability.
-    pub(crate) dense: bool,
 }
 
 struct Scene {
@@ -68,7 +66,7 @@ impl Scene {
     }
 
     fn over(self) -> Ran {
-        Ran { storm: Storm::over(self.seed, self.world, self.plan, CALM), violated: self.violated, dense: true }
+        Ran { storm: Storm::over(self.seed, self.world, self.plan, CALM), violated: self.violated }
     }
 }
 
@@ -248,7 +246,7 @@ pub(crate) fn crash_while_bootstrapping(seed: u64, bug: Option<Bug>) -> Ran {
         world.start_later(late, 100 * MS);
         world.run(40 * SECOND);
     }
-    Ran { storm: Storm::over(seed, world, plan, CALM), violated: None, dense: true }
+    Ran { storm: Storm::over(seed, world, plan, CALM), violated: None }
 }
 
 /// The directory of one follower is emptied while the other one lags behind. Then the leader is cut off.
@@ -354,6 +352,43 @@ pub(crate) fn restarts_from_snapshots(seed: u64, bug: Option<Bug>) -> Ran {
             scene.world.run(3 * SECOND);
         }
     }
+    scene.over()
+}
+
+/// All servers lose power just after they have acknowledged writes.
+pub(crate) fn power_cut_everywhere(seed: u64, bug: Option<Bug>) -> Ran {
+    let mut scene = Scene::new(setup(seed, 3, 0, bug));
+    for round in 0..6 {
+        scene.world.put(round % 3, &format!("key-{round}"), "kept");
+        scene.world.run(50 * MS);
+    }
+    scene.note("all servers lose power".to_owned());
+    (0..3).for_each(|at| scene.world.crash(at, true));
+    (0..3).for_each(|at| scene.world.start(at));
+    scene.over()
+}
+
+/// A follower loses its leader while it slowly writes the leader's snapshot.
+pub(crate) fn cut_off_while_installing(seed: u64, bug: Option<Bug>) -> Ran {
+    let mut setup = setup(seed, 3, 0, bug);
+    (setup.consensus.log_bytes_max, setup.consensus.trailing_entries) = (2 << 10, 0);
+    let mut scene = Scene::new(setup);
+    let Some(leader) = scene.world.leader() else { return scene.over() };
+    let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    scene.world.net.partition(&[&[follower], &[leader, other]]);
+    for round in 0..40 {
+        scene.world.put(leader, &format!("key-{round}"), &"v".repeat(100));
+        scene.world.run(20 * MS);
+    }
+    let last = status(&scene.world, follower).last;
+    scene.world.install_time = 10 * SECOND;
+    scene.world.net.cut.clear();
+    scene.world.run_until(5 * SECOND, |world| status(world, follower).last > last);
+    scene.note(format!("server {follower} has received a snapshot, and is cut off"));
+    scene.world.net.partition(&[&[follower], &[leader, other]]);
+    scene.world.run(4 * SECOND);
+    scene.world.install_time = 0;
+    scene.world.net.cut.clear();
     scene.over()
 }
 
