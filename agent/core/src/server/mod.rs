@@ -5,6 +5,7 @@
 //! writes it.
 
 mod claims;
+mod deferred;
 mod disk;
 pub mod health;
 pub mod lineage;

@@ -6,6 +6,7 @@
 
 mod failover;
 
+use super::deferred::Deferred;
 use super::disk::DiskMonitor;
 use super::health::Pulse;
 use super::log_time::LogClock;
@@ -101,6 +102,7 @@ pub struct Replica {
     status: Status,
     pulse: Pulse,
     disk: DiskMonitor,
+    deferred: Deferred,
     failover: Failover,
     diverging: Option<Diverging>,
 }
@@ -137,6 +139,7 @@ impl Replica {
             status,
             pulse: Pulse::default(),
             disk: DiskMonitor::default(),
+            deferred: Deferred::default(),
             failover: Failover::default(),
             diverging: None,
         }
@@ -334,6 +337,7 @@ impl Replica {
         self.next_tick = now + TICK;
         self.ticks += 1;
         self.disk.tick();
+        self.deferred.tick();
         self.engine.tick();
         self.status = self.engine.status();
         if self.ticks.is_multiple_of(ASK_TICKS) {
@@ -378,6 +382,8 @@ impl Replica {
                 break;
             }
         }
+        let due = self.deferred.take_due();
+        self.submit(due, effects);
         self.arrived.clear();
         self.settle(now);
         self.fail_pending_writes(now);
@@ -430,8 +436,9 @@ impl Replica {
         // Each heartbeat yields an empty batch, which must not pile up. A later batch reports it as stored.
         let empty = ready.store.is_empty() && !ready.sync && ready.then == 0;
         if !(empty && self.disk.is_blocked()) {
-            self.disk.submit(ready.batch.0);
-            effects.push(Effect::Store(Job { batch: ready.batch.0, writes: ready.store, sync: ready.sync, state }));
+            let job = Job { batch: ready.batch.0, writes: ready.store, sync: ready.sync, state };
+            let urgent = self.deferred.add(job, ready.then > 0);
+            self.submit(urgent, effects);
         }
         let mut upto = None;
         for committed in ready.apply {
@@ -445,6 +452,13 @@ impl Replica {
             self.safe(ask, index);
         }
         Ok(())
+    }
+
+    fn submit(&mut self, job: Option<Job>, effects: &mut Vec<Effect>) {
+        if let Some(job) = job {
+            self.disk.submit(job.batch);
+            effects.push(Effect::Store(job));
+        }
     }
 
     fn send(&mut self, envelopes: Vec<(EngineId, Envelope)>, effects: &mut Vec<Effect>) {
