@@ -13,6 +13,7 @@
 //!   this untrue. After a restart, [`Raft::new`] finds the record of the term, and lets no vote follow within the
 //!   lease.
 //! - *The rejection of an append*, under the same condition: it only says where to try next.
+//! - *The acceptance of an append*, under the same condition, if all entries up to its index are on disk already.
 
 use super::Raft;
 use super::codec::Message;
@@ -51,7 +52,10 @@ impl Raft {
         match message.get_msg_type() {
             MessageType::MsgReadIndex | MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse => true,
             MessageType::MsgHeartbeatResponse => message.term <= self.durable.term,
-            MessageType::MsgAppendResponse => message.reject && message.term <= self.durable.term,
+            MessageType::MsgAppendResponse => {
+                let is_durable = message.index <= self.node.raft.raft_log.persisted && !self.installs();
+                (message.reject || is_durable) && message.term <= self.durable.term
+            }
             _ => false,
         }
     }
