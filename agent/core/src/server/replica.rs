@@ -6,6 +6,7 @@
 
 mod failover;
 
+use super::deferred::Deferred;
 use super::disk::DiskMonitor;
 use super::health::Pulse;
 use super::log_time::LogClock;
@@ -16,6 +17,7 @@ use crate::view::{Leader, OUTDATED_AFTER, Server, View};
 use failover::Failover;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_catalog::command::SEGMENTS_LEVEL;
 use lictor_catalog::model::NodeName;
 use lictor_catalog::{Command, Entry, Index, Outcome, Store, Touched, Watch};
 use lictor_consensus::lease::Lease;
@@ -100,6 +102,7 @@ pub struct Replica {
     status: Status,
     pulse: Pulse,
     disk: DiskMonitor,
+    deferred: Deferred,
     failover: Failover,
     diverging: Option<Diverging>,
 }
@@ -136,6 +139,7 @@ impl Replica {
             status,
             pulse: Pulse::default(),
             disk: DiskMonitor::default(),
+            deferred: Deferred::default(),
             failover: Failover::default(),
             diverging: None,
         }
@@ -333,6 +337,7 @@ impl Replica {
         self.next_tick = now + TICK;
         self.ticks += 1;
         self.disk.tick();
+        self.deferred.tick();
         self.engine.tick();
         self.status = self.engine.status();
         if self.ticks.is_multiple_of(ASK_TICKS) {
@@ -377,6 +382,8 @@ impl Replica {
                 break;
             }
         }
+        let due = self.deferred.take_due();
+        self.submit(due, effects);
         self.arrived.clear();
         self.settle(now);
         self.fail_pending_writes(now);
@@ -405,7 +412,7 @@ impl Replica {
         !self.reads.asked.is_empty()
     }
 
-    fn carry_out(&mut self, ready: Ready, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
+    fn carry_out(&mut self, mut ready: Ready, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
         self.send(ready.now, effects);
         let mut state = None;
         for write in &ready.store {
@@ -422,11 +429,16 @@ impl Replica {
             effects.extend(before.map(|(_, store)| Effect::Retire(store)));
             state = Some(store);
         }
+        // With every synced batch, since a store that is reopened after a full disk has forgotten it.
+        if ready.sync && self.store.feature_level() >= SEGMENTS_LEVEL {
+            ready.store.push(Write::UseSegments);
+        }
         // Each heartbeat yields an empty batch, which must not pile up. A later batch reports it as stored.
         let empty = ready.store.is_empty() && !ready.sync && ready.then == 0;
         if !(empty && self.disk.is_blocked()) {
-            self.disk.submit(ready.batch.0);
-            effects.push(Effect::Store(Job { batch: ready.batch.0, writes: ready.store, sync: ready.sync, state }));
+            let job = Job { batch: ready.batch.0, writes: ready.store, sync: ready.sync, state };
+            let urgent = self.deferred.add(job, ready.then > 0);
+            self.submit(urgent, effects);
         }
         let mut upto = None;
         for committed in ready.apply {
@@ -440,6 +452,13 @@ impl Replica {
             self.safe(ask, index);
         }
         Ok(())
+    }
+
+    fn submit(&mut self, job: Option<Job>, effects: &mut Vec<Effect>) {
+        if let Some(job) = job {
+            self.disk.submit(job.batch);
+            effects.push(Effect::Store(job));
+        }
     }
 
     fn send(&mut self, envelopes: Vec<(EngineId, Envelope)>, effects: &mut Vec<Effect>) {
