@@ -7,6 +7,7 @@ use super::identity::Identity;
 use super::output::Output;
 use super::timers::Task;
 use super::wire::{self, Ask, Item};
+use foca::{Identity as _, State};
 use lictor_base::time::Instant;
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ pub(super) enum Purpose {
     Holder,
     /// It has this agent's id and a later counter, at another address.
     Rival,
+    /// It failed, and now says that it is back: can it be reached?
+    Return,
 }
 
 #[derive(Debug)]
@@ -46,7 +49,7 @@ impl Gossip {
         self.checks.insert(check, Check { target, purpose, nonce, pings: 0 });
         let suspected = match purpose {
             Purpose::Confirm(incarnation) => Some((target.counter, incarnation)),
-            Purpose::Holder | Purpose::Rival => None,
+            Purpose::Holder | Purpose::Rival | Purpose::Return => None,
         };
         self.dial(now, target.address, Errand::Check(check), Ask::Ping { target: target.id, suspected });
         self.check_due(now, check);
@@ -85,7 +88,8 @@ impl Gossip {
     fn conclude(&mut self, now: Instant, number: u64, lives: bool) {
         let Some(Check { target, purpose, .. }) = self.checks.remove(&number) else { return };
         match (purpose, lives) {
-            (Purpose::Confirm(_), true) => {}
+            (Purpose::Confirm(_), true) | (Purpose::Return, false) => {}
+            (Purpose::Return, true) => self.hear_alive(now, target, 0),
             (Purpose::Confirm(incarnation), false) => self.doubt(now, target, incarnation, self.card.id),
             (Purpose::Holder, _) => {
                 self.verdicts.insert(target, (now, lives));
@@ -101,6 +105,18 @@ impl Gossip {
             }
             (Purpose::Rival, false) => self.outbid(now, target.counter),
         }
+    }
+
+    /// Starts a check if the sender of a message is a later start of a failed or suspect member, and returns whether it
+    /// is. The message only shows that it can send, so it stays failed until it answers. What other members say of it
+    /// needs no check: one of them has reached it.
+    pub(super) fn check_return(&mut self, now: Instant, sender: Identity) -> bool {
+        let failed = self.table.get(sender.id).filter(|known| known.state != State::Alive && !known.has_left());
+        let returns = failed.is_some_and(|known| sender.win_addr_conflict(&known.who));
+        if returns && self.admits(&sender) {
+            self.start_check(now, sender, Purpose::Return);
+        }
+        returns
     }
 
     /// Another agent uses this agent's id: an earlier or later start at this address, or a clone elsewhere.

@@ -35,6 +35,8 @@ use uuid::Uuid;
 /// Delay before urgent news is gossiped, instead of in the next round.
 const URGENT: Duration = Duration::from_millis(10);
 const REAP_PERIOD: Duration = Duration::from_secs(60);
+/// Reconnects per period of an agent that knows no live member: it has no probes by which to notice the end of a cut.
+const RECONNECTS_ALONE: u32 = 6;
 const FAREWELL_PERIOD: Duration = Duration::from_millis(100);
 const FAREWELLS: u32 = 10;
 /// Maximum number of members that are told directly of a leave, before gossip spreads it.
@@ -166,7 +168,7 @@ impl Gossip {
         };
         for (period, task) in [
             (gossip.config.push_pull_period, Task::PushPull),
-            (gossip.config.reconnect_period, Task::Reconnect),
+            (gossip.config.reconnect_period, Task::Reconnect(0)),
             (REAP_PERIOD, Task::Reap),
         ] {
             let first = gossip.rng.span(period);
@@ -254,9 +256,12 @@ impl Gossip {
                 let stretch = (self.table.living().max(1) as f64 / 32.0).log2().ceil().max(0.0) + 1.0;
                 self.timers.set(now + self.config.push_pull_period.mul_f64(stretch), Task::PushPull);
             }
-            Task::Reconnect => {
-                self.reconnect(now);
-                self.timers.set(now + self.config.reconnect_period, Task::Reconnect);
+            Task::Reconnect(step) => {
+                if step == 0 || self.table.living() == 0 {
+                    self.reconnect(now);
+                }
+                let next = Task::Reconnect((step + 1) % RECONNECTS_ALONE);
+                self.timers.set(now + self.config.reconnect_period / RECONNECTS_ALONE, next);
             }
             Task::Reap => {
                 self.reap(now);

@@ -185,7 +185,7 @@ impl Gossip {
                 }
                 // A single row means that the sender only lacks this agent's card.
                 let all = sync.rows.len() > 1;
-                self.merge(now, sync, None);
+                self.merge_request(now, sync);
                 Reply::State(if all { self.state(now) } else { self.own_state(now) })
             }
             Ask::Heir { name, sync } => {
@@ -195,7 +195,7 @@ impl Gossip {
                 if folded(&name) != folded(&self.card.name) {
                     return Reply::Refused(JoinRefused::NotMe);
                 }
-                self.merge(now, sync, None);
+                self.merge_request(now, sync);
                 Reply::State(self.state(now))
             }
             Ask::Ping { target, .. } | Ask::Keys { target, .. } if target != self.card.id => {

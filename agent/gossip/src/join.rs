@@ -147,7 +147,7 @@ impl Gossip {
         if let Some(reply) = self.ask_the_holders(now, name, joiner) {
             return reply;
         }
-        self.merge(now, sync, None);
+        self.merge_request(now, sync);
         Reply::State(self.state(now))
     }
 

@@ -3,8 +3,8 @@
 //!
 //! Added to foca's probes, suspicion and refutation are: joins that ask before they enter, tags as versioned cards,
 //! leaves that differ from failures, push/pull over TCP, a fallback probe over TCP, Lifeguard's suspicions, sealed
-//! packets, user events, network coordinates, and reconnecting to failed members so that partitions heal. See
-//! [`Gossip`].
+//! packets, user events, network coordinates, reconnecting to failed members so that partitions heal, and a check that
+//! a failed member can be reached before it counts as alive again. See [`Gossip`].
 //!
 //! Call [`Gossip::join`] once, then [`Gossip::packet`], [`Gossip::request`] and [`Gossip::answered`] as bytes arrive,
 //! and [`Gossip::timer`] at [`Gossip::deadline`]. After each call, carry out [`Gossip::outputs`].

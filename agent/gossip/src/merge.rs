@@ -52,6 +52,17 @@ impl Gossip {
         self.merges.push_back(merge);
     }
 
+    /// Merges the list in a request, which unlike an answer does not show that its sender can be reached.
+    pub(super) fn merge_request(&mut self, now: Instant, mut sync: Sync) {
+        let sender = sync.from;
+        if self.check_return(now, sender) {
+            for card in sync.rows.extract_if(.., |row| row.who.id == sender.id).filter_map(|row| row.card) {
+                self.take_card(&card, true);
+            }
+        }
+        self.merge(now, sync, None);
+    }
+
     /// Merges the next slice of the push/pull that has waited longest.
     pub(super) fn merge_on(&mut self, now: Instant) {
         let Some(mut merge) = self.merges.pop_front() else { return };

@@ -36,6 +36,10 @@ impl Suspicion {
         self.doubters.len() <= CONFIRMATIONS && self.doubters.insert(from)
     }
 
+    pub(super) fn has_doubter_besides(&self, id: Uuid) -> bool {
+        self.doubters.iter().any(|doubter| *doubter != id)
+    }
+
     pub(super) fn deadline(&self) -> Instant {
         if self.needed == 0 {
             return self.since + self.min;

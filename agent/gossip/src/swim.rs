@@ -109,6 +109,11 @@ impl Gossip {
         self.publish(&self.card.clone());
         // foca would wait for news before it probes again; this makes it start at once if it knows members.
         self.drive(now, |swim, caught| swim.apply_many(std::iter::empty(), true, caught));
+        // This agent was cut off, so the members that only it declared dead are probably alive, and were not told.
+        let unconfirmed = self.table.entries.values().filter(|entry| entry.unconfirmed).map(|entry| entry.who);
+        for who in unconfirmed.collect::<Vec<_>>() {
+            self.tell_down(now, who);
+        }
     }
 
     /// Takes a counter above `counter`, which another member has recorded for this agent.
@@ -227,8 +232,18 @@ impl Gossip {
         if !meant || !self.admits(&src) {
             return;
         }
+        if self.check_return(now, src) {
+            if swim.header.message == Message::TurnUndead {
+                self.hear(now, Life::down(me), true);
+            }
+            return;
+        }
         if self.table.get(src.id).is_some_and(|known| known.who == src && !known.is_live()) {
-            return self.tell_down(now, src);
+            // Two members that take each other for dead would exchange these notices without end.
+            if swim.header.message != Message::TurnUndead {
+                self.tell_down(now, src);
+            }
+            return;
         }
         self.probing.heard(&src);
         if let (Message::Ack(number), Some(place)) = (&swim.header.message, place)
@@ -317,7 +332,7 @@ impl Gossip {
 
     /// Tells a member that it was declared dead, so that it comes back with a higher counter. Members that left are not
     /// told.
-    fn tell_down(&mut self, now: Instant, who: Identity) {
+    pub(super) fn tell_down(&mut self, now: Instant, who: Identity) {
         if self.table.get(who.id).is_some_and(|entry| entry.who == who && entry.has_left()) {
             return;
         }
@@ -358,7 +373,9 @@ impl Gossip {
     fn take_doubt(&mut self, now: Instant, doubt: &Doubt) {
         let Doubt { who, incarnation, from } = *doubt;
         let known = self.table.get(who.id).is_some_and(|known| known.who == who && known.is_live());
-        if who != self.me() && !known {
+        // A failed member may be the one that receives nothing.
+        let doubter_failed = self.table.get(from).is_some_and(|doubter| !doubter.is_live());
+        if doubter_failed || (who != self.me() && !known) {
             return;
         }
         self.suspect(now, who, incarnation);
@@ -446,10 +463,16 @@ impl Gossip {
             return self.timers.set(at, Task::Suspicion(id));
         }
         let (who, incarnation) = (suspicion.who, suspicion.incarnation);
+        // An agent that receives nothing misses every refutation, so a verdict that is only its own is not passed on.
+        // The other members have the suspicion, and their own timers.
+        let is_shared = suspicion.has_doubter_besides(self.card.id);
         if !self.is_suspect(&who, incarnation) {
             return self.review(now, id);
         }
-        self.hear(now, Life::down(who), true);
+        self.hear(now, Life::down(who), is_shared);
+        if let Some(entry) = self.table.entries.get_mut(&id) {
+            entry.unconfirmed = !is_shared;
+        }
         self.urgent = true;
         self.tell_down(now, who);
     }

@@ -28,6 +28,8 @@ pub(super) struct Entry {
     pub(super) left: Option<u64>,
     /// Removed from the list, but remembered so that old news does not bring it back.
     pub(super) pruned: bool,
+    /// Declared dead on this agent's doubt alone.
+    pub(super) unconfirmed: bool,
     /// The folded name under which the host was last shown this member.
     shown: Option<Arc<str>>,
     pub(super) conflicts_with: Option<Uuid>,
@@ -42,6 +44,7 @@ impl Entry {
             since: now,
             left: None,
             pruned: false,
+            unconfirmed: false,
             shown: None,
             conflicts_with: None,
         }
@@ -127,6 +130,7 @@ impl Table {
             Some(entry) => {
                 let lived = entry.is_live();
                 (entry.who, entry.incarnation, entry.state) = (*news.id(), news.incarnation(), news.state());
+                entry.unconfirmed = false;
                 if lived && !lives {
                     entry.since = now;
                 }

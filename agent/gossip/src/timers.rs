@@ -11,7 +11,8 @@ pub(super) enum Task {
     Swim(foca::Timer<Identity>),
     Gossip,
     PushPull,
-    Reconnect,
+    /// The number of this step within the reconnect period.
+    Reconnect(u32),
     Reap,
     Suspicion(Uuid),
     /// Ask a member for its own card if gossip has not brought it.

@@ -15,6 +15,15 @@ enum Arrival {
     Answer { to: SocketAddr, process: u64, dial: u64, result: Result<Bytes, DialError> },
 }
 
+/// Which inbound traffic a firewall drops; each level includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Blocked {
+    Datagrams,
+    /// New streams too. The member's own dials are answered, as behind a stateful firewall.
+    Streams,
+    Everything,
+}
+
 pub(super) struct Process {
     pub(super) gossip: Gossip,
     number: u64,
@@ -33,6 +42,7 @@ pub(super) struct World {
     pub(super) loss: u64,
     pub(super) tcp: bool,
     pub(super) cuts: BTreeSet<(SocketAddr, SocketAddr)>,
+    pub(super) firewalls: BTreeMap<SocketAddr, Blocked>,
     pub(super) setup: fn(&mut GossipConfig),
     /// Checksum of everything that was sent.
     pub(super) digest: u32,
@@ -66,6 +76,7 @@ impl World {
             loss: 0,
             tcp: true,
             cuts: BTreeSet::new(),
+            firewalls: BTreeMap::new(),
             setup: |_| {},
             digest: 0,
             packets: 0,
@@ -169,6 +180,17 @@ impl World {
 
     fn arrive(&mut self, arrival: Arrival) {
         let now = self.now;
+        let (to, kind) = match &arrival {
+            Arrival::Packet { to, .. } => (to, Blocked::Datagrams),
+            Arrival::Request { to, .. } => (to, Blocked::Streams),
+            Arrival::Answer { to, .. } => (to, Blocked::Everything),
+        };
+        // Without the second packet of the handshake, not even a request gets out.
+        let isolated = |at| self.firewalls.get(at) == Some(&Blocked::Everything);
+        if self.firewalls.get(to) >= Some(&kind) || matches!(&arrival, Arrival::Request { from, .. } if isolated(from))
+        {
+            return;
+        }
         match arrival {
             Arrival::Packet { to, from, bytes } => {
                 if let Some(process) = self.processes.get_mut(&to) {
