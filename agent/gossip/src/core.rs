@@ -7,7 +7,7 @@ use super::exchange::Dialing;
 use super::identity::{Codec, Identity};
 use super::join::Ticket;
 use super::keyring::BadKey;
-use super::member::{Member, MemberStatus};
+use super::member::{Member, MemberStatus, is_server};
 use super::merge::Merge;
 use super::output::{MemberEvent, Output, UnknownMember};
 use super::probing::Probing;
@@ -42,10 +42,13 @@ const FAREWELLS: u32 = 10;
 /// Maximum number of members that are told directly of a leave, before gossip spreads it.
 const FAREWELL_DIRECT: usize = 64;
 /// Maximum number of members for which every change of the list is reported at once.
-const SMALL_LIST: usize = 1000;
-/// Minimum time between two reports of the list, for each member beyond [`SMALL_LIST`]: creating and reading the list
-/// takes part of it.
-const LIST_PAUSE: Duration = Duration::from_micros(10);
+const SMALL_LIST: usize = 128;
+/// Minimum time between two reports of the list, for each member beyond [`SMALL_LIST`]: each report costs the host a pass
+/// over all members.
+const LIST_PAUSE: Duration = Duration::from_millis(2);
+const LIST_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Servers report this many times as often, since they write the changes to the catalog.
+const SERVER_LIST_RATE: u32 = 10;
 
 /// Counts of errors, none of which is worth stopping for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -241,7 +244,7 @@ impl Gossip {
         match task {
             Task::Farewell(said) => self.farewell(now, said),
             Task::Dial(dial) => self.dial_timed_out(now, dial),
-            Task::List => self.list_at = None,
+            Task::List => self.list_at = self.list_at.filter(|at| *at > now),
             _ if self.phase != Phase::Present => {}
             Task::Swim(timer) => self.swim_timer(now, timer),
             Task::Gossip => {
@@ -420,7 +423,8 @@ impl Gossip {
         self.list_at = None;
         let large = u32::try_from(self.table.living().saturating_sub(SMALL_LIST)).unwrap_or(u32::MAX);
         if large > 0 {
-            let at = now + LIST_PAUSE.saturating_mul(large);
+            let rate = if is_server(&self.card.tags) { SERVER_LIST_RATE } else { 1 };
+            let at = now + LIST_PAUSE.saturating_mul(large).min(LIST_PAUSE_MAX) / rate;
             self.list_at = Some(at);
             self.timers.set(at, Task::List);
         }
@@ -439,6 +443,10 @@ impl Gossip {
         }
         let Some(event) = self.table.shift(id) else { return };
         self.changed = true;
+        if self.table.shown(id).is_some_and(Member::is_server) {
+            // Requests are routed by the list, so this change does not wait for others.
+            self.list_at = None;
+        }
         if !matches!(event, None | Some(MemberEvent::Updated(_))) {
             self.urgent = true;
         }

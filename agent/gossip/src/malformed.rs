@@ -58,7 +58,7 @@ pub fn envelopes() -> Seeds {
 
 /// A packet behind the seal, as a member of the cluster could send it.
 pub fn packet(payload: &[u8]) -> Verdict {
-    if let Some((swim, items)) = wire::split(payload) {
+    if let Some((swim, items)) = wire::split(payload, |_, _| false) {
         for item in &items {
             survives(item, wire::write, |bytes| wire::read::<Item>(bytes).ok_or(()));
         }

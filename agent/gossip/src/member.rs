@@ -26,8 +26,13 @@ impl Member {
 
     #[must_use]
     pub fn is_server(&self) -> bool {
-        self.tags.get("role").is_some_and(|role| role == "consul")
+        is_server(&self.tags)
     }
+}
+
+/// Runs over whole lists of members. Unlike a look-up, comparing the values rules most tags out by their length alone.
+pub(super) fn is_server(tags: &BTreeMap<String, String>) -> bool {
+    tags.iter().any(|(key, value)| value == "consul" && key == "role")
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

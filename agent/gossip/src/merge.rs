@@ -12,6 +12,9 @@ use std::time::Duration;
 
 /// Maximum number of rows of a push/pull that one turn merges.
 pub(super) const SLICE: usize = 512;
+/// Maximum length of its first list that a joining agent passes on. That helps only members which do not know each other
+/// yet, as when a cluster forms.
+const NEWCOMER_ROWS_MAX: usize = 32;
 /// Pause between two slices, so that the agent's thread can do other work.
 const SLICE_PAUSE: Duration = Duration::from_millis(1);
 /// Maximum number of push/pulls that are merged in slices at the same time. Of further ones only the first slice is
@@ -35,7 +38,8 @@ impl Gossip {
     pub(super) fn merge(&mut self, now: Instant, sync: Sync, joined: Option<(u64, SocketAddr)>) {
         let Sync { datacenter: _, label: _, from, mut rows, event_clock, events } = sync;
         self.take_events(event_clock, events);
-        let pass_on = rows.len() <= SLICE;
+        let is_newcomer = joined.is_some() && self.table.living() == 0;
+        let pass_on = rows.len() <= if is_newcomer { NEWCOMER_ROWS_MAX } else { SLICE };
         if let Some(at) = rows.iter().position(|row| row.who.id == self.card.id) {
             // At once: if the sender takes this agent for dead, what is sent to it next must already refute that.
             let row = rows.swap_remove(at);
@@ -103,7 +107,10 @@ impl Gossip {
         if let Some(card) = row.card.as_ref().filter(|card| card.id == id) {
             self.take_card(card, pass_on);
         }
-        self.touched.insert(id);
+        if down {
+            // What `mark` keeps may be news even if the state is not.
+            self.touched.insert(id);
+        }
         let life = Life::new(row.who, row.incarnation, row.state.into());
         match known {
             _ if !down => {

@@ -196,7 +196,8 @@ impl Gossip {
             self.counts.packets_refused += 1;
             return;
         };
-        let Some((swim, items)) = wire::split(&payload) else {
+        let is_known = |id, age| self.table.cards.get(&id).is_some_and(|card: &Card| card.age() >= age);
+        let Some((swim, items)) = wire::split(&payload, is_known) else {
             self.counts.packets_malformed += 1;
             return;
         };

@@ -48,6 +48,12 @@ pub(crate) enum Item {
     Coordinate(Coordinate),
 }
 
+/// The first fields of an [`Item::Card`].
+#[derive(Deserialize)]
+enum ItemHead {
+    Card { id: Uuid, age: (u64, u64) },
+}
+
 /// A member left on purpose, or is to be treated as if it had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Left {
@@ -186,12 +192,16 @@ pub(crate) fn append(payload: &mut Vec<u8>, item: &[u8], size_max: usize) -> boo
 }
 
 /// Splits a payload into foca's part and the items that this release can read.
-pub(crate) fn split(payload: &[u8]) -> Option<(&[u8], Vec<Item>)> {
+/// Cards for which `is_known` holds, given their id and age, are skipped: each arrives many times, and its tags are
+/// costly to decode.
+pub(crate) fn split(payload: &[u8], is_known: impl Fn(Uuid, (u64, u64)) -> bool) -> Option<(&[u8], Vec<Item>)> {
     let (swim, mut rest) = chop(payload)?;
     let mut items = Vec::new();
     while !rest.is_empty() {
         let (item, after) = chop(rest)?;
-        items.extend(read::<Item>(item));
+        if !read(item).is_some_and(|ItemHead::Card { id, age }| is_known(id, age)) {
+            items.extend(read::<Item>(item));
+        }
         rest = after;
     }
     Some((swim, items))

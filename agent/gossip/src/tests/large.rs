@@ -4,13 +4,14 @@ use super::world::{World, address, id, name};
 use crate::identity::{LOOKS, WireState};
 use crate::merge::SLICE;
 use crate::seal::Kind;
-use crate::wire::{self, Ask, Card, Numbered, Reply, Row, Sync};
+use crate::wire::{self, Ask, Card, Item, Numbered, Reply, Row, Sync};
 use crate::{Gossip, GossipConfig, Identity, MemberEvent, MemberStatus, Output};
 use bytes::Bytes;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 const NOW: Instant = Instant(1_000_000_000_000);
 
@@ -127,4 +128,41 @@ fn a_large_cluster_is_probed_by_samples() {
         world.run(2);
         world.assert_alive(&(1..=16).collect::<Vec<_>>());
     }
+}
+
+#[test]
+fn a_newcomer_does_not_gossip_the_list_that_it_was_given() {
+    let (mut gossip, _) = joined(200);
+    let mut cards = 0;
+    gossip.queue.fill(|_| {
+        cards += 1;
+        true
+    });
+    assert_eq!(cards, 1, "only that of the member which let it in");
+}
+
+#[test]
+fn changes_of_clients_share_a_report_and_those_of_servers_do_not_wait() {
+    let (mut gossip, _) = joined(500);
+    let mut change = |number, role: &str| {
+        let tags = Arc::new(BTreeMap::from([("role".to_owned(), role.to_owned())]));
+        gossip.take_card(&Card { version: 2, tags, ..row(number).card.expect("a card") }, false);
+        gossip.flush(NOW);
+        gossip.outputs().contains(&Output::Changed)
+    };
+    assert_eq!([change(1, "node"), change(2, "consul"), change(3, "node")], [false, true, false]);
+    gossip.timer(NOW + Duration::from_millis(800));
+    assert!(gossip.outputs().contains(&Output::Changed), "the last change is not lost");
+}
+
+#[test]
+fn only_known_cards_are_skipped_in_a_packet() {
+    let card = |version| Item::Card(Card { version, ..row(1).card.expect("a card") });
+    let ping = Item::Ping { nonce: 1, target: who(1).id };
+    let mut payload = vec![0, 0];
+    for item in [&card(1), &card(2), &ping] {
+        assert!(wire::append(&mut payload, &wire::write(item), 1400));
+    }
+    let (_, items) = wire::split(&payload, |id, age| (id, age) == (who(1).id, (1, 1))).expect("a whole packet");
+    assert_eq!(items, [card(2), ping]);
 }
