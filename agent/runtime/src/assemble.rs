@@ -469,11 +469,10 @@ fn join_cluster(
 ) {
     let (interval, tries) = (config.join.retry_interval, config.join.retry_max);
     if !remembered.is_empty() {
-        let names: Vec<String> = remembered.iter().map(SocketAddr::to_string).collect();
         let dispatcher = Arc::clone(dispatcher);
         tasks.spawn(async move {
             // All of them may be gone by now, which is no reason to stop.
-            if forward::join(&*dispatcher, &names, interval, 8).await.is_ok() {
+            if forward::rejoin(&*dispatcher, &remembered, interval).await.is_ok() {
                 manager::ready();
             }
         });

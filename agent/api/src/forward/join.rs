@@ -3,6 +3,7 @@
 use super::host::Host;
 use crate::call::Act;
 use lictor_core::effect::Answer;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// First pause between attempts of `retry_join`; it doubles up to `retry_interval`.
@@ -10,6 +11,30 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum duration of one attempt. Gossip ends an attempt when no address answers. While a living member has this
 /// node's name, gossip keeps the attempt open and joins when that member is gone; another attempt would not help.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// Up to this many remembered members are all asked at once.
+const REJOIN_ALL_MAX: usize = 8;
+/// How many of a longer list are asked first.
+const REJOIN_SAMPLE: usize = 3;
+const REJOIN_TRIES: u32 = 8;
+
+/// Joins through the members that were alive when this agent last ran. Each one that is asked sends its whole list of
+/// members, so of many only a random few are asked, unless none of those answers.
+///
+/// # Errors
+/// The error of the last attempt.
+pub async fn rejoin<H: Host>(host: &H, members: &[SocketAddr], interval: Duration) -> Result<(), String> {
+    let names: Vec<String> = members.iter().map(SocketAddr::to_string).collect();
+    if names.len() > REJOIN_ALL_MAX {
+        let mut sample = names.clone();
+        host.rng().shuffle(&mut sample);
+        sample.truncate(REJOIN_SAMPLE);
+        if join(host, &sample, interval, 1).await.is_ok() {
+            return Ok(());
+        }
+    }
+    join(host, &names, interval, REJOIN_TRIES).await
+}
 
 /// Joins through `names` until it works once. Gives up after `tries` (0: never).
 ///

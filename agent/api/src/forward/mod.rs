@@ -29,7 +29,7 @@ pub mod walk;
 pub use doors::{identify, identify_here, may_save};
 pub use enrol::{NotEnrolled, certificate, settings};
 pub use host::Host;
-pub use join::join;
+pub use join::{join, rejoin};
 pub use parts::{Held, Parts, STALE, ToSave};
 pub(crate) use parts::{Position, Relation};
 pub use rows::{aliased, own_rows, part, seen, seen_by_agent};
