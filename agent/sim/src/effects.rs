@@ -33,6 +33,8 @@ const BATCHES_MAX: usize = 256;
 const DIAL_TIMEOUT: u64 = 5 * SECOND;
 /// The default of `retry_interval`.
 const JOIN_INTERVAL: Duration = Duration::from_secs(30);
+/// As `runtime/src/storage/datadir.rs`.
+const PEERS_MAX: usize = 256;
 /// As `runtime/src/rpc/client.rs`.
 const PEER_REST: u64 = 100 * MS;
 
@@ -105,7 +107,7 @@ impl World {
         let Some(bytes) = bug::packet(self.setup.bug, bytes) else { return };
         self.trace.mix(&[u64::from(crc32c::crc32c(&bytes))]);
         let from = self.nodes[node].gossip_address();
-        let Some(target) = self.owner(to.ip()) else { return };
+        let Some(target) = self.owner(to.ip()).filter(|target| !self.firewalled.contains(target)) else { return };
         let copies = 1 + u64::from(self.net.doubled(&mut self.rng));
         for _ in 0..copies {
             let lost = self.net.lost(&mut self.rng) || !self.net.reaches(node, target);
@@ -123,7 +125,7 @@ impl World {
         let open =
             self.owner(to.ip()).filter(|target| self.net.reaches(node, *target) && self.net.reaches(*target, node));
         let way = self.net.way(&mut self.rng);
-        match open {
+        match open.filter(|target| !self.firewalled.contains(target)) {
             Some(target) => {
                 self.at_any(self.now + way, target, Happening::Dialled { from: node, life, dial, body });
                 // Has no effect if an answer came earlier: gossip ignores answers to finished dials.
@@ -373,6 +375,7 @@ impl World {
         let living = local.members.iter().filter(|member| member.id != me && member.status == MemberStatus::Alive);
         let mut peers: Vec<SocketAddr> = living.map(|member| member.address).collect();
         peers.sort_unstable();
+        peers.truncate(PEERS_MAX);
         if !peers.is_empty() {
             self.nodes[node].peers = peers;
         }
@@ -388,12 +391,18 @@ impl World {
         }
     }
 
-    /// Joins through these addresses until it works, at most `tries` times (0: no limit).
-    pub(super) fn join_through(&mut self, node: usize, addresses: &[SocketAddr], tries: u32) {
+    pub(super) fn rejoin(&mut self, node: usize, remembered: Vec<SocketAddr>) {
+        if !remembered.is_empty() {
+            self.spawn_own(node, async move |desk| forward::rejoin(&*desk, &remembered, JOIN_INTERVAL).await);
+        }
+    }
+
+    /// Joins through these addresses until it works.
+    pub(super) fn join_through(&mut self, node: usize, addresses: &[SocketAddr]) {
         let names: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
         if !names.is_empty() {
             self.spawn(node, Origin::Own, async move |desk| {
-                let _ = forward::join(&*desk, &names, JOIN_INTERVAL, tries).await;
+                let _ = forward::join(&*desk, &names, JOIN_INTERVAL, 0).await;
                 End::Nothing
             });
         }

@@ -9,7 +9,7 @@
 //! therefore have the same trace, and the tests check that.
 //!
 //! A [`World`] is the cluster, which a test can drive by hand. A [`Storm`] runs one through the faults of a seed, and
-//! [`broken`] then names the invariants that it violated.
+//! [`broken`] then names the invariants that it violated. [`large`] measures the servers' work in clusters of many agents.
 
 mod background;
 mod bug;
@@ -24,6 +24,7 @@ mod fault;
 mod history;
 mod host;
 mod invariant;
+pub mod large;
 pub mod linear;
 mod locks;
 mod logs;
@@ -36,6 +37,7 @@ mod stream;
 mod task;
 mod tls;
 mod trace;
+mod traffic;
 mod world;
 
 pub use bug::Bug;

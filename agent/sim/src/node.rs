@@ -79,6 +79,8 @@ pub struct Node {
     /// Whether its operator wants it to run.
     pub wanted: bool,
     pub process: Option<Process>,
+    /// Whether its DNS staleness settings depend on its number, instead of being the defaults.
+    pub(super) varies_dns: bool,
     pub(super) bug: Option<Bug>,
     pub(super) cache_file: Arc<Mutex<Option<Vec<u8>>>>,
 }
@@ -229,6 +231,7 @@ impl Node {
         let common = if production { production::config(number, self.server) } else { CONFIG.clone() };
         let mut config = Resolved { node_name: self.name.clone(), server: self.server, ..common };
         match number % 4 {
+            _ if !self.varies_dns => {}
             0 => config.dns_config.max_stale = Duration::from_secs(3),
             2 => config.dns_config.allow_stale = false,
             _ => {}

@@ -23,6 +23,13 @@ pub(super) struct Queue {
     receiver: Option<Waker>,
 }
 
+impl Queue {
+    /// The size of the oldest frame in flight.
+    pub(super) fn next_size(&self) -> usize {
+        self.frames.get(self.arrived).and_then(|frame| frame.as_ref().ok()).map_or(0, Bytes::len)
+    }
+}
+
 pub(super) type Pipe = Arc<Mutex<Queue>>;
 
 /// One entry for each frame that a process has written, until the world sends it.

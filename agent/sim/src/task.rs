@@ -24,6 +24,9 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
+/// As `runtime/src/net/join.rs`.
+const JOIN_ADDRESSES_MAX: usize = 64;
+
 /// For which caller a task works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
@@ -181,7 +184,7 @@ impl World {
             Ask::Write(command, deadline) => self.ask_agent(node, id, deadline, Event::Write { ticket: id, command }),
             Ask::ReadIndex(deadline) => self.ask_agent(node, id, deadline, Event::ReadIndex { ticket: id }),
             Ask::Act(Act::Join(names) | Act::JoinConfigured(names), deadline) => {
-                let addresses = names.iter().filter_map(|name| name.parse().ok()).collect();
+                let addresses = names.iter().filter_map(|name| name.parse().ok()).take(JOIN_ADDRESSES_MAX).collect();
                 self.ask_agent(node, id, deadline, Event::Join { addresses, ticket: id });
             }
             Ask::Act(act, deadline) => self.ask_agent(node, id, deadline, Event::Act { ticket: id, act }),

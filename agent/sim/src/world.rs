@@ -13,6 +13,7 @@ use super::rpc::{Asker, Request};
 use super::stream::Pipe;
 use super::task::Origin;
 use super::trace::Trace;
+use super::traffic::Traffic;
 use bytes::Bytes;
 use lictor_api::call::Method;
 use lictor_api::rpc::Failed;
@@ -28,6 +29,7 @@ use std::sync::Arc;
 
 pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1_000 * MS;
+const FIRST_IP: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 
 /// The parameters of a world.
 #[derive(Clone, Debug)]
@@ -143,6 +145,9 @@ pub struct World {
     /// Whether ACLs and certificates are in use.
     pub(super) production: bool,
     pub(super) discovery: Discovery,
+    pub(super) traffic: Traffic,
+    /// Nodes behind a firewall that admits only the answers to their own TCP requests.
+    pub(super) firewalled: BTreeSet<usize>,
     seq: u64,
     queue: BTreeMap<(u64, u64), (usize, u64, Happening)>,
     pub(super) leaders_seen: BTreeSet<(usize, u64, u64)>,
@@ -175,6 +180,8 @@ impl World {
             install_time: 0,
             production: false,
             discovery: Discovery::new(setup.seed),
+            traffic: Traffic::default(),
+            firewalled: BTreeSet::new(),
             setup,
             seq: 0,
             queue: BTreeMap::new(),
@@ -217,7 +224,8 @@ impl World {
 
     /// The node that has this address now.
     pub(super) fn owner(&self, ip: IpAddr) -> Option<usize> {
-        self.nodes.iter().position(|node| node.ip == ip)
+        let unmoved = first_owner(ip).filter(|at| self.nodes.get(*at).is_some_and(|node| node.ip == ip));
+        unmoved.or_else(|| self.nodes.iter().position(|node| node.ip == ip))
     }
 
     pub(super) fn running(&mut self, node: usize) -> Option<&mut Process> {
@@ -266,6 +274,7 @@ impl World {
 
     fn happen(&mut self, node: usize, what: Happening) {
         self.trace.mix(&[self.now, node as u64, what.number()]);
+        self.count_arrival(node, &what);
         match what {
             Happening::Start => {
                 if self.nodes[node].process.is_none() && self.nodes[node].wanted {
@@ -326,6 +335,7 @@ impl World {
             if self.nodes[node].process.is_none() {
                 return;
             }
+            self.count_effect(node, &effect);
             self.carry_out(node, effect);
         }
         self.look_for_a_leader(node);
@@ -368,8 +378,8 @@ impl World {
         self.next_turn(node);
         self.start_tasks(node);
         let (remembered, named) = (self.nodes[node].peers.clone(), self.named(node));
-        self.join_through(node, &remembered, 8);
-        self.join_through(node, &named, 0);
+        self.rejoin(node, remembered);
+        self.join_through(node, &named);
     }
 
     /// Kills a process. With `power`, a random part of the unsynced data is lost.
@@ -453,6 +463,16 @@ impl World {
         self.nodes[node].ip = ip;
     }
 
+    /// Blocks or admits the datagrams and new gossip connections that are sent to a client agent.
+    #[doc(hidden)]
+    pub fn block_inbound(&mut self, node: usize, blocked: bool) {
+        if blocked {
+            self.firewalled.insert(node);
+        } else {
+            self.firewalled.remove(&node);
+        }
+    }
+
     /// Stops a process for a while, as SIGSTOP does.
     pub fn pause(&mut self, node: usize, span: u64) {
         self.trace.mix(&[self.now, node as u64, 102, span]);
@@ -507,6 +527,7 @@ fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng)
         paused_until: 0,
         wanted: true,
         process: None,
+        varies_dns: true,
         bug: setup.bug,
         cache_file: Arc::default(),
     }
@@ -514,7 +535,13 @@ fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng)
 
 /// The initial address of the machine with this number.
 fn ip(at: usize) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(10, 0, 0, u8::try_from(at + 1).unwrap_or(u8::MAX)))
+    IpAddr::V4(Ipv4Addr::from_bits(FIRST_IP.to_bits().saturating_add(u32::try_from(at).unwrap_or(u32::MAX))))
+}
+
+/// The inverse of [`ip`].
+fn first_owner(ip: IpAddr) -> Option<usize> {
+    let IpAddr::V4(ip) = ip else { return None };
+    usize::try_from(ip.to_bits().checked_sub(FIRST_IP.to_bits())?).ok()
 }
 
 impl Happening {

@@ -7,6 +7,7 @@ mod disk;
 mod drain;
 mod failover;
 mod invariants;
+mod large;
 mod leave;
 mod locks;
 mod one_server;

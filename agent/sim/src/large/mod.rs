@@ -1,0 +1,160 @@
+//! Large clusters: what a join wave, a rolling restart and failures cost the servers.
+//!
+//! Three servers and many client agents. Each client agent has one instance of a service with an HTTP check, and an
+//! application that looks up another service in DNS, so the agent subscribes to that one. [`run`] takes one cluster
+//! through every [`Scenario`], checks each, and reports its [`Measurement`].
+
+mod cluster;
+mod convergence;
+
+pub use crate::traffic::Load;
+
+use crate::{SECOND, World};
+use cluster::{Cluster, SERVERS};
+use lictor_catalog::Command;
+use lictor_consensus::Algorithm;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The share of the client agents that is restarted or lost at once is one in this many.
+const SHARE: usize = 20;
+/// The time within which all client agents of the join wave start.
+const WAVE: u64 = 10 * SECOND;
+/// How long the steady cluster is observed.
+const STEADY: u64 = 60 * SECOND;
+/// The time between two scenarios, in which gossip's retransmissions end.
+const REST: u64 = 20 * SECOND;
+
+/// What happens to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scenario {
+    /// All client agents start within ten seconds and register their services.
+    JoinWave,
+    /// Nothing happens for a minute.
+    Steady,
+    /// The client agents leave and start again, 5 % at a time; then the servers restart one by one.
+    RollingRestart,
+    /// 5 % of the client agents' machines stop answering.
+    MassFailure,
+    /// The leader is killed, and the client agents turn to the other servers.
+    ServerDeath,
+}
+
+impl Scenario {
+    /// In the order in which they run.
+    pub const ALL: [Self; 5] =
+        [Self::JoinWave, Self::Steady, Self::RollingRestart, Self::MassFailure, Self::ServerDeath];
+
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::JoinWave => "join wave",
+            Self::Steady => "steady",
+            Self::RollingRestart => "rolling restart",
+            Self::MassFailure => "5 % lost",
+            Self::ServerDeath => "leader killed",
+        }
+    }
+
+    fn play(self, cluster: &mut Cluster) -> Result<(), String> {
+        let clients: Vec<usize> = (SERVERS..cluster.world.nodes.len()).collect();
+        match self {
+            Self::JoinWave => {
+                for &client in &clients {
+                    cluster.start_client(client);
+                    cluster.world.run(WAVE / clients.len() as u64);
+                }
+            }
+            Self::Steady => cluster.world.run(STEADY),
+            Self::RollingRestart => {
+                // Each batch takes at most one instance of a service.
+                for batch in 0..SHARE {
+                    cluster.restart_clients(clients.iter().copied().skip(batch).step_by(SHARE).collect())?;
+                }
+                (0..SERVERS).try_for_each(|server| cluster.restart_server(server))?;
+            }
+            Self::MassFailure => clients.into_iter().step_by(SHARE).for_each(|client| cluster.lose(client)),
+            Self::ServerDeath => cluster.kill_leader()?,
+        }
+        Ok(())
+    }
+}
+
+/// The servers' work from the start of a scenario until the cluster has converged.
+#[derive(Clone, Copy, Debug)]
+pub struct Measurement {
+    pub scenario: Scenario,
+    /// Simulated time until the catalogs, all client caches and all lists of members are right.
+    pub converged: Duration,
+    /// The same for catalogs and client caches alone, which is what applications see.
+    pub served: Duration,
+    /// Log entries, without those of network coordinates.
+    pub entries: u64,
+    pub coordinate_entries: u64,
+    /// Most log entries of any kind in one second.
+    pub peak_entries: u64,
+    pub total: Load,
+    /// For each count, its highest value in one second.
+    pub peak: Load,
+}
+
+/// Runs all scenarios on a cluster of `agents` agents, servers included, and passes each measurement to `report`.
+///
+/// # Errors
+/// When the cluster does not converge, a healthy agent is marked failed, or the steady cluster writes.
+pub fn run(algorithm: Algorithm, seed: u64, agents: usize, mut report: impl FnMut(Measurement)) -> Result<(), String> {
+    if agents < SERVERS + SHARE {
+        return Err(format!("a large cluster has at least {} agents", SERVERS + SHARE));
+    }
+    let mut cluster = Cluster::new(algorithm, seed, agents - SERVERS)?;
+    for scenario in Scenario::ALL {
+        let context = |problem| format!("{}, {agents} agents, seed {seed}: {problem}", scenario.name());
+        report(measure(&mut cluster, scenario).map_err(context)?);
+    }
+    Ok(())
+}
+
+fn measure(cluster: &mut Cluster, scenario: Scenario) -> Result<Measurement, String> {
+    cluster.world.run_to(cluster.world.now.next_multiple_of(SECOND));
+    cluster.world.traffic.clear();
+    let (begun, first) = (cluster.world.now, cluster.world.logs.commands.len());
+    scenario.play(cluster)?;
+    cluster.wait(|cluster| convergence::served(cluster, begun))?;
+    let served = Duration::from_nanos(cluster.world.now - begun);
+    cluster.wait(|cluster| convergence::complete(cluster, begun))?;
+    let measurement = summarize(&cluster.world, scenario, (begun, first), served);
+    if scenario == Scenario::Steady {
+        let mut written = cluster.world.logs.commands[first..].iter().map(|agreed| &agreed.command);
+        if let Some(command) = written.find(|command| !is_coordinate(command)) {
+            return Err(format!("a steady cluster wrote {command:?}"));
+        }
+    }
+    cluster.world.run(REST);
+    convergence::no_false_failure(cluster, first)?;
+    Ok(measurement)
+}
+
+/// `begun` and `first`: the time and the first log entry of the scenario.
+fn summarize(world: &World, scenario: Scenario, (begun, first): (u64, usize), served: Duration) -> Measurement {
+    let commands = &world.logs.commands[first..];
+    let mut per_second = BTreeMap::new();
+    for agreed in commands {
+        *per_second.entry(agreed.at / SECOND).or_default() += 1;
+    }
+    let coordinates = commands.iter().filter(|agreed| is_coordinate(&agreed.command)).count();
+    let fold = |with| world.traffic.values().fold(Load::default(), |all, second| all.combine(*second, with));
+    Measurement {
+        scenario,
+        converged: Duration::from_nanos(world.now - begun),
+        served,
+        entries: (commands.len() - coordinates) as u64,
+        coordinate_entries: coordinates as u64,
+        peak_entries: per_second.into_values().max().unwrap_or(0),
+        total: fold(u64::saturating_add),
+        peak: fold(u64::max),
+    }
+}
+
+const fn is_coordinate(command: &Command) -> bool {
+    matches!(command, Command::Coordinate(_))
+}
