@@ -31,7 +31,7 @@ pub mod walk;
 pub use doors::{identify, identify_here, may_save};
 pub use enrol::{NotEnrolled, certificate, settings};
 pub use host::Host;
-pub use join::join;
+pub use join::{join, rejoin};
 pub use known_servers::KnownServers;
 pub use parts::{Held, Parts, STALE, ToSave};
 pub(crate) use parts::{Position, Relation};
