@@ -140,3 +140,29 @@ async fn a_client_agent_sends_its_requests_to_the_leader() {
     secure.servers[leader].kill();
     assert_eq!(secure.ask(&client, &secure.root, "GET", "/v1/kv/key?raw", Value::Null).await, (200, "59".to_owned()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_calls_keep_their_own_tokens_and_responses() {
+    let secure = Secure::new(3).await;
+    let client = secure.client(4, "app").await;
+    let token = secure.token("mine", r#"key_prefix "mine/" { policy = "write" }"#).await;
+    // Too large for a batch, both as a request and as a response.
+    let large = json!("x".repeat(300 << 10));
+    secure.put(&client, &token, "/v1/kv/mine/large", large.clone()).await;
+    let caller = async |number: u32| {
+        let path = format!("/v1/kv/mine/{number}");
+        for round in 0..10 {
+            let value = json!(format!("{number} {round}"));
+            secure.put(&client, &token, &path, value.clone()).await;
+            let read = async |token, path| secure.ask(&client, token, "GET", &format!("{path}?raw"), Value::Null).await;
+            assert_eq!(read(&token, &path[..]).await, (200, value.to_string()));
+            match (number + round) % 8 {
+                0 => assert!(read(&token, "/v1/kv/mine/large").await == (200, large.to_string())),
+                1 => assert_eq!(read("", &path).await.0, 403),
+                2 => assert_eq!(secure.ask(&client, &token, "PUT", "/v1/kv/other", value).await.0, 403),
+                _ => {}
+            }
+        }
+    };
+    futures_util::future::join_all((0..80).map(caller)).await;
+}

@@ -112,9 +112,17 @@ fn unanswered(unheard: Unheard) -> Attempt<Reply> {
 
 /// Evaluates a read in `view` or a later state, as [`Host::find`] does. A large one goes through the hub, which runs it
 /// on another thread, within the memory budget, and once for equal reads.
-pub(super) async fn find<H: Host>(host: &H, view: &Arc<View>, read: &Read) -> Result<(Found, bool), Attempt<Reply>> {
+pub(super) async fn find<H: Host>(
+    host: &H,
+    way: &Way<'_>,
+    view: &Arc<View>,
+    read: &Read,
+) -> Result<(Found, bool), Attempt<Reply>> {
     if read.subject.estimate_size(&view.store) < Thresholds::DEFAULT.large {
         return Ok(host.find(view, read));
+    }
+    if way.batched {
+        return Err(Attempt::Unserved(Unserved::Busy));
     }
     // Boxed, so that it does not make every waiting query larger.
     Box::pin(find_large(host, read)).await.map(|found| (found, false))

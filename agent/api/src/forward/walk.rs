@@ -50,6 +50,8 @@ pub(super) struct Way<'a> {
     pub(super) begun: Instant,
     pub(super) deadline: Instant,
     pub(super) issuers: Option<&'a Issuers>,
+    /// Whether it shares its response with other calls, which must not wait behind a large result.
+    pub(super) batched: bool,
 }
 
 /// Whose rights a command needs that no call asks for.
@@ -65,7 +67,17 @@ impl<'a> Way<'a> {
     /// For a call from a client of this agent.
     fn new<H: Host>(host: &H, call: &'a Call, route: &'static Route, rest: Cow<'a, str>) -> Self {
         let (secret, begun) = (host.speakers().secret_for(call.secret()), host.now());
-        Self { call, route, rest, secret, hops: 0, begun, deadline: begun + CALL_TIMEOUT, issuers: None }
+        Self {
+            call,
+            route,
+            rest,
+            secret,
+            hops: 0,
+            begun,
+            deadline: begun + CALL_TIMEOUT,
+            issuers: None,
+            batched: false,
+        }
     }
 
     /// Whether this call may be repeated if its answer is lost.
@@ -109,7 +121,7 @@ pub async fn serve_with<H: Host>(host: &H, issuers: Option<&Issuers>, call: &Cal
 
 /// Answers a call that another agent forwarded.
 pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answered {
-    serve_forwarded_with(host, None, forwarded).await
+    serve_forwarded_with(host, None, forwarded, false).await
 }
 
 /// As [`serve_forwarded`], with the `issuers` of [`serve_with`].
@@ -117,8 +129,12 @@ pub(super) async fn serve_forwarded_with<H: Host>(
     host: &H,
     issuers: Option<&Issuers>,
     forwarded: Forwarded,
+    batched: bool,
 ) -> Answered {
     let Forwarded { call, hops, budget_ms } = forwarded;
+    if batched && call.params.has("index") {
+        return Answered::Unserved(Unserved::Busy);
+    }
     let way = match routes::find(host.facts(), &call) {
         Found::Answer(reply) => return Answered::Reply(reply),
         Found::Route(route, _) if route.served_by == ServedBy::Agent => {
@@ -133,7 +149,7 @@ pub(super) async fn serve_forwarded_with<H: Host>(
         Found::Route(route, rest) => {
             let secret = call.secret().to_owned();
             let (begun, deadline) = (host.now(), deadline(host, budget_ms));
-            Way { call: &call, route, rest, secret, hops, begun, deadline, issuers }
+            Way { call: &call, route, rest, secret, hops, begun, deadline, issuers, batched }
         }
     };
     if let Some(refusal) = way.over_rate(host) {
@@ -516,7 +532,7 @@ async fn read<H: Host>(
             host.reach(found.view.applied, host.now() + CALL_TIMEOUT).await;
             match doors::still_admitted(host, &found.view, &mut read, way).await {
                 Ok(true) => (found, false),
-                Ok(false) => match blocking::find(host, &found.view, &read).await {
+                Ok(false) => match blocking::find(host, way, &found.view, &read).await {
                     Ok(found) => found,
                     Err(ended) => return ended,
                 },
@@ -528,7 +544,7 @@ async fn read<H: Host>(
                 // Shuffled anew for each request, to spread the clients over the instances.
                 execution.seed = host.rng().number();
             }
-            match blocking::find(host, &view, &read).await {
+            match blocking::find(host, way, &view, &read).await {
                 Ok(found) => found,
                 Err(ended) => return ended,
             }

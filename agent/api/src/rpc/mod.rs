@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | `/hello` | [`Hello`] | 200 with [`Paths`], or 403 with the reason as text |
 //! | `/call` | [`Forwarded`] | [`Answered`] |
+//! | `/calls` | framed [`Forwarded`] that do not block | for each, in any order, a frame with its position in one byte and [`Answered`] |
 //! | `/submit` | [`Submission`] | [`Submitted`] |
 //! | `/submit/2` | [`Submission`] and its token | [`Submitted`] |
 //! | `/identify` | the secret of a token | [`Told`] |
@@ -58,7 +59,7 @@ use uuid::Uuid;
 
 /// The version of all formats in this module. The previous release must be able to work with this one.
 pub const VERSION: u16 = 1;
-/// The paths that this release serves, except those of versioned views. [`Paths::of_this_release`] has all.
+/// The paths that this release serves, except [`CALLS`] and those of versioned views. [`Paths::of_this_release`] has all.
 pub const PATHS: [&str; 18] = [
     "/hello",
     "/call",
@@ -79,7 +80,9 @@ pub const PATHS: [&str; 18] = [
     "/part/current",
     "/follow",
 ];
-/// How many of them the first release served; its answer to `/hello` is empty.
+/// The path for batches of calls.
+pub const CALLS: &str = "/calls";
+/// How many of [`PATHS`] the first release served; its answer to `/hello` is empty.
 const FIRST_PATHS: usize = 8;
 /// Maximum size of a framed Raft message: a command, and room for the rest.
 pub const ENVELOPE_MAX: usize = COMMAND_BYTES_MAX + (1 << 20);
@@ -148,7 +151,7 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        Self([&PATHS[..], &views::PATHS].concat().join("\n"))
+        Self([&PATHS[..], &views::PATHS, &[CALLS]].concat().join("\n"))
     }
 
     /// Parses an answer to `/hello`.

@@ -461,7 +461,11 @@ impl Host for Dispatcher {
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {
         /// Where clients change what DNS shows.
         const SHOWN: [&str; 3] = ["/v1/catalog/", "/v1/query", "/v1/txn"];
-        let answered = self.asked(self.client.call(to, forwarded, waiting).await);
+        let answered = match waiting {
+            true => self.client.call(to, forwarded, true).await,
+            false => self.client.call_soon(to, forwarded).await,
+        };
+        let answered = self.asked(answered);
         let Call { method, path, .. } = &forwarded.call;
         if answered.is_ok() && *method != Method::Get && SHOWN.iter().any(|shown| path.starts_with(shown)) {
             self.followed.parts().wrote(clock::now());

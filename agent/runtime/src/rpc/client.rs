@@ -1,6 +1,7 @@
 //! Requests of an agent to servers: calls on shared connections (`lines.rs`), and two long-lived streams of messages to
 //! each consensus peer. One of them carries log entries, so that heartbeats do not wait behind them.
 
+use super::batch::Batches;
 use super::lines::{CALLS_MAX, Class, Lines, Link};
 use super::{Frames, frame, read_into, whole};
 use crate::driver::handle::Handle;
@@ -65,7 +66,7 @@ pub(super) type Sender = SendRequest<Payload>;
 type Way = (EngineId, bool);
 
 /// A request by its path. It is encoded when the server turns out to have that path.
-type Asked<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
+pub(super) type Asked<'a> = (&'static str, &'a (dyn Fn() -> Bytes + Sync));
 
 /// Queue of messages to one peer.
 #[derive(Debug)]
@@ -94,7 +95,8 @@ impl Stream {
 pub struct Client {
     hello: Mutex<Hello>,
     tls: Arc<Tls>,
-    lines: Lines,
+    pub(super) lines: Lines,
+    pub(super) batches: Batches,
     responses: Budget,
     pub(crate) servers: KnownServers,
     envelopes: Mutex<HashMap<Way, Stream>>,
@@ -111,6 +113,7 @@ impl Client {
             hello: Mutex::new(hello),
             tls,
             lines: Lines::default(),
+            batches: Batches::default(),
             responses: Budget::default(),
             servers: KnownServers::default(),
             envelopes: Mutex::default(),
@@ -221,23 +224,28 @@ impl Client {
         requests: &[Asked<'_>],
         timeout: Duration,
     ) -> Result<Bytes, Failed> {
-        let response = self.exchange(to, class, requests, timeout).await;
-        if matches!(response, Err(Failed::NotSent | Failed::Lost)) {
-            self.servers.failed(to, clock::now());
-        }
-        response
+        self.exchange(to, class, requests, timeout, |body| self.receive(body)).await
     }
 
-    async fn exchange(
+    /// As [`Client::ask`], with `receive` for the body of the response.
+    pub(super) async fn exchange<T, F: Future<Output = Result<T, Failed>>>(
         &self,
         to: SocketAddr,
         class: Class,
         requests: &[Asked<'_>],
         timeout: Duration,
-    ) -> Result<Bytes, Failed> {
+        receive: impl FnOnce(Incoming) -> F,
+    ) -> Result<T, Failed> {
+        let note = |failed: &Failed| {
+            if !matches!(failed, Failed::Refused(_)) {
+                self.servers.failed(to, clock::now());
+            }
+        };
         // Held until the answer has arrived: its references count the calls on the connection.
         let line = self.lines.line(to, class);
-        let Link { mut sender, paths: served } = line.get_or_init(|| self.connect(to)).await.clone()?;
+        // Boxed, since it is rare and large.
+        let link = line.get_or_init(|| Box::pin(self.connect(to))).await;
+        let Link { mut sender, paths: served } = link.clone().inspect_err(note)?;
         let Some((path, body)) = requests.iter().find(|(path, _)| served.serve(path)) else {
             let paths: Vec<_> = requests.iter().map(|(path, _)| *path).collect();
             return Err(Failed::Refused(format!(
@@ -245,7 +253,7 @@ impl Client {
                 paths.join(" or ")
             )));
         };
-        sender.ready().await.or(Err(Failed::NotSent))?;
+        sender.ready().await.or(Err(Failed::NotSent)).inspect_err(note)?;
         let asked = async {
             let response = post(&mut sender, path, full(body())).await.map_err(|error| {
                 // A request that was never sent is reported as cancelled.
@@ -256,12 +264,9 @@ impl Client {
             }
             let leader = response.headers().get(rpc::LEADER).and_then(|leader| leader.to_str().ok()?.parse().ok());
             self.servers.responded(to, leader);
-            self.receive(response.into_body()).await
+            receive(response.into_body()).await
         };
-        match tokio::time::timeout(timeout, asked).await {
-            Ok(answer) => answer,
-            Err(_) => Err(Failed::Lost),
-        }
+        tokio::time::timeout(timeout, asked).await.unwrap_or(Err(Failed::Lost)).inspect_err(note)
     }
 
     /// Reads a response. A very large one first waits for memory, while flow control holds it at the server.

@@ -1,5 +1,6 @@
 //! The transport of the internal RPC: HTTP/2 on the server port. The messages are defined in `lictor_api::rpc`.
 
+mod batch;
 pub mod client;
 pub mod follow;
 mod lines;

@@ -1,6 +1,6 @@
 //! The server port: accepts connections, greets, and passes requests to the agent.
 
-use super::{BadBody, Frames, follow, frame, subscription, whole};
+use super::{BadBody, Frames, batch, follow, frame, subscription, whole};
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::mailbox::Lane;
 use crate::http::pieces::Pieces;
@@ -52,16 +52,18 @@ const ENROLMENT_MAX: usize = 32 << 10;
 /// Maximum size of the large requests that all client agents have in progress, in bytes.
 const BYTES_MAX: usize = 96 << 20;
 /// Maximum time until the body of a request is complete.
-const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long before its certificate expires a connection stops taking requests, so that open ones can finish.
 const DRAIN: Duration = Duration::from_secs(60);
 
 /// What the requests of one connection share.
-struct Connection {
+pub(super) struct Connection {
     dispatcher: Arc<Dispatcher>,
     caller: Caller,
     /// What is left of [`BYTES_MAX`].
     bytes: Arc<Semaphore>,
+    /// Room for calls in batches.
+    pub(super) batched: Arc<Semaphore>,
 }
 
 /// Serves the port until the task is dropped.
@@ -85,12 +87,16 @@ async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls, b
     let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
     let caller = Caller::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
-    let connection = Arc::new(Connection { dispatcher, caller, bytes });
+    let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
+    let connection = Arc::new(Connection { dispatcher, caller, bytes, batched });
     let service = service_fn({
         let connection = Arc::clone(&connection);
         move |request: Request<Incoming>| {
             let connection = Arc::clone(&connection);
-            async move { Ok::<_, Infallible>(answer(request, &connection).await.unwrap_or_else(|why| refusal(&why))) }
+            // Boxed, since hyper and tokio would each copy it several times.
+            Box::pin(async move {
+                Ok::<_, Infallible>(answer(request, &connection).await.unwrap_or_else(|why| refusal(&why)))
+            })
         }
     });
     let mut serving = pin!(
@@ -153,11 +159,25 @@ impl Connection {
         let Some((body, _permit)) = self.read(body, request.body_max()).await? else {
             return request.busy().map(Message::from);
         };
+        self.serve(request, body).await
+    }
+
+    pub(super) async fn serve(&self, request: Unary, body: Bytes) -> Result<Message, PortError> {
         // Idle agents poll their registration, which would drown the metric.
         if request != Unary::Registration {
             self.dispatcher.handle.meter.count(Figure::RpcRequest, 1);
         }
         port::serve(&*self.dispatcher, Some(&self.dispatcher.issuers), &self.caller, request, body).await
+    }
+
+    /// A response that names this server's leader.
+    fn with_leader(&self, body: Either<Slices, Pieces>) -> Answer {
+        let mut response = Response::new(body);
+        let leader = self.dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc.to_string());
+        if let Some(leader) = leader.and_then(|leader| leader.try_into().ok()) {
+            response.headers_mut().insert(LEADER, leader);
+        }
+        response
     }
 }
 
@@ -169,8 +189,8 @@ fn reply(status: StatusCode, body: impl Into<Bytes>) -> Answer {
     response
 }
 
-async fn answer(request: Request<Incoming>, connection: &Connection) -> Result<Answer, PortError> {
-    let Connection { dispatcher, caller, .. } = connection;
+async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Result<Answer, PortError> {
+    let Connection { dispatcher, caller, .. } = &**connection;
     let endpoint = port::admit(&**dispatcher, caller, request.uri().path())?;
     let machine = request.headers().get(MACHINE).and_then(|id| Uuid::try_parse_ascii(id.as_bytes()).ok());
     let body = request.into_body();
@@ -187,13 +207,9 @@ async fn answer(request: Request<Incoming>, connection: &Connection) -> Result<A
             reply(StatusCode::OK, Paths::of_this_release())
         }
         Endpoint::Unary(request) => {
-            let mut response = Response::new(Either::Left(Slices(connection.unary(request, body).await?.0)));
-            let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc.to_string());
-            if let Some(leader) = leader.and_then(|leader| leader.try_into().ok()) {
-                response.headers_mut().insert(LEADER, leader);
-            }
-            response
+            connection.with_leader(Either::Left(Slices(connection.unary(request, body).await?.0)))
         }
+        Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
         Endpoint::Follow => Response::new(Either::Right(follow::feed(body, dispatcher).await?)),
         Endpoint::Subscribe => Response::new(Either::Right(subscription::serve(body, dispatcher).await?)),
         Endpoint::Save { token } => save(body, token, connection).await?,

@@ -19,9 +19,10 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 22] = [
+const TABLE: [(&str, &str); 23] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
+    ("/calls", "--ooooY"),
     ("/submit", "--ooooo"),
     ("/submit/2", "--ooooY"),
     ("/identify", "--ooooY"),
@@ -54,6 +55,7 @@ fn request(path: &str, token: &str) -> Bytes {
     match path {
         "/hello" => hello("web1", Uuid::nil()),
         "/call" => forwarded(&token, "GET", "/v1/catalog/node/db1", ""),
+        "/calls" => frame(&request("/call", &token)),
         "/submit" => encode(&submission(registration("web1", SECRET))),
         "/submit/2" => encode(&(submission(registration("web1", SECRET)), token)),
         "/identify" | "/identify/2" => encode(&token),

@@ -15,7 +15,9 @@ use crate::acl::Issuers;
 use crate::acl::Stranger;
 use crate::http::registration;
 use crate::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
-use crate::rpc::{self, Answered, AskedPart, Forwarded, Malformed, Message, Submission, Submitted, decode_request};
+use crate::rpc::{
+    self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
+};
 use bytes::Bytes;
 use lictor_consensus::COMMAND_BYTES_MAX;
 use lictor_core::unserved::Unserved;
@@ -39,9 +41,13 @@ pub enum Endpoint {
     Settings,
     Hello,
     Unary(Unary),
+    /// Several of [`Unary::BatchedCall`].
+    Calls,
     Follow,
     Subscribe,
-    Save { token: bool },
+    Save {
+        token: bool,
+    },
     Letters,
     State,
     Bootstrap,
@@ -51,8 +57,14 @@ pub enum Endpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unary {
     Call,
-    Submit { token: bool },
-    Identify { age: bool },
+    /// A call that is not served if it would block or its result is large.
+    BatchedCall,
+    Submit {
+        token: bool,
+    },
+    Identify {
+        age: bool,
+    },
     Part(PartFormat),
     View,
     Registration,
@@ -74,6 +86,7 @@ impl Endpoint {
             "/settings" => Self::Settings,
             "/hello" => Self::Hello,
             "/call" => Self::Unary(Unary::Call),
+            CALLS => Self::Calls,
             "/submit" => Self::Unary(Unary::Submit { token: false }),
             "/submit/2" => Self::Unary(Unary::Submit { token: true }),
             "/identify" => Self::Unary(Unary::Identify { age: false }),
@@ -165,7 +178,12 @@ pub fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint,
                 return Err(PortError::NotServer);
             }
         }
-        Endpoint::Hello | Endpoint::Unary(_) | Endpoint::Follow | Endpoint::Subscribe | Endpoint::Save { .. } => {
+        Endpoint::Hello
+        | Endpoint::Unary(_)
+        | Endpoint::Calls
+        | Endpoint::Follow
+        | Endpoint::Subscribe
+        | Endpoint::Save { .. } => {
             caller.check_revocation(host)?;
         }
     }
@@ -185,7 +203,10 @@ pub async fn serve<H: ClusterMember>(
     body: Bytes,
 ) -> Result<Message, PortError> {
     let response = match request {
-        Unary::Call => return Ok(serve_forwarded_with(host, issuers, forwarded(caller, body)?).await.into()),
+        Unary::Call | Unary::BatchedCall => {
+            let batched = request == Unary::BatchedCall;
+            return Ok(serve_forwarded_with(host, issuers, forwarded(caller, body)?, batched).await.into());
+        }
         Unary::Submit { token } => {
             let ((submission, token), size) = (with_token(&body, token)?, body.len());
             drop(body);

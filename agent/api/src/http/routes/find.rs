@@ -8,6 +8,8 @@ use crate::http::pattern::Pattern;
 use crate::http::route::{Body, Route};
 use lictor_config::facts::Facts;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 /// Parameters, and headers that were turned into parameters, that may only name the default.
 const SCOPES: [(&str, &str, &str); 4] = [
@@ -56,7 +58,7 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
         }
     }
     let Some((pattern, id)) = best(path) else { return Found::Answer(unknown(path)) };
-    let mut methods = ROUTES.iter().filter(|route| route.pattern == pattern);
+    let mut methods = candidates(path).filter(|route| route.pattern == pattern);
     match methods.clone().find(|route| route.method == call.method) {
         Some(route) => Found::Route(route, decode(id).unwrap_or_default()),
         None => {
@@ -114,13 +116,26 @@ fn may_write(facts: &Facts, call: &Call) -> bool {
 #[must_use]
 pub fn body(method: Method, path: &str) -> Body {
     best(path)
-        .and_then(|(pattern, _)| ROUTES.iter().find(|route| route.pattern == pattern && route.method == method))
+        .and_then(|(pattern, _)| candidates(path).find(|route| route.pattern == pattern && route.method == method))
         .map_or(Body::None, |route| route.body)
+}
+
+/// The routes that have this path's second segment, such as `kv`. No pattern has its id there.
+fn candidates(path: &str) -> impl Iterator<Item = &'static Route> + Clone {
+    static BY_SEGMENT: LazyLock<BTreeMap<&str, Vec<&Route>>> = LazyLock::new(|| {
+        let mut routes = BTreeMap::<_, Vec<_>>::new();
+        ROUTES.iter().for_each(|route| routes.entry(segment(route.pattern.template())).or_default().push(route));
+        routes
+    });
+    fn segment(path: &str) -> &str {
+        path.split('/').nth(2).unwrap_or_default()
+    }
+    BY_SEGMENT.get(segment(path)).into_iter().flatten().copied()
 }
 
 /// The most specific pattern for a path, and the id in it.
 fn best(path: &str) -> Option<(Pattern, &str)> {
-    let of = ROUTES.iter().filter_map(|route| Some((route.pattern, route.pattern.id_in(path)?)));
+    let of = candidates(path).filter_map(|route| Some((route.pattern, route.pattern.id_in(path)?)));
     of.max_by_key(|(pattern, _)| pattern.weight())
 }
 

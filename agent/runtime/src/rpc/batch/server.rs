@@ -1,0 +1,76 @@
+//! Serves the calls of a batch.
+
+use super::CALLS_MAX;
+use crate::http::pieces::Pieces;
+use crate::http::slices::Slices;
+use crate::rpc::server::{BODY_TIMEOUT, Connection};
+use crate::rpc::{BadBody, Frames, frame};
+use bytes::Bytes;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use http_body_util::Either;
+use hyper::body::Incoming;
+use lictor_api::forward::port::{MESSAGE_MAX, PortError, Unary};
+use lictor_api::rpc::{Answered, Message};
+use lictor_core::unserved::Unserved;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+/// Returns the body of the response, once the first call is done.
+pub(in crate::rpc) async fn serve(
+    body: Incoming,
+    connection: &Arc<Connection>,
+) -> Result<Either<Slices, Pieces>, PortError> {
+    // It is taken first, since it also covers the memory of the requests.
+    let mut room = Arc::clone(&connection.batched).try_acquire_many_owned(CALLS_MAX as u32).or(Err(Unserved::Busy))?;
+    let requests = tokio::time::timeout(BODY_TIMEOUT, read(body)).await.or(Err(BadBody::Broken))??;
+    drop(room.split(CALLS_MAX - requests.len()));
+    let call = |(request, position)| respond(Arc::clone(connection), position, request);
+    let mut calls: FuturesUnordered<_> = requests.into_iter().zip(0..).map(call).collect();
+    let first = ready(&mut calls).await.unwrap_or_default();
+    if calls.is_empty() {
+        return Ok(Either::Left(first.into()));
+    }
+    let (sender, queue) = mpsc::channel(CALLS_MAX);
+    tokio::spawn(async move {
+        let _room = room;
+        let rest = async {
+            while let Some(frames) = ready(&mut calls).await {
+                let _ = sender.send(Ok(Some(frames))).await;
+            }
+            let _ = sender.send(Ok(None)).await;
+        };
+        tokio::select! {
+            () = rest => {}
+            () = sender.closed() => {}
+        }
+    });
+    Ok(Either::Right(Pieces::fed(queue).after(first)))
+}
+
+async fn read(body: Incoming) -> Result<Vec<Bytes>, BadBody> {
+    let (mut frames, mut requests) = (Frames::new(body, MESSAGE_MAX), Vec::new());
+    while let Some(request) = frames.next().await? {
+        if requests.len() == CALLS_MAX {
+            return Err(BadBody::TooLong);
+        }
+        requests.push(request);
+    }
+    Ok(requests)
+}
+
+/// The frame that answers one call. An error is reported when the call is repeated by itself.
+async fn respond(connection: Arc<Connection>, position: u8, request: Bytes) -> Bytes {
+    let served = connection.serve(Unary::BatchedCall, request).await;
+    let Message([head, body]) = served.unwrap_or_else(|_| Answered::Unserved(Unserved::Busy).into());
+    frame(&[&[position][..], &head, &body].concat())
+}
+
+/// Waits for a call, and returns the frames of all that are done. `None` if none is left.
+async fn ready(calls: &mut FuturesUnordered<impl Future<Output = Bytes>>) -> Option<Bytes> {
+    let mut frames = Vec::from(calls.next().await?);
+    while let Some(frame) = calls.next().now_or_never().flatten() {
+        frames.extend_from_slice(&frame);
+    }
+    Some(frames.into())
+}
