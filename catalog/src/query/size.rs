@@ -32,6 +32,7 @@ impl Query {
             Self::KvGet { key } => store.key(key).map_or(0, entry),
             Self::KvList { prefix } => keys(store, prefix, entry),
             Self::KvKeys { prefix, .. } => keys(store, prefix, |row| row.key().len() + SKIPPED_ROW),
+            Self::Journal(wanted) => wanted.limit.min(store.journal.len()) * ROW,
             Self::Sessions => sizes.sessions * ROW,
             Self::SessionsOfNode { node } => store.sessions.of_node(&folded(node)).count() * ROW,
             Self::PreparedQueries => sizes.prepared * ROW,
@@ -41,7 +42,6 @@ impl Query {
             Self::Acl(AclQuery::Policies) => store.acl().policies().size_hint().0 * ROW,
             Self::Acl(_)
             | Self::History { .. }
-            | Self::Journal(_)
             | Self::Coordinate { .. }
             | Self::Session { .. }
             | Self::PreparedQuery { .. }
@@ -65,9 +65,10 @@ impl Scope {
     }
 }
 
-/// Each instance comes with its node and about one check.
+/// Each instance comes with its node, and with as many checks as instances have on average.
 fn service(store: &Store, name: &str) -> usize {
-    store.services.name(&folded(name)).map_or(0, |row| row.instances as usize) * 3 * ROW
+    let rows = 2 + (store.checks.len() / store.services.len().max(1)).max(1);
+    store.services.name(&folded(name)).map_or(0, |row| row.instances as usize) * rows * ROW
 }
 
 fn prepared(store: &Store, name: &str) -> usize {

@@ -125,20 +125,25 @@ pub(super) async fn find<H: Host>(
         return Err(Attempt::Unserved(Unserved::Busy));
     }
     // Boxed, so that it does not make every waiting query larger.
-    Box::pin(find_large(host, read)).await.map(|found| (found, false))
+    let found = Box::pin(find_large(host, read)).await?;
+    Ok(found.map_or_else(|| host.find(view, read), |found| (found, false)))
 }
 
-async fn find_large<H: Host>(host: &H, read: &Read) -> Result<Found, Attempt<Reply>> {
+/// `None` if the hub is full of blocking queries, which must not keep plain reads out.
+async fn find_large<H: Host>(host: &H, read: &Read) -> Result<Option<Found>, Attempt<Reply>> {
     let read = Read { blocking: Some(Blocking { min_index: Index(0), wait: Duration::ZERO }), ..read.clone() };
     let until = host.now() + CALL_TIMEOUT;
     let found = unless(sleep(host, CALL_TIMEOUT), host.wait(&read, until)).await;
-    let found = found.ok_or(Attempt::Unserved(Unserved::Busy))?.map_err(unanswered)?;
+    let found = match found.ok_or(Attempt::Unserved(Unserved::Busy))? {
+        Err(Unheard::Full(_)) => return Ok(None),
+        found => found.map_err(unanswered)?,
+    };
     if read.consistency != Consistency::Stale {
         still_leads(&found.view).map_err(Attempt::Unserved)?;
     }
     // The hub gets a view before readers do: the client's next read must not show an older one.
     host.reach(found.view.applied, until).await;
-    Ok(found)
+    Ok(Some(found))
 }
 
 /// Forwards a request to the leader. A blocking query is withdrawn when that server no longer leads, since a leader

@@ -69,8 +69,11 @@ pub(super) async fn ask_servers<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Rep
         }
         Err(Failed::NotSent)
     };
+    // A follower moves a blocking query on after an election. This agent would notice a silent leader much later.
+    let any_server = way.call.params.has("stale") || way.call.params.has("max_stale") || Wait::of(host, way).is_some();
+    let asked =
+        ask_each(if any_server { servers(host) } else { servers_from_leader(host) }, way.operation(), ask).await;
     let is_stale = way.call.params.has("stale") || way.call.params.has("cached");
-    let asked = ask_each(if is_stale { servers(host) } else { servers_from_leader(host) }, way.operation(), ask).await;
     // A server without a leader also hands a stale blocking query back, after it has accepted the token.
     let needs_leader = !is_stale || Wait::of(host, way).is_some();
     let refusal = refusal.lock().unwrap_or_else(PoisonError::into_inner).take();

@@ -11,6 +11,9 @@ use std::time::Duration;
 /// How long a server that did not respond is asked last, whatever the others report. They may reach it when this agent
 /// cannot.
 const AVOID_FOR: Duration = Duration::from_secs(10);
+/// How long the leader may leave all requests unanswered before it counts as failed. It is less than an election takes,
+/// and far less than the connection needs to notice a machine that is gone.
+const SILENCE_MAX: Duration = Duration::from_millis(300);
 
 /// See the module documentation.
 #[derive(Debug, Default)]
@@ -18,10 +21,12 @@ pub struct KnownServers(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The last list of members, and the servers in it. Most members are none, and the list rarely changes.
+    /// The last list of members, and the servers in it. The list is long, and rarely changes.
     members: Arc<[Member]>,
     addresses: Vec<SocketAddr>,
     leader: Option<SocketAddr>,
+    /// When the leader was first chosen for a request after its last response.
+    silent_since: Option<Instant>,
     /// A presumed leader that did not respond, and when.
     failed: Option<(SocketAddr, Instant)>,
 }
@@ -41,6 +46,9 @@ impl KnownServers {
     pub fn responded(&self, server: SocketAddr, leader: Option<SocketAddr>) {
         let mut state = self.lock();
         state.failed.take_if(|(failed, _)| *failed == server);
+        if state.leader == Some(server) || leader.is_some_and(|leader| Some(leader) != state.leader) {
+            state.silent_since = None;
+        }
         // A server that is cut off knows no leader, which says nothing about the others.
         if leader.is_some() || state.leader == Some(server) {
             state.leader = leader;
@@ -55,10 +63,17 @@ impl KnownServers {
         }
     }
 
-    /// Moves the leader to the front. An address that is not among `servers` is never added.
+    /// Moves the leader to the front, for a request that is sent now. An address that is not among `servers` is never added.
     pub(super) fn order(&self, servers: &mut [SocketAddr], now: Instant) {
-        let State { leader, failed, .. } = *self.lock();
-        let avoided = failed.filter(|(_, at)| now.since(*at) < AVOID_FOR).map(|(server, _)| server);
+        let mut state = self.lock();
+        let leader = state.leader;
+        if state.silent_since.take_if(|since| now.since(*since) > SILENCE_MAX).is_some() {
+            state.failed = leader.map(|leader| (leader, now));
+        }
+        let avoided = state.failed.filter(|(_, at)| now.since(*at) < AVOID_FOR).map(|(server, _)| server);
+        if leader.is_some() && leader != avoided {
+            state.silent_since.get_or_insert(now);
+        }
         servers.sort_by_key(|server| (Some(*server) == avoided, Some(*server) != leader));
     }
 
@@ -91,6 +106,17 @@ mod tests {
         assert_eq!(order(&known, Instant(0)), [1, 2, 3]);
         known.responded(server(1), Some(server(9)));
         assert_eq!(order(&known, Instant(0)), [1, 2, 3], "it is no member");
+    }
+
+    #[test]
+    fn a_silent_leader_is_asked_last_until_it_responds() {
+        let (known, late) = (KnownServers::default(), Instant(1) + SILENCE_MAX);
+        known.responded(server(1), Some(server(2)));
+        assert_eq!(order(&known, Instant(0)), [2, 1, 3]);
+        known.responded(server(1), Some(server(2)));
+        assert_eq!(order(&known, late), [1, 3, 2]);
+        known.responded(server(2), Some(server(2)));
+        assert_eq!(order(&known, late + SILENCE_MAX * 2), [2, 1, 3]);
     }
 
     #[test]

@@ -86,8 +86,12 @@ pub(super) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> R
     let (view, age) = recent_view(host, max_age).await?;
     if scope.estimate_size(&view.store) >= Thresholds::DEFAULT.large {
         // The hub has this state or a later one, and shares the work between agents.
-        let response = next_change(host, &AskedToFollow { scope, known: None }, &token, Format::Deltas).await;
-        return Ok(response.ok_or(Unserved::NotCaughtUp)?.encode(host, &token, sent, age));
+        let watch = AskedToFollow { scope: scope.clone(), known: None };
+        let response = next_change(host, &watch, &token, Format::Deltas).await;
+        // Agents depend on fetches when there is no room for their watches.
+        if let Some(response) = response.filter(|response| !matches!(response.content, Content::Overloaded(_))) {
+            return Ok(response.encode(host, &token, sent, age));
+        }
     }
     let response = match rows::filtered(host, &view, &scope, &token) {
         Ok(rows) => {

@@ -284,7 +284,7 @@ pub(super) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
 }
 
 /// The servers to ask for what can be served at this place; `None` if that is here. A client agent serves nothing, and
-/// asks any server.
+/// asks the presumed leader first.
 pub fn elsewhere<H: Host>(host: &H, place: Where, hops: u8) -> Result<Option<Vec<SocketAddr>>, Unserved> {
     if !host.facts().config.server {
         return Ok(Some(servers_from_leader(host)));

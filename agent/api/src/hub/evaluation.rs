@@ -14,6 +14,7 @@ use lictor_catalog::store::PartHistory;
 use lictor_catalog::{Index, Scope};
 use lictor_core::view::{LocalView, View};
 use std::hash::{BuildHasher as _, RandomState};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,6 +98,10 @@ impl Evaluator {
         }
     }
 
+    pub(super) fn has_list(&self, key: &Key) -> bool {
+        self.lists.contains(key)
+    }
+
     /// Frees what is no longer watched.
     pub(super) fn expire(&self, now: Instant, is_watched: impl Fn(&Key) -> bool) {
         self.lists.retain(|key, used| is_watched(key) || now.since(used) < LIST_IDLE);
@@ -131,18 +136,27 @@ pub(super) struct Outcome {
     pub(super) encoded: Option<Encoded>,
 }
 
+impl Outcome {
+    pub(super) fn failure() -> Self {
+        let text = "the result could not be computed: this is a bug, and the agent's log has the details";
+        let encoded = Encoded { status: 500, ..Encoded::bytes(text.into()) };
+        Self { index: Index(0), filtered: false, print: None, encoded: Some(encoded) }
+    }
+}
+
 /// A finished [`Evaluation`].
 #[derive(Debug)]
 #[must_use]
 pub struct Evaluated {
     pub(super) evaluation: Evaluation,
-    pub(super) outcome: Outcome,
+    /// `None` after a panic.
+    pub(super) outcome: Option<Outcome>,
 }
 
 impl Evaluated {
     /// Replaces the body of the response by an equal one, such as one that holds a reservation.
     pub fn wrap_body(&mut self, wrap: impl FnOnce(Bytes) -> Bytes) {
-        if let Some(encoded) = &mut self.outcome.encoded {
+        if let Some(encoded) = self.outcome.as_mut().and_then(|outcome| outcome.encoded.as_mut()) {
             encoded.body = wrap(std::mem::take(&mut encoded.body));
         }
     }
@@ -156,11 +170,12 @@ impl Evaluation {
     }
 
     pub fn run(self) -> Evaluated {
-        let outcome = match &self.key.0 {
+        // A bug must cost one response, not a place in the lane. Retained state is taken out while it is changed.
+        let outcome = catch_unwind(AssertUnwindSafe(|| match &self.key.0 {
             Subject::View { scope, known: Some(known) } => self.delta(scope, *known),
             _ => self.list().unwrap_or_else(|| self.whole()),
-        };
-        Evaluated { evaluation: self, outcome }
+        }));
+        Evaluated { evaluation: self, outcome: outcome.ok() }
     }
 
     fn whole(&self) -> Outcome {

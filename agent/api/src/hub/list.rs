@@ -1,4 +1,4 @@
-//! Large lists that are watched. They are kept in blocks of nodes, and a change is encoded by repeating one block.
+//! Large lists that are watched. They are kept in blocks of nodes, and after a change only its block is encoded again.
 
 use super::Key;
 use crate::call::{Form, Subject};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 struct Block {
     start: Arc<str>,
-    /// With more rows than this, the list is cut again.
+    /// With more rows than this, the list is divided into new blocks.
     rows_max: usize,
     fragment: Fragment,
     hash: u64,
@@ -65,7 +65,7 @@ impl ListRead<'_> {
         })
     }
 
-    /// `None` if the list must be cut again.
+    /// `None` if the list must be divided into new blocks.
     fn update(&self, EncodedList { nodes, mut blocks, mut encoded }: EncodedList) -> Option<EncodedList> {
         let block_of = |node: &Arc<str>| blocks.partition_point(|block| block.start <= *node) - 1;
         let mut touched: Vec<usize> = self.store.changed_nodes(&nodes)?.iter().map(block_of).collect();

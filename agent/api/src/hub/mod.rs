@@ -130,12 +130,12 @@ struct Group {
     watches: Vec<Watch>,
     /// Sorted by the index that each member has seen: the first ones wake first.
     members: BTreeSet<(Index, WaitId)>,
-    /// Index of the last known change of the answer; cleared when a batch touches a watch.
+    /// Index of the last known change of the answer.
     changed: Option<Index>,
     /// Hash of the last answer, for queries whose index can rise without a visible change.
     print: Option<u64>,
     progress: Progress,
-    /// Members that get the next large result whatever its index.
+    /// Members that get the next result whatever its index.
     expired: BTreeSet<WaitId>,
 }
 
@@ -252,6 +252,8 @@ impl Hub {
                     answers.push((waiter.id, found));
                     return Ok(());
                 }
+                // A plain read has left no hash to compare with.
+                Some((found, None)) if needs_print(&key, found.filtered) => self.open(&key, None),
                 found => self.open(&key, found.map(|(found, print)| (found.index, print))),
             },
         };
@@ -286,6 +288,7 @@ impl Hub {
         } else {
             touched.watches.iter().flat_map(|watch| self.watchers(watch)).collect()
         };
+        self.outdate_unwatched();
         for name in woken {
             self.outdate(name);
             self.wake(name, answers);

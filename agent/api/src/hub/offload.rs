@@ -29,7 +29,7 @@ pub(super) enum Progress {
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     groups: BTreeMap<(Lane, Ticket), u64>,
-    running: [usize; Lane::ALL.len()],
+    running: [BTreeSet<u64>; Lane::ALL.len()],
     /// Changes of subscribed views that are not evaluated yet.
     deltas: BTreeSet<Ticket>,
     barriers: VecDeque<(Ticket, WaitId)>,
@@ -86,6 +86,8 @@ impl Hub {
             if size < large {
                 return false;
             }
+            // A list that is encoded already takes little work.
+            let size = if self.evaluator.has_list(key) { 0 } else { size };
             let (lane, ticket) = (Lane::of(&key.0, size), self.queues.ticket(&key.0, ticket));
             self.queues.groups.insert((lane, ticket), name);
             group.progress = Progress::Queued(lane, ticket);
@@ -103,16 +105,23 @@ impl Hub {
         }
     }
 
+    /// Any batch may change a subject that has no watches, such as the owner of an address.
+    pub(super) fn outdate_unwatched(&mut self) {
+        let is_unwatched = |name: &u64| self.keys.get(name).is_some_and(|key| self.groups[key].watches.is_empty());
+        let unwatched: Vec<u64> = self.queues.running.iter().flatten().copied().filter(is_unwatched).collect();
+        unwatched.into_iter().for_each(|name| self.outdate(name));
+    }
+
     /// An evaluation to start now. After every other call, the owner takes them until there is none.
     #[doc(hidden)]
     pub fn next_evaluation(&mut self) -> Option<Evaluation> {
         let Queues { groups: queued, running, .. } = &mut self.queues;
-        let mut free = Lane::ALL.into_iter().filter(|lane| running[*lane as usize] < lane.width());
+        let mut free = Lane::ALL.into_iter().filter(|lane| running[*lane as usize].len() < lane.width());
         let (&(lane, ticket), &name) = free.find_map(|lane| queued.range((lane, 0)..=(lane, Ticket::MAX)).next())?;
         queued.remove(&(lane, ticket));
         let key = self.keys.get(&name)?;
         let group = self.groups.get_mut(key)?;
-        running[lane as usize] += 1;
+        running[lane as usize].insert(name);
         group.progress = Progress::Running { ticket, next: None, late: BTreeSet::new() };
         let (lowest, highest) = (group.members.first()?.0, group.members.last()?.0);
         let all_wait = group.expired.is_empty() && (key.0.index_rises() || lowest == highest);
@@ -132,9 +141,11 @@ impl Hub {
     /// Takes the result of an evaluation, and answers the members that it is new to.
     #[doc(hidden)]
     pub fn evaluated(&mut self, evaluated: Evaluated, answers: &mut Vec<(WaitId, Found)>) {
-        let Evaluated { evaluation, outcome: Outcome { index, filtered, print, encoded } } = evaluated;
+        let Evaluated { evaluation, outcome } = evaluated;
+        let failed = outcome.is_none();
+        let Outcome { index, filtered, print, encoded } = outcome.unwrap_or_else(Outcome::failure);
         let Evaluation { group: name, lane, key, view, started, .. } = evaluation;
-        self.queues.running[lane as usize] -= 1;
+        self.queues.running[lane as usize].remove(&name);
         self.counters.evaluations += 1;
         self.counters.encodes += u64::from(encoded.is_some());
         let Some(group) = self.groups.get_mut(&key) else { return };
@@ -142,16 +153,21 @@ impl Hub {
         for done in next.into_iter().chain([ticket]) {
             self.queues.deltas.remove(&done);
         }
-        let mut passed = group.update(&key, index, print);
+        let mut passed = match failed {
+            true => group.members.iter().map(|(_, id)| *id).collect(),
+            false => group.update(&key, index, print),
+        };
         passed.extend(&group.expired);
         passed.retain(|id| !late.contains(id));
         let lacks_response = encoded.is_none() && !passed.is_empty();
         if let Some(encoded) = encoded {
             let found = Found { index, encoded, filtered, view };
-            self.remember(&key, &found, print);
+            if !failed {
+                self.remember(&key, &found, print);
+            }
             // The lease in an older view may have run out meanwhile. But subscribers are told the index of the rows, and
             // rows from a cut-off server must not look fresh.
-            let keeps_view = next.is_some() && (!key.0.index_rises() || found.view.is_outdated(started));
+            let keeps_view = if key.0.index_rises() { found.view.is_outdated(started) } else { next.is_some() };
             let found = if keeps_view { found } else { Found { view: Arc::clone(&self.view), ..found } };
             self.answer(passed, &found, answers);
         }

@@ -36,6 +36,10 @@ impl<K: Clone + Eq + Hash, V> Retained<K, V> {
         Self { entries: Mutex::new(Entries { by_key: HashMap::new(), bytes: 0, last_number: 0 }), bytes_max }
     }
 
+    pub(super) fn contains(&self, key: &K) -> bool {
+        self.lock().by_key.contains_key(key)
+    }
+
     pub(super) fn take(&self, key: &K) -> Option<V> {
         self.lock().remove(key)
     }

@@ -55,9 +55,10 @@ const ENVELOPES_BYTES_MAX: usize = 128 << 20;
 /// Maximum number of queued chunks of a store.
 const CHUNKS_MAX: usize = 8;
 /// Maximum number of unread bytes of one response.
-const STREAM_WINDOW: u32 = 1 << 20;
+const STREAM_WINDOW: u32 = 250 << 10;
 /// The largest that HTTP/2 allows, so that responses that wait for memory leave room for the others.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
+const _: () = assert!(STREAM_WINDOW as usize * CALLS_MAX < CONNECTION_WINDOW as usize);
 
 pub(super) type Payload = UnsyncBoxBody<Bytes, Infallible>;
 pub(super) type Sender = SendRequest<Payload>;
@@ -224,7 +225,8 @@ impl Client {
         requests: &[Asked<'_>],
         timeout: Duration,
     ) -> Result<Bytes, Failed> {
-        self.exchange(to, class, requests, timeout, |body| self.receive(body)).await
+        let receive = async |body| whole(body, CALL_MAX).await.or(Err(Failed::Lost));
+        self.exchange(to, class, requests, timeout, receive).await
     }
 
     /// As [`Client::ask`], with `receive` for the body of the response.
@@ -269,7 +271,7 @@ impl Client {
         tokio::time::timeout(timeout, asked).await.unwrap_or(Err(Failed::Lost)).inspect_err(note)
     }
 
-    /// Reads a response. A very large one first waits for memory, while flow control holds it at the server.
+    /// Reads the response to a call. A very large one first waits for memory, while flow control holds it at the server.
     async fn receive(&self, body: Incoming) -> Result<Bytes, Failed> {
         let length = usize::try_from(body.size_hint().lower()).ok().filter(|length| *length <= CALL_MAX);
         let length = length.ok_or(Failed::Lost)?;
@@ -300,7 +302,9 @@ impl Client {
     pub async fn call(&self, to: SocketAddr, forwarded: &Forwarded, blocking: bool) -> Result<Answered, Failed> {
         let class = if blocking { Class::Waiting } else { Class::Short };
         let timeout = Duration::from_millis(forwarded.budget_ms);
-        let answer = self.ask(to, class, &[("/call", &|| rpc::encode(forwarded))], timeout).await?;
+        let answer = self
+            .exchange(to, class, &[("/call", &|| rpc::encode(forwarded))], timeout, |body| self.receive(body))
+            .await?;
         rpc::decode_answered(&answer).or(Err(Failed::Lost))
     }
 

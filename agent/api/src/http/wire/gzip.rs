@@ -26,7 +26,9 @@ pub(super) struct Deflated {
 
 pub(super) fn deflate(text: &[u8]) -> Deflated {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
-    encoder.write_all(text).and_then(|()| encoder.flush()).expect("memory is the only sink");
+    // The first flush can stop at the end of a block that filled the encoder's buffer.
+    let written = encoder.write_all(text).and_then(|()| encoder.flush()).and_then(|()| encoder.flush());
+    written.expect("memory is the only sink");
     let mut checksum = Crc::new();
     checksum.update(text);
     Deflated { bytes: Bytes::copy_from_slice(encoder.get_ref()), checksum }
@@ -69,5 +71,28 @@ impl Writer {
             self.body.extend([checksum.sum(), checksum.amount()].into_iter().flat_map(u32::to_le_bytes));
         }
         self.body
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flate2::read::GzDecoder;
+    use lictor_base::rng::Rng;
+    use std::io::Read as _;
+
+    #[test]
+    fn pieces_that_hardly_compress_are_complete_at_any_length() {
+        let mut rng = Rng::new(1);
+        let text: Vec<u8> = (0..130_000).map(|_| b' ' + rng.number().to_le_bytes()[0] % 95).collect();
+        for length in (30_000..text.len()).step_by(1000) {
+            let Deflated { bytes, checksum } = deflate(&text[..length]);
+            let mut writer = Writer::new(true, 0);
+            writer.push_encoded(&bytes, &checksum);
+            writer.push_text(b"]");
+            let mut decoded = Vec::new();
+            GzDecoder::new(&writer.finish()[..]).read_to_end(&mut decoded).expect("valid gzip");
+            assert!(decoded == [&text[..length], b"]"].concat(), "{length} bytes");
+        }
     }
 }

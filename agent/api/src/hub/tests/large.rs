@@ -138,6 +138,31 @@ fn changes_during_an_evaluation_lead_to_one_more_for_those_who_came_later() {
 }
 
 #[test]
+fn a_watch_that_follows_a_plain_read_sleeps_through_a_change_that_it_does_not_show() {
+    let mut bench = Bench::new(10);
+    bench.apply(register(0, "web", Status::Critical));
+    for (id, index) in [(1, 0), (2, 11)] {
+        bench.wait(id, plain(Subject::Catalog(health(true))), Index(index));
+        bench.finish();
+    }
+    bench.apply(register(0, "web", Status::Warning));
+    bench.finish();
+    assert_eq!(bench.answered(), [(1, 11)]);
+}
+
+#[test]
+fn a_failed_evaluation_answers_its_members_and_frees_its_lane() {
+    let mut bench = Bench::new(10);
+    for id in 0..3 {
+        bench.wait(id, web(), Index(10));
+        let evaluation = bench.running.pop().unwrap();
+        bench.hub.evaluated(Evaluated { evaluation, outcome: None }, &mut bench.answers);
+        assert_eq!(bench.answers.pop().unwrap().1.encoded.status, 500);
+    }
+    assert!(bench.is_empty());
+}
+
+#[test]
 fn a_deadline_is_answered_by_an_evaluation() {
     let mut bench = Bench::new(10);
     bench.wait(1, web(), Index(10));

@@ -69,6 +69,7 @@ impl Dispatcher {
     ) -> Attempt<Archived> {
         let view = self.view();
         let servers = match elsewhere(self, forward::place_read(consistency, &view), hops) {
+            Ok(Some(_)) if consistency == Consistency::Stale && !self.facts().config.server => forward::servers(self),
             Ok(Some(servers)) => servers,
             Ok(None) => {
                 return match trusted(self, view, consistency, deadline).await {
