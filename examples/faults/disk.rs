@@ -86,8 +86,8 @@ pub async fn failing_sync(servers: u8) -> Result<Told> {
 }
 
 /// With a full disk a server still answers reads, and refuses writes. Once there is space again it accepts them,
-/// without a restart.
-pub async fn full_disk() -> Result<Told> {
+/// without a restart. The disk is filled before values of this size are written.
+pub async fn full_disk(value_bytes: usize) -> Result<Told> {
     let prefix: &[&str] = [&["-m"][..], &["-r", "-m"]]
         .into_iter()
         .find(|flags| can("unshare", &[*flags, &["mount", "-t", "tmpfs", "none", "/mnt"]].concat()))
@@ -98,7 +98,7 @@ pub async fn full_disk() -> Result<Told> {
     let cluster = Cluster::new()?;
     let dir = cluster.dir().join("small");
     fs::create_dir_all(&dir)?;
-    let script = "mount -t tmpfs -o size=24m none \"$0\" && exec \"$@\"".to_owned();
+    let script = "mount -t tmpfs -o size=16m none \"$0\" && exec \"$@\"".to_owned();
     let mut wrapper = vec!["unshare".to_owned()];
     wrapper.extend(prefix.iter().map(|&flag| flag.to_owned()));
     wrapper.extend(["sh".to_owned(), "-c".to_owned(), script, dir.display().to_string()]);
@@ -112,7 +112,7 @@ pub async fn full_disk() -> Result<Told> {
     // First the space that the store has reserved is used up, then a write is refused.
     let mut taken = 0;
     let last = loop {
-        let value = format!("{taken}-{}", "x".repeat(100_000));
+        let value = format!("{taken}-{}", "x".repeat(value_bytes));
         if !accepted(&cluster, &agent, &value).await {
             break taken;
         }
@@ -135,9 +135,10 @@ pub async fn full_disk() -> Result<Told> {
     until("a write once there is space again", async || accepted(&cluster, &agent, "after").await.then_some(()))
         .await?;
     match shown(&cluster, &agent).await {
-        Some(value) if value == "after" => {
-            Ok(Ok("a full disk: reads went on, writes were refused, and taken again once there was space".to_owned()))
-        }
+        Some(value) if value == "after" => Ok(Ok(format!(
+            "a full disk took {last} more writes of {value_bytes} bytes: reads went on, writes were refused, and taken again \
+             once there was space"
+        ))),
         other => Err(format!("after the disk had space again the last write was not read, but {other:?}").into()),
     }
 }

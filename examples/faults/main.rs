@@ -70,8 +70,12 @@ fn options() -> Result<Options> {
 async fn main() -> Result<()> {
     let options = options()?;
     if options.disk {
-        for told in [disk::failing_sync(1).await?, disk::failing_sync(options.servers).await?, disk::full_disk().await?]
-        {
+        let mut results = vec![disk::failing_sync(1).await?, disk::failing_sync(options.servers).await?];
+        // Many of the first fit into what the log preallocates; the last is larger than all of it.
+        for value_bytes in [2_000, 100_000, 500_000] {
+            results.push(disk::full_disk(value_bytes).await?);
+        }
+        for told in results {
             println!("{}", told.unwrap_or_else(|skipped| skipped));
         }
         return Ok(());
