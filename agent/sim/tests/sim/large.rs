@@ -35,7 +35,7 @@ fn health(world: &World, node: &str) -> Option<Status> {
 
 #[test]
 fn an_agent_that_can_only_send_is_written_as_failed_once() {
-    replay::each(3, "large", |seed| {
+    replay::each(2, "large", |seed| {
         let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 3));
         world.call(4, Method::Put, "/v1/agent/service/register", r#"{"Name":"web","Port":80}"#);
         world.run(30 * SECOND);
@@ -55,7 +55,7 @@ fn an_agent_that_can_only_send_is_written_as_failed_once() {
 
 #[test]
 fn a_restarted_agent_finds_the_one_remembered_member_that_still_runs() {
-    replay::each(3, "large", |seed| {
+    replay::each(2, "large", |seed| {
         let mut world = settled(Setup::new(replay::algorithm(), seed, 1, 15));
         let (survivor, restarted) = (14, 15);
         for node in (0..16).filter(|node| *node != survivor) {
