@@ -52,7 +52,7 @@ fn directory(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
 }
 
-/// The segments in the directory of a store's database, whose lock also covers them.
+/// The segments in the directory of a store's database. They are locked too, against a copy of the database beside it.
 #[derive(Debug)]
 pub struct FileDirectory {
     path: PathBuf,
@@ -82,12 +82,15 @@ impl Directory for FileDirectory {
     }
 
     fn open(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
-        Ok(Box::new(FileBackend { file: OpenOptions::new().read(true).write(true).open(self.segment(number))? }))
+        let file = OpenOptions::new().read(true).write(true).open(self.segment(number))?;
+        file.try_lock()?;
+        Ok(Box::new(FileBackend { file }))
     }
 
     fn create(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
         self.remove(number)?;
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(self.segment(number))?;
+        file.try_lock()?;
         file.sync_all()?;
         File::open(&self.path)?.sync_all()?;
         Ok(Box::new(FileBackend { file }))

@@ -25,9 +25,9 @@
 //!
 //! # Storage and algorithm
 //!
-//! [`store`] keeps the log in segment files, and snapshots in redb. Compaction starts after 32 MiB of log, keeps the last entries for peers that lag,
-//! and writes the state in small steps between other batches. A message waits for the disk only if it promises
-//! something. The first servers agree on one cluster in [`bootstrap`]; its id includes the [`Algorithm`].
+//! [`store`] keeps the log in segment files, and snapshots in redb. Compaction starts after 32 MiB of log, keeps the
+//! last entries for peers that lag, and writes the state in small steps between other batches. A message waits for the
+//! disk only if it promises something. The first servers agree on one cluster in [`bootstrap`]; its id includes the [`Algorithm`].
 
 mod algorithm;
 pub mod bootstrap;

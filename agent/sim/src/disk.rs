@@ -220,7 +220,13 @@ impl StorageBackend for Mounted {
 
     fn sync_data(&self) -> io::Result<()> {
         let mut image = self.image()?;
-        image.begin_sync()?;
+        if let Err(error) = image.begin_sync() {
+            // Only segments are written again when the store is opened.
+            if self.segment.is_some() {
+                image.file(self.segment)?.forget_writes();
+            }
+            return Err(error);
+        }
         image.file(self.segment)?.sync();
         Ok(())
     }

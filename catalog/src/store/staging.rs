@@ -9,7 +9,7 @@ use super::apply::Change;
 use super::restore::Builder;
 use super::tables::TABLES;
 use super::{Damaged, Refusal, Store};
-use crate::command::{JOURNAL_LEVEL, RestoreCommand};
+use crate::command::{JOURNAL_LEVEL, RestoreCommand, SEGMENTS_LEVEL};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -49,12 +49,17 @@ impl Staging {
     }
 }
 
-/// The feature level of the store that these tables are the first of.
+/// The feature level that a cluster needs for the store that these tables are the first of.
 pub(crate) fn level_of(tables: &[Bytes]) -> u32 {
     let mut builder = Builder::default();
     // What is unsound is refused when it is staged.
     let _ = tables.first().map(|header| builder.stage(header));
-    builder.store.feature_level
+    needed_level(&builder.store)
+}
+
+/// Segments change nothing in the catalog, so a backup does not need their level.
+const fn needed_level(store: &Store) -> u32 {
+    if store.feature_level == SEGMENTS_LEVEL { SEGMENTS_LEVEL - 1 } else { store.feature_level }
 }
 
 impl Store {
@@ -111,8 +116,9 @@ impl Store {
         let staging = self.staging.take_if(|staging| whole(staging)).ok_or(Refusal::NotStaged { id })?;
         let mut store = Arc::unwrap_or_clone(staging).builder.store;
         store.is_whole().map_err(Refusal::Unsound)?;
-        if store.feature_level > self.feature_level {
-            return Err(Refusal::Level { needed: store.feature_level, cluster: self.feature_level });
+        let needed = needed_level(&store);
+        if needed > self.feature_level {
+            return Err(Refusal::Level { needed, cluster: self.feature_level });
         }
         store.succeed(self);
         store.restored = Some(id);

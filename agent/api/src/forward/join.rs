@@ -19,7 +19,7 @@ const REJOIN_SAMPLE: usize = 3;
 const REJOIN_TRIES: u32 = 8;
 
 /// Joins through the members that were alive when this agent last ran. Each one that is asked sends its whole list of
-/// members, so of many only a random few are asked, unless none of those answers.
+/// members, so of many only a random few are asked, unless those know too few of the others.
 ///
 /// # Errors
 /// The error of the last attempt.
@@ -29,7 +29,9 @@ pub async fn rejoin<H: Host>(host: &H, members: &[SocketAddr], interval: Duratio
         let mut sample = names.clone();
         host.rng().shuffle(&mut sample);
         sample.truncate(REJOIN_SAMPLE);
-        if join(host, &sample, interval, 1).await.is_ok() {
+        // An address may now be this agent's own, or that of one that has not joined yet.
+        let knows_most = || 2 * host.local().members.iter().filter(|member| member.is_live()).count() > names.len();
+        if join(host, &sample, interval, 1).await.is_ok() && knows_most() {
             return Ok(());
         }
     }

@@ -13,7 +13,9 @@
 //!   this untrue. After a restart, [`Raft::new`] finds the record of the term, and lets no vote follow within the
 //!   lease.
 //! - *The rejection of an append*, under the same condition: it only says where to try next.
-//! - *The acceptance of an append*, under the same condition, if all entries up to its index are on disk already.
+//! - *The acceptance of an append*, under the same condition, if all entries up to its index are on disk already. The
+//!   library's `persisted` would overstate that if entries were replaced and sent again before the first copy is synced.
+//!   That cannot happen: their leader needs a rejection first, which waits for its term to be on disk.
 
 use super::Raft;
 use super::codec::Message;

@@ -50,8 +50,10 @@ impl LogStore {
     /// Nothing is copied: the records in the database stay the beginning of the log until a compaction sweeps them.
     fn migrate(&mut self) -> Result<(), redb::Error> {
         // Left by an interrupted migration, or by a store that was moved away.
-        let leftovers = self.witness().saw_unless_short("list", self.options.directory.list())?;
-        self.remove(leftovers.into_iter().flatten())?;
+        let leftovers = self.witness().saw_unless_exhausted("list", self.options.directory.list())?;
+        for number in leftovers.into_iter().flatten() {
+            self.witness().saw("remove", self.options.directory.remove(number))?;
+        }
         let Some(file) = self.create(1)? else { return Ok(()) };
         self.segments = Some(Segments::new(self.engine, self.witness().clone(), Extents::new(1), file));
         self.checkpoint(&[], &States::new())
@@ -70,18 +72,17 @@ impl LogStore {
         let released = self.segments.as_mut().map_or(0..0, |segments| segments.extents.release(before));
         if !released.is_empty() {
             self.checkpoint(&[], &States::new())?;
-            self.remove(released)?;
+            for number in released {
+                // A full copy-on-write file system can refuse this. The next start tries again.
+                self.witness().saw_unless_exhausted("remove", self.options.directory.remove(number))?;
+            }
         }
         Ok(())
     }
 
     /// `None`: not now, for lack of space or descriptors.
     fn create(&self, number: u64) -> io::Result<Option<Box<dyn StorageBackend>>> {
-        self.witness().saw_unless_short("create", self.options.directory.create(number))
-    }
-
-    fn remove(&self, mut numbers: impl Iterator<Item = u64>) -> io::Result<()> {
-        numbers.try_for_each(|number| self.witness().saw("remove", self.options.directory.remove(number)))
+        self.witness().saw_unless_exhausted("create", self.options.directory.create(number))
     }
 }
 

@@ -79,7 +79,7 @@ pub(super) struct Frame {
 
 impl Frame {
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("memory takes every value of our own types")
+        postcard::to_allocvec(self).expect("serializing to a Vec cannot fail")
     }
 
     fn decode(payload: &[u8]) -> Option<Self> {

@@ -49,8 +49,8 @@ pub enum OpenError {
     #[error("{path}: belongs to node {stored}, but this agent is node {own}; give each agent its own data directory")]
     OtherNode { path: Shown, stored: Uuid, own: Uuid },
     #[error(
-        "{path}: damaged ({what}); it was not changed. With other servers alive: move the file away and restart, this \
-         server joins again as a new one. Alone: restore a snapshot or a backup of the file"
+        "{path}: damaged ({what}); it was not changed. With other servers alive: move the directory of this file \
+         away and restart, this server joins again as a new one. Alone: restore a snapshot or a backup of the directory"
     )]
     Damaged { path: Shown, what: String },
     #[error(

@@ -66,7 +66,8 @@ impl LogStore {
         };
         repair().map_err(|cause| io_refused(&self.segment_path(extents.last()), cause))?;
         for number in leftovers {
-            self.options.directory.remove(number).map_err(|cause| io_refused(&self.segment_path(number), cause))?;
+            let removed = self.witness().saw_unless_exhausted("remove", self.options.directory.remove(number));
+            removed.map_err(|cause| io_refused(&self.segment_path(number), cause))?;
         }
         let mut segments = Segments::new(self.engine, self.witness().clone(), extents, file);
         (segments.vote, segments.changed) = (vote, tail.is_some());

@@ -27,7 +27,7 @@ pub(super) struct Manifest {
 
 impl Manifest {
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("memory takes every value of our own types")
+        postcard::to_allocvec(self).expect("serializing to a Vec cannot fail")
     }
 
     pub(super) fn decode(payload: &[u8]) -> Option<Self> {
@@ -188,8 +188,8 @@ impl Segments {
         (self.file, self.allocated) = (file, 0);
     }
 
-    /// Writes zeros ahead of the frames, so that the sync of a frame has no metadata to write. Without space, frames
-    /// go on to use what there is.
+    /// Writes zeros ahead of the frames, so that the sync of a frame has no metadata to write. On a full disk, frames
+    /// use the remaining space.
     pub(super) fn preallocate(&mut self, segment_bytes: u64) -> io::Result<()> {
         let step = PREALLOCATION_BYTES.min(segment_bytes / 2);
         let (length, margin) = (self.extents.active.length, step / 4);
@@ -201,7 +201,7 @@ impl Segments {
         while self.allocated < goal {
             let count = PAGE - self.allocated % PAGE;
             let written = self.file.write(self.allocated, &[0; PAGE as usize][..count as usize]);
-            if self.witness.saw_unless_short("write", written)?.is_none() {
+            if self.witness.saw_unless_exhausted("write", written)?.is_none() {
                 return Ok(());
             }
             self.allocated += count;

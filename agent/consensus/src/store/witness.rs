@@ -54,7 +54,7 @@ impl Witness {
     }
 
     /// For work that can wait: a lack of space or of file descriptors is `None`, and no failure.
-    pub(super) fn saw_unless_short<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<Option<T>> {
+    pub(super) fn saw_unless_exhausted<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<Option<T>> {
         match result {
             Err(error) if is_full(error.kind()) || matches!(error.raw_os_error(), Some(ENFILE | EMFILE)) => Ok(None),
             result => self.saw(call, result).map(Some),

@@ -19,7 +19,7 @@ use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::unserved::Unserved;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::command::FEATURE_LEVEL;
+use lictor_catalog::command::{FEATURE_LEVEL, SEGMENTS_LEVEL};
 use lictor_catalog::model::ServerState;
 use lictor_catalog::{Autopilot, Command, Index, Outcome, Refusal, Store};
 use lictor_consensus::bootstrap::{BadPromise, Bootstrap, Candidate, Message as BootstrapMessage, Output};
@@ -563,8 +563,8 @@ impl Role {
             if store.feature_level() >= 2 { clock().into_iter().collect() } else { Vec::new() };
         commands.extend(self.reconciler.wish(now, &self.members, store, self.config.me, self.config.reap_after));
         if self.reconciler.is_finished() {
-            let level =
-                level_wish(&self.members, store, &self.config.datacenter).filter(|_| !self.has_unconfirmed_peer());
+            let level = level_wish(&self.members, store, &self.config.datacenter, || self.has_absent_peer())
+                .filter(|_| !self.has_unconfirmed_peer());
             commands.extend(level.map(Command::FeatureLevel));
             commands.extend(autopilot_wish(store, &self.config.autopilot));
             if level.is_some_and(|level| level >= 2) {
@@ -651,8 +651,12 @@ fn clock_wish(store: &Store, log_ms: u64, unix_ms: u64) -> Option<Command> {
     (store.clock().abs_diff(zero_ms) > CLOCK_OFF_MAX_MS).then_some(Command::Clock(zero_ms))
 }
 
-/// The feature level rises once every living server supports it.
-fn level_wish(members: &[Member], store: &Store, datacenter: &str) -> Option<u32> {
-    let level = super::offered_level(members, datacenter)?.min(FEATURE_LEVEL);
+/// The feature level rises once every living server supports it. Segments also wait for the others, since no earlier release
+/// can open them: stopping the last server for its upgrade must not end the way back.
+fn level_wish(members: &[Member], store: &Store, datacenter: &str, has_absent_peer: impl Fn() -> bool) -> Option<u32> {
+    let mut level = super::offered_level(members, datacenter)?.min(FEATURE_LEVEL);
+    if store.feature_level() < SEGMENTS_LEVEL && has_absent_peer() {
+        level = level.min(SEGMENTS_LEVEL - 1);
+    }
     (level > store.feature_level()).then_some(level)
 }

@@ -38,6 +38,11 @@ impl File {
         self.pending.push(Change::Write { offset, data: data.to_vec() });
     }
 
+    /// As Linux after a failed sync: the pages stay readable, but are never written.
+    pub(super) fn forget_writes(&mut self) {
+        self.pending.retain(|change| matches!(change, Change::Length(_)));
+    }
+
     pub(super) fn sync(&mut self) {
         for change in self.pending.drain(..) {
             match change {

@@ -51,6 +51,12 @@ impl Role {
         }
     }
 
+    /// Whether a voter or learner is down, and so may still run an earlier release.
+    pub(super) fn has_absent_peer(&self) -> bool {
+        let is_live = |node| self.members.iter().any(|member| member.id == node && member.is_live());
+        self.replica.as_ref().is_some_and(|replica| !replica.status().members.all().all(|peer| is_live(peer.node)))
+    }
+
     /// Whether a voter or learner is alive, but what it supports is not known yet.
     pub(super) fn has_unconfirmed_peer(&self) -> bool {
         let Some(replica) = &self.replica else { return false };
