@@ -132,6 +132,16 @@ fn time_and_level_are_those_of_this_log() {
     assert_eq!(server.read("a").1.as_deref(), Some("1"));
 }
 
+#[test]
+fn a_backup_does_not_need_the_level_of_segments() {
+    let (mut old, mut server) = (Server::default(), Server::default());
+    old.apply(Command::FeatureLevel(7));
+    server.apply(Command::FeatureLevel(5));
+    assert_eq!(server.take_over(1, &old.store), Outcome::Refused(Refusal::Level { needed: 6, cluster: 5 }));
+    server.apply(Command::FeatureLevel(6));
+    assert_eq!(server.take_over(2, &old.store), Outcome::Done);
+}
+
 /// Log times of two clusters have nothing to do with each other: whether the saved one is ahead or behind, a session has
 /// its whole time to live before it, a lock-delay and a tombstone what was left of theirs, and no number is given twice.
 #[test]

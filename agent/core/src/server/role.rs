@@ -653,7 +653,12 @@ fn clock_wish(store: &Store, log_ms: u64, unix_ms: u64) -> Option<Command> {
 
 /// The feature level rises once every living server supports it. Segments also wait for the others, since no earlier release
 /// can open them: stopping the last server for its upgrade must not end the way back.
-fn level_wish(members: &[Member], store: &Store, datacenter: &str, has_absent_peer: impl Fn() -> bool) -> Option<u32> {
+pub(super) fn level_wish(
+    members: &[Member],
+    store: &Store,
+    datacenter: &str,
+    has_absent_peer: impl Fn() -> bool,
+) -> Option<u32> {
     let mut level = super::offered_level(members, datacenter)?.min(FEATURE_LEVEL);
     if store.feature_level() < SEGMENTS_LEVEL && has_absent_peer() {
         level = level.min(SEGMENTS_LEVEL - 1);
