@@ -61,6 +61,8 @@ pub struct Raft {
     candidacy_ticks: u64,
     /// The index and the tick of the last probe of each peer.
     probes: BTreeMap<u64, (u64, u64)>,
+    /// The term, the index and the tick of the last acceptance of an append.
+    acceptance: Option<(u64, u64, u64)>,
     /// The highest commit index that a leader has reported.
     told: u64,
 }

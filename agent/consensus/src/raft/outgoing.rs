@@ -1,4 +1,4 @@
-//! Outgoing messages: large appends are split, probes are not repeated while an answer may still come, and messages
+//! Outgoing messages: large appends are split, probes and acceptances are not repeated at once, and messages
 //! that promise nothing do not wait for the disk.
 //!
 //! # Why some messages need not wait for the disk
@@ -13,9 +13,6 @@
 //!   this untrue. After a restart, [`Raft::new`] finds the record of the term, and lets no vote follow within the
 //!   lease.
 //! - *The rejection of an append*, under the same condition: it only says where to try next.
-//! - *The acceptance of an append*, under the same condition, if all entries up to its index are on disk already. The
-//!   library's `persisted` would overstate that if entries were replaced and sent again before the first copy is synced.
-//!   That cannot happen: their leader needs a rejection first, which waits for its term to be on disk.
 
 use super::Raft;
 use super::codec::Message;
@@ -34,7 +31,7 @@ impl Raft {
     pub(super) fn envelopes(&mut self, messages: Vec<pb::Message>) -> Vec<(Peer, Envelope)> {
         let mut envelopes = Vec::with_capacity(messages.len());
         for mut message in messages {
-            if self.repeats_probe(&message) {
+            if self.repeats_probe(&message) || self.repeats_acceptance(&message) {
                 continue;
             }
             if message.get_msg_type() == MessageType::MsgHeartbeat {
@@ -54,12 +51,18 @@ impl Raft {
         match message.get_msg_type() {
             MessageType::MsgReadIndex | MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse => true,
             MessageType::MsgHeartbeatResponse => message.term <= self.durable.term,
-            MessageType::MsgAppendResponse => {
-                let is_durable = message.index <= self.node.raft.raft_log.persisted && !self.installs();
-                (message.reject || is_durable) && message.term <= self.durable.term
-            }
+            MessageType::MsgAppendResponse => message.reject && message.term <= self.durable.term,
             _ => false,
         }
+    }
+
+    /// The engine also accepts each append that only carries a new commit index, which tells the leader nothing. If the
+    /// first acceptance was lost, the leader asks again after a heartbeat, and so in a later tick.
+    fn repeats_acceptance(&mut self, message: &pb::Message) -> bool {
+        let acceptance = (message.term, message.index, self.ticks);
+        message.get_msg_type() == MessageType::MsgAppendResponse
+            && !message.reject
+            && self.acceptance.replace(acceptance) == Some(acceptance)
     }
 
     /// While the engine does not know where a peer's log ends, it sends the same entries after each heartbeat response,

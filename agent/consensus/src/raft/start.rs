@@ -91,6 +91,7 @@ impl Raft {
             ticks: 0,
             candidacy_ticks: 1,
             probes: BTreeMap::new(),
+            acceptance: None,
             told: 0,
         };
         raft.overwrite_timeout();

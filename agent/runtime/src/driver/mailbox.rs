@@ -48,9 +48,13 @@ impl Mailbox {
         if queue.len() >= LANE_MAX[lane as usize] {
             return Err(Full);
         }
+        // Otherwise the reader has been woken already, and this would be another system call.
+        let is_first = queue.is_empty();
         queue.push_back(event);
         drop(lanes);
-        self.news.notify_one();
+        if is_first {
+            self.news.notify_one();
+        }
         Ok(())
     }
 
