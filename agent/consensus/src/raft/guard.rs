@@ -108,9 +108,10 @@ impl Raft {
         voters.contains(self.id) && voters.ids().len() == 1
     }
 
-    /// The only voter need not wait for an election timeout.
+    /// The only voter need not wait for an election timeout, unless it still follows a leader: that one may not have
+    /// applied its own removal yet, and still hold a lease.
     pub(super) fn elect_alone(&mut self) {
-        if self.node.raft.state != StateRole::Leader && self.is_alone() && !self.must_wait_for_disk() {
+        if self.node.raft.leader_id == 0 && self.is_alone() && !self.must_wait_for_disk() {
             // It stays a follower until agreed changes of members are applied; the next tick tries again.
             let _ = self.node.campaign();
         }
