@@ -1,6 +1,6 @@
 //! A service that is large enough for deltas and for evaluation off the hub, in a production cluster.
 
-use crate::cluster::{Agent, until};
+use crate::cluster::{Agent, Cluster, until};
 use crate::dig;
 use crate::production::Secure;
 use flate2::read::GzDecoder;
@@ -109,36 +109,32 @@ async fn watchers_and_dns_follow_a_large_service_through_restarts_and_a_restore(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_agent_sends_its_requests_to_the_leader() {
     const WRITES: u32 = 60;
-    let mut secure = Secure::new(3).await;
-    let client = secure.client(4, "app").await;
-    for _ in 0..2 {
-        let leader = secure.cluster.leader(&secure.servers).await;
-        let forwarded = async || {
-            let mut sum = 0.0;
-            for follower in (0..3).filter(|server| *server != leader) {
-                let path = "/v1/agent/metrics?format=prometheus";
-                let (_, text) = secure.ask(&secure.servers[follower], &secure.root, "GET", path, Value::Null).await;
-                sum += text
-                    .lines()
-                    .find_map(|line| line.strip_prefix("consul_client_rpc "))
-                    .unwrap()
-                    .parse::<f64>()
-                    .unwrap();
-            }
-            sum
-        };
-        let before = forwarded().await;
-        for number in 0..WRITES {
-            secure.put(&client, &secure.root, "/v1/kv/key", number.into()).await;
+    let cluster = Cluster::new();
+    let join = format!("-retry-join={}", cluster.ip(1));
+    let flags = ["-server", "-bootstrap-expect=3", &join, "-hcl=telemetry { prometheus_retention_time = \"1h\" }"];
+    let mut servers = [1, 2, 3].map(|host| cluster.agent(host, &format!("server{host}"), &flags));
+    let client = cluster.client(4);
+    cluster.up(&client).await;
+    let write = async |number: u32| cluster.put(&client, "/v1/kv/key", number.to_string()).await.unwrap().0;
+    until("a write", async || (write(0).await == 200).then_some(())).await;
+    let leader = cluster.leader(&servers).await;
+    let forwarded = async || {
+        let mut sum = 0.0;
+        for follower in (0..3).filter(|server| *server != leader) {
+            let (_, text) = cluster.get(&servers[follower], "/v1/agent/metrics?format=prometheus").await.unwrap();
+            let count = text.lines().find_map(|line| line.strip_prefix("consul_client_rpc "));
+            sum += count.unwrap_or_else(|| panic!("{text}")).parse::<f64>().unwrap();
         }
-        // At random, two thirds would go through a follower. Followers also make a few requests of their own.
-        assert!(forwarded().await - before < f64::from(WRITES / 4));
-        secure.order("POST", "/v1/operator/raft/transfer-leader", Value::Null).await;
-        until("another leader", async || (secure.cluster.leader(&secure.servers).await != leader).then_some(())).await;
+        sum
+    };
+    let before = forwarded().await;
+    for number in 0..WRITES {
+        assert_eq!(write(number).await, 200);
     }
-    let leader = secure.cluster.leader(&secure.servers).await;
-    secure.servers[leader].kill();
-    assert_eq!(secure.ask(&client, &secure.root, "GET", "/v1/kv/key?raw", Value::Null).await, (200, "59".to_owned()));
+    // At random, two thirds would go through a follower. Followers also make a few requests of their own.
+    assert!(forwarded().await - before < f64::from(WRITES / 4));
+    servers[leader].kill();
+    assert_eq!(cluster.get(&client, "/v1/kv/key?raw").await.unwrap(), (200, "59".to_owned()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

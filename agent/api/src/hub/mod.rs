@@ -60,7 +60,7 @@ use std::time::Duration;
 pub const WAITERS_MAX: usize = 100_000;
 /// Interval at which waiters are woken while the view is outdated.
 pub(crate) const RELEASE_INTERVAL: Duration = Duration::from_secs(3);
-/// Interval at which the state of large results that nobody watches is freed.
+/// Interval at which the state of large results that are no longer watched is freed.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Identifies a waiting read; its answer carries the same id.

@@ -137,6 +137,9 @@ impl World {
         } else if !view.leading && view.leader.is_some() && view.leader != old.leader {
             self.handle.meter.count(Figure::StateFollower, 1);
         }
+        if old.caught_up && old.store.feature_level() < view.store.feature_level() {
+            tracing::info!("the cluster has reached feature level {}", view.store.feature_level());
+        }
         if old.applied != view.applied {
             self.handle.applied.send_replace(view.applied.0);
         }

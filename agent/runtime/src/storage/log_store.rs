@@ -8,7 +8,7 @@ use lictor_config::Resolved;
 use lictor_consensus::EngineId;
 use lictor_consensus::file::{self, FileBackend, FileDirectory};
 use lictor_consensus::store::{
-    Identity as StoreIdentity, LogStore, OpenError, Recovered, SEGMENT_BYTES, SegmentOptions, Storage, Volatile,
+    Identity as StoreIdentity, LogStore, OpenError, Recovered, SEGMENT_BYTES, SegmentOptions, Shown, Storage, Volatile,
     open_log,
 };
 use std::path::Path;
@@ -48,6 +48,9 @@ fn fresh_engine() -> Result<EngineId, String> {
 /// Opens the log store. A new one is created under a temporary name and renamed once it is complete, so that an
 /// interrupted first start leaves nothing that looks like a damaged log.
 fn open_store(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recovered), OpenError> {
+    if !path.exists() || path.metadata().is_ok_and(|file| file.len() == 0) {
+        set_segments_aside(path).map_err(|cause| OpenError::Io { path: Shown(path.to_owned()), cause })?;
+    }
     if !path.exists() {
         let unfinished = path.with_extension("unfinished");
         // An earlier start may have left an unfinished file. If it cannot be removed, creating the log reports why.
@@ -56,6 +59,23 @@ fn open_store(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recover
         file::rename(&unfinished, path)?;
     }
     open_made(path, identity)
+}
+
+/// Renames segments that have lost their database. The new store would overwrite them.
+fn set_segments_aside(database: &Path) -> std::io::Result<()> {
+    let Some(directory) = database.parent().filter(|directory| directory.exists()) else { return Ok(()) };
+    let mut files =
+        std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "segment"));
+    if !files.is_empty() {
+        tracing::warn!(
+            "{} is missing or empty, so this server starts with an empty log. Its {} segments are kept as *.orphaned: \
+             delete them once the server has its data again",
+            database.display(),
+            files.len()
+        );
+    }
+    files.iter().try_for_each(|file| std::fs::rename(file, file.with_added_extension("orphaned")))
 }
 
 fn open_made(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recovered), OpenError> {
@@ -96,4 +116,21 @@ pub(crate) fn reopening(data_dir: Option<&DataDir>, node: Uuid, engine: Option<E
         let (log, found) = open_made(path, identity).map_err(|error| error.to_string())?;
         if Some(found.engine) == engine { Ok(Box::new(log)) } else { Err(other()) }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn segments_without_their_database_are_kept_under_another_name() {
+        let directory = std::env::temp_dir().join(format!("lictor-orphans-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).expect("a directory");
+        std::fs::write(directory.join("0000000001.segment"), "entries").expect("a file");
+        let identity = StoreIdentity { fresh: EngineId(1), node: Uuid::from_u128(1) };
+        drop(open_store(&directory.join("log.redb"), identity).expect("a new store"));
+        let kept = std::fs::read_to_string(directory.join("0000000001.segment.orphaned"));
+        std::fs::remove_dir_all(&directory).expect("it is ours");
+        assert_eq!(kept.expect("it was renamed"), "entries");
+    }
 }
