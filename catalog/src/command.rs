@@ -4,8 +4,8 @@
 //! and the command. An entry that this release cannot read stops the server rather than letting it diverge.
 
 use crate::model::{
-    AclPolicy, AclRole, AuthMethod, Authority, Autopilot, BindingRule, Check, CheckId, Dependency, Index, Node,
-    NodeCoordinate, NodeName, PreparedQuery, Sequencer, ServerState, Service, ServiceId, Session, Signing, Token,
+    AclPolicy, AclRole, AuthMethod, Authority, Autopilot, BindingRule, Check, CheckId, Condition, Dependency, Index,
+    Node, NodeCoordinate, NodeName, PreparedQuery, Sequencer, ServerState, Service, ServiceId, Session, Signing, Token,
     TokenSpelling,
 };
 use crate::txn::{Txn, TxnOp, TxnPut};
@@ -19,8 +19,9 @@ use uuid::Uuid;
 ///
 /// Level 2 adds services with named ports, the log's clock, and with it the history of checks; level 3 access control; level 4
 /// the journal, and which services are asked for from where; level 5 drains that keep a minimum of instances;
-/// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments.
-pub const FEATURE_LEVEL: u32 = 7;
+/// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments; level 8 the conditions of
+/// agents, and maintenance in the journal.
+pub const FEATURE_LEVEL: u32 = 8;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
@@ -33,6 +34,9 @@ pub const SPELLING_LEVEL: u32 = 6;
 
 /// The feature level from which on servers keep their log in segments. It adds no command.
 pub const SEGMENTS_LEVEL: u32 = 7;
+
+/// The feature level of [`Command::Conditions`].
+pub const CONDITIONS_LEVEL: u32 = 8;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -111,6 +115,13 @@ pub enum Command {
         /// Number of passing instances that must remain of each service that loses one.
         min_available: u64,
     },
+    /// Replaces the problems that an agent has found with itself.
+    Conditions {
+        /// The agent's node.
+        node: NodeName,
+        /// All that it has now.
+        conditions: Vec<Condition>,
+    },
 }
 
 impl Command {
@@ -132,6 +143,7 @@ impl Command {
             Self::Acl(_) => return crate::store::Acl::LEVEL,
             Self::Server { .. } | Self::Depend { .. } => return JOURNAL_LEVEL,
             Self::Drain { .. } => return DRAIN_LEVEL,
+            Self::Conditions { .. } => return CONDITIONS_LEVEL,
             _ => false,
         };
         if later { 2 } else { 0 }

@@ -425,6 +425,21 @@ fn feature_level_6_is_pinned() {
 }
 
 #[test]
+fn feature_level_8_is_pinned() {
+    use lictor_catalog::model::{Condition, ConditionKind};
+    let conditions = vec![Condition::new(ConditionKind::DiskLow, "d")];
+    let entry = Entry { time_ms: 2000, id: 7, command: Command::Conditions { node: "alpha".into(), conditions } };
+    let stored = unhex("01d00f071205616c70686101086469736b2d6c6f77010164");
+    assert_eq!(hex(&entry.encode()), hex(&stored));
+    assert_eq!((Entry::decode(&stored), entry.command.level()), (Ok(entry.clone()), 8));
+    let level = Entry { time_ms: 2000, id: 0, command: Command::FeatureLevel(8) };
+    let store = store_of(&[sample_4(), vec![level, entry]].concat());
+    let stored = unhex(include_str!("snapshot.6.hex"));
+    assert_eq!(hex(&encoded(&store)), hex(&stored));
+    assert!(stored[8] == 6 && restore(&stored, 7).expect("sound") == store);
+}
+
+#[test]
 fn a_part_for_an_older_agent_is_in_format_1() {
     let store = store_of(&sample_4());
     assert_eq!(encoded(&store.part(&Scope::Service("web".to_owned())))[8], 1, "the journal is no part of it");

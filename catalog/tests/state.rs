@@ -1,8 +1,8 @@
 //! What is wrong, why, since when, and what has changed: one scene at a time.
 
-use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::acl::{Access, Noting, Resource};
 use lictor_catalog::command::{Command, Deregister, Entry, KvCommand, Register};
-use lictor_catalog::model::{Dependency, EventKind, Node, ServerState};
+use lictor_catalog::model::{Condition, ConditionKind, Dependency, EventKind, Node, ServerState};
 use lictor_catalog::query::{Asker, Cause, JournalQuery, Rows, Standing, Standings, Trouble};
 use lictor_catalog::{
     AllowAll, Authorizer, Check, Index, Outcome, Query, Restore, RestoreCommand, Service, Status, Store,
@@ -56,6 +56,18 @@ impl Scene {
         assert_eq!(self.apply(Command::Register(Box::new(register))), Outcome::Done, "{text}");
     }
 
+    /// An empty `service`: the whole node.
+    fn maintain(&mut self, node: &str, service: &str, reason: &str) {
+        let drain =
+            Command::Drain { node: node.into(), service_id: service.into(), reason: reason.into(), min_available: 0 };
+        assert_eq!(self.apply(drain), Outcome::Done);
+    }
+
+    fn report(&mut self, node: &str, conditions: &[(ConditionKind, &str)]) -> Outcome {
+        let conditions = conditions.iter().map(|(kind, detail)| Condition::new(*kind, *detail)).collect();
+        self.apply(Command::Conditions { node: node.into(), conditions })
+    }
+
     fn restore(&mut self, saved: &Store) {
         let rows = saved.tables().map(Into::into).collect();
         for step in [
@@ -84,6 +96,10 @@ impl Scene {
                     format!("{} of {}, {} of {of}", check.name, check.service_name, failing.len())
                 }
                 Cause::Server(name, state) => format!("server {name} {state:?}"),
+                Cause::Agent(node, condition) => format!("{} of {node} ({})", condition.name, condition.detail),
+                Cause::Maintenance { service, reasons, instances, of } => {
+                    format!("{service} {reasons:?}, {} of {of}", instances.len())
+                }
             };
             let touches: Vec<&str> = trouble.touches.iter().map(|name| name.as_str()).collect();
             format!("{what}: {} for {since} s {}", trouble.status, touches.join(" ")).trim_end().to_owned()
@@ -285,4 +301,79 @@ fn who_asks_for_a_service_in_trouble_is_named() {
     scene.time_ms += 24 * 3600 * 1000;
     ask(&mut scene, "n1", "", "db");
     assert_eq!(askers(&scene), [Asker::Service("web".into())], "the others have not asked for a day");
+}
+
+#[test]
+fn maintenance_is_a_trouble_once_no_instance_is_left() {
+    let mut scene = Scene::new(8);
+    for text in
+        ["cart on n1: ready passes", "cart on n2: ready passes", "pay on n1: ready passes", "pay on n3: ready passes"]
+    {
+        scene.checked(text);
+    }
+    scene.maintain("n2", "cart", "deploy");
+    assert_eq!(scene.wrong(), [""; 0]);
+    scene.maintain("n1", "", "kernel");
+    scene.maintain("n1", "cart", "deploy");
+    scene.checked("pay on n1: ready fails");
+    let outage = r#"cart {"deploy", "kernel"}, 2 of 2: critical for 1 s"#;
+    assert_eq!(scene.wrong(), [outage, "ready of pay, 1 of 2: critical for 0 s"], "an outage comes first");
+    scene.apply(Command::Deregister(Deregister::Check("n2".into(), "_service_maintenance:cart".into())));
+    assert_eq!(scene.wrong().len(), 1);
+    let journal = scene.journal(Some(EventKind::Check), Some("n2"), 0);
+    assert!(journal.len() == 2 && journal[0].contains("to: Passing") && journal[1].contains("deploy"), "{journal:?}");
+
+    let mut earlier = Scene::new(7);
+    earlier.checked("cart on n1: ready passes");
+    earlier.maintain("n1", "cart", "deploy");
+    assert_eq!(earlier.journal(Some(EventKind::Check), None, 0), [""; 0], "earlier levels do not change");
+}
+
+#[test]
+fn conditions_last_until_their_agent_withdraws_them_or_is_gone() {
+    use ConditionKind::{DiskLow, Unreachable};
+    let mut scene = Scene::new(8);
+    assert!(matches!(scene.report("n1", &[(DiskLow, "a")]), Outcome::Refused(_)), "no such node");
+    scene.checked("n1: serfHealth passes");
+    scene.report("n1", &[(DiskLow, "a")]);
+    let index = |scene: &Scene| Query::Troubles.run(&scene.store, &AllowAll).0;
+    let before = index(&scene);
+    scene.report("N1", &[(DiskLow, "a")]);
+    assert_eq!(index(&scene), before);
+    scene.report("n1", &[(DiskLow, "b"), (Unreachable, "c")]);
+    assert_eq!(scene.wrong(), ["unreachable of n1 (c): critical for 0 s", "disk-low of n1 (b): warning for 2 s"]);
+    scene.checked("n1: serfHealth fails");
+    assert_eq!(scene.wrong(), ["serfHealth of n1: critical for 0 s", "unreachable of n1 (c): critical for 1 s"]);
+
+    let saved = scene.store.clone();
+    scene.apply(Command::Deregister(Deregister::Node("n1".into())));
+    assert_eq!(scene.store.conditions_of("n1").count(), 0);
+    scene.restore(&saved);
+    assert_eq!(scene.wrong().len(), 1, "those of a backup are outdated");
+}
+
+#[test]
+fn a_list_counts_as_filtered_only_if_a_trouble_is_hidden() {
+    struct Only(&'static [Resource]);
+    impl Authorizer for Only {
+        fn allows(&self, _: Access, resource: Resource, _: &str) -> bool {
+            self.0.contains(&resource)
+        }
+    }
+    let seen = |scene: &Scene, resources| {
+        let may = Only(resources);
+        let noting = Noting::new(&may);
+        let Rows::Troubles(troubles) = Query::Troubles.run(&scene.store, &noting).1 else { panic!("no troubles") };
+        (troubles, noting.left_out())
+    };
+    let mut scene = Scene::new(8);
+    scene.checked("consul on n1: alive passes");
+    scene.checked("web on n1: ready passes");
+    assert_eq!(seen(&scene, &[]), (Vec::new(), false));
+    scene.report("n1", &[(ConditionKind::DiskLow, "/secret")]);
+    assert_eq!(seen(&scene, &[]), (Vec::new(), true));
+    for (resources, detail) in [(&[Resource::Node][..], ""), (&[Resource::Node, Resource::Agent], "/secret")] {
+        let (troubles, is_filtered) = seen(&scene, resources);
+        assert!(!is_filtered && matches!(&troubles[0].cause, Cause::Agent(_, shown) if shown.detail == detail));
+    }
 }

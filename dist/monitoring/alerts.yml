@@ -43,6 +43,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} is cut off from other members, or overloaded.'
+      - alert: LictorAgentCondition
+        expr: consul_lictor_conditions_active > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has found a problem with itself. `lictor doctor` there names the cause.'
       - alert: LictorCheckFlapping
         expr: consul_lictor_checks_flapping > 0
         for: 15m

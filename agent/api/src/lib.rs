@@ -24,6 +24,7 @@
 pub mod acl;
 pub mod ca;
 pub mod call;
+pub mod conditions;
 pub mod forward;
 pub mod http;
 pub mod hub;

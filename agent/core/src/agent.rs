@@ -7,6 +7,7 @@
 //! runtime and the simulator drive it alike.
 
 use crate::act::Act;
+use crate::conditions::{self, ConditionMonitor};
 use crate::effect::{Answer, Effect, Ending, Holder, Ticket};
 use crate::event::Event;
 use crate::order::CannotRecover;
@@ -63,6 +64,7 @@ pub struct Agent {
     /// Sent after the view they refer to is published.
     answers: Vec<Effect>,
     counts: Counts,
+    monitor: ConditionMonitor,
     /// The last member that was logged for using this server's node ID.
     duplicate: Option<SocketAddr>,
     ending: Option<Ending>,
@@ -110,6 +112,7 @@ impl Agent {
             heard: Heard::default(),
             answers: Vec::new(),
             counts: Counts::default(),
+            monitor: ConditionMonitor::default(),
             duplicate: None,
             ending: None,
         }
@@ -310,6 +313,9 @@ impl Agent {
             self.owned.coordinate(now, coordinate);
         }
         self.local_changed |= self.owned.finish(now, effects);
+        if self.monitor.is_due(now) {
+            self.examine(now, effects);
+        }
         if self.leaving.is_some() {
             self.begin_to_leave(now, effects);
             self.drain_gossip(now, effects);
@@ -325,6 +331,16 @@ impl Agent {
         if let Some(ending) = self.ending.take() {
             effects.push(Effect::Exit(ending));
         }
+    }
+
+    /// Collects the conditions of the parts.
+    fn examine(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        let mut found = conditions::of_gossip(self.gossip.diagnosis(now), &self.members, &self.facts);
+        found.extend(self.role.as_ref().and_then(Role::condition));
+        found.extend(self.owned.conditions());
+        effects.extend(self.monitor.update(now, found).map(Effect::Conditions));
+        self.retag(now);
+        self.drain_gossip(now, effects);
     }
 
     fn drain_gossip(&mut self, now: Instant, effects: &mut Vec<Effect>) {
@@ -443,7 +459,8 @@ impl Agent {
 
     /// Updates this agent's tags in gossip.
     fn retag(&mut self, now: Instant) {
-        let tags = own_tags(&self.facts, self.role.as_ref());
+        let mut tags = own_tags(&self.facts, self.role.as_ref());
+        tags.extend(self.monitor.tag(now));
         self.gossip.set_tags(now, tags);
     }
 

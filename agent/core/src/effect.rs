@@ -5,7 +5,7 @@ use crate::order::{CannotOperate, CannotRecover, Prospect, Reloaded};
 use crate::unserved::Unserved;
 use crate::view::{LocalView, View};
 use bytes::Bytes;
-use lictor_catalog::model::NodeName;
+use lictor_catalog::model::{Condition, NodeName};
 use lictor_catalog::{Command, Index, Outcome, Store, Touched};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::store::State;
@@ -130,6 +130,8 @@ pub enum Effect {
         command: Command,
         credential: Credential,
     },
+    /// The problems that gossip, anti-entropy and the server's role have now.
+    Conditions(Vec<Condition>),
     /// The agent must stop, for this reason.
     Exit(Ending),
 }

@@ -17,6 +17,8 @@
 pub mod act;
 pub mod agent;
 pub mod archive;
+#[doc(hidden)]
+pub mod conditions;
 pub mod effect;
 pub mod event;
 pub mod order;

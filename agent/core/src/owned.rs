@@ -297,6 +297,10 @@ impl Owned {
         self.sync.pushed(now, ticket, result, &mut self.local, &mut self.rng, &mut self.sync_effects);
     }
 
+    pub(crate) fn conditions(&self) -> Vec<lictor_catalog::model::Condition> {
+        self.sync.conditions()
+    }
+
     /// No server could be reached: changes are answered at once until one can.
     pub const fn servers_away(&mut self) {
         self.servers = Servers::Away;

@@ -3,6 +3,7 @@
 
 use super::check::Check;
 use super::config::GossipConfig;
+use super::diagnosis::Symptoms;
 use super::exchange::Dialing;
 use super::identity::{Codec, Identity};
 use super::join::Ticket;
@@ -93,6 +94,7 @@ pub struct Gossip {
     pub(super) seal: Seal,
     pub(super) timers: Timers,
     pub(super) probing: Probing,
+    pub(super) symptoms: Symptoms,
     pub(super) vivaldi: Vivaldi,
     pub(super) dials: BTreeMap<u64, Dialing>,
     pub(super) checks: BTreeMap<u64, Check>,
@@ -149,6 +151,7 @@ impl Gossip {
             seal,
             timers: Timers::default(),
             probing: Probing::default(),
+            symptoms: Symptoms::default(),
             vivaldi: Vivaldi::new(rng.split()),
             dials: BTreeMap::new(),
             checks: BTreeMap::new(),

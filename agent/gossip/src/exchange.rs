@@ -80,7 +80,8 @@ impl Gossip {
             return;
         }
         let reply = match result {
-            Ok(bytes) => self.read_reply(number, &bytes),
+            Ok(bytes) if bytes.len() > self.config.body_size_max => Err(JoinError::Unreadable),
+            Ok(bytes) => Self::read_reply(&self.seal, number, &bytes),
             Err(error) => Err(JoinError::Dial(error)),
         };
         match errand {
@@ -101,11 +102,8 @@ impl Gossip {
         self.flush(now);
     }
 
-    fn read_reply(&self, number: u64, bytes: &[u8]) -> Result<Reply, JoinError> {
-        if bytes.len() > self.config.body_size_max {
-            return Err(JoinError::Unreadable);
-        }
-        match self.seal.open(Kind::Answer, bytes) {
+    pub(super) fn read_reply(seal: &Seal, number: u64, bytes: &[u8]) -> Result<Reply, JoinError> {
+        match seal.open(Kind::Answer, bytes) {
             Err(Unopened::Version(theirs)) => {
                 return Err(JoinError::Refused(JoinRefused::Version { theirs, ours: super::seal::VERSION }));
             }
@@ -172,7 +170,12 @@ impl Gossip {
             return Reply::Refused(JoinRefused::Leaving);
         }
         match ask {
-            Ask::Join { name, sync } => self.answer_join(now, &name, sync),
+            Ask::Join { name, sync } => {
+                let joiner = sync.from.address;
+                let reply = self.answer_join(now, &name, sync);
+                self.symptoms.answered_joiner(now, joiner, &name, &reply);
+                reply
+            }
             Ask::Sync { target, sync } => {
                 if let Some(refused) = self.foreign(&sync) {
                     return Reply::Refused(refused);
@@ -203,6 +206,7 @@ impl Gossip {
             }
             Ask::Keys { by, order, trial, .. } => Reply::Keys(self.obey(now, by, &order, trial)),
             Ask::Ping { suspected, .. } => {
+                self.symptoms.received(now);
                 if let Some((counter, incarnation)) = suspected
                     && counter == self.me().counter
                 {
@@ -342,6 +346,7 @@ impl Gossip {
                     return;
                 }
                 self.probing.answered(number);
+                self.symptoms.fell_back(now);
                 self.hear_alive(now, target, incarnation);
                 let message = Message::Ack(number);
                 self.hand_over(now, Header { src: target, src_incarnation: incarnation, dst: self.me(), message });

@@ -79,6 +79,7 @@ impl Gossip {
                 if let Some(refused) = self.foreign(&sync) {
                     JoinError::Refused(refused)
                 } else {
+                    self.symptoms.joined();
                     return self.merge(now, sync, Some((ticket, to)));
                 }
             }
@@ -93,6 +94,7 @@ impl Gossip {
                 JoinError::Refused(JoinRefused::Clone { id, holder, joiner })
             }
             Ok(Reply::Refused(reason @ JoinRefused::Name { .. })) => {
+                self.symptoms.join_failed(to, reason.clone().into());
                 let Some(open) = self.tickets.get_mut(&ticket) else { return };
                 if !open.told.contains(&to) {
                     open.told.push(to);
@@ -112,7 +114,10 @@ impl Gossip {
         ticket.waiting = ticket.waiting.saturating_sub(1);
         match error {
             None => ticket.reached += 1,
-            Some(error) => ticket.failures.push((to, error)),
+            Some(error) => {
+                self.symptoms.join_failed(to, error.clone());
+                ticket.failures.push((to, error));
+            }
         }
         if ticket.waiting > 0 {
             return;

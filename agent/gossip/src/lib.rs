@@ -16,6 +16,7 @@
 mod check;
 mod config;
 mod core;
+mod diagnosis;
 mod exchange;
 pub mod identity;
 mod join;
@@ -43,6 +44,7 @@ mod tests;
 
 pub use self::core::{Gossip, GossipCounts};
 pub use config::GossipConfig;
+pub use diagnosis::{Diagnosis, Inquiry, Reachability};
 pub use identity::{CodecError, Identity};
 pub use keyring::{BadKey, Key, KeyOrder, KeyRefused};
 pub use member::{Member, MemberStatus};

@@ -247,6 +247,7 @@ impl Gossip {
             return;
         }
         self.probing.heard(&src);
+        self.symptoms.received(now);
         if let (Message::Ack(number), Some(place)) = (&swim.header.message, place)
             && self.config.coordinates
             && let Some(round_trip) = self.probing.round_trip(now, &src, *number)
@@ -255,6 +256,7 @@ impl Gossip {
         }
         if let Message::Ack(number) | Message::ForwardedAck { probe_number: number, .. } = swim.header.message {
             self.probing.answered(number);
+            self.symptoms.acknowledged();
         }
         self.hear(now, Life::new(src, swim.header.src_incarnation, State::Alive), true);
         // Updates from an earlier start of a member are ignored: they are outdated.

@@ -18,6 +18,7 @@ use super::state::{Key, Local};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Deregister, Register};
+use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Check, Coordinate, Node, NodeCoordinate, Refusal, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -150,6 +151,8 @@ pub struct Sync {
     waiting: Waiting,
     /// Tokens that are not tried again for a unit until it changes or the catalog is read again.
     denied: BTreeMap<Unit, Vec<Credential>>,
+    /// The last refusal of each unit, and whether it has recurred since the catalog was last read.
+    refusals: BTreeMap<Unit, (String, bool)>,
     retries: Retries,
     failures: FailureLog,
     /// The node's coordinate, and when it is next compared with the catalog's.
@@ -197,6 +200,7 @@ impl Sync {
             leader_known: false,
             waiting: Waiting::default(),
             denied: BTreeMap::new(),
+            refusals: BTreeMap::new(),
             retries: Retries::default(),
             failures: FailureLog::default(),
             place: None,
@@ -372,6 +376,7 @@ impl Sync {
                 };
                 self.believe(remote, local);
                 self.denied.clear();
+                self.refusals.values_mut().for_each(|(_, recurred)| *recurred = false);
                 self.failures.rotate();
                 let every = FULL_EVERY * scale(self.members);
                 self.schedule_full(now + every + rng.span(every));
@@ -426,17 +431,40 @@ impl Sync {
         let Push { unit, credential, .. } = push;
         let (backoff_max, message) = match error {
             SyncError::Failed(_) => (FAILED_BACKOFF_MAX, format!("to the catalog: {error}")),
-            SyncError::Refused(_) => (REFUSED_BACKOFF_MAX, format!("{unit}: {error}")),
+            SyncError::Refused(_) => {
+                let message = format!("{unit}: {error}");
+                // The node is only refused for its name or id, which gossip reports.
+                if matches!(unit, Unit::Service(_)) {
+                    self.refusals.insert(unit, (message.clone(), true));
+                }
+                (REFUSED_BACKOFF_MAX, message)
+            }
             SyncError::Denied(_) => {
                 let message = format!("{unit}: {error}; the token is set by {}", credential.source());
                 // Another token may be able to write some of it.
                 self.denied.entry(unit.clone()).or_default().push(credential);
+                self.refusals.insert(unit.clone(), (message.clone(), true));
                 self.dirty.insert(unit);
                 (REFUSED_BACKOFF_MAX, message)
             }
         };
         self.retry(now, backoff_max, rng);
         format!("anti-entropy could not write {message}")
+    }
+
+    /// The writes that the catalog keeps refusing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn conditions(&self) -> Vec<Condition> {
+        let (of_services, of_node): (Vec<_>, Vec<_>) =
+            self.refusals.iter().partition(|(unit, _)| matches!(unit, Unit::Service(_)));
+        let condition = |kind, (_, (message, _)): &(_, &(String, _)), others| match others {
+            0 => Condition::new(kind, format!("cannot write {message}")),
+            _ => Condition::new(kind, format!("cannot write {message} (and {others} more)")),
+        };
+        let of_node = of_node.first().map(|first| condition(ConditionKind::AgentToken, first, 0));
+        let refused = |first| condition(ConditionKind::RegistrationRefused, first, of_services.len() - 1);
+        of_node.into_iter().chain(of_services.first().map(refused)).collect()
     }
 
     /// Whether a service and its checks (the empty key: the node's own checks) still have to be pushed. A push that was
@@ -536,6 +564,7 @@ impl Sync {
         if self.fetch.is_none() && self.pushes.is_empty() {
             self.retries.end_attempt();
             self.failures.prune();
+            self.refusals.retain(|_, (_, recurred)| *recurred);
         }
     }
 

@@ -4,11 +4,11 @@ use super::probe::Prober;
 use super::reload::Live;
 use super::rpc::client::Client;
 use super::rpc::server;
-use super::tls::{self, Tls};
+use super::tls::Tls;
 use crate::background::acl;
 use crate::background::connect;
 use crate::background::enrol;
-use crate::background::{dependencies, follow};
+use crate::background::{conditions, dependencies, follow};
 use crate::driver::core;
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::handle::Handle;
@@ -393,6 +393,7 @@ fn start_tasks(tasks: &mut JoinSet<()>, config: &Resolved, dispatcher: &Arc<Disp
     let host = Arc::clone(dispatcher);
     tasks.spawn(async move { registration::run(&*host, &host.dependencies).await });
     tasks.spawn(dependencies::run(Arc::clone(dispatcher)));
+    tasks.spawn(conditions::run(Arc::clone(dispatcher), Arc::clone(tls)));
     if !config.server {
         follow::restore(dispatcher);
         tasks.spawn(follow::run(Arc::clone(dispatcher)));
@@ -424,7 +425,6 @@ fn serve(
 ) -> Result<(), String> {
     let unusable = |error: std::io::Error| format!("a socket cannot be used: {error}");
     let _ = dispatcher.handle.meter.tls.set(Arc::clone(&live.tls));
-    tasks.spawn(tls::remind(Arc::clone(&live.tls)));
     let Sockets { http, http_unix, https, dns: dns_sockets, gossip_udp, gossip_tcp, rpc } = sockets;
     let http = http.into_iter().map(|listener| (listener, None));
     let https = https.into_iter().map(|listener| (listener, Some(Arc::clone(&live.tls))));

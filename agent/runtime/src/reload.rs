@@ -12,7 +12,9 @@ use crate::os::clock;
 use crate::os::manager;
 use crate::telemetry::log::SetLevel;
 use arc_swap::ArcSwap;
+use lictor_api::conditions::Source;
 use lictor_base::metrics::Telemetry;
+use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::Resolved;
 use lictor_core::effect::Answer;
 use lictor_core::event::Event;
@@ -92,6 +94,8 @@ impl Live {
             Err(refused) => refused,
         };
         manager::reloaded();
+        let refused = reloaded.refused.first().map(|problem| Condition::new(ConditionKind::ConfigRefused, problem));
+        self.dispatcher.handle.meter.conditions.set(Source::Reload, refused, clock::now());
         for problem in &reloaded.refused {
             tracing::error!("configuration reload: {problem}");
         }

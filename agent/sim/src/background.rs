@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join;
 use lictor_api::call::Act;
 use lictor_api::forward::Host as _;
-use lictor_api::tasks::{acl, ca, dependencies, enrol, registration, subscription};
+use lictor_api::tasks::{acl, ca, conditions, dependencies, enrol, registration, subscription};
 use lictor_catalog::model::Authority;
 use lictor_core::agent::LEAVE_TIMEOUT;
 use std::convert::Infallible;
@@ -20,6 +20,7 @@ impl World {
         let config = &facts.config;
         self.spawn_own(node, async |desk| registration::run(&*desk, &desk.dependencies).await);
         self.spawn_own(node, async |desk| dependencies::run(&*desk, &desk.dependencies).await);
+        self.spawn_own(node, async |desk| conditions::run(&*desk, &desk.conditions, async || Vec::new()).await);
         if !config.server {
             let file = Arc::clone(&self.nodes[node].cache_file);
             self.spawn_own(node, async move |desk| {

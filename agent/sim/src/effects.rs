@@ -9,6 +9,7 @@ use super::node::{DATACENTER, Process};
 use super::task::{End, Origin};
 use super::world::{Happening, MS, SECOND, World, kind};
 use bytes::Bytes;
+use lictor_api::conditions::Source;
 use lictor_api::forward::{self, By, Host as _};
 use lictor_api::hub;
 use lictor_catalog::store::Restore;
@@ -93,6 +94,11 @@ impl World {
             Effect::Answer { ticket, answer } => self.give(node, ticket, Given::Answer(answer)),
             Effect::Fetch { ticket, known } => self.fetch(node, ticket, known),
             Effect::Push { ticket, command, credential } => self.push(node, ticket, command, credential),
+            Effect::Conditions(found) => {
+                if let Some(desk) = self.process(node).map(|process| &process.desk) {
+                    desk.conditions.set(Source::StateMachine, found, self.nodes[node].local_now(self.now));
+                }
+            }
             Effect::Exit(ending) => {
                 let why = match ending {
                     Ending::Left => "left".to_owned(),

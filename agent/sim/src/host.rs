@@ -10,6 +10,7 @@ use super::tls::Tls;
 use bytes::Bytes;
 use lictor_api::acl::Speakers;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
+use lictor_api::conditions::Conditions;
 use lictor_api::forward::lookup::Followed;
 use lictor_api::forward::views::ClusterMember;
 use lictor_api::forward::{Attempt, Held, Host, KnownServers, Operation};
@@ -63,6 +64,7 @@ pub(super) struct Desk {
     pub(super) cache: Followed,
     pub(super) servers: KnownServers,
     pub(super) dependencies: Dependencies,
+    pub(super) conditions: Conditions,
     pub(super) tls: Mutex<Tls>,
     pub(super) outbox: Outbox,
     state: Mutex<State>,
@@ -101,8 +103,19 @@ impl Desk {
             numbers: 0,
         };
         let speakers = Speakers::new(&facts.config.acl, DATACENTER, &facts.node_name);
-        let (recent, servers, cache, dependencies, tls, outbox) = Default::default();
-        Self { facts, speakers, recent, servers, cache, dependencies, tls, outbox, state: Mutex::new(state) }
+        let (recent, servers, cache, dependencies, conditions, tls, outbox) = Default::default();
+        Self {
+            facts,
+            speakers,
+            recent,
+            servers,
+            cache,
+            dependencies,
+            conditions,
+            tls,
+            outbox,
+            state: Mutex::new(state),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

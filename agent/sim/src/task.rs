@@ -120,7 +120,7 @@ impl World {
     /// Answers a client.
     pub(super) fn serve(&mut self, node: usize, op: usize, call: Call) {
         self.spawn(node, Origin::Client(op), async move |desk| {
-            let (reply, _) = forward::serve(&*desk, &call).await;
+            let (reply, _) = forward::troubles::serve(&*desk, None, &desk.conditions, &call).await;
             End::Reply(answer::finish(reply, forward::Host::facts(&*desk)))
         });
     }

@@ -591,5 +591,6 @@ pub(super) const fn kind(effect: &Effect) -> u64 {
         Effect::Told { .. } => 18,
         Effect::KeepKeys(_) => 19,
         Effect::ConfirmServer(_) => 20,
+        Effect::Conditions(_) => 21,
     }
 }

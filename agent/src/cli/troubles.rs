@@ -5,47 +5,41 @@ use super::format::{self, Format};
 use super::table::{self, Tone};
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgMatches, Command};
+use lictor_api::http::wire::WireTrouble;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use std::collections::BTreeSet;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let command = command.after_help("The exit code is 2 if anything is wrong, so that scripts can ask.");
+    let command =
+        command.after_help("The exit code is 2 if anything is wrong or may be hidden, so that scripts can ask.");
     client::server_options(command.arg(format::flag()))
 }
 
-/// The fields that are shown, of what is passed on as it came.
-#[derive(Deserialize, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Trouble {
-    status: String,
-    since: String,
-    kind: String,
-    node: String,
-    service: String,
-    check: String,
-    output: String,
-    instances: Vec<Value>,
-    of: usize,
-    touches: Vec<String>,
-    asked_by: Vec<String>,
-    asked_from: Vec<String>,
+fn row(trouble: &WireTrouble) -> Vec<String> {
+    let (name, extent) = match trouble.kind.as_str() {
+        WireTrouble::SERVICE => (trouble.service.clone(), format!("{} of {}", trouble.instances.len(), trouble.of)),
+        WireTrouble::CLUSTER => (trouble.kind.clone(), String::new()),
+        _ => (trouble.node.clone(), trouble.touches.join(", ")),
+    };
+    let why = first_line(&trouble.output);
+    vec![trouble.status.clone(), trouble.since.clone(), name, extent, trouble.check.clone(), why]
 }
 
-impl Trouble {
-    fn row(self) -> Vec<String> {
-        let name = if self.kind == "service" { self.service } else { self.node };
-        let extent = match self.kind.as_str() {
-            "service" => format!("{} of {}", self.instances.len(), self.of),
-            _ => self.touches.join(", "),
-        };
-        let why = self.output.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().to_owned();
-        vec![self.status, self.since, name, extent, self.check, why]
-    }
+fn first_line(output: &str) -> String {
+    output.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().to_owned()
+}
+
+/// One line for each kind of trouble that has a remedy.
+fn remedies(troubles: &[WireTrouble]) -> String {
+    let mut seen = BTreeSet::new();
+    let advised = troubles.iter().filter(|trouble| !trouble.remedy.is_empty() && seen.insert(&trouble.condition));
+    let lines: Vec<_> = advised.map(|one| table::printable(&format!("{}: {}", one.check, one.remedy))).collect();
+    if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
 }
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let (client, format) = (world.client(matches)?, Format::read(matches)?);
-    let troubles: Vec<Trouble> = client.get("/v1/health/troubles", &[]).map_err(Failure::doing("Error asking"))?;
+    let troubles: Vec<WireTrouble> = client.get("/v1/health/troubles", &[]).map_err(Failure::doing("Error asking"))?;
     let code = if troubles.is_empty() { 0 } else { 2 };
     if format == Format::Json {
         return Ok(Output { code, ..format::json(&troubles) });
@@ -53,9 +47,9 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     if troubles.is_empty() {
         return Ok(Output::line("All is well"));
     }
-    let rows: Vec<Vec<String>> = troubles.into_iter().map(Trouble::row).collect();
+    let rows: Vec<Vec<String>> = troubles.iter().map(row).collect();
     let heads = ["Status", "Since", "Name", "Extent", "Check", "Output"];
-    Ok(Output { code, ..Output::table(table::render_toned(&heads, &rows, world.bold, tone)) })
+    Ok(Output { code, ..Output::table(table::render_toned(&heads, &rows, world.bold, tone) + &remedies(&troubles)) })
 }
 
 fn tone(row: &[String]) -> Tone {
@@ -107,8 +101,7 @@ impl Change {
             "check" => format!("{} on {}: {}", self.service, self.node, self.name),
             _ => self.node,
         };
-        let why = self.output.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().to_owned();
-        vec![self.time, self.kind, about, self.to, why]
+        vec![self.time, self.kind, about, self.to, first_line(&self.output)]
     }
 }
 

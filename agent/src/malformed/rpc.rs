@@ -38,6 +38,7 @@ pub(super) fn message(bytes: &[u8]) -> Verdict {
         one::<Request>(bytes),
         one::<Update>(bytes),
         one::<Registration>(bytes),
+        one::<lictor_api::rpc::status::ServerStatus>(bytes),
         one::<(Submission, String)>(bytes),
         one::<AskedPart>(bytes),
         one::<AskedCertificate>(bytes),

@@ -73,7 +73,7 @@ impl Command {
             Self::Restore(_) | Self::Acl(_) => write(Resource::Acl, "")?,
             Self::Autopilot { .. } | Self::Signing(_) => write(Resource::Operator, "")?,
             Self::Coordinate(placed) => of_node(&placed.node, store, may)?,
-            Self::Depend { node, .. } => of_node(node, store, may)?,
+            Self::Depend { node, .. } | Self::Conditions { node, .. } => of_node(node, store, may)?,
             Self::Drain { node, service_id, .. } => of_check(node, &Check::maintenance(service_id, ""), store, may)?,
             Self::Authority(_) | Self::FeatureLevel(_) | Self::Clock(_) | Self::Server { .. } => {
                 return Err(Denied::Leader);

@@ -54,6 +54,24 @@ impl Rights {
         Some(Rule { resource: entry.resource, name: entry.name.to_string(), prefix, level: entry.level })
     }
 
+    /// Whether some name of this resource may be read.
+    #[must_use]
+    pub fn reads_any(&self, resource: Resource) -> bool {
+        self.decisions(resource, Access::Read).any(|allowed| allowed)
+    }
+
+    /// Whether every name of this resource may be read.
+    #[must_use]
+    pub fn reads_all(&self, resource: Resource) -> bool {
+        self.decisions(resource, Access::Read).all(|allowed| allowed)
+    }
+
+    /// The decision of each rule about a resource, and that for names without a rule.
+    fn decisions(&self, resource: Resource, access: Access) -> impl Iterator<Item = bool> {
+        let rest = self.longest(resource, "").map_or(self.open, |entry| entry.level.allows(access));
+        self.about(resource).map(move |entry| entry.level.allows(access)).chain([rest])
+    }
+
     /// The entry that decides about this, and whether it is one for a prefix.
     fn entry(&self, resource: Resource, name: &str) -> Option<(&Entry, bool)> {
         let own = place(&self.exact, resource, name).ok().and_then(|at| self.exact.get(at));
@@ -94,9 +112,8 @@ impl Rights {
 
     /// Intentions that lead to every service: any one that may be seen shows them; to change them needs the right to all.
     fn allows_for_all(&self, access: Access) -> bool {
-        let rest = self.longest(Resource::Intention, "").map_or(self.open, |entry| entry.level.allows(access));
-        let mut each = self.about(Resource::Intention).map(|entry| entry.level.allows(access));
-        if access == Access::Read { rest || each.any(|allowed| allowed) } else { rest && each.all(|allowed| allowed) }
+        let mut each = self.decisions(Resource::Intention, access);
+        if access == Access::Read { each.any(|allowed| allowed) } else { each.all(|allowed| allowed) }
     }
 }
 

@@ -4,6 +4,7 @@ mod acl;
 mod authority;
 mod autopilot;
 mod check;
+mod condition;
 mod coordinate;
 mod extension;
 mod journal;
@@ -22,6 +23,7 @@ pub use acl::{
 pub use authority::{Authority, Signing};
 pub use autopilot::Autopilot;
 pub use check::{Check, CheckDefinition, NODE_MAINTENANCE, SERF_HEALTH, Status, Transition};
+pub use condition::{Condition, ConditionKind};
 pub use coordinate::{Coordinate, DIMENSIONS, NodeCoordinate, NotFinite};
 pub use extension::Extension;
 pub use journal::{Dependency, Event, EventKind, JournalEntry, ServerState, Turn};

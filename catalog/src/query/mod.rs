@@ -372,7 +372,7 @@ impl Query {
             | Self::HealthChecks { service, .. } => vec![Watch::Service(name(service))],
             Self::HealthState { meta, .. } => and_nodes(Watch::Checks, meta),
             Self::Standings { .. } => vec![Watch::AnyNode],
-            Self::Troubles => vec![Watch::AnyNode, Watch::Servers, Watch::Dependencies],
+            Self::Troubles => vec![Watch::AnyNode, Watch::Servers, Watch::Dependencies, Watch::Conditions],
             Self::Journal(_) => vec![Watch::Journal],
             Self::Coordinates | Self::Coordinate { .. } => vec![Watch::Coordinates],
             Self::KvGet { key } => vec![Watch::Key(Arc::from(&**key))],

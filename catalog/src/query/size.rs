@@ -28,7 +28,7 @@ impl Query {
             | Self::HealthChecks { service: name, .. } => service(store, name),
             Self::HealthState { state: None | Some(Status::Passing), .. } => sizes.checks * ROW,
             Self::HealthState { .. } => store.checks.failing_len() * ROW,
-            Self::Troubles => sizes.checks * SKIPPED_ROW + store.checks.failing_len() * ROW,
+            Self::Troubles => (store.checks.failing_len() + store.conditions.rows.len()) * ROW,
             Self::KvGet { key } => store.key(key).map_or(0, entry),
             Self::KvList { prefix } => keys(store, prefix, entry),
             Self::KvKeys { prefix, .. } => keys(store, prefix, |row| row.key().len() + SKIPPED_ROW),

@@ -1,13 +1,14 @@
 //! What is wrong, one entry for each cause: a full disk that touches four services is one thing, not four.
 
 use super::dependencies::{Asker, askers};
-use super::may_read;
 use super::standing::{self, since_ms};
-use crate::acl::Authorizer;
+use super::{may_read, may_read_instance};
+use crate::acl::{Access, Authorizer, Resource};
 use crate::model::{
-    Check, EventKind, Index, Node, NodeName, SERF_HEALTH, ServerState, Service, ServiceName, Status, folded,
+    Check, Condition, ConditionKind, EventKind, Index, Node, NodeName, SERF_HEALTH, ServerState, Service, ServiceName,
+    Status, folded,
 };
-use crate::store::Store;
+use crate::store::{NodeRange, Store};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,6 +44,19 @@ pub enum Cause {
     },
     /// A server that does not keep up with its leader.
     Server(NodeName, ServerState),
+    /// A problem that an agent has reported. Its detail is empty for a reader without `agent:read`.
+    Agent(NodeName, Condition),
+    /// A service has no usable instance, and some are in maintenance.
+    Maintenance {
+        /// The service.
+        service: ServiceName,
+        /// The reasons that were given.
+        reasons: BTreeSet<String>,
+        /// The instances in maintenance.
+        instances: Vec<(Arc<Node>, Arc<Service>)>,
+        /// How many instances the service has.
+        of: usize,
+    },
 }
 
 impl Cause {
@@ -50,17 +64,41 @@ impl Cause {
         match self {
             Self::Node(check) => &check.node,
             Self::Service { check, .. } => &check.service_name,
-            Self::Server(node, _) => node,
+            Self::Server(node, _) | Self::Agent(node, _) => node,
+            Self::Maintenance { service, .. } => service,
+        }
+    }
+
+    /// Whether it affects every instance of a service.
+    const fn is_outage(&self) -> bool {
+        match self {
+            Self::Service { failing, of, .. } => failing.len() == *of,
+            Self::Maintenance { .. } => true,
+            Self::Node(_) | Self::Server(..) | Self::Agent(..) => false,
         }
     }
 }
 
-/// All that is wrong, the worst first, then the newest.
+/// Decides as the reader's authorizer does, without counting a row as left out. Only hidden troubles count, so that a
+/// response that is not marked as filtered is complete.
+struct Uncounted<'a>(&'a dyn Authorizer);
+
+impl Authorizer for Uncounted<'_> {
+    fn allows(&self, access: Access, resource: Resource, name: &str) -> bool {
+        self.0.allows(access, resource, name)
+    }
+}
+
+/// All that is wrong, the worst first, then outages, then the newest.
 pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) {
-    let index = standing::index(store).max(store.dependencies.index).max(store.journal.index_of(EventKind::Server));
-    // What is in maintenance was taken out of service on purpose.
-    let fails = |check: &Check| check.status != Status::Passing && !check.id.is_maintenance();
-    let failing: Vec<_> = store.checks.iter().filter(|check| fails(check) && may_read(may, check)).collect();
+    let index = standing::index(store).max(store.dependencies.index).max(store.conditions.index);
+    let index = index.max(store.journal.index_of(EventKind::Server));
+    let with_status = |status| store.checks.with_status(Some(status), NodeRange::ALL);
+    let (maintenance, mut failing): (Vec<_>, Vec<_>) =
+        with_status(Status::Critical).chain(with_status(Status::Warning)).partition(|check| check.id.is_maintenance());
+    failing.retain(|check| may_read(may, check));
+    failing.sort_by_cached_key(|check| (check.node.folded(), check.id.folded()));
+    let uncounted = &Uncounted(may);
     let lost: BTreeSet<Arc<str>> =
         failing.iter().filter(|check| is_gossips(check)).map(|check| check.node.folded()).collect();
     let mut troubles = Vec::new();
@@ -71,21 +109,24 @@ pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) 
             continue;
         }
         if check.service_id.is_empty() {
-            troubles.push(of_node(store, check, may));
+            troubles.push(of_node(store, check, uncounted));
         } else {
             of_services.entry((check.service_name.folded(), &check.name)).or_default().push(check);
         }
     }
+    let failing = of_services.iter().filter_map(|((service, _), checks)| of_service(store, service, checks, uncounted));
+    let mut of_services: Vec<_> = failing.chain(of_maintenance(store, &maintenance, may)).collect();
     if !of_services.is_empty() {
-        let askers = askers(store, may);
-        troubles.extend(of_services.iter().filter_map(|((service, _), checks)| {
-            let asked_by = askers.get(service).cloned().unwrap_or_default();
-            Some(Trouble { asked_by, ..of_service(store, service, checks, may)? })
-        }));
+        let askers = askers(store, uncounted);
+        for trouble in &mut of_services {
+            trouble.asked_by = askers.get(&*folded(trouble.cause.name())).cloned().unwrap_or_default();
+        }
     }
+    troubles.append(&mut of_services);
     troubles.extend(of_servers(store, &lost, may));
+    troubles.extend(of_agents(store, &lost, may));
     troubles.sort_by(|a, b| {
-        let rank = |trouble: &Trouble| (Reverse(trouble.status), Reverse(trouble.since_ms));
+        let rank = |trouble: &Trouble| Reverse((trouble.status, trouble.cause.is_outage(), trouble.since_ms));
         rank(a).cmp(&rank(b)).then_with(|| a.cause.name().cmp(b.cause.name()))
     });
     (index, troubles)
@@ -128,11 +169,10 @@ fn of_service(store: &Store, name: &str, checks: &[&Arc<Check>], may: &dyn Autho
 
 /// The servers that are not well, unless their nodes are lost, which says it already.
 fn of_servers(store: &Store, lost: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> Vec<Trouble> {
-    let servers = store.services.of_name("consul").filter(|server| may.node_read(&server.node));
-    let here = servers.filter(|server| !lost.contains(&*folded(&server.node)));
+    let here = store.services.of_name("consul").filter(|server| !lost.contains(&*folded(&server.node)));
     let trouble = |server: &Arc<Service>| {
         let (state, since_ms) = store.server_state(&server.node).filter(|(state, _)| !state.is_well())?;
-        Some(Trouble {
+        may.node_read(&server.node).then(|| Trouble {
             cause: Cause::Server(server.node.clone(), state),
             status: if state == ServerState::Silent { Status::Critical } else { Status::Warning },
             since_ms: Some(since_ms),
@@ -141,4 +181,57 @@ fn of_servers(store: &Store, lost: &BTreeSet<Arc<str>>, may: &dyn Authorizer) ->
         })
     };
     here.filter_map(trouble).collect()
+}
+
+/// Maintenance is intended, so it is a trouble only for a service that has no usable instance left.
+fn of_maintenance(store: &Store, checks: &[&Arc<Check>], may: &dyn Authorizer) -> Vec<Trouble> {
+    let mut services: BTreeMap<Arc<str>, Vec<(&Arc<Service>, &Check)>> = BTreeMap::new();
+    for check in checks {
+        let whole_node = check.service_id.is_empty().then(|| store.services_of(&check.node));
+        for instance in whole_node.into_iter().flatten().chain(store.service(&check.node, &check.service_id)) {
+            services.entry(instance.name.folded()).or_default().push((instance, check));
+        }
+    }
+    let trouble = |(name, mut affected): (Arc<str>, Vec<(&Arc<Service>, &Check)>)| {
+        if store.services.of_name(&name).any(|instance| store.status_of(instance) != Status::Critical) {
+            return None;
+        }
+        affected.retain(|(instance, _)| may_read_instance(may, instance));
+        let service = affected.first()?.0.name.clone();
+        let reasons = affected.iter().map(|(_, check)| check.notes.clone()).collect();
+        let since_ms = affected.iter().filter_map(|(_, check)| since_ms(store, check)).max();
+        // An instance and its node may both be in maintenance.
+        let mut seen = BTreeSet::new();
+        affected.retain(|(instance, _)| seen.insert((instance.node.folded(), instance.id.folded())));
+        let with_node = |instance: &Arc<Service>| Some((Arc::clone(store.node(&instance.node)?), Arc::clone(instance)));
+        let instances = affected.iter().filter_map(|(instance, _)| with_node(instance)).collect();
+        let of = store.services.of_name(&name).filter(|instance| Uncounted(may).node_read(&instance.node)).count();
+        let cause = Cause::Maintenance { service, reasons, instances, of };
+        Some(Trouble { cause, status: Status::Critical, since_ms, touches: BTreeSet::new(), asked_by: BTreeSet::new() })
+    };
+    services.into_iter().filter_map(trouble).collect()
+}
+
+/// The conditions of agents. Those of a lost node are outdated, unless they explain why it is lost.
+fn of_agents(store: &Store, lost: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> Vec<Trouble> {
+    let mut troubles = Vec::new();
+    for (key, reported) in &store.conditions.rows {
+        let Some(node) = store.node(key).filter(|node| may.node_read(&node.name)) else { continue };
+        // Details name files, addresses and services.
+        let detailed = may.allows(Access::Read, Resource::Agent, &node.name);
+        for (condition, since_ms) in reported.iter() {
+            if lost.contains(key) && condition.kind() != Some(ConditionKind::Unreachable) {
+                continue;
+            }
+            let detail = if detailed { condition.detail.clone() } else { String::new() };
+            troubles.push(Trouble {
+                cause: Cause::Agent(node.name.clone(), Condition { detail, ..condition.clone() }),
+                status: condition.status,
+                since_ms: Some(*since_ms),
+                touches: BTreeSet::new(),
+                asked_by: BTreeSet::new(),
+            });
+        }
+    }
+    troubles
 }

@@ -92,6 +92,7 @@ impl Store {
                 Outcome::Done
             }
             Command::Depend { node, on } => self.depend(node, on, &mut change).into(),
+            Command::Conditions { node, conditions } => self.set_conditions(node, conditions, &mut change).into(),
             Command::Drain { node, service_id, reason, min_available } => {
                 self.drain(node, Check::maintenance(service_id, reason), *min_available, &mut change).into()
             }

@@ -48,7 +48,7 @@ impl Store {
     }
 
     /// The worst status among the checks of an instance and of its node.
-    fn status_of(&self, instance: &Service) -> Status {
+    pub(crate) fn status_of(&self, instance: &Service) -> Status {
         let node = instance.node.folded();
         let checks = [self.checks.of_instance(&node, ""), self.checks.of_instance(&node, &instance.id.folded())];
         checks.into_iter().flatten().map(|check| check.status).max().unwrap_or(Status::Passing)

@@ -3,7 +3,7 @@
 use super::apply::Change;
 use super::history::beginning;
 use super::{Store, Watch};
-use crate::command::JOURNAL_LEVEL;
+use crate::command::{CONDITIONS_LEVEL, JOURNAL_LEVEL};
 use crate::model::{
     Check, Event, EventKind, Index, JournalEntry, NodeName, ServerState, Service, Status, Turn, folded,
 };
@@ -86,6 +86,13 @@ impl Store {
             to: check.status,
             output: beginning(&check.output).into(),
         });
+    }
+
+    /// If this check stands for maintenance, notes its beginning or end as a change of status, with the reason as output.
+    pub(super) fn note_maintenance(&mut self, check: &Check, from: Status, to: Status, change: &mut Change) {
+        if self.feature_level >= CONDITIONS_LEVEL && check.id.is_maintenance() {
+            self.note_check(&Check { status: to, output: check.notes.clone(), ..check.clone() }, from, change);
+        }
     }
 
     /// What the leader last saw of a server, and when.

@@ -6,6 +6,7 @@
 mod acl;
 mod apply;
 mod checks;
+mod conditions;
 mod coordinates;
 mod delays;
 mod delta;
@@ -47,6 +48,7 @@ use crate::model::{
 };
 use crate::txn::{TxnResult, TxnThing};
 use checks::Checks;
+use conditions::Conditions;
 use coordinates::Coordinates;
 use delays::Delays;
 use dependencies::Dependencies;
@@ -81,6 +83,7 @@ pub struct Store {
     pub(crate) history: History,
     pub(crate) journal: Journal,
     pub(crate) dependencies: Dependencies,
+    pub(crate) conditions: Conditions,
     pub(crate) coordinates: Coordinates,
     pub(crate) kv: Kv,
     pub(crate) sessions: Sessions,
@@ -458,6 +461,8 @@ pub enum Watch {
     Servers,
     /// Which services are asked for from where.
     Dependencies,
+    /// The conditions of any agent.
+    Conditions,
     /// All keys under a prefix: what a read waits for; never touched by a write as such.
     Prefix(Arc<str>),
     /// Any node or anything on it: what a read waits for; a write touches the [`Self::Node`].

@@ -180,6 +180,8 @@ impl Store {
         // That a new check has a status is no news.
         if let Some(old) = old.as_ref().filter(|old| old.status != row.status) {
             self.note_check(&row, old.status, change);
+        } else if old.is_none() {
+            self.note_maintenance(&row, Status::Passing, Status::Critical, change);
         }
         self.write_check(row, change);
         self.bump_node(&key, change);
@@ -214,6 +216,7 @@ impl Store {
         change.touch(Watch::Node(Arc::from(key)));
         self.displace_node(key, change);
         self.forget_dependencies(key, change);
+        self.forget_conditions(key, change);
         self.end_sessions_of(key, change);
         let services: Vec<_> = self.services.of_node(key).map(|service| service.id.folded()).collect();
         for id in services {
@@ -238,6 +241,7 @@ impl Store {
 
     pub(super) fn remove_check(&mut self, node: &str, id: &str, change: &mut Change) {
         let Some(check) = self.take_check(node, id, change) else { return };
+        self.note_maintenance(&check, Status::Critical, Status::Passing, change);
         self.bump_node(node, change);
         match check.service_id.is_empty() {
             true => self.bump_services_of(node, change),

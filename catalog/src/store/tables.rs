@@ -275,6 +275,17 @@ pub(super) static TABLES: &[Table] = &[
         decode: |store, rows| each(rows, |(accessor, row)| drop(store.acl.spellings.insert(accessor, row))),
         on_restore: None,
     },
+    Table {
+        number: 24,
+        name: "AgentCondition",
+        format: 6,
+        header: &[field!(conditions.index.0)],
+        len: |store| store.conditions.rows.len(),
+        encode: |store| entries(&store.conditions.rows, |out, node, row| encode(out, &(node, row))),
+        decode: |store, rows| each(rows, |(node, row)| drop(store.conditions.rows.insert(node, row))),
+        // Those of a backup are outdated, and agents report theirs again.
+        on_restore: Some(|store, _| store.conditions.rows.clear()),
+    },
 ];
 
 /// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.

@@ -101,6 +101,7 @@ impl Naive {
             | Command::Autopilot { .. }
             | Command::Server { .. }
             | Command::Depend { .. }
+            | Command::Conditions { .. }
             | Command::Drain { .. } => {
                 unreachable!("they have tests of their own")
             }

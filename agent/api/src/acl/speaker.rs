@@ -19,6 +19,14 @@ impl May {
     pub(crate) fn nothing() -> Self {
         Rights::new(false, &[]).into()
     }
+
+    pub(crate) fn reads_any(&self, resource: Resource) -> bool {
+        self.0.as_ref().is_none_or(|(rights, _)| rights.reads_any(resource))
+    }
+
+    pub(crate) fn reads_all(&self, resource: Resource) -> bool {
+        self.0.as_ref().is_none_or(|(rights, _)| rights.reads_all(resource))
+    }
 }
 
 impl From<Rights> for May {

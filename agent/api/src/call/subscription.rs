@@ -22,10 +22,10 @@ pub enum Shape {
 }
 
 impl Shape {
-    /// Whether its endpoint answers at once, and so has to be asked again and again.
+    /// Whether its rows can change without a new index, so that it has to be read again and again.
     #[must_use]
     pub const fn is_polled(self) -> bool {
-        matches!(self, Self::Members | Self::State)
+        matches!(self, Self::Members | Self::State | Self::Troubles)
     }
 
     /// Whether the order of its rows matters, so that they are always told together.

@@ -67,7 +67,7 @@ pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Ar
 }
 
 /// As [`identify`], but `None` where `down_policy` has to decide.
-pub(super) async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
+pub(crate) async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
     let speakers = host.speakers();
     if let Some(known) = speakers.without_catalog(secret)? {
         return Ok(Some(known));

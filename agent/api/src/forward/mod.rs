@@ -23,11 +23,14 @@ mod parts;
 pub mod port;
 pub mod restore;
 mod rows;
+pub(crate) mod status;
 pub(crate) mod timing;
+pub mod troubles;
 mod verify;
 pub mod views;
 pub mod walk;
 
+pub(crate) use doors::resolve;
 pub use doors::{identify, identify_here, may_save};
 pub use enrol::{NotEnrolled, certificate, settings};
 pub use host::Host;

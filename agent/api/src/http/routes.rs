@@ -132,7 +132,7 @@ pub static ROUTES: &[Route] = &[
     get("/v1/health/troubles", Filtered, Catalog, health::troubles).says(
         "What is wrong, one entry for each cause, the worst first; an addition to Consul's API",
         &[p::READ],
-        list::<WireTrouble<'_>>(),
+        list::<WireTrouble>(),
     ),
     get("/v1/changes", Filtered, Catalog, changes::list).says(
         "What has changed lately, the newest first; an addition to Consul's API",

@@ -4,6 +4,7 @@
 use super::answer::Freshness;
 use super::{Context, options, wire};
 use crate::call::{Call, Plan, Reply};
+use lictor_base::time::Instant;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::model::ServerState;
 use lictor_core::view::Server;
@@ -18,9 +19,10 @@ use uuid::Uuid;
 pub(super) struct Servers<'a> {
     /// The name of the leader; empty if there is none, or it may not be seen.
     leader: &'a str,
-    /// Since when there is no leader; empty while there is one.
+    /// Since when there is no leader; empty while there is one, and if the server has known none since its start.
     leaderless_since: String,
-    /// When the server that answers last heard its leader. It moves on each second while all is well.
+    /// When the server that answers last heard its leader. It moves on each second while all is well, and is empty
+    /// before the first contact.
     last_contact: String,
     /// How many servers may fail before nothing can be written.
     failure_tolerance: usize,
@@ -84,15 +86,16 @@ pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Rep
     let seen = all.iter().filter(|(server, _)| context.speaker.may.node_read(&server.name));
     let leader = seen.clone().find(|(_, state)| *state == ServerState::Leads);
     let age = u64::try_from(view.age(context.now).as_millis()).unwrap_or(u64::MAX);
-    let since_ms = context.unix_ms.saturating_sub(age);
+    let has_heard = view.heard != Instant::default();
+    let last_contact = if has_heard { wire::rfc3339(context.unix_ms.saturating_sub(age)) } else { String::new() };
     let shown = |(server, state): &(&'a Server, ServerState)| {
         let (state, behind) = wire::server_state(*state);
         Shown { id: server.id, node: &server.name, voter: server.voter, state, behind }
     };
     let answer = Servers {
         leader: leader.map_or("", |(server, _)| &server.name),
-        leaderless_since: if known_leader { String::new() } else { wire::rfc3339(since_ms) },
-        last_contact: wire::rfc3339(since_ms),
+        leaderless_since: if known_leader { String::new() } else { last_contact.clone() },
+        last_contact,
         failure_tolerance,
         // A server that lags may be unwell, and still be one of the majority.
         missing: if known_leader { 0 } else { lacking },

@@ -38,6 +38,7 @@
 
 mod answered;
 mod bounded;
+pub mod status;
 pub mod views;
 
 pub use answered::{Message, decode_answered};

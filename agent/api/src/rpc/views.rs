@@ -14,7 +14,7 @@ pub const VIEW: &str = "/view";
 pub const SUBSCRIBE: &str = "/subscribe/2";
 pub const IDENTIFY: &str = "/identify/2";
 pub const REGISTRATION: &str = "/registration";
-pub(super) const PATHS: [&str; 4] = [VIEW, SUBSCRIBE, IDENTIFY, REGISTRATION];
+pub(super) const PATHS: [&str; 5] = [VIEW, SUBSCRIBE, IDENTIFY, REGISTRATION, super::status::STATUS];
 
 /// Identifies a sequence of catalog states. A new cluster, a recovery and a restore each start another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

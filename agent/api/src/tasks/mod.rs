@@ -10,10 +10,12 @@
 //! | [`enrol`] | client agents | obtains and renews the agent's certificate |
 //! | [`subscription`] | client agents | keeps the client cache up to date |
 //! | [`registration`] | all | notices a restore, or the removal of the agent's node |
+//! | [`conditions`] | all | looks for the agent's own problems, logs them and reports them |
 //! | [`dependencies`] | all | reports which services this node looks up |
 
 pub mod acl;
 pub mod ca;
+pub mod conditions;
 pub mod dependencies;
 pub mod enrol;
 mod leader;

@@ -150,6 +150,10 @@ impl Replica {
         &self.status
     }
 
+    pub(super) const fn disk_has_failed(&self) -> bool {
+        self.disk.has_failed()
+    }
+
     #[must_use]
     pub const fn store(&self) -> &Store {
         &self.store

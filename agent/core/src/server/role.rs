@@ -21,6 +21,7 @@ use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::{FEATURE_LEVEL, SEGMENTS_LEVEL};
 use lictor_catalog::model::ServerState;
+use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Autopilot, Command, Index, Outcome, Refusal, Store};
 use lictor_consensus::bootstrap::{BadPromise, Bootstrap, Candidate, Message as BootstrapMessage, Output};
 use lictor_consensus::lease::Lease;
@@ -505,6 +506,19 @@ impl Role {
                 voters.len()
             );
         }
+    }
+
+    /// Why this server cannot take part in a cluster.
+    pub(crate) fn condition(&self) -> Option<Condition> {
+        if let Some(replica) = &self.replica {
+            let failed = replica.disk_has_failed();
+            return failed.then(|| Condition::new(ConditionKind::DiskFull, "the server cannot write its log"));
+        }
+        // Bootstrap knows servers by their ids, and operators by their names.
+        let servers = self.members.iter().filter(|member| member.is_server());
+        let reason = self.waiting.as_ref()?.reason.clone();
+        let reason = servers.fold(reason, |reason, server| reason.replace(&server.id.to_string(), &server.name));
+        Some(Condition::new(ConditionKind::NoCluster, reason))
     }
 
     /// Tries to bootstrap a cluster, and logs the reason if that has to wait.

@@ -1,6 +1,7 @@
 //! Runs the tasks of [`lictor_api::tasks`], with the files and keys that they need.
 
 pub mod acl;
+pub mod conditions;
 pub mod connect;
 pub mod dependencies;
 pub mod enrol;

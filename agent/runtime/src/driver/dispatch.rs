@@ -27,7 +27,7 @@ use lictor_api::acl::{ANYONE, Issuers, Speakers};
 use lictor_api::ca::authority;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Method, Read, Reply, Subject, Survey};
 use lictor_api::forward::views::ClusterMember;
-use lictor_api::forward::{self, Attempt, By, Held, Host, KnownServers, Operation};
+use lictor_api::forward::{self, Attempt, By, Held, Host, KnownServers, Operation, troubles};
 use lictor_api::http::answer;
 use lictor_api::http::route::{Route, ServedBy};
 use lictor_api::http::{self, Context, autopilot, wire};
@@ -190,7 +190,7 @@ impl Dispatcher {
     /// Answers a call that came in over HTTP, or from this agent itself.
     pub async fn serve(&self, call: Call) -> Reply {
         let begun = clock::now();
-        let (reply, route) = forward::walk::serve_with(self, Some(&self.issuers), &call).await;
+        let (reply, route) = troubles::serve(self, Some(&self.issuers), &self.handle.meter.conditions, &call).await;
         if let Some(route) = route {
             self.served(route, &call, &reply, clock::now().since(begun));
         }

@@ -7,11 +7,13 @@ use super::hub::Hub;
 use super::mailbox::Lane;
 use crate::net::claims;
 use crate::net::gossip::{self, Answers};
+use crate::os::clock;
 use crate::probe::Prober;
 use crate::rpc::client::Client;
 use crate::storage::files::Files;
 use crate::storage::keyring;
 use crate::telemetry::meter::Event as Figure;
+use lictor_api::conditions::Source;
 use lictor_api::forward::{self, By};
 use lictor_api::hub;
 use lictor_consensus::News;
@@ -107,6 +109,7 @@ impl World {
                 });
             }
             Effect::Told { after } => self.handle.meter.took(Figure::ToCatalog, after),
+            Effect::Conditions(found) => self.handle.meter.conditions.set(Source::StateMachine, found, clock::now()),
             Effect::Exit(ending) => drop(self.endings.send(ending)),
         }
     }

@@ -163,8 +163,8 @@ impl Connection {
     }
 
     pub(super) async fn serve(&self, request: Unary, body: Bytes) -> Result<Message, PortError> {
-        // Idle agents poll their registration, which would drown the metric.
-        if request != Unary::Registration {
+        // Idle agents poll these, which would drown the metric.
+        if !matches!(request, Unary::Registration | Unary::Status) {
             self.dispatcher.handle.meter.count(Figure::RpcRequest, 1);
         }
         port::serve(&*self.dispatcher, Some(&self.dispatcher.issuers), &self.caller, request, body).await

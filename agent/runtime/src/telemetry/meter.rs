@@ -6,6 +6,7 @@ use super::clients::Clients;
 use super::recorder::{Buckets, Recorder};
 use crate::os::{clock, machine};
 use crate::tls::Tls;
+use lictor_api::conditions::Conditions;
 use lictor_api::http::Context;
 use lictor_api::http::autopilot::Tally;
 use lictor_api::http::route::Route;
@@ -178,6 +179,7 @@ pub struct Meter {
     kept: Mutex<Kept>,
     /// The agent's certificates, once they are read.
     pub tls: OnceLock<Arc<Tls>>,
+    pub(crate) conditions: Conditions,
 }
 
 impl Default for Meter {
@@ -198,6 +200,7 @@ impl Default for Meter {
                 ..Kept::default()
             }),
             tls: OnceLock::new(),
+            conditions: Conditions::default(),
         }
     }
 }
@@ -345,7 +348,7 @@ impl Meter {
     }
 
     fn gauges(&self, context: &Context<'_>) -> Vec<Row<f64>> {
-        let Context { view, local, facts, now: _, unix_ms: _, speaker: _ } = context;
+        let Context { view, local, facts, now, unix_ms: _, speaker: _ } = context;
         let datacenter = |row: Row<f64>| row.with("datacenter", facts.config.datacenter.as_str());
         let alive = |role: &str| {
             let of = |member: &&lictor_gossip::Member| member.tags.get("role").is_some_and(|known| known == role);
@@ -359,6 +362,9 @@ impl Meter {
             datacenter(Row::new("members.servers", alive("consul") as f64)),
             datacenter(Row::new("members.clients", alive("node") as f64)),
         ];
+        let active = self.conditions.active(*now);
+        gauges.push(Row::new("lictor.conditions.active", active.len() as f64));
+        gauges.extend(active.iter().map(|one| Row::new("lictor.condition", 1.0).with("condition", one.kind.name())));
         let busiest = self.clients.busiest().into_iter();
         gauges
             .extend(busiest.map(|(client, asked)| {

@@ -1,8 +1,10 @@
 //! What TLS is made of, and what is made of it for each kind of port.
 
-use super::files::{Found, Own, TlsError};
+use super::files::{Found, Own, TlsError, expires_soon};
+use lictor_api::ca::agents::validity;
 use lictor_api::ca::identity::Identity;
 use lictor_api::forward::port::Peer;
+use lictor_api::http::wire::rfc3339;
 use lictor_config::{TlsConfig, TlsFace};
 use lictor_pki::{ClientTrust, ServerTrust, TrustStore, verify_name};
 use rustls::crypto::CryptoProvider;
@@ -128,6 +130,16 @@ impl Parts {
         // Both are often the same file.
         waning.dedup_by_key(|one| one.to_string());
         waning
+    }
+
+    /// The end of the CA for agents, if it is near. During a rotation there are several, and the last one counts.
+    pub(super) fn authority_expiry(&self, unix_s: u64) -> Option<TlsError> {
+        let valid = self.rpc.authorities.iter().filter_map(|one| validity(one)).max_by_key(|(_, end)| *end)?;
+        let at = rfc3339(valid.1.saturating_mul(1000));
+        match unix_s >= valid.1 {
+            true => Some(TlsError::AuthorityExpired { at }),
+            false => expires_soon(valid, unix_s).then_some(TlsError::AuthorityExpiring { at }),
+        }
     }
 
     /// Only the certificates that are not among the old ones.

@@ -37,6 +37,10 @@ pub enum TlsError {
     Waning { path: PathBuf, days: u64 },
     #[error("{}: the certificate is not valid before {from}: is this machine's clock right?", path.display())]
     TooEarly { path: PathBuf, from: String },
+    #[error("the CA certificate expires at {at}: replace the CA, and all certificates that it has signed")]
+    AuthorityExpiring { at: String },
+    #[error("the CA certificate has expired at {at}: replace the CA, and all certificates that it has signed")]
+    AuthorityExpired { at: String },
 }
 
 /// What one kind of port has.
@@ -88,9 +92,14 @@ impl Own {
     /// Whether the last tenth of its life has begun, and how many days of it are left.
     pub(super) fn waning(&self, unix_s: u64) -> Option<TlsError> {
         let left = self.not_after.saturating_sub(unix_s);
-        let wanes = left < self.not_after.saturating_sub(self.not_before) / 10;
+        let wanes = expires_soon((self.not_before, self.not_after), unix_s);
         wanes.then(|| TlsError::Waning { path: self.path.clone(), days: left / (24 * 3600) })
     }
+}
+
+/// Whether a certificate is in the last tenth of its life.
+pub(super) const fn expires_soon((not_before, not_after): (u64, u64), unix_s: u64) -> bool {
+    unix_s < not_after && not_after - unix_s < not_after.saturating_sub(not_before) / 10
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {

@@ -16,6 +16,7 @@ use arc_swap::ArcSwap;
 use faces::{Faces, Parts, ToServers};
 use files::Own;
 use lictor_api::forward::port::Peer;
+use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::TlsConfig;
 use lictor_pki::explain;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -124,6 +125,21 @@ impl Tls {
     #[must_use]
     pub fn expires_in(&self) -> Option<u64> {
         self.faces.load().ends.map(|ends| ends.saturating_sub(clock::unix_ms() / 1000))
+    }
+
+    /// The certificates that are not valid now, or soon will not be.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn conditions(&self) -> Vec<Condition> {
+        let (parts, now) = (self.parts(), clock::unix_ms() / 1000);
+        let problems = parts.invalid(now).chain(parts.waning(now)).chain(parts.authority_expiry(now));
+        let condition = |problem: TlsError| match problem {
+            TlsError::Waning { .. } | TlsError::AuthorityExpiring { .. } => {
+                Condition::new(ConditionKind::CertificateExpiring, problem.to_string())
+            }
+            _ => Condition::new(ConditionKind::CertificateInvalid, problem.to_string()),
+        };
+        problems.map(condition).collect()
     }
 
     /// The authorities that the agent trusts, and the certificate that it shows to servers.
@@ -241,7 +257,7 @@ pub fn problems(config: &TlsConfig) -> Vec<TlsError> {
     }
 }
 
-/// Warns each day of a certificate in a file that is about to expire. Runs for ever.
+/// Warns each day of a certificate in a file that is about to expire. Runs for ever. An agent logs [`Tls::conditions`] instead.
 pub async fn remind(tls: Arc<Tls>) {
     loop {
         for waning in tls.parts().waning(clock::unix_ms() / 1000) {

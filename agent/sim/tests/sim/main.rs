@@ -3,6 +3,7 @@
 
 mod bugs;
 mod cluster;
+mod conditions;
 mod disk;
 mod drain;
 mod failover;

@@ -19,7 +19,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 23] = [
+const TABLE: [(&str, &str); 24] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -37,6 +37,7 @@ const TABLE: [(&str, &str); 23] = [
     ("/subscribe/2", "--ooooY"),
     // It is about the node in the greeting, which the certificate or the node's id must confirm.
     ("/registration", "--YYooY"),
+    ("/status", "--YYooY"),
     ("/save", "-------"),
     ("/save/2", "------Y"),
     ("/letters", "-----Y-"),
@@ -100,6 +101,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
         (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
         // The message ends with the node's optional index.
         (200, "/registration") => body.last() != Some(&0),
+        (200, "/status") => decode::<lictor_api::rpc::status::ServerStatus>(&body).unwrap().conditions.is_some(),
         (200, _) => contains(&body, SECRET),
         _ => panic!("{path}: {status} {body:?}"),
     };

@@ -10,10 +10,11 @@ pub use caller::{Caller, Peer};
 
 use super::views::{self, ClusterMember};
 use super::walk::serve_forwarded_with;
-use super::{Host, current};
+use super::{Host, current, status};
 use crate::acl::Issuers;
 use crate::acl::Stranger;
 use crate::http::registration;
+use crate::rpc::status::STATUS;
 use crate::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
 use crate::rpc::{
     self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
@@ -68,6 +69,7 @@ pub enum Unary {
     Part(PartFormat),
     View,
     Registration,
+    Status,
 }
 
 /// The formats of a request for rows, oldest first. Those without a token count as anonymous.
@@ -98,6 +100,7 @@ impl Endpoint {
             "/part/current" => Self::Unary(Unary::Part(PartFormat::Token { current: true })),
             VIEW => Self::Unary(Unary::View),
             REGISTRATION => Self::Unary(Unary::Registration),
+            STATUS => Self::Unary(Unary::Status),
             "/follow" => Self::Follow,
             SUBSCRIBE => Self::Subscribe,
             "/save" => Self::Save { token: false },
@@ -220,6 +223,7 @@ pub async fn serve<H: ClusterMember>(
         Unary::Part(format) => part(host, caller, format, &body).await?,
         Unary::View => views::fetch(host, decode_request(&body)?).await?,
         Unary::Registration => rpc::encode(&views::registration(host, caller.node(&host.view().store))?),
+        Unary::Status => rpc::encode(&status::of(host, caller.node(&host.view().store))),
     };
     Ok(response.into())
 }

@@ -1,4 +1,4 @@
-//! The commands that agents submit: those of anti-entropy, drains, dependency reports, and the steps of a restore.
+//! The commands that agents submit: those of anti-entropy, drains, reports of dependencies and conditions, and the steps of a restore.
 
 use super::{Caller, PortError};
 use crate::forward::{Host, Operation, submit_forwarded};
@@ -9,6 +9,8 @@ use lictor_core::unserved::Unserved;
 
 /// Maximum size of a command other than a restore, in bytes: a service with the output of all its checks.
 const COMMAND_MAX: usize = 16 << 20;
+/// Maximum size of a report of conditions, in bytes.
+const CONDITIONS_MAX: usize = 64 << 10;
 /// Maximum length of a name or id, in bytes. Refusals quote them.
 const NAME_MAX: usize = 64 << 10;
 
@@ -48,12 +50,15 @@ fn validate(command: Command, size: usize, caller: &Caller) -> Result<Command, P
             (node, vec![id])
         }
         Command::Deregister(Deregister::Check(node, id)) => (node, vec![id]),
-        Command::Coordinate(NodeCoordinate { node, .. }) => (node, Vec::new()),
+        Command::Coordinate(NodeCoordinate { node, .. }) | Command::Conditions { node, .. } => (node, Vec::new()),
         Command::Depend { node, on } => (node, on.iter().flat_map(|row| [&*row.by, &row.service]).collect()),
         Command::Restore(_) => return Ok(command),
         // Clients' writes arrive as HTTP requests, whose handlers validate them.
         _ => return Err(PortError::Command),
     };
+    if matches!(command, Command::Conditions { .. }) && size > CONDITIONS_MAX {
+        return Err(PortError::TooLarge { command: CONDITIONS_MAX, name: NAME_MAX });
+    }
     // The node's name is copied into each row.
     if size + node.len() * names.len() > COMMAND_MAX || names.iter().chain([&node]).any(|name| name.len() > NAME_MAX) {
         return Err(PortError::TooLarge { command: COMMAND_MAX, name: NAME_MAX });

@@ -16,9 +16,9 @@
 //! | `members` | `agent/members` | name |
 //! | `state` | `status/servers` | field; its row is the value |
 //!
-//! What `instances`, `troubles` and `changes` show may change many times a second: they are told at most twice a second, large
+//! What `instances` and `changes` show may change many times a second: they are told at most twice a second, large
 //! ones less often.
-//! `members` and `state` are looked at once a second. With `stale`, all of these begin with what any server knows, and go on
+//! `members`, `state` and `troubles` are looked at once a second. With `stale`, all of these begin with what any server knows, and go on
 //! with what the leader says, while there is one.
 //!
 //! In the name of a node, `%` and `/` are written `%25` and `%2F` if something follows the name, so that keys are

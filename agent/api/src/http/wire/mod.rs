@@ -43,6 +43,7 @@ mod rows;
 mod service;
 mod session;
 mod state;
+mod trouble;
 mod txn;
 mod ui;
 
@@ -74,7 +75,8 @@ pub(super) use rows::{HealthEntry, NodeList, NodeMap};
 pub(super) use service::CatalogService;
 pub use session::{WireId, WireSession};
 pub(super) use state::server_state;
-pub(super) use state::{WireChange, WireStanding, WireTrouble};
+pub(super) use state::{WireChange, WireStanding};
+pub use trouble::WireTrouble;
 pub(super) use txn::WireTxn;
 pub use txn::{transaction, transaction_failed};
 pub(super) use ui::{Listed, Overview, Topology, WireDump};

@@ -84,7 +84,7 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
         Rows::Transitions(None) => return Encoded::no("there is no such check on this node"),
         Rows::Transitions(Some(changes)) => go::to_vec(&Each(changes.iter().map(WireTransition::from)), pretty, ROW),
         Rows::Standings(standings) => return state::standings(standings, encoding),
-        Rows::Troubles(troubles) => state::troubles(troubles, pretty),
+        Rows::Troubles(troubles) => go::to_vec(&Each(troubles.iter().map(super::WireTrouble::from)), pretty, ROW),
         Rows::Journal(entries) => state::journal(entries, pretty),
         Rows::Coordinates(rows) if rows.is_empty() && matches!(query, Query::Coordinate { .. }) => {
             return Encoded::not_found();

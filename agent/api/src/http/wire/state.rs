@@ -1,18 +1,17 @@
-//! How things stand: instances with the reasons for their status, what is wrong, and what has changed.
+//! How things stand: instances with the reasons for their status, and what has changed.
 
 use super::date::rfc3339;
 use super::{Each, Encoded, go};
 use crate::call::subscription::PARTIAL;
 use crate::call::{Encoding, Form};
-use lictor_catalog::model::{Check, Event, JournalEntry, Node, ServerState, Service, Status, Transition, Turn};
-use lictor_catalog::query::{Asker, Cause, Standing, Standings, Trouble};
+use lictor_catalog::model::{Check, Event, JournalEntry, ServerState, Service, Status, Transition, Turn};
+use lictor_catalog::query::{Standing, Standings};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::Arc;
 
-/// Maximum number of bytes of an output that are shown: in a list of all instances, and of a trouble.
+/// Maximum number of bytes of an output that are shown in a list of all instances.
 const BRIEF_MAX: usize = 200;
-const OUTPUT_MAX: usize = 2048;
 
 /// Rough size in bytes of a row.
 const ROW: usize = 512;
@@ -22,10 +21,6 @@ pub(super) fn standings(Standings { rows, partial }: &Standings, encoding: &Enco
     let shown = Each(rows.iter().map(|standing| WireStanding::of(standing, with_history)));
     let body = go::to_vec(&shown, encoding.pretty, rows.len() * ROW + 2);
     Encoded { headers: if *partial { &[(PARTIAL, "true")] } else { &[] }, ..Encoded::json(body) }
-}
-
-pub(super) fn troubles(rows: &[Trouble], pretty: bool) -> Vec<u8> {
-    go::to_vec(&Each(rows.iter().map(WireTrouble::from)), pretty, rows.len() * ROW + 2)
 }
 
 pub(super) fn journal(rows: &[Arc<JournalEntry>], pretty: bool) -> Vec<u8> {
@@ -84,11 +79,11 @@ impl From<&Transition> for Moment {
 }
 
 /// Where an instance is reached: at its own address, or else at that of its node.
-fn address<'a>(service: &'a Service, node: &'a str) -> &'a str {
+pub(super) fn address<'a>(service: &'a Service, node: &'a str) -> &'a str {
     if service.address.is_empty() { node } else { &service.address }
 }
 
-fn cut(text: &str, max: usize) -> &str {
+pub(super) fn cut(text: &str, max: usize) -> &str {
     &text[..text.floor_char_boundary(max)]
 }
 
@@ -114,109 +109,6 @@ impl<'a> WireStanding<'a> {
             check: check.as_deref().filter(|check| check.status != Status::Passing).map(reason),
             history: (with_history && history.len() > 1).then(|| history.iter().map(Moment::from).collect()),
         }
-    }
-}
-
-/// One thing that is wrong.
-#[derive(JsonSchema, Serialize)]
-#[schemars(rename = "Trouble")]
-#[serde(rename_all = "PascalCase")]
-pub(in crate::http) struct WireTrouble<'a> {
-    #[schemars(with = "String")]
-    status: &'static str,
-    /// Since when; empty if that is not known.
-    since: String,
-    /// Where the cause is: in a `service`, a `node` or a `server`.
-    #[schemars(with = "String")]
-    kind: &'static str,
-    /// The node or server; empty if a service is meant.
-    node: &'a str,
-    service: &'a str,
-    /// The name of the check; empty for a server.
-    check: &'a str,
-    output: String,
-    /// The instances that fail.
-    instances: Vec<Place<'a>>,
-    /// How many instances the service has.
-    of: usize,
-    /// The services on the node.
-    touches: Vec<&'a str>,
-    /// The services that ask for this one.
-    asked_by: Vec<&'a str>,
-    /// Nodes from which it is asked for by something that has no name.
-    asked_from: Vec<&'a str>,
-}
-
-#[derive(JsonSchema, Serialize)]
-#[schemars(rename = "FailingInstance")]
-#[serde(rename_all = "PascalCase")]
-struct Place<'a> {
-    node: &'a str,
-    #[serde(rename = "ID")]
-    id: &'a str,
-    address: &'a str,
-    port: u16,
-}
-
-impl<'a> From<&'a Trouble> for WireTrouble<'a> {
-    fn from(trouble: &'a Trouble) -> Self {
-        let Trouble { cause, status, since_ms, touches, asked_by } = trouble;
-        let by = |asker: &'a Asker| match asker {
-            Asker::Service(name) => Some(name.as_str()),
-            Asker::Node(_) => None,
-        };
-        let from = |asker: &'a Asker| match asker {
-            Asker::Service(_) => None,
-            Asker::Node(name) => Some(name.as_str()),
-        };
-        let bare = Self {
-            status: status.as_str(),
-            since: since_ms.map(rfc3339).unwrap_or_default(),
-            kind: "",
-            node: "",
-            service: "",
-            check: "",
-            output: String::new(),
-            instances: Vec::new(),
-            of: 0,
-            touches: touches.iter().map(|name| name.as_str()).collect(),
-            asked_by: asked_by.iter().filter_map(by).collect(),
-            asked_from: asked_by.iter().filter_map(from).collect(),
-        };
-        let output = |check: &Check| cut(&check.output, OUTPUT_MAX).to_owned();
-        match cause {
-            Cause::Node(check) => {
-                Self { kind: "node", node: &check.node, check: &check.name, output: output(check), ..bare }
-            }
-            Cause::Service { check, failing, of } => {
-                let place = |(node, service): &'a (Arc<Node>, Arc<Service>)| Place {
-                    node: &node.name,
-                    id: &service.id,
-                    address: address(service, &node.address),
-                    port: service.port,
-                };
-                Self {
-                    kind: "service",
-                    service: &check.service_name,
-                    check: &check.name,
-                    output: output(check),
-                    instances: failing.iter().map(place).collect(),
-                    of: *of,
-                    ..bare
-                }
-            }
-            Cause::Server(node, state) => Self { kind: "server", node, output: said(*state), ..bare },
-        }
-    }
-}
-
-/// How a server is, in words.
-fn said(state: ServerState) -> String {
-    match state {
-        ServerState::Leads => "leads".to_owned(),
-        ServerState::Follows => "follows its leader".to_owned(),
-        ServerState::Trails { entries } => format!("trails its leader by {entries} entries of the log"),
-        ServerState::Silent => "is not heard by its leader".to_owned(),
     }
 }
 

@@ -1,0 +1,145 @@
+//! The problems that this agent has now. This one list feeds the log, the metric, the catalog and `/v1/health/troubles`.
+//!
+//! Each [`Source`] replaces its own findings. A finding becomes active once it has lasted for the delay of its kind.
+
+use lictor_base::time::Instant;
+use lictor_catalog::model::{Condition, ConditionKind};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+const LOG: &str = "lictor_agent::runtime";
+
+/// What has found a condition. Of several findings of one kind, that of the first source is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Source {
+    StateMachine,
+    Servers,
+    Tokens,
+    /// Certificate files and free space.
+    Machine,
+    Reload,
+}
+
+/// An active condition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Active {
+    pub kind: ConditionKind,
+    pub condition: Condition,
+    /// When it was first found.
+    pub since: Instant,
+}
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub struct Conditions {
+    found: Mutex<BTreeMap<(ConditionKind, Source), (Condition, Instant)>>,
+    logged: Mutex<Vec<Active>>,
+}
+
+impl Conditions {
+    /// Replaces the findings of a source. Of several of one kind, the first is kept.
+    pub fn set(&self, source: Source, conditions: impl IntoIterator<Item = Condition>, now: Instant) {
+        let mut found = lock(&self.found);
+        let earlier: BTreeMap<_, _> = found.extract_if(.., |(_, of), _| *of == source).collect();
+        for condition in conditions {
+            let Some(key) = condition.kind().map(|kind| (kind, source)) else { continue };
+            found.entry(key).or_insert((condition, earlier.get(&key).map_or(now, |(_, since)| *since)));
+        }
+    }
+
+    /// At most one of each kind, in the order of [`ConditionKind`].
+    pub fn active(&self, now: Instant) -> Vec<Active> {
+        let found = lock(&self.found);
+        let lasting = found.iter().filter(|((kind, _), (_, since))| now.since(*since) >= delay(*kind));
+        let mut active: Vec<_> = lasting
+            .map(|((kind, _), (condition, since))| Active { kind: *kind, condition: condition.clone(), since: *since })
+            .collect();
+        active.dedup_by_key(|active| active.kind);
+        active
+    }
+
+    /// Logs the conditions that have begun, changed or ended since the last call.
+    pub(crate) fn log_changes(&self, now: Instant) {
+        let (active, mut logged) = (self.active(now), lock(&self.logged));
+        for Active { kind, condition, .. } in &active {
+            if !logged.iter().any(|old| old.condition == *condition) {
+                let (title, detail, remedy) = (kind.title(), condition.detail.trim_end_matches('.'), kind.remedy());
+                tracing::warn!(target: LOG, condition = kind.name(), "{title}: {detail}. {remedy}");
+            }
+        }
+        for Active { kind, .. } in logged.iter().filter(|old| !active.iter().any(|new| new.kind == old.kind)) {
+            tracing::info!(target: LOG, condition = kind.name(), "resolved: {}", kind.title());
+        }
+        *logged = active;
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// How long a finding must last. These also occur briefly during a start, an election or a restart.
+const fn delay(kind: ConditionKind) -> Duration {
+    use ConditionKind as Kind;
+    Duration::from_secs(match kind {
+        Kind::NoServers | Kind::ServerConnection | Kind::NoCluster | Kind::NoLeader => 8,
+        Kind::AgentToken | Kind::UnknownToken | Kind::RegistrationRefused => 5,
+        Kind::NameConflict | Kind::JoinerRefused => 3,
+        _ => 0,
+    })
+}
+
+/// Whether every caller may learn that an agent has it, because it can keep the agent from verifying tokens.
+pub(crate) const fn is_public(kind: ConditionKind) -> bool {
+    isolates(kind) || matches!(kind, ConditionKind::CertificateInvalid)
+}
+
+/// Whether it keeps the agent from a working cluster. It is not written to the catalog, where it would arrive only once it
+/// is over.
+pub(crate) const fn isolates(kind: ConditionKind) -> bool {
+    use ConditionKind as Kind;
+    matches!(
+        kind,
+        Kind::GossipKey
+            | Kind::Datacenter
+            | Kind::NameConflict
+            | Kind::JoinRefused
+            | Kind::NoServers
+            | Kind::ServerConnection
+            | Kind::NoCluster
+            | Kind::NoLeader
+    )
+}
+
+/// The condition of a cluster without a leader. `failed`: the servers that gossip lists as failed.
+pub(crate) fn no_leader<'a>(failed: impl Iterator<Item = &'a str>) -> Condition {
+    let failed: Vec<&str> = failed.collect();
+    let detail = match failed.is_empty() {
+        true => "nothing can be written".to_owned(),
+        false => format!("nothing can be written; failed servers: {}", failed.join(", ")),
+    };
+    Condition::new(ConditionKind::NoLeader, detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ConditionKind::{DiskFull, NoLeader};
+
+    #[test]
+    fn a_finding_is_active_after_its_delay_until_its_source_drops_it() {
+        let (all, at) = (Conditions::default(), |seconds| Instant(0) + Duration::from_secs(seconds));
+        let details = |now| all.active(now).into_iter().map(|active| active.condition.detail).collect::<Vec<_>>();
+        all.set(Source::Servers, [Condition::new(NoLeader, "first")], at(0));
+        all.set(Source::Machine, [Condition::new(DiskFull, "no space")], at(1));
+        assert_eq!(details(at(7)), ["no space"]);
+        all.set(Source::Servers, [Condition::new(NoLeader, "second")], at(7));
+        all.set(Source::StateMachine, [Condition::new(DiskFull, "no log")], at(7));
+        assert_eq!(details(at(8)), ["second", "no log"], "another detail does not restart the delay");
+        all.set(Source::StateMachine, [], at(9));
+        all.set(Source::Servers, [], at(9));
+        all.set(Source::Servers, [Condition::new(NoLeader, "third")], at(10));
+        assert_eq!(details(at(11)), ["no space"]);
+    }
+}

@@ -1,0 +1,180 @@
+//! The entries of `/v1/health/troubles`.
+
+use super::date::rfc3339;
+use super::state::{address, cut};
+use lictor_catalog::model::{Check, Condition, Node, ServerState, Service, Status};
+use lictor_catalog::query::{Asker, Cause, Trouble};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Maximum length of an output, in bytes.
+const OUTPUT_MAX: usize = 2048;
+
+/// One thing that is wrong.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "Trouble")]
+#[serde(rename_all = "PascalCase")]
+pub struct WireTrouble {
+    pub status: String,
+    /// Since when; empty if that is not known.
+    pub since: String,
+    /// Where the cause is: in a `service`, a `node`, a `server`, an `agent` or the `cluster`. `visibility` says that the list
+    /// may be incomplete.
+    pub kind: String,
+    /// The node, server or agent; empty for the other kinds.
+    pub node: String,
+    pub service: String,
+    /// The name of the check, or a title; empty for a server.
+    pub check: String,
+    pub output: String,
+    /// The instances that fail.
+    pub instances: Vec<FailingInstance>,
+    /// How many instances the service has.
+    pub of: usize,
+    /// The services on the node.
+    pub touches: Vec<String>,
+    /// The services that ask for this one.
+    pub asked_by: Vec<String>,
+    /// Nodes from which it is asked for by something that has no name.
+    pub asked_from: Vec<String>,
+    /// The stable name of a condition, such as `disk-full`; empty for checks.
+    #[serde(default)]
+    pub condition: String,
+    /// What an operator can do; empty for checks.
+    #[serde(default)]
+    pub remedy: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct FailingInstance {
+    node: String,
+    #[serde(rename = "ID")]
+    id: String,
+    address: String,
+    port: u16,
+}
+
+impl WireTrouble {
+    pub const SERVICE: &str = "service";
+    pub const NODE: &str = "node";
+    pub const SERVER: &str = "server";
+    pub const AGENT: &str = "agent";
+    pub const CLUSTER: &str = "cluster";
+    pub const VISIBILITY: &str = "visibility";
+    /// The condition of a list that has nothing from the catalog.
+    pub const NO_CATALOG: &str = "no-catalog";
+    /// The output of a condition whose detail the reader may not see.
+    pub const DETAIL_HIDDEN: &str = "The details are in the agent's log, or need a verified token with agent:read.";
+
+    /// A condition of the agent on `node`. An empty detail is one that the reader may not see.
+    #[must_use]
+    pub fn of_agent(node: &str, condition: &Condition) -> Self {
+        let (Condition { name, status, detail }, kind) = (condition, condition.kind());
+        Self {
+            status: status.as_str().to_owned(),
+            kind: Self::AGENT.to_owned(),
+            node: node.to_owned(),
+            check: kind.map_or(name.as_str(), |kind| kind.title()).to_owned(),
+            output: if detail.is_empty() { Self::DETAIL_HIDDEN } else { detail }.to_owned(),
+            condition: name.clone(),
+            remedy: kind.map_or("", |kind| kind.remedy()).to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// Says that the list may be incomplete.
+    pub(crate) fn of_visibility(condition: &str, title: &str, output: String, remedy: &str) -> Self {
+        Self {
+            status: Status::Warning.as_str().to_owned(),
+            kind: Self::VISIBILITY.to_owned(),
+            check: title.to_owned(),
+            output,
+            condition: condition.to_owned(),
+            remedy: remedy.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    #[must_use]
+    pub fn is_critical(&self) -> bool {
+        self.status == Status::Critical.as_str()
+    }
+
+    fn of_check(kind: &str, check: &Check) -> Self {
+        let output = cut(&check.output, OUTPUT_MAX).to_owned();
+        Self { kind: kind.to_owned(), check: check.name.clone(), output, ..Self::default() }
+    }
+
+    fn of_cause(cause: &Cause) -> Self {
+        match cause {
+            Cause::Node(check) => Self { node: check.node.to_string(), ..Self::of_check(Self::NODE, check) },
+            Cause::Service { check, failing, of } => Self {
+                service: check.service_name.to_string(),
+                instances: instances(failing),
+                of: *of,
+                ..Self::of_check(Self::SERVICE, check)
+            },
+            Cause::Server(node, state) => Self {
+                kind: Self::SERVER.to_owned(),
+                node: node.to_string(),
+                output: describe(*state),
+                ..Self::default()
+            },
+            Cause::Agent(node, condition) => Self::of_agent(node, condition),
+            Cause::Maintenance { service, reasons, instances: affected, of } => {
+                let reasons: Vec<&str> = reasons.iter().map(String::as_str).collect();
+                Self {
+                    kind: Self::SERVICE.to_owned(),
+                    service: service.to_string(),
+                    check: "Maintenance".to_owned(),
+                    output: cut(&reasons.join("; "), OUTPUT_MAX).to_owned(),
+                    instances: instances(affected),
+                    of: *of,
+                    condition: "maintenance".to_owned(),
+                    remedy: "No instance is usable. End the maintenance with `lictor maint -disable` on their agents."
+                        .to_owned(),
+                    ..Self::default()
+                }
+            }
+        }
+    }
+}
+
+impl From<&Trouble> for WireTrouble {
+    fn from(Trouble { cause, status, since_ms, touches, asked_by }: &Trouble) -> Self {
+        let mut shown = Self {
+            status: status.as_str().to_owned(),
+            since: since_ms.map(rfc3339).unwrap_or_default(),
+            touches: touches.iter().map(ToString::to_string).collect(),
+            ..Self::of_cause(cause)
+        };
+        for asker in asked_by {
+            match asker {
+                Asker::Service(name) => shown.asked_by.push(name.to_string()),
+                Asker::Node(name) => shown.asked_from.push(name.to_string()),
+            }
+        }
+        shown
+    }
+}
+
+fn instances(rows: &[(Arc<Node>, Arc<Service>)]) -> Vec<FailingInstance> {
+    let instance = |(node, service): &(Arc<Node>, Arc<Service>)| FailingInstance {
+        node: node.name.to_string(),
+        id: service.id.to_string(),
+        address: address(service, &node.address).to_owned(),
+        port: service.port,
+    };
+    rows.iter().map(instance).collect()
+}
+
+fn describe(state: ServerState) -> String {
+    match state {
+        ServerState::Leads => "leads".to_owned(),
+        ServerState::Follows => "follows its leader".to_owned(),
+        ServerState::Trails { entries } => format!("trails its leader by {entries} entries of the log"),
+        ServerState::Silent => "is not heard by its leader".to_owned(),
+    }
+}

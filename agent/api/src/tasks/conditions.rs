@@ -1,0 +1,204 @@
+//! Looks for problems with this agent's tokens, machine and servers, logs its [`Conditions`], and writes them to the catalog.
+//!
+//! The servers' status includes a digest of what the catalog has, so that nothing is written unless it differs, and so that
+//! a restore or a restart needs no special case.
+
+use super::LOG;
+use crate::acl::Stranger;
+use crate::conditions::{Conditions, Source, isolates, no_leader};
+use crate::forward::timing::sleep;
+use crate::forward::{self, By, Host, status};
+use crate::rpc::status::{Digest, STATUS, ServerStatus};
+use crate::rpc::{self, Failed};
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use lictor_catalog::acl::Resource;
+use lictor_catalog::model::{Condition, ConditionKind, Status};
+use lictor_catalog::{Command, Outcome};
+use lictor_core::effect::Pushed;
+use lictor_local::Credential;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Delay of the first examination, which gives a new agent time to find its servers.
+const FIRST_DELAY: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Lengthens the interval in large clusters.
+const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(4);
+/// Servers without a problem are examined once in this many intervals.
+const HEALTHY_INTERVALS: u32 = 5;
+const SERVERS_MAX: usize = 7;
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// Differences between clocks, in seconds. Only the step is reported, so that drift causes no writes.
+const SKEW_STEPS: [(u64, &str); 4] = [(86_400, "a day"), (3_600, "an hour"), (60, "a minute"), (10, "10 seconds")];
+
+/// `machine` examines what only the runtime can: files and disks.
+pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
+    host: &H,
+    conditions: &Conditions,
+    machine: impl Fn() -> F,
+) {
+    sleep(host, FIRST_DELAY).await;
+    let local = async {
+        loop {
+            conditions.set(Source::Machine, machine().await, host.now());
+            if let Some(found) = examine_tokens(host).await {
+                conditions.set(Source::Tokens, found, host.now());
+            }
+            conditions.log_changes(host.now());
+            sleep(host, INTERVAL).await;
+        }
+    };
+    join(local, examine_and_report(host, conditions)).await;
+}
+
+/// The problems of the tokens that DNS and requests without a token use. `None` while no server can tell.
+async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
+    let (speakers, config, view) = (host.speakers(), &host.facts().config, host.view());
+    let mut found = Vec::new();
+    if !speakers.enabled() {
+        return Some(found);
+    }
+    if config.server && !view.caught_up {
+        return None;
+    }
+    let tokens = speakers.tokens();
+    let (default, dns) = (tokens.default.reveal(), tokens.dns.reveal());
+    for (key, secret) in [("acl.tokens.default", default), ("acl.tokens.dns", dns)] {
+        if !secret.is_empty() && matches!(forward::resolve(host, &view, secret).await, Err(Stranger::Unknown)) {
+            found.push(Condition::new(ConditionKind::UnknownToken, format!("the servers do not know {key}")));
+        }
+    }
+    if !config.addresses.dns.is_empty()
+        && let Some(speaker) = forward::resolve(host, &view, &speakers.secret_for_dns()).await.transpose()?.ok()
+        && let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !speaker.may.reads_any(*of))
+    {
+        let cause = match dns.is_empty() {
+            true => "acl.tokens.dns is not set".to_owned(),
+            false => format!("acl.tokens.dns may not read any {}", resource.word()),
+        };
+        found.push(Condition::new(ConditionKind::DnsToken, format!("{cause}, so DNS finds no service")));
+    }
+    Some(found)
+}
+
+async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
+    let (mut stored, mut intervals_left) = (None, 0);
+    loop {
+        if intervals_left == 0 {
+            let (found, digest) = examine_servers(host).await;
+            let is_settled = digest.is_some() && found.iter().all(|one| one.kind() == Some(ConditionKind::ClockSkew));
+            (stored, intervals_left) = (digest, if is_settled { HEALTHY_INTERVALS } else { 1 });
+            conditions.set(Source::Servers, found, host.now());
+        }
+        if let Some(digest) = stored {
+            stored = report(host, conditions, digest).await;
+        }
+        intervals_left -= 1;
+        let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
+        sleep(host, INTERVAL.max(INTERVAL_PER_MEMBER * members)).await;
+    }
+}
+
+/// Writes the conditions if they differ from the `stored` ones. Returns what is stored now, if that is known.
+async fn report<H: Host>(host: &H, conditions: &Conditions, stored: Digest) -> Option<Digest> {
+    let active = conditions.active(host.now()).into_iter().filter(|active| !isolates(active.kind));
+    let conditions: Vec<Condition> = active.map(|active| active.condition).collect();
+    let digest = Digest::of(&conditions);
+    if digest == stored {
+        return Some(stored);
+    }
+    let command = Command::Conditions { node: host.facts().node_name.clone(), conditions };
+    let token = host.speakers().credential(&Credential::Agent);
+    match forward::submit(host, command, By::Token(&token), || {}).await {
+        Pushed::Applied(Outcome::Done) => Some(digest),
+        refused => {
+            tracing::debug!(target: LOG, "the agent's conditions were not reported: {refused:?}");
+            None
+        }
+    }
+}
+
+/// A server's status, and how far this machine's clock is ahead of it in ms. `None` for an earlier release.
+type Response = Result<Option<(ServerStatus, i128)>, Failed>;
+
+async fn request_status<H: Host>(host: &H, server: SocketAddr) -> Response {
+    let Some(response) = host.request(server, STATUS, Bytes::new(), TIMEOUT).await? else { return Ok(None) };
+    let status: ServerStatus = rpc::decode(&response).or(Err(Failed::Lost))?;
+    Ok(Some((status, i128::from(host.unix_ms()) - i128::from(status.unix_ms))))
+}
+
+/// The problems with the servers, and the digest of this agent's conditions in the catalog.
+async fn examine_servers<H: Host>(host: &H) -> (Vec<Condition>, Option<Digest>) {
+    let (facts, config) = (host.facts(), &host.facts().config);
+    let own_address = SocketAddr::new(config.addresses.advertise, config.ports.server);
+    let mut servers = forward::servers(host);
+    servers.retain(|server| !config.server || *server != own_address);
+    servers.sort_unstable();
+    servers.truncate(SERVERS_MAX);
+    let responses = join_all(servers.iter().map(|server| request_status(host, *server))).await;
+    let others = responses.iter().flatten().flatten();
+    let own = config.server.then(|| status::of(host, Some(&facts.node_name)));
+    let statuses: Vec<ServerStatus> = own.into_iter().chain(others.clone().map(|(status, _)| *status)).collect();
+
+    let mut found = Vec::new();
+    if !config.server && servers.is_empty() {
+        found.push(Condition::new(ConditionKind::NoServers, "gossip lists no live server"));
+    }
+    found.extend(connection_failure(&servers, &responses));
+    let has_cluster = !config.server || host.view().algorithm.is_some();
+    let all_told = config.server || !responses.iter().any(|response| matches!(response, Ok(None)));
+    let deciding = if config.server { &statuses[..1] } else { &statuses };
+    if has_cluster && all_told && !deciding.is_empty() && !deciding.iter().any(|status| status.has_leader) {
+        found.push(no_leader(status::failed_servers(&host.local())));
+    }
+    found.extend(clock_skew(&others.map(|(_, ahead_ms)| *ahead_ms).collect::<Vec<_>>()));
+    (found, statuses.iter().find_map(|status| status.conditions))
+}
+
+/// Names the first server that gossip lists as alive, and that does not respond.
+fn connection_failure(servers: &[SocketAddr], responses: &[Response]) -> Option<Condition> {
+    let (server, failure) = servers.iter().zip(responses).find_map(|(to, one)| Some((to, one.as_ref().err()?)))?;
+    let detail = match failure {
+        Failed::Refused(reason) => reason.clone(),
+        Failed::NotSent | Failed::Lost => format!("the server at {server} is alive in gossip, but does not respond"),
+    };
+    let status = if responses.iter().any(Result::is_ok) { Status::Warning } else { Status::Critical };
+    Some(Condition { status, ..Condition::new(ConditionKind::ServerConnection, detail) })
+}
+
+/// This clock is wrong if it differs from those of most servers.
+fn clock_skew(ahead_ms: &[i128]) -> Option<Condition> {
+    let steps = SKEW_STEPS.iter().flat_map(|step| [(step, 1, "ahead of"), (step, -1, "behind")]);
+    let differs = |&(&(seconds, _), sign, _): &(&(u64, _), i128, _)| {
+        2 * ahead_ms.iter().filter(|ms| sign * **ms > i128::from(seconds) * 1000).count() > ahead_ms.len()
+    };
+    let ((_, span), _, direction) = steps.into_iter().find(differs)?;
+    Some(Condition::new(ConditionKind::ClockSkew, format!("the clock is more than {span} {direction} the servers'")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_is_wrong_if_it_differs_from_most_servers() {
+        let skew = |ahead_ms: &[i128]| clock_skew(ahead_ms).map(|condition| condition.detail);
+        for fine in [&[][..], &[9_000], &[0, 600_000], &[0, 0, 600_000], &[-600_000, 600_000]] {
+            assert_eq!(skew(fine), None, "{fine:?}");
+        }
+        assert_eq!(skew(&[0, 70_000, 65_000]).unwrap(), "the clock is more than a minute ahead of the servers'");
+        assert_eq!(skew(&[-11_000]).unwrap(), "the clock is more than 10 seconds behind the servers'");
+    }
+
+    #[test]
+    fn a_connection_failure_is_critical_if_no_server_responds() {
+        let servers = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
+        let refused = || Err(Failed::Refused("no TLS".to_owned()));
+        assert_eq!(connection_failure(&servers, &[Ok(None), Ok(None)]), None);
+        let some = connection_failure(&servers, &[Ok(None), Err(Failed::NotSent)]).unwrap();
+        assert!(some.status == Status::Warning && some.detail.contains("10.0.0.1:2"), "{some:?}");
+        let all = connection_failure(&servers, &[refused(), refused()]).unwrap();
+        assert_eq!((all.status, all.detail.as_str()), (Status::Critical, "no TLS"));
+    }
+}

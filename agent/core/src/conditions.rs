@@ -1,0 +1,91 @@
+//! The conditions that the state machine finds, and when it looks for them.
+
+use lictor_base::time::Instant;
+use lictor_catalog::model::{Condition, ConditionKind, folded};
+use lictor_config::facts::Facts;
+use lictor_gossip::{Diagnosis, JoinError, JoinRefused, Member, Reachability};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// The gossip tag of an agent that has no usable token. It cannot write this condition to the catalog.
+pub const CONDITION_TAG: &str = "condition";
+/// How long the token must be refused before the tag is set. A new cluster creates its tokens after its first election.
+const TAG_AFTER: Duration = Duration::from_secs(10);
+/// Slightly less than the longest time between two turns, so that an idle agent looks in each.
+const INTERVAL: Duration = Duration::from_millis(900);
+
+#[derive(Debug, Default)]
+pub(crate) struct ConditionMonitor {
+    next: Instant,
+    found: Vec<Condition>,
+    tokenless_since: Option<Instant>,
+}
+
+impl ConditionMonitor {
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        now >= self.next
+    }
+
+    /// Returns the conditions if they have changed.
+    pub(crate) fn update(&mut self, now: Instant, found: Vec<Condition>) -> Option<Vec<Condition>> {
+        self.next = now + INTERVAL;
+        let tokenless = found.iter().any(|condition| condition.kind() == Some(ConditionKind::AgentToken));
+        self.tokenless_since = self.tokenless_since.or(Some(now)).filter(|_| tokenless);
+        (found != self.found).then(|| {
+            self.found.clone_from(&found);
+            found
+        })
+    }
+
+    pub(crate) fn tag(&self, now: Instant) -> Option<(String, String)> {
+        let lasts = self.tokenless_since.is_some_and(|since| now.since(since) >= TAG_AFTER);
+        lasts.then(|| (CONDITION_TAG.to_owned(), ConditionKind::AgentToken.name().to_owned()))
+    }
+}
+
+/// The condition of an agent that cannot join through `member`.
+#[must_use]
+pub fn of_join(member: SocketAddr, error: &JoinError) -> Condition {
+    let kind = match error {
+        JoinError::Refused(JoinRefused::Key | JoinRefused::NeedsKey | JoinRefused::NoKey) => ConditionKind::GossipKey,
+        JoinError::Refused(JoinRefused::Datacenter { .. }) => ConditionKind::Datacenter,
+        JoinError::Refused(JoinRefused::Name { .. }) => ConditionKind::NameConflict,
+        JoinError::Refused(_) | JoinError::Unreadable => ConditionKind::JoinRefused,
+        _ => ConditionKind::NoServers,
+    };
+    Condition::new(kind, format!("cannot join {member}: {error}"))
+}
+
+pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts) -> Vec<Condition> {
+    let Diagnosis { reachability, join_error, refused_joiners } = diagnosis;
+    let config = &facts.config;
+    let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
+    let mut found = Vec::new();
+    // A single server may be a whole cluster, whatever `lictor join` was asked to do.
+    let needs_members = !config.server || !config.join.retry_join.is_empty();
+    let join = join_error.filter(|_| needs_members).map(|(member, error)| of_join(member, &error));
+    found.extend(join.filter(|join| !config.server || join.kind() != Some(ConditionKind::NoServers)));
+    found.extend(match reachability {
+        Reachability::Full => None,
+        Reachability::TcpOnly => Some(Condition::new(
+            ConditionKind::UdpBlocked,
+            format!("the other members answer probes from {address} over TCP, but not over UDP"),
+        )),
+        Reachability::None => Some(Condition::new(
+            ConditionKind::Unreachable,
+            format!("this agent reaches the other members, but nothing arrives at its advertised address {address}"),
+        )),
+    });
+    let name = folded(&facts.node_name);
+    let is_namesake = |member: &&Member| member.id != facts.node_id && member.is_live() && folded(&member.name) == name;
+    found.extend(members.iter().find(is_namesake).map(|other| {
+        Condition::new(ConditionKind::NameConflict, format!("the live agent at {} has this name too", other.address))
+    }));
+    let is_member = |joiner| members.iter().any(|member| member.address == joiner && member.is_live());
+    let refused = refused_joiners.iter().filter(|(joiner, ..)| !is_member(*joiner));
+    let refused: Vec<_> = refused.map(|(joiner, name, why)| format!("{name:?} at {joiner} was told: {why}")).collect();
+    if !refused.is_empty() {
+        found.push(Condition::new(ConditionKind::JoinerRefused, refused.join("; ")));
+    }
+    found
+}

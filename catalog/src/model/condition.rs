@@ -1,0 +1,138 @@
+//! Problems that an agent finds with itself.
+
+use super::Status;
+use serde::{Deserialize, Serialize};
+
+/// Maximum length of [`Condition::detail`], in bytes.
+const DETAIL_MAX: usize = 1024;
+
+/// A problem of one agent.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Condition {
+    /// The [name](ConditionKind::name) of its kind. It is text, so that servers can store the kinds of later releases.
+    pub name: String,
+    /// Warning or critical.
+    pub status: Status,
+    /// What the agent has observed. It must not change while the problem stays the same: each change is a write.
+    pub detail: String,
+}
+
+impl Condition {
+    /// Shortens a long `detail`.
+    #[must_use]
+    pub fn new(kind: ConditionKind, detail: impl Into<String>) -> Self {
+        let mut detail = detail.into();
+        detail.truncate(detail.floor_char_boundary(DETAIL_MAX));
+        Self { name: kind.name().to_owned(), status: kind.status(), detail }
+    }
+
+    /// `None` for a kind of a later release.
+    #[must_use]
+    pub fn kind(&self) -> Option<ConditionKind> {
+        ConditionKind::ALL.iter().copied().find(|kind| kind.name() == self.name)
+    }
+
+    /// Whether it is small enough to be stored.
+    pub(crate) const fn fits(&self) -> bool {
+        self.name.len() <= 64 && self.detail.len() <= DETAIL_MAX
+    }
+}
+
+macro_rules! kinds {
+    ($($kind:ident $name:literal $status:ident $title:literal $remedy:literal;)+) => {
+        /// The problems that agents can find.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
+        pub enum ConditionKind {
+            $(#[doc = $title] $kind,)+
+        }
+
+        impl ConditionKind {
+            /// Every kind.
+            pub const ALL: &[Self] = &[$(Self::$kind),+];
+
+            /// Its stable name in the API, the log and metrics.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$kind => $name,)+ }
+            }
+
+            /// How severe it is.
+            #[must_use]
+            pub const fn status(self) -> Status {
+                match self { $(Self::$kind => Status::$status,)+ }
+            }
+
+            /// A few words for lists.
+            #[must_use]
+            pub const fn title(self) -> &'static str {
+                match self { $(Self::$kind => $title,)+ }
+            }
+
+            /// What an operator can do about it.
+            #[must_use]
+            pub const fn remedy(self) -> &'static str {
+                match self { $(Self::$kind => $remedy,)+ }
+            }
+        }
+    };
+}
+
+kinds! {
+    GossipKey "gossip-key" Critical "Wrong gossip key"
+        "Set `encrypt` to the cluster's key, remove `serf/local.keyring` from the data directory if it exists, and restart the agent.";
+    Datacenter "datacenter" Critical "Wrong datacenter"
+        "Correct `datacenter` or `retry_join`, and restart the agent.";
+    NameConflict "name-conflict" Critical "Duplicate node name"
+        "Give one of the two agents another `node_name`, or stop it.";
+    JoinRefused "join-refused" Critical "Join refused"
+        "Correct the setting that the member names in its refusal, and restart the agent.";
+    JoinerRefused "joiner-refused" Warning "Another agent cannot join"
+        "Run `lictor doctor` on the machine that tries to join.";
+    Unreachable "unreachable" Critical "Advertised address unreachable"
+        "Correct `advertise_addr`, or open the gossip port to all agents for TCP and UDP.";
+    UdpBlocked "udp-blocked" Warning "UDP blocked"
+        "Open the gossip port for UDP in both directions. Until then, failures are detected more slowly.";
+    NoServers "no-servers" Critical "No server known"
+        "Start the servers, and check `retry_join` and that their gossip port is open for TCP and UDP.";
+    ServerConnection "server-connection" Critical "No connection to a server"
+        "Open the server port to this agent, and check `tls.internal_rpc` on both sides.";
+    NoCluster "no-cluster" Critical "Cluster not formed"
+        "Start all servers with the same `bootstrap_expect`, and let them join each other.";
+    NoLeader "no-leader" Critical "No cluster leader"
+        "Start the missing servers. If they are permanently lost, see `lictor operator raft recover`.";
+    DiskFull "disk-full" Critical "Disk full or stalled"
+        "Free some space, or repair the disk. Writes resume automatically.";
+    DiskLow "disk-low" Warning "Disk almost full"
+        "Free some space, or enlarge the file system.";
+    CertificateInvalid "certificate-invalid" Critical "Certificate not valid"
+        "Replace the certificate, for example with `lictor secure renew`, and run `lictor reload`.";
+    CertificateExpiring "certificate-expiring" Warning "Certificate expires soon"
+        "Replace the certificate, for example with `lictor secure renew`, and run `lictor reload`.";
+    AgentToken "agent-token" Critical "No usable agent token"
+        "Create a token with this node's identity (`lictor acl token create -node-identity`), and set it as `acl.tokens.agent`.";
+    DnsToken "dns-token" Warning "No usable DNS token"
+        "Create a token with `lictor acl token create -templated-policy=builtin/dns`, and set it as `acl.tokens.dns`. If DNS is not used, set `ports.dns` to -1.";
+    UnknownToken "unknown-token" Critical "Configured token not found"
+        "Create the token again, or set another one with `lictor acl set-agent-token`.";
+    RegistrationRefused "registration-refused" Critical "Registration refused"
+        "Register it with a token of its own that has the missing permission. The agent retries automatically.";
+    ClockSkew "clock-skew" Warning "Clock skew"
+        "Synchronize this machine's clock. Certificates and token expiry depend on it.";
+    ConfigRefused "config-refused" Warning "Configuration refused"
+        "Correct the file, check it with `lictor validate`, and run `lictor reload`. The agent would not start with it.";
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_is_found_by_its_name_and_none_advises_the_anonymous_token() {
+        for &kind in ConditionKind::ALL {
+            let condition = Condition::new(kind, "é".repeat(DETAIL_MAX));
+            assert_eq!((condition.kind(), condition.fits()), (Some(kind), true));
+            assert!(!kind.remedy().contains("anonymous"), "{kind:?}");
+        }
+    }
+}
