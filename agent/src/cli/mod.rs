@@ -15,6 +15,7 @@ mod child;
 mod client;
 mod data;
 mod debug;
+mod doctor;
 mod drain;
 mod event;
 mod explain;
@@ -101,6 +102,7 @@ const VERBS: &[Verb] = &[
         ],
     ),
     Verb::Leaf("debug", "Records for a while what the agent does, into an archive", debug::arguments, debug::run),
+    Verb::Leaf("doctor", "Finds out why this agent or a service does not work", doctor::arguments, doctor::run),
     Verb::Leaf(
         "drain",
         "Takes a service or the node out of all answers, if enough remain",

@@ -32,6 +32,8 @@ pub struct Agent {
     pub name: String,
     child: Option<Child>,
     args: Vec<String>,
+    /// The program, after any command that runs it.
+    program: Vec<String>,
 }
 
 /// Maximum time for any expected state, even on a busy machine. Speed is measured by the simulator and by
@@ -64,6 +66,12 @@ impl Cluster {
 
     /// Starts an agent on `host` with these additional arguments. It keeps its directory when it is started again.
     pub fn agent(&self, host: u8, name: &str, args: &[&str]) -> Agent {
+        self.agent_within(&[], host, name, args)
+    }
+
+    /// As [`Cluster::agent`], through a command that replaces itself with its arguments.
+    pub fn agent_within(&self, wrapper: &[&str], host: u8, name: &str, args: &[&str]) -> Agent {
+        let program = wrapper.iter().chain([&LICTOR]).map(|&word| word.to_owned()).collect();
         let ip = self.ip(host);
         let dir = self.dir.join(name);
         let mut all: Vec<String> = ["agent", "-log-level=debug"].map(str::to_owned).to_vec();
@@ -73,7 +81,7 @@ impl Cluster {
         all.push(format!("-data-dir={}", dir.display()));
         all.extend(self.consensus.iter().map(|name| format!("-hcl=consensus = {name:?}")));
         all.extend(args.iter().map(|&arg| arg.to_owned()));
-        let mut agent = Agent { ip, dir, name: name.to_owned(), child: None, args: all };
+        let mut agent = Agent { ip, dir, name: name.to_owned(), child: None, args: all, program };
         agent.start();
         agent
     }
@@ -158,6 +166,10 @@ impl Agent {
         format!("http://{}:8500{path}", self.ip)
     }
 
+    pub fn pid(&self) -> u32 {
+        self.child.as_ref().expect("it runs").id()
+    }
+
     pub fn runs(&self) -> bool {
         self.child.is_some()
     }
@@ -167,7 +179,8 @@ impl Agent {
         assert!(self.child.is_none(), "{} runs already", self.name);
         fs::create_dir_all(&self.dir).expect("the test's directory is writable");
         let log = File::options().append(true).create(true).open(self.log_path()).expect("a log file");
-        let child = Command::new(LICTOR)
+        let child = Command::new(&self.program[0])
+            .args(&self.program[1..])
             .args(&self.args)
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a second handle"))

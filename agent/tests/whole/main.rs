@@ -24,6 +24,7 @@ mod debug;
 mod dev;
 mod dig;
 mod discovery;
+mod doctor;
 mod drain;
 mod endpoint;
 mod enrolment;

@@ -79,6 +79,14 @@ pub async fn settings(config: &Resolved, introduction: &Introduction) -> Result<
     Ok(with_server_addresses(given, introduction))
 }
 
+/// The settings that servers gave to this agent at an earlier start, if they can be read.
+#[must_use]
+pub fn saved_settings(config: &Resolved) -> Option<String> {
+    let introduction = config.auto_config.introduction.as_ref()?;
+    let saved = std::fs::read_to_string(config.data_dir.as_ref()?.join(FILE)).ok()?;
+    Some(with_server_addresses(saved, introduction))
+}
+
 /// Saved before the first request, whose response may be lost.
 fn machine_id(data_dir: Option<&Path>) -> Result<Uuid, String> {
     let file = data_dir.map(|dir| dir.join(MACHINE));

@@ -91,21 +91,37 @@ async fn request(mut stream: TcpStream, handle: &Handle, answers: &Answers) -> i
 
 /// Sends a request to a member over TCP and passes the answer to the agent.
 pub async fn dial(to: SocketAddr, dial: u64, body: Bytes, handle: Arc<Handle>) {
+    let connected = || {
+        handle.meter.count(Figure::TcpConnect, 1);
+        handle.meter.count(Figure::TcpSent, body.len());
+    };
+    let answer = exchange(to, &body, TIMEOUT, connected).await;
+    let _ = handle.mailbox.push(Lane::Gossip, Event::GossipAnswered { dial, answer });
+}
+
+/// Sends one request to a member's gossip port, and reads the response.
+///
+/// # Errors
+/// [`DialError`].
+pub async fn exchange(
+    to: SocketAddr,
+    body: &[u8],
+    timeout: Duration,
+    connected: impl FnOnce(),
+) -> Result<Bytes, DialError> {
     let asked = async {
         let mut stream = TcpStream::connect(to).await?;
         stream.set_nodelay(true)?;
-        handle.meter.count(Figure::TcpConnect, 1);
-        handle.meter.count(Figure::TcpSent, body.len());
-        write_frame(&mut stream, &body).await?;
+        connected();
+        write_frame(&mut stream, body).await?;
         read_frame(&mut stream).await
     };
-    let answer = match tokio::time::timeout(TIMEOUT, asked).await {
+    match tokio::time::timeout(timeout, asked).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Err(DialError::Refused),
         Ok(Err(_)) => Err(DialError::Unreachable),
         Err(_) => Err(DialError::TimedOut),
-    };
-    let _ = handle.mailbox.push(Lane::Gossip, Event::GossipAnswered { dial, answer });
+    }
 }
 
 async fn read_frame(stream: &mut TcpStream) -> io::Result<Bytes> {

@@ -47,6 +47,15 @@ pub enum DataDirError {
     OtherNodeId { path: PathBuf, kept: Uuid, given: Uuid },
 }
 
+/// The file that a running agent has locked.
+const LOCK: &str = "lock";
+
+/// Whether an agent runs in this data directory.
+#[must_use]
+pub fn is_in_use(path: &Path) -> bool {
+    File::open(path.join(LOCK)).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
 /// A data directory, locked for this process as long as this value lives.
 #[derive(Debug)]
 pub struct DataDir {
@@ -70,7 +79,7 @@ impl DataDir {
         for dir in [path.to_owned(), path.join("raft")] {
             DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(io("create", &dir))?;
         }
-        let lock_path = path.join("lock");
+        let lock_path = path.join(LOCK);
         let mut options = OpenOptions::new();
         options.create(true).write(true).truncate(false).mode(0o600);
         let lock = options.open(&lock_path).map_err(io("open", &lock_path))?;

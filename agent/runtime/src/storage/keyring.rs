@@ -11,6 +11,9 @@ use lictor_gossip::Key;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The copy of `encrypt`.
+const CONFIGURED: &str = "serf/configured.keyring";
+
 fn file(data_dir: &Path) -> PathBuf {
     data_dir.join("serf/local.keyring")
 }
@@ -19,7 +22,7 @@ fn file(data_dir: &Path) -> PathBuf {
 pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, String> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
     let Some(dir) = &config.data_dir else { return Ok(configured) };
-    let copy = dir.join("serf/configured.keyring");
+    let copy = dir.join(CONFIGURED);
     if config.disable_keyring_file {
         for path in [file(dir), copy].iter().filter(|path| path.exists()) {
             let effect = if configured.is_empty() { "gossip is not encrypted" } else { "only encrypt applies" };
@@ -51,6 +54,20 @@ pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, String> {
         }
     }
     Ok(configured)
+}
+
+/// The keys that an agent would start with. Nothing is written or logged.
+///
+/// # Errors
+/// Which file cannot be used, and what to do.
+pub fn peek(config: &Resolved) -> Result<Vec<Key>, String> {
+    let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
+    let Some(dir) = config.data_dir.as_ref().filter(|_| !config.disable_keyring_file) else { return Ok(configured) };
+    match read(dir)? {
+        changed if !changed.is_empty() => Ok(changed),
+        _ if configured.is_empty() => read_file(&dir.join(CONFIGURED)),
+        _ => Ok(configured),
+    }
 }
 
 /// The kept keys; none if they were never changed.

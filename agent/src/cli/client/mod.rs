@@ -266,6 +266,11 @@ impl Client {
         ClientError::Form { address: self.options.address(), cause: error.to_string() }
     }
 
+    /// The agent's IP address, if it was given as one.
+    pub(crate) fn ip(&self) -> Option<std::net::IpAddr> {
+        reqwest::Url::parse(&self.options.base).ok()?.host_str()?.trim_matches(['[', ']']).parse().ok()
+    }
+
     /// Runs a future on this client's runtime.
     pub(crate) fn block_on<F: Future>(&self, future: F) -> F::Output {
         self.runtime.block_on(future)

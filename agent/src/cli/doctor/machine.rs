@@ -1,0 +1,220 @@
+//! Examines what an agent would start with: configuration, certificates, data directory, ports, tokens, and the members
+//! that it would join.
+
+use super::report::{Finding, Report};
+use crate::cli::{agent, host, watches};
+use lictor_base::cause::cause;
+use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_config::{AgentArgs, HttpAddr, Resolved};
+use lictor_core::conditions::of_join;
+use lictor_gossip::{Inquiry, JoinError};
+use lictor_runtime::background::{conditions, enrol};
+use lictor_runtime::net::sockets::Sockets;
+use lictor_runtime::net::{gossip, join};
+use lictor_runtime::storage::{datadir, keyring, tokens};
+use lictor_runtime::tls::{self, Tls};
+use nix::unistd::{AccessFlags, access};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// Maximum number of members that are contacted.
+const MEMBERS_MAX: usize = 8;
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The configuration, with the settings that the servers have given at an earlier start.
+pub(super) fn load(args: AgentArgs, report: &mut Report) -> Option<Resolved> {
+    let loaded = agent::load(args).and_then(|(mut sources, config)| match enrol::saved_settings(&config) {
+        Some(given) => sources.complete(given, &host::gather()),
+        None => Ok(config),
+    });
+    let config = loaded.inspect_err(|error| report.add(refused(error))).ok()?;
+    watches::read(&config).err().into_iter().for_each(|error| report.add(refused(&error)));
+    report.notes.extend(config.warnings.iter().map(|warning| format!("Configuration: {warning}")));
+    Some(config)
+}
+
+fn refused(error: &impl ToString) -> Finding {
+    let kind = ConditionKind::ConfigRefused;
+    Finding::critical(kind.name(), kind.title(), error.to_string(), "Correct it. No agent starts with it.")
+}
+
+/// A running agent reports most of this itself, and holds the ports.
+pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Report) {
+    lictor_pki::install_provider();
+    let tls = certificates(config, report);
+    let dir = config.data_dir.as_deref();
+    dir.and_then(conditions::of_disk).into_iter().for_each(|condition| report.confirm(condition));
+    if is_running {
+        // Without a token that it can verify, it names no cause.
+        if report.findings.iter().any(|finding| is_join_failure(&finding.name)) {
+            members(config, report).await;
+        }
+        return;
+    }
+    if dir.is_some_and(datadir::is_in_use) {
+        report.notes.push("An agent runs in the data directory. It may be waiting for its servers.".to_owned());
+    } else {
+        dir.into_iter().for_each(|dir| data_directory(dir, report));
+        ports(config, report);
+    }
+    advertised_address(config, report);
+    agent_tokens(config, report);
+    let members = members(config, report).await;
+    if let Some(tls) = tls {
+        servers(config, &tls, members, report).await;
+    }
+}
+
+fn is_join_failure(name: &str) -> bool {
+    use ConditionKind::{Datacenter, GossipKey, JoinRefused, NoServers};
+    [GossipKey, Datacenter, JoinRefused, NoServers].iter().any(|kind| kind.name() == name)
+}
+
+fn certificates(config: &Resolved, report: &mut Report) -> Option<Tls> {
+    let unusable = |error| Finding::critical("tls-files", "TLS files unusable", error, "Correct the files in `tls`.");
+    let tls = Tls::new(&config.tls).map_err(|error| report.add(unusable(error))).ok()?;
+    let conditions = tls.conditions();
+    // An expired certificate also has the defect that peers refuse it.
+    if conditions.is_empty() {
+        tls::problems(&config.tls).into_iter().for_each(|defect| report.add(unusable(defect)));
+    }
+    conditions.into_iter().for_each(|condition| report.confirm(condition));
+    Some(tls)
+}
+
+fn data_directory(dir: &Path, report: &mut Report) {
+    // The agent creates what is missing.
+    let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let problem = match access(existing, AccessFlags::W_OK | AccessFlags::X_OK) {
+        _ if !existing.is_dir() => "is not a directory".to_owned(),
+        Err(errno) => format!("is not writable for this user: {}", cause(&errno.into())),
+        Ok(()) => return,
+    };
+    let remedy =
+        "Make it a directory of the agent's user, or set another `data_dir`. Run `lictor doctor` as that user.";
+    report.add(Finding::critical(
+        "data-dir",
+        "Data directory unusable",
+        format!("{} {problem}", existing.display()),
+        remedy,
+    ));
+}
+
+fn ports(config: &Resolved, report: &mut Report) {
+    // Binding a unix socket would create a file.
+    let mut config = config.clone();
+    config.addresses.http.retain(|address| matches!(address, HttpAddr::Tcp(_)));
+    if let Err(error) = Sockets::bind(&config) {
+        report.add(Finding::critical("port", "Port not available", error, "Free the port, or configure another one."));
+    }
+}
+
+fn advertised_address(config: &Resolved, report: &mut Report) {
+    let address = config.addresses.advertise;
+    let bind = config.addresses.serf_lan.ip();
+    let problem = match std::net::UdpSocket::bind((address, 0)) {
+        Err(_) => format!("{address} is not an address of this machine"),
+        Ok(_) if !bind.is_unspecified() && bind != address => {
+            format!("the agent advertises {address}, but listens on {bind}")
+        }
+        Ok(_) => return,
+    };
+    let (kind, remedy) =
+        (ConditionKind::Unreachable, "Correct `advertise_addr`, unless NAT forwards that address here.");
+    report.add(Finding::warning(kind.name(), kind.title(), problem, remedy));
+}
+
+fn agent_tokens(config: &Resolved, report: &mut Report) {
+    if !config.acl.enabled || config.acl.open {
+        return;
+    }
+    let mut own = config.acl.tokens.clone();
+    match config.data_dir.as_deref().filter(|_| config.acl.persist).map(tokens::Kept::open).transpose() {
+        Ok(saved) => saved.into_iter().for_each(|saved| saved.apply(&mut own)),
+        Err(problem) => return report.unexamined(format!("The agent's tokens: {problem}")),
+    }
+    if own.for_agent().reveal().is_empty() {
+        report.add(Condition::new(
+            ConditionKind::AgentToken,
+            "the default policy is deny, and acl.tokens.agent is not set",
+        ));
+    }
+    if own.dns.reveal().is_empty() && own.default.reveal().is_empty() && !config.addresses.dns.is_empty() {
+        report
+            .add(Condition::new(ConditionKind::DnsToken, "the default policy is deny, and acl.tokens.dns is not set"));
+    }
+}
+
+/// Tests the gossip key and the datacenter at the members in `retry_join`, and returns those that accept both.
+async fn members(config: &Resolved, report: &mut Report) -> Vec<SocketAddr> {
+    let entries = config.join.retry_join.iter().chain(&config.join.start_join).cloned();
+    let (dynamic, names): (Vec<_>, Vec<_>) = entries.partition(|entry| entry.contains('='));
+    if !dynamic.is_empty() {
+        report.unexamined("The members that cloud auto-join or a program would name.");
+    }
+    if names.is_empty() {
+        return Vec::new();
+    }
+    let mut addresses = join::resolve(&names, config.ports.serf_lan).await.unwrap_or_else(|problem| {
+        report.confirm(Condition::new(ConditionKind::NoServers, problem));
+        Vec::new()
+    });
+    addresses.retain(|address| *address != SocketAddr::new(config.addresses.advertise, config.ports.serf_lan));
+    let mut inquiries = JoinSet::new();
+    for member in addresses.into_iter().take(MEMBERS_MAX) {
+        let mut inquiry = match inquiry(config) {
+            Ok(inquiry) => inquiry,
+            Err(problem) => {
+                report.unexamined(format!("The gossip key: {problem}"));
+                return Vec::new();
+            }
+        };
+        inquiries.spawn(async move {
+            let response = gossip::exchange(member, &inquiry.request(), TIMEOUT, || {}).await;
+            (member, response.map_err(JoinError::Dial).and_then(|response| inquiry.read(&response)))
+        });
+    }
+    let mut results = inquiries.join_all().await;
+    results.sort_by_key(|(member, _)| *member);
+    let responds = results.iter().any(|(_, result)| !matches!(result, Err(JoinError::Dial(_))));
+    for (member, result) in &results {
+        match result {
+            Err(error @ JoinError::Dial(_)) if responds => report.notes.push(format!("Member {member}: {error}")),
+            Err(error) => report.confirm(of_join(*member, error)),
+            Ok(()) => {}
+        }
+    }
+    results.into_iter().filter_map(|(member, result)| result.ok().map(|()| member)).collect()
+}
+
+fn inquiry(config: &Resolved) -> Result<Inquiry, String> {
+    let seed = datadir::random().map_err(|error| cause(&error))?;
+    let keys = if config.gossip_plaintext().outgoing { Vec::new() } else { keyring::peek(config)? };
+    Inquiry::new(&keys, &config.datacenter, seed).map_err(|error| error.to_string())
+}
+
+/// Connects to the server port of these members, and of the servers that an agent with `auto_config` enrols with.
+async fn servers(config: &Resolved, tls: &Tls, members: Vec<SocketAddr>, report: &mut Report) {
+    let port = config.ports.server;
+    let mut servers: Vec<_> = members.iter().map(|member| SocketAddr::new(member.ip(), port)).collect();
+    if let Some(introduction) = config.auto_config.introduction.as_ref().filter(|_| config.join.retry_join.is_empty()) {
+        match join::resolve(&introduction.servers, port).await {
+            Ok(addresses) => servers = addresses,
+            Err(problem) => return report.confirm(Condition::new(ConditionKind::NoServers, problem)),
+        }
+    }
+    servers.truncate(MEMBERS_MAX);
+    for server in &servers {
+        match tokio::time::timeout(TIMEOUT, tls.connect(*server, false)).await {
+            Ok(Ok(Some(_))) => return,
+            Ok(Err(reason)) => return report.confirm(Condition::new(ConditionKind::ServerConnection, reason)),
+            Ok(Ok(None)) | Err(_) => {}
+        }
+    }
+    if let Some(first) = servers.first() {
+        let detail = format!("no configured address accepts connections on the server port, for example {first}");
+        report.confirm(Condition::new(ConditionKind::ServerConnection, detail));
+    }
+}

@@ -1,0 +1,105 @@
+//! `doctor`: finds out why the agent on this machine does not work, or why a service's name does not resolve.
+//!
+//! A running agent knows its own conditions, so [`agent`] asks it. [`machine`] examines what an agent would start with, and
+//! needs none. [`service`] follows one service from its registration to DNS. Nothing is changed.
+
+mod agent;
+mod dns;
+mod machine;
+mod report;
+mod service;
+
+use super::client::{self, Client, Options};
+use super::format::{self, Format};
+use super::verb::{Failure, Output, World};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command};
+use lictor_config::{AgentArgs, HttpAddr, Resolved, flags};
+use report::Report;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+
+/// Where the package keeps the configuration.
+const PACKAGE_CONFIG: &str = "/etc/lictor.d";
+
+const AFTER_HELP: &str = "To examine the configuration, give the flags that the agent is started with: all of `lictor agent` are \
+accepted. Without them, /etc/lictor.d is examined if no agent responds.\n\nExit codes: 0 no problem, 1 wrong usage, 2 problems \
+found, 3 none found but something could not be examined.";
+
+pub(crate) fn arguments(command: Command) -> Command {
+    let command = flags::arguments(command).mut_args(|arg| {
+        let is_main = matches!(arg.get_id().as_str(), "config-dir" | "config-file");
+        arg.hide(!is_main)
+    });
+    client::options(
+        command.after_help(AFTER_HELP).args([
+            Arg::new("service").value_name("SERVICE").help("Explain why this service's name does not resolve"),
+            Arg::new("dns-addr")
+                .long("dns-addr")
+                .value_name("IP:PORT")
+                .value_parser(clap::value_parser!(SocketAddr))
+                .help("The agent's DNS address, if it cannot be found out"),
+            format::flag(),
+        ]),
+    )
+}
+
+pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let (format, args) = (Format::read(matches)?, flags::read(matches)?);
+    let mut report = Report::default();
+    let is_given = has_agent_flags(matches);
+    let mut config = is_given.then(|| machine::load(args, &mut report)).flatten();
+    let mut client = connect(matches, world, config.as_ref())?;
+    let mut troubles = agent::troubles(&client);
+    if agent::is_absent(&troubles) && !is_given && Path::new(PACKAGE_CONFIG).is_dir() {
+        config = machine::load(AgentArgs { paths: vec![PACKAGE_CONFIG.into()], ..AgentArgs::default() }, &mut report);
+        client = connect(matches, world, config.as_ref())?;
+        troubles = agent::troubles(&client);
+    }
+    let (is_running, responds) = (!agent::is_absent(&troubles), troubles.is_ok());
+    let has_catalog = agent::examine(troubles, &mut report);
+    match &config {
+        Some(config) => client.block_on(machine::examine(config, is_running, &mut report)),
+        None if !is_running && !is_given => {
+            report.unexamined("The configuration: name it with -config-dir or -config-file.");
+        }
+        None => {}
+    }
+    if let Some(name) = matches.get_one::<String>("service").filter(|_| responds) {
+        let dns = dns::Listener::find(&client, config.as_ref(), matches.get_one("dns-addr").copied());
+        report = service::examine(&client, name, &dns, has_catalog, report);
+    }
+    Ok(report.output(format))
+}
+
+fn has_agent_flags(matches: &ArgMatches) -> bool {
+    let is_given = |arg: &Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
+    flags::arguments(Command::new("agent")).get_arguments().any(is_given)
+}
+
+/// A client for the agent that flags and environment name, or else for the one that runs with this configuration.
+fn connect(matches: &ArgMatches, world: &World, config: Option<&Resolved>) -> Result<Client, Failure> {
+    let configured = |variable: &str| match variable {
+        "CONSUL_HTTP_ADDR" => http_address(config?),
+        "CONSUL_CACERT" => Some(config?.tls.https.ca_file.as_ref().filter(|file| file.is_file())?.to_str()?.to_owned()),
+        _ => None,
+    };
+    let env = |variable: &str| (world.env)(variable).or_else(|| configured(variable));
+    Ok(Client::new(Options::read(matches, &env)?)?)
+}
+
+fn http_address(config: &Resolved) -> Option<String> {
+    match config.addresses.http.first() {
+        Some(HttpAddr::Tcp(address)) => Some(format!("http://{}", connectable(*address))),
+        Some(HttpAddr::Unix(path)) => Some(format!("unix://{}", path.display())),
+        None => config.addresses.https.first().map(|address| format!("https://{}", connectable(*address))),
+    }
+}
+
+/// A listener on all addresses is reached on loopback.
+fn connectable(mut listener: SocketAddr) -> SocketAddr {
+    if listener.ip().is_unspecified() {
+        listener.set_ip(if listener.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+    }
+    listener
+}

@@ -1,0 +1,157 @@
+//! What `doctor` has found, and how it is printed.
+
+use crate::cli::format::{self, Format};
+use crate::cli::table::printable;
+use crate::cli::verb::Output;
+use lictor_api::http::wire::WireTrouble;
+use lictor_catalog::Status;
+use lictor_catalog::model::Condition;
+use serde::Serialize;
+use std::fmt::Write as _;
+
+/// One cause with its remedy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Finding {
+    status: String,
+    /// A stable name for programs.
+    pub(super) name: String,
+    title: String,
+    /// The node or server, if an agent has reported it.
+    node: String,
+    cause: String,
+    remedy: String,
+}
+
+impl Finding {
+    pub(super) fn critical(name: &str, title: &str, cause: impl ToString, remedy: impl Into<String>) -> Self {
+        Self {
+            status: Status::Critical.as_str().to_owned(),
+            name: name.to_owned(),
+            title: title.to_owned(),
+            node: String::new(),
+            cause: cause.to_string(),
+            remedy: remedy.into(),
+        }
+    }
+
+    pub(super) fn warning(name: &str, title: &str, cause: impl ToString, remedy: impl Into<String>) -> Self {
+        Self { status: Status::Warning.as_str().to_owned(), ..Self::critical(name, title, cause, remedy) }
+    }
+
+    pub(super) fn on(self, node: String) -> Self {
+        Self { node, ..self }
+    }
+
+    fn is_critical(&self) -> bool {
+        self.status == Status::Critical.as_str()
+    }
+}
+
+impl From<WireTrouble> for Finding {
+    fn from(WireTrouble { status, condition, check, node, output, remedy, .. }: WireTrouble) -> Self {
+        Self { status, name: condition, title: check, node, cause: output, remedy }
+    }
+}
+
+impl From<Condition> for Finding {
+    fn from(condition: Condition) -> Self {
+        WireTrouble::of_agent("", &condition).into()
+    }
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Report {
+    pub(super) findings: Vec<Finding>,
+    /// What could not be examined, and why.
+    pub(super) unexamined: Vec<String>,
+    /// Facts that are no problem of this machine.
+    pub(super) notes: Vec<String>,
+}
+
+impl Report {
+    pub(super) fn add(&mut self, finding: impl Into<Finding>) {
+        self.findings.push(finding.into());
+    }
+
+    /// Adds what `doctor` has found itself, unless an agent has already reported it with its cause.
+    pub(super) fn confirm(&mut self, finding: impl Into<Finding>) {
+        let finding = finding.into();
+        self.findings.retain(|known| known.name != finding.name || known.cause != WireTrouble::DETAIL_HIDDEN);
+        if !self.findings.iter().any(|known| known.name == finding.name) {
+            self.findings.push(finding);
+        }
+    }
+
+    pub(super) fn unexamined(&mut self, what: impl Into<String>) {
+        self.unexamined.push(what.into());
+    }
+
+    pub(super) fn output(mut self, format: Format) -> Output {
+        self.findings.sort_by_key(|finding| !finding.is_critical());
+        let code = match (self.findings.is_empty(), self.unexamined.is_empty()) {
+            (false, _) => 2,
+            (true, false) => 3,
+            (true, true) => 0,
+        };
+        let output = if format == Format::Json { format::json(&self) } else { Output::text(self.text()) };
+        Output { code, ..output }
+    }
+
+    fn text(&self) -> String {
+        let mut text = String::new();
+        for Finding { status, title, node, cause, remedy, name: _ } in &self.findings {
+            let place = if node.is_empty() { String::new() } else { format!(" ({node})") };
+            let _ = writeln!(text, "{}", printable(&format!("{status}: {title}{place}")));
+            for (label, value) in [("Cause: ", cause), ("Remedy:", remedy)] {
+                for (number, line) in value.lines().enumerate() {
+                    let _ = writeln!(text, "  {:7} {}", if number == 0 { label } else { "" }, printable(line));
+                }
+            }
+            text.push('\n');
+        }
+        let lines = self.unexamined.iter().map(|what| format!("Not examined: {what}")).chain(self.notes.clone());
+        text.extend(lines.map(|line| printable(&line) + "\n"));
+        text + &match (self.findings.len(), self.unexamined.is_empty()) {
+            (0, true) => "No problem found.\n".to_owned(),
+            (0, false) => "No problem found in what could be examined.\n".to_owned(),
+            (1, _) => "1 problem found.\n".to_owned(),
+            (count, _) => format!("{count} problems found.\n"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lictor_catalog::model::ConditionKind;
+
+    fn printed(report: Report) -> (u8, String) {
+        let output = report.output(Format::Pretty);
+        (output.code, String::from_utf8(output.stdout).unwrap())
+    }
+
+    #[test]
+    fn the_exit_code_tells_problems_from_gaps() {
+        assert_eq!(printed(Report::default()), (0, "No problem found.\n".to_owned()));
+        let mut report = Report::default();
+        report.unexamined("Services.");
+        assert_eq!(printed(report).0, 3);
+        let mut report = Report::default();
+        report.add(Finding::warning("a", "Minor", "one\ntwo", "Wait."));
+        report.add(Finding::critical("b", "Major", "\x1b[2J", "").on("n1".to_owned()));
+        let (code, text) = printed(report);
+        assert!(code == 2 && text.starts_with("critical: Major (n1)\n") && !text.contains('\x1b'), "{text}");
+        assert!(text.ends_with("warning: Minor\n  Cause:  one\n          two\n  Remedy: Wait.\n\n2 problems found.\n"));
+    }
+
+    #[test]
+    fn a_finding_with_its_cause_replaces_one_without() {
+        let mut report = Report::default();
+        report.add(Condition::new(ConditionKind::GossipKey, ""));
+        report.confirm(Condition::new(ConditionKind::GossipKey, "first"));
+        report.confirm(Condition::new(ConditionKind::GossipKey, "second"));
+        assert_eq!(report.findings.iter().map(|finding| &finding.cause).collect::<Vec<_>>(), ["first"]);
+    }
+}

@@ -1,0 +1,297 @@
+//! `doctor SERVICE`: follows a service from its registration through the catalog and its checks to DNS.
+
+use super::dns::{self, Listener, Response};
+use super::report::{Finding, Report};
+use crate::cli::client::{self, Client, ClientError};
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::Name;
+use lictor_base::nearest::nearest;
+use lictor_catalog::model::{CheckId, ConditionKind};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Maximum number of failing instances that are listed.
+const LISTED_MAX: usize = 5;
+/// Up to this many instances fit into one DNS response, whatever their names.
+const COMPARED_MAX: usize = 200;
+/// DNS and the catalog are read one after the other, so they count as different only if they still are after this time.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Instance {
+    node: Node,
+    service: Service,
+    checks: Vec<Check>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Node {
+    node: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Service {
+    #[serde(rename = "ID")]
+    id: String,
+    service: String,
+    #[serde(default)]
+    address: String,
+    #[serde(default)]
+    port: u16,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Check {
+    #[serde(rename = "CheckID")]
+    id: CheckId,
+    name: String,
+    status: String,
+    notes: String,
+    output: String,
+}
+
+impl Instance {
+    /// The check that keeps it out of DNS responses, maintenance first.
+    fn obstacle(&self, only_passing: bool) -> Option<&Check> {
+        let excludes = |check: &&Check| check.status == "critical" || (only_passing && check.status != "passing");
+        self.checks.iter().filter(excludes).min_by_key(|check| !check.id.is_maintenance())
+    }
+}
+
+/// What the catalog has of the service.
+struct Catalog {
+    instances: Vec<Instance>,
+    /// Whether the token may not read some.
+    is_filtered: bool,
+}
+
+impl Catalog {
+    fn read(client: &Client, name: &str) -> Result<Self, ClientError> {
+        let path = format!("/v1/health/service/{}", client::escape(name));
+        let answer = client.ask(reqwest::Method::GET, &path, &[("stale", String::new())], Vec::new())?;
+        if answer.status != 200 {
+            return Err(answer.refused());
+        }
+        Ok(Self { instances: client.parse(&answer.body)?, is_filtered: answer.filtered })
+    }
+
+    /// The number of SRV records that DNS should have. It merges instances with the same address.
+    fn records(&self, only_passing: bool) -> usize {
+        let usable = self.instances.iter().filter(|instance| instance.obstacle(only_passing).is_none());
+        let endpoints = usable.map(|one| (&one.node.node, &one.service.address, one.service.port));
+        endpoints.collect::<BTreeSet<_>>().len()
+    }
+}
+
+/// `machine`: what was found about the agent and its cluster. It is shown only if the service has a problem.
+pub(super) fn examine(client: &Client, given: &str, dns: &Listener, has_catalog: bool, machine: Report) -> Report {
+    let name = given.split_once(".service.").map_or(given, |(name, _)| name);
+    let mut report = look_up(client, name, dns, has_catalog);
+    if report.findings.iter().any(|finding| finding.name == "dns-differs") {
+        std::thread::sleep(SETTLE_TIME);
+        report = look_up(client, name, dns, has_catalog);
+    }
+    if !report.findings.is_empty() {
+        report.findings.extend(machine.findings);
+    } else if !machine.findings.is_empty() {
+        report.notes.push("The agent or its cluster has problems. `lictor doctor` lists them.".to_owned());
+    }
+    report
+}
+
+fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> Report {
+    let mut report = Report::default();
+    let catalog = match has_catalog.then(|| Catalog::read(client, name)) {
+        Some(Ok(catalog)) => Some(catalog),
+        Some(Err(error)) => {
+            report.unexamined(format!("The catalog: {error}"));
+            None
+        }
+        None => {
+            report.unexamined("The catalog: no server responds.");
+            None
+        }
+    };
+    let catalog = catalog.filter(|catalog| {
+        let is_hidden = catalog.instances.is_empty() && (catalog.is_filtered || !may_read(client, name));
+        if is_hidden {
+            report.unexamined(format!(
+                "The instances: the token needs service:read on {name:?}, and node:read on their nodes."
+            ));
+        }
+        !is_hidden
+    });
+    match &catalog {
+        Some(catalog) if catalog.instances.is_empty() => report.add(registration(client, name)),
+        Some(catalog) => report.findings.extend(checks(&catalog.instances, dns.only_passing)),
+        None => {}
+    }
+    resolve(name, dns, catalog.as_ref(), &mut report);
+    report
+}
+
+/// Whether the token may read the service, and nodes in general.
+fn may_read(client: &Client, name: &str) -> bool {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Decision {
+        allow: bool,
+    }
+    let request = json!([
+        {"Resource": "service", "Segment": name, "Access": "read"},
+        {"Resource": "node", "Segment": "", "Access": "read"},
+    ]);
+    match client.ask(reqwest::Method::POST, "/v1/internal/acl/authorize", &[], request.to_string().into_bytes()) {
+        // ACLs are disabled.
+        Ok(answer) if answer.status == 401 => true,
+        Ok(answer) => client.parse::<Vec<Decision>>(&answer.body).is_ok_and(|all| all.iter().all(|one| one.allow)),
+        Err(_) => false,
+    }
+}
+
+/// Why the catalog has no instance.
+fn registration(client: &Client, name: &str) -> Finding {
+    let local: BTreeMap<String, Service> = client.get("/v1/agent/services", &[]).unwrap_or_default();
+    if let Some(service) = local.values().find(|service| service.service.eq_ignore_ascii_case(name)) {
+        let cause = format!("this agent has the instance {:?}, but could not write it to the catalog", service.id);
+        let remedy =
+            format!("Register it with a token that has service:write on {name:?}. The agent's log has the refusal.");
+        return Finding::critical("not-synced", "Not in the catalog", cause, remedy);
+    }
+    let known: BTreeMap<String, IgnoredAny> =
+        client.get("/v1/catalog/services", &[("stale", String::new())]).unwrap_or_default();
+    let remedy = match nearest(name, known.keys().map(String::as_str)) {
+        Some(meant) => format!("Did you mean {meant:?}? Otherwise register it with `lictor services register`."),
+        None => {
+            "Register it with `lictor services register`. If you did, run `lictor doctor` on that machine.".to_owned()
+        }
+    };
+    Finding::critical(
+        "not-registered",
+        "Not registered",
+        format!("neither this agent nor the catalog has {name:?}"),
+        remedy,
+    )
+}
+
+/// The instances that DNS leaves out, by kind of reason. They are critical if none is left.
+fn checks(instances: &[Instance], only_passing: bool) -> Vec<Finding> {
+    let excluded: Vec<_> = instances.iter().filter_map(|one| Some((one, one.obstacle(only_passing)?))).collect();
+    let new = if excluded.len() == instances.len() { Finding::critical } else { Finding::warning };
+    let (maintenance, failing): (Vec<_>, Vec<_>) =
+        excluded.into_iter().partition(|(_, check)| check.id.is_maintenance());
+    let groups = [
+        (maintenance, "maintenance", "in maintenance", "End it with `lictor maint -disable` on their agents."),
+        (failing, "checks-failing", "with a failing check", "Repair the instances, or correct their checks."),
+    ];
+    let finding = |(group, name, state, remedy): (Vec<(&Instance, &Check)>, &str, &str, &'static str)| {
+        let lines: Vec<String> =
+            group.iter().take(LISTED_MAX).map(|(instance, check)| describe(instance, check)).collect();
+        let title = format!("{} of {} instances {state}", group.len(), instances.len());
+        new(name, &title, lines.join("\n"), remedy)
+    };
+    groups.into_iter().filter(|(group, ..)| !group.is_empty()).map(finding).collect()
+}
+
+fn describe(instance: &Instance, check: &Check) -> String {
+    let place = format!("{} on {}", instance.service.id, instance.node.node);
+    if check.id.is_maintenance() {
+        return format!("{place}: {}", check.notes);
+    }
+    let output = check.output.lines().find(|line| !line.trim().is_empty()).unwrap_or("no output yet");
+    let setting = if check.status == "warning" { ", and dns_config.only_passing is set" } else { "" };
+    format!("{place}: {:?} is {}{setting}: {output}", check.name, check.status)
+}
+
+/// Queries DNS, and compares the response with the catalog.
+fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, report: &mut Report) {
+    let Some(server) = dns.address else {
+        return report.add(Finding::critical("dns-disabled", "DNS disabled", "ports.dns is -1", "Set `ports.dns`."));
+    };
+    let text = format!("{service}.service.{}", dns.domain);
+    let Some(name) = Name::from_ascii(format!("{text}.")).ok().filter(|_| !service.contains('.')) else {
+        let cause = format!("{service:?} is not one DNS label");
+        let remedy = "Name the service with at most 63 letters, digits and dashes. Give its name here without a tag.";
+        return report.add(Finding::critical("dns-name", "Name not valid in DNS", cause, remedy));
+    };
+    match dns::query(server, &name) {
+        Ok(response) => {
+            let expected = catalog.map(|catalog| (catalog.records(dns.only_passing), catalog.is_filtered));
+            report.findings.extend(judge(&text, response, expected));
+            if response.records > 0 {
+                report.notes.push(format!(
+                    "{text} resolves at {server}. SRV records: {}. If a program does not find it, make the system's \
+                     resolver forward {} to that address.",
+                    response.records, dns.domain
+                ));
+            }
+        }
+        Err(problem) if dns.is_guess => report.unexamined(format!("DNS: {problem}. Name its address with -dns-addr.")),
+        Err(problem) => {
+            let remedy = "Open the DNS port for UDP and TCP, and check `addresses.dns`.";
+            report.add(Finding::critical("dns-unreachable", "DNS does not respond", problem, remedy));
+        }
+    }
+}
+
+/// `expected`: the number of usable instances, if it is known, and whether the token may have hidden some.
+fn judge(name: &str, Response { code, records }: Response, expected: Option<(usize, bool)>) -> Option<Finding> {
+    let permissions = format!(
+        "With ACLs, the agent's DNS token must read the service and its nodes. {}",
+        ConditionKind::DnsToken.remedy()
+    );
+    match (code, expected) {
+        (ResponseCode::NoError | ResponseCode::NXDomain, Some((0, false))) if records == 0 => None,
+        (ResponseCode::NoError | ResponseCode::NXDomain, _) if records == 0 => {
+            let usable = expected
+                .filter(|(usable, _)| *usable > 0)
+                .map(|(usable, _)| format!(", although the catalog has {usable}"));
+            let cause = format!("DNS finds no instance of {name}{}", usable.unwrap_or_default());
+            Some(Finding::critical("dns-differs", "Missing from DNS", cause, permissions))
+        }
+        (ResponseCode::NoError, Some((usable, false))) if records != usable && usable <= COMPARED_MAX => {
+            let cause = format!("DNS has {records} instances of {name}, and the catalog {usable} usable ones");
+            let remedy = "The agent's cache is outdated if it cannot reach the servers. Otherwise its DNS token and yours may \
+                          read different nodes, or `dns_config` selects other instances.";
+            Some(Finding::warning("dns-differs", "DNS differs from the catalog", cause, remedy))
+        }
+        (ResponseCode::NoError, _) => None,
+        (code, _) => {
+            let remedy = "The agent reaches no server and has no cached response, does not know its DNS token, or serves \
+                          another domain.";
+            Some(Finding::critical("dns-failure", "DNS fails", format!("the response for {name} is: {code}"), remedy))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dns_is_judged_by_what_the_catalog_has() {
+        use ResponseCode::{NXDomain, NoError, ServFail};
+        let cases = [
+            (NoError, 2, Some((2, false)), None),
+            (NoError, 2, None, None),
+            (NoError, 2, Some((1, true)), None),
+            (NXDomain, 0, Some((0, false)), None),
+            (NXDomain, 0, Some((2, false)), Some("dns-differs")),
+            (NXDomain, 0, None, Some("dns-differs")),
+            (NoError, 1, Some((2, false)), Some("dns-differs")),
+            (NoError, 1, Some((0, false)), Some("dns-differs")),
+            (ServFail, 0, Some((0, false)), Some("dns-failure")),
+        ];
+        for (code, records, expected, name) in cases {
+            let finding = judge("web.service.consul", Response { code, records }, expected);
+            assert_eq!(finding.as_ref().map(|finding| finding.name.as_str()), name, "{code} {records} {expected:?}");
+        }
+    }
+}
