@@ -5,7 +5,7 @@ use super::format::{self, Format};
 use super::table::printable;
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgMatches, Command};
-use client::{Client, ClientError};
+use client::{Answer, Client};
 use lictor_base::nearest::nearest;
 use lictor_catalog::model::{CheckId, NODE_MAINTENANCE};
 use lictor_config::flags::switch;
@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt::Write;
+
+const FILTERED: &str = "Warning: only the node and the services that the token may read are listed\n";
 
 pub(crate) fn arguments(command: Command) -> Command {
     let text = |name: &'static str, value: &'static str, help: &'static str| {
@@ -44,13 +46,14 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let format = Format::read(matches)?;
     let client = world.client(matches)?;
     if !enable && !disable {
-        let found = look(&client)?;
+        let Listing { found, is_filtered } = look(&client)?;
+        let stderr = if is_filtered { FILTERED.to_owned() } else { String::new() };
         return Ok(match format {
-            Format::Pretty => Output::text(show(&found)),
-            Format::Json => format::json(&found),
+            Format::Pretty => Output { stderr, ..Output::text(show(&found)) },
+            Format::Json => Output { stderr, ..format::json(&found) },
         });
     }
-    let current = || look(&client).map(|found| standing(found, text("service")));
+    let current = || look(&client).map(|listing| standing(listing.found, text("service")));
     let before = if enable { current()? } else { None };
     // Also sent if there is maintenance: it may be a drain, which this replaces.
     let turned = turn(&client, enable, text("service"), text("reason"))?;
@@ -106,6 +109,8 @@ struct Check {
     #[serde(rename = "CheckID")]
     id: CheckId,
     #[serde(default)]
+    node: String,
+    #[serde(default)]
     notes: String,
     #[serde(rename = "ServiceID", default)]
     service: String,
@@ -126,17 +131,28 @@ enum Out {
     },
 }
 
-fn look(client: &Client) -> Result<Vec<Out>, Failure> {
-    let agent: Value = client.get("/v1/agent/self", &[]).map_err(Failure::doing("Error querying Consul agent"))?;
-    let checks: Result<BTreeMap<String, Check>, ClientError> = client.get("/v1/agent/checks", &[]);
-    let name = agent["Config"]["NodeName"].as_str().unwrap_or_default();
-    Ok(out(checks.map_err(Failure::doing("Error getting checks"))?.into_values(), name))
+struct Listing {
+    found: Vec<Out>,
+    /// The token may not read some of the agent's checks.
+    is_filtered: bool,
+}
+
+fn look(client: &Client) -> Result<Listing, Failure> {
+    let read = |answer: Answer| {
+        if answer.status != 200 {
+            return Err(answer.refused());
+        }
+        let checks: BTreeMap<String, Check> = client.parse(&answer.body)?;
+        Ok(Listing { found: out(checks.into_values()), is_filtered: answer.filtered })
+    };
+    let answer = client.ask(reqwest::Method::GET, "/v1/agent/checks", &[], Vec::new());
+    answer.and_then(read).map_err(Failure::doing("Error querying Consul agent"))
 }
 
 /// The node first, then services by id.
-fn out(checks: impl Iterator<Item = Check>, node: &str) -> Vec<Out> {
+fn out(checks: impl Iterator<Item = Check>) -> Vec<Out> {
     let one = |check: Check| match &*check.id {
-        NODE_MAINTENANCE => Some(Out::Node { name: node.to_owned(), reason: check.notes }),
+        NODE_MAINTENANCE => Some(Out::Node { name: check.node, reason: check.notes }),
         _ if check.id.is_maintenance() => Some(Out::Service { id: check.service, reason: check.notes }),
         _ => None,
     };
@@ -163,12 +179,12 @@ mod tests {
     #[test]
     fn what_is_out_is_shown_with_its_reason() {
         let checks: Vec<Check> = serde_json::from_value(serde_json::json!([
-            {"CheckID": "_node_maintenance", "Notes": "disk swap"},
+            {"CheckID": "_node_maintenance", "Node": "n1", "Notes": "disk swap"},
             {"CheckID": "_service_maintenance:web-1", "Notes": "upgrade", "ServiceID": "web-1"},
             {"CheckID": "service:web-1", "Notes": "", "ServiceID": "web-1"},
         ]))
         .expect("checks");
-        let found = out(checks.into_iter(), "n1");
+        let found = out(checks.into_iter());
         let expected = "Node:\n  Name:   n1\n  Reason: disk swap\n\nService:\n  ID:     web-1\n  Reason: upgrade\n\n";
         assert_eq!(show(&found), expected);
         assert_eq!(show(&[]), "");

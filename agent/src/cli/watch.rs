@@ -205,9 +205,12 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let words: Vec<String> = matches.get_many("child").into_iter().flatten().cloned().collect();
     let shell = matches.get_one::<bool>("shell") != Some(&false);
     let client = world.client(matches)?;
-    client
-        .get::<serde::de::IgnoredAny>("/v1/agent/self", &[])
-        .map_err(Failure::doing("Error querying Consul agent"))?;
+    // Later failures are retried, but a wrong address or token at the start is a mistake in the command.
+    match client.block_on(poll(&client, &wanted, 0, false)) {
+        Ok(_) => {}
+        Err(ClientError::Status { status, .. }) if status != 403 => {}
+        Err(error) => return Err(Failure::doing("Error querying Consul agent")(error)),
+    }
     let mut seen = Seen::default();
     if words.is_empty() {
         let payload = client.block_on(next(&client, &wanted, &mut seen, true, complain))?;
