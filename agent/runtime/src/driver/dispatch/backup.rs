@@ -12,6 +12,7 @@ use lictor_api::http::answer::Freshness;
 use lictor_api::http::wire;
 use lictor_api::rpc::{AskedToSave, Failed, Saved};
 use lictor_base::time::Instant;
+use lictor_catalog::Index;
 use lictor_core::archive::{self, ARCHIVE_MAX};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
@@ -34,13 +35,32 @@ impl Dispatcher {
     pub async fn save(&self, consistency: Consistency, token: &str) -> Result<(Saved, Pieces), Reply> {
         let seat = self.seat().ok_or_else(crowded)?;
         let (until, token) = (clock::now() + CALL_TIMEOUT, self.speakers.secret_for(token));
-        match repeat(self, 0, Operation::Read, || self.try_to_save((consistency, &token), 0, until)).await {
+        let archived = match repeat(self, 0, Operation::Read, || self.try_to_save((consistency, &token), 0, until))
+            .await
+        {
+            Err(Unserved::NotCaughtUp) if consistency == Consistency::Stale => self.save_as_survivor(&token).map(Some),
+            archived => archived,
+        };
+        match archived {
             Ok(Some(Ok((saved, archive)))) => Ok((saved, archive.seated(seat))),
             Ok(Some(Err(refused))) => Err(Reply::text(403, refused)),
             // A lost read is repeated, so its outcome is never unknown.
             Ok(None) => Err(forward::given_up(Unserved::Unreachable)),
             Err(why) => Err(forward::given_up(why)),
         }
+    }
+
+    /// Saves the committed state that this server has recovered from its disk. Without a majority it cannot catch up,
+    /// and this may be the last copy.
+    ///
+    /// Only after the hold time has passed without a leader, so that an ordinary restart neither yields an old backup nor
+    /// honours a revoked token. Not for other agents, which may reach a server that has caught up.
+    fn save_as_survivor(&self, token: &str) -> Result<Archived, Unserved> {
+        let view = self.view();
+        if !self.facts().config.server || view.leader.is_some() || view.store.index() == Index(0) {
+            return Err(Unserved::NotCaughtUp);
+        }
+        Ok(forward::may_save(self, &view, token).map(|()| saved(view, Consistency::Stale)))
     }
 
     /// Saves the catalog for another agent, on behalf of a client with this token.
