@@ -165,7 +165,7 @@ pub(super) fn written_twice(file: &str, key: &str) -> String {
 ///
 /// # Errors
 /// [`ConfigError::Read`]; [`ConfigError::Extension`] for a path to a file with another extension.
-fn list(
+pub fn list(
     path: &Path,
     forced: Option<Format>,
     warnings: &mut Vec<String>,

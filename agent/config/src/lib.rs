@@ -91,6 +91,19 @@ pub fn load(args: &AgentArgs, host: &Host) -> Result<Resolved, ConfigError> {
     read(args, host).map(|(_, _, resolved)| resolved).map_err(ConfigError::placed)
 }
 
+/// Whether the arguments ask for a log in JSON, as far as they can be read. It decides how their errors are printed.
+#[must_use]
+pub fn wants_json_log(args: &AgentArgs) -> bool {
+    let mut warnings = Vec::new();
+    let paths = args.paths.iter().filter_map(|path| file::list(path, args.format, &mut warnings).ok());
+    // A pipe can be read only once.
+    let files: Vec<_> = paths.flatten().filter(|(path, _)| path.is_file()).collect();
+    let files = files.iter().filter_map(|(path, format)| Some(file::read(path, *format, &mut Vec::new()).ok()?.1));
+    let fragments = args.fragments.iter().filter_map(|text| file::parse("", text, Format::Hcl, &mut warnings).ok());
+    let flag = args.settings.get("log_json").and_then(|leaf| leaf.value.as_bool());
+    flag.or_else(|| files.chain(fragments).filter_map(|map| map.get("log_json")?.as_bool()).last()).unwrap_or(false)
+}
+
 /// The settings of each file, all settings together, and what they make.
 fn read(args: &AgentArgs, host: &Host) -> Result<(BTreeMap<String, Raw>, Raw, Resolved), ConfigError> {
     let (mut warnings, mut faults) = (Vec::new(), Faults::default());

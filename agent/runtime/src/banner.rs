@@ -51,6 +51,27 @@ pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
     out
 }
 
+/// Logs the banner's main facts as one event, for a log that a program reads.
+pub(crate) fn log(resolved: &Resolved, node_id: uuid::Uuid) {
+    let addresses = &resolved.addresses;
+    tracing::info!(
+        target: "lictor_agent",
+        version = lictor_core::view::VERSION,
+        node = %resolved.node_name,
+        %node_id,
+        datacenter = %resolved.datacenter,
+        role = role(resolved),
+        http = list(&addresses.http),
+        https = list(&addresses.https),
+        dns = list(&addresses.dns),
+        gossip = reached(addresses.serf_lan, addresses.advertise),
+        encryption = encryption(resolved),
+        tls = tls(&resolved.tls),
+        acls = acls(&resolved.acl),
+        "lictor has started"
+    );
+}
+
 fn encryption(resolved: &Resolved) -> &'static str {
     match resolved.encrypt.as_ref().map(|_| resolved.gossip_plaintext()) {
         None => "none",

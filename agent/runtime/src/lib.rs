@@ -30,7 +30,7 @@ use assemble::Running;
 use background::enrol;
 use driver::handle;
 use lictor_api::call::Act;
-use lictor_config::Resolved;
+use lictor_config::{LogLevel, Resolved};
 use lictor_core::agent;
 use lictor_core::effect::{Answer, Ending};
 use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM, SIGUSR1};
@@ -44,7 +44,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use telemetry::monitor::Monitor;
-use telemetry::{figures, log};
+use telemetry::{console, figures, log};
 
 /// Maximum time for leaving the cluster. The agent gives up by itself before that.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(agent::LEAVE_TIMEOUT.as_secs() + 5);
@@ -67,7 +67,12 @@ pub fn run(config: Resolved, sources: Box<dyn Configured>) -> ExitCode {
         let commands = listen(&[SIGHUP, SIGUSR1])?;
         let agent = Started::new(config, sources, log).await?;
         let stops = listen(&[SIGINT, SIGTERM])?;
-        print(&banner::banner(&agent.running.handle.facts.config, Some(agent.running.node_id)));
+        let (config, node_id) = (&agent.running.handle.facts.config, agent.running.node_id);
+        if console::is_json() {
+            banner::log(config, node_id);
+        } else {
+            print(&banner::banner(config, Some(node_id)));
+        }
         // Tools that start an agent wait for this line.
         tracing::info!(target: "lictor_agent", "Consul agent running!");
         Ok(until_the_end(agent, commands, stops).await)
@@ -172,12 +177,8 @@ fn refuse(problem: &str) -> ExitCode {
 }
 
 fn give_up(why: &str) -> ExitCode {
-    write_error(why);
+    console::write(LogLevel::Error, why);
     ExitCode::FAILURE
-}
-
-fn write_error(text: &str) {
-    let _ = writeln!(std::io::stderr(), "{}", lictor_base::escape::lines(text));
 }
 
 /// The file that `pid_file` names. It holds the process ID while the agent runs.
@@ -212,7 +213,7 @@ async fn until_the_end(mut agent: Started, mut commands: Signals, mut stops: Sig
         };
         match agent.serve(signal).await {
             Wakeup::Interrupted(SIGHUP) => drop(agent.reloader.reload(&agent.running.live).await),
-            Wakeup::Interrupted(SIGUSR1) => write_error(&figures::dump(&agent.running.handle)),
+            Wakeup::Interrupted(SIGUSR1) => console::write(LogLevel::Info, &figures::dump(&agent.running.handle)),
             Wakeup::Interrupted(SIGINT) => break !agent.config.leave.skip_leave_on_interrupt,
             Wakeup::Interrupted(_) => break agent.config.leave.leave_on_terminate,
             Wakeup::Ended(ending) => {

@@ -9,6 +9,7 @@ use lictor_core::order::Reloaded;
 use lictor_runtime::http::local::LocalApi;
 use lictor_runtime::os::signals;
 use lictor_runtime::reload::Configured;
+use lictor_runtime::telemetry::console;
 use std::process::ExitCode;
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
@@ -28,6 +29,9 @@ pub(crate) fn load(args: AgentArgs) -> Result<(Sources, Resolved), ConfigError> 
         Some(token) => args.set("auto_config.intro_token", token, "CONSUL_INTRO_TOKEN"),
         None => args,
     };
+    if lictor_config::wants_json_log(&args) {
+        console::use_json();
+    }
     Sources::load(args, &host::gather())
 }
 

@@ -23,6 +23,7 @@ mod format;
 mod host;
 mod info;
 mod join;
+mod json_log;
 mod keygen;
 mod keyring;
 mod kv;
@@ -365,6 +366,7 @@ pub fn main() -> ExitCode {
     };
     let root = root(|name| words.iter().any(|word| word == name));
     let argv = argv::normalise(&root, words);
+    json_log::apply(&argv);
     let matches = match parse(&root, &argv) {
         Ok(matches) => matches,
         Err(error) => return explain(&root, &argv, &error).print(),

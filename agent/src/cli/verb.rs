@@ -4,6 +4,8 @@ use super::client::{Client, ClientError, Options};
 use super::terminal;
 use clap::ArgMatches;
 use lictor_base::cause::cause;
+use lictor_config::LogLevel;
+use lictor_runtime::telemetry::console;
 use std::io::Write;
 use std::process::ExitCode;
 
@@ -42,7 +44,11 @@ impl Output {
         let stdout: &mut dyn Write = if self.styled { &mut std::io::stdout() } else { &mut terminal::stdout() };
         let printed = stdout.write_all(&self.stdout).and_then(|()| stdout.flush());
         let mut stderr = terminal::stderr();
-        let _ = stderr.write_all(lictor_base::redact::urls(&self.stderr).as_bytes());
+        if console::is_json() && !self.stderr.is_empty() {
+            console::write(LogLevel::Error, &self.stderr);
+        } else {
+            let _ = stderr.write_all(lictor_base::redact::urls(&self.stderr).as_bytes());
+        }
         match printed {
             Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
                 let _ = writeln!(stderr, "Error writing to standard output: {}", cause(&error));
@@ -124,7 +130,7 @@ impl World {
     pub(crate) fn client_options(&self, matches: &ArgMatches) -> Result<Options, Failure> {
         let options = Options::read(matches, &self.env)?;
         for warning in &options.warnings {
-            let _ = writeln!(terminal::stderr(), "Warning: {warning}");
+            console::write(LogLevel::Warn, &format!("Warning: {warning}"));
         }
         Ok(options)
     }

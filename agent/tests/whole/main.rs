@@ -35,6 +35,7 @@ mod gossip_keys;
 mod gossip_trust;
 mod host;
 mod inputs;
+mod json_log;
 mod large;
 mod limits;
 mod lock_command;

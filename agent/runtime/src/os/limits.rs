@@ -6,7 +6,9 @@
 //! the limit and then execs the program.
 
 use super::lack::Seldom;
+use crate::telemetry::console;
 use lictor_base::cause::cause;
+use lictor_config::LogLevel;
 use rlimit::Resource;
 use std::ffi::OsString;
 use std::io::{self, PipeReader, Read as _, Write as _};
@@ -22,6 +24,8 @@ const RESERVED: u64 = 1024;
 const BECOME: &str = "--become";
 /// As [`BECOME`], for a sidecar's program. The sidecar's process id precedes the limits.
 const BECOME_SUPERVISED: &str = "--become-supervised";
+/// As [`BECOME_SUPERVISED`], for a sidecar that logs JSON.
+const BECOME_SUPERVISED_JSON: &str = "--become-supervised-json";
 /// The exit code of a shell for a program that it cannot run.
 const CANNOT_RUN: u8 = 126;
 
@@ -76,7 +80,8 @@ pub(super) fn own_path() -> io::Result<PathBuf> {
 pub fn supervised(original: Option<OpenFiles>, program: &str, arguments: &[String]) -> io::Result<Command> {
     let (soft, hard) = original.map_or_else(|| Resource::NOFILE.get(), |files| Ok((files.soft, files.hard)))?;
     let mut command = Command::new(own_path()?);
-    command.args([BECOME_SUPERVISED, &std::process::id().to_string(), &soft.to_string(), &hard.to_string()]);
+    let mode = if console::is_json() { BECOME_SUPERVISED_JSON } else { BECOME_SUPERVISED };
+    command.args([mode, &std::process::id().to_string(), &soft.to_string(), &hard.to_string()]);
     command.arg(program).args(arguments);
     Ok(command)
 }
@@ -103,6 +108,10 @@ pub fn become_another() -> Option<ExitCode> {
     match arguments.next()?.to_str()? {
         BECOME => become_script(arguments),
         BECOME_SUPERVISED => become_supervised(arguments),
+        BECOME_SUPERVISED_JSON => {
+            console::use_json();
+            become_supervised(arguments)
+        }
         _ => None,
     }
 }
@@ -128,8 +137,8 @@ fn become_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<Ex
     let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM);
     if std::os::unix::process::parent_id() == parent {
         let (error, program) = (cause(&exec(files, &mut command)), command.get_program());
-        let _ =
-            writeln!(io::stderr(), "the program {program:?} cannot be run: {error}; check its format and interpreter");
+        let message = format!("the program {program:?} cannot be run: {error}; check its format and interpreter");
+        console::write(LogLevel::Error, &message);
     }
     Some(ExitCode::from(CANNOT_RUN))
 }

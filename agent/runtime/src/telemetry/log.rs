@@ -2,7 +2,7 @@
 
 use super::log_file::LogFile;
 use super::monitor::{Ear, Monitor};
-use super::syslog;
+use super::{console, syslog};
 use lictor_base::cause::cause;
 use lictor_base::{escape, redact};
 use lictor_config::{LogConfig, LogLevel};
@@ -115,6 +115,11 @@ pub(crate) fn own_line(json: bool, message: &str) -> String {
     compose(json, LogLevel::Warn, "agent.monitor", Fields { message: message.to_owned(), rest: Vec::new() })
 }
 
+/// A message as a line of JSON, formatted as if it had been logged.
+pub(super) fn json_line(level: LogLevel, message: &str) -> String {
+    compose(true, level, "agent", Fields { message: redact::urls(message), rest: Vec::new() })
+}
+
 fn compose(json: bool, level: LogLevel, module: &str, fields: Fields) -> String {
     let mut time = String::new();
     // A line without its time is better than none.
@@ -170,6 +175,9 @@ pub fn start_on_stderr(config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), S
 
 fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
     let (level, json) = (config.level, config.json);
+    if json {
+        console::use_json();
+    }
     let writer = match &config.file {
         None => stream,
         Some(path) => {

@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod clients;
+pub mod console;
 pub mod figures;
 pub mod log;
 pub mod log_file;
