@@ -42,6 +42,7 @@ mod lock_command;
 mod locks;
 mod login;
 mod migrate;
+mod narrow_tokens;
 mod neighbours;
 mod openapi;
 mod operate;

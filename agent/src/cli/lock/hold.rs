@@ -20,7 +20,7 @@ const WAIT_REFUSED: &str = "1s";
 
 /// Why there is no slot, or no longer.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LockError {
+pub(crate) enum LockError {
     #[error(transparent)]
     Asking(#[from] ClientError),
     #[error(transparent)]
@@ -38,7 +38,7 @@ pub(super) enum LockError {
 }
 
 /// The time until which a session certainly lives: its TTL after the last successful renewal was sent.
-pub(super) struct Life(Pin<Box<Sleep>>);
+pub(crate) struct Life(Pin<Box<Sleep>>);
 
 impl Life {
     fn begin() -> Self {
@@ -46,18 +46,19 @@ impl Life {
     }
 }
 
-pub(super) struct Holder<'a> {
+pub(crate) struct Holder<'a> {
     client: &'a Client,
     slots: Slots,
     /// Number of consecutive failures that are tolerated.
-    pub(super) retries: u32,
+    pub(crate) retries: u32,
 }
 
 impl<'a> Holder<'a> {
     /// Creates a session. That of a semaphore deletes its contender's key when it ends.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         client: &'a Client,
-        (prefix, limit): (&str, u32),
+        limit: u32,
+        slots: impl FnOnce(String) -> Slots,
         name: &str,
         retries: u32,
     ) -> Result<(Self, Life), ClientError> {
@@ -73,11 +74,11 @@ impl<'a> Holder<'a> {
         let body = session.to_string().into_bytes();
         let answer = accepted(client.send(Method::PUT, "/v1/session/create", &[], body).await?)?;
         let Made { id } = client.parse(&answer.body)?;
-        Ok((Self { client, slots: Slots::new(prefix, limit, id), retries }, life))
+        Ok((Self { client, slots: slots(id), retries }, life))
     }
 
     /// Renews the session as long as it certainly lives. Returns the reason why it no longer does.
-    pub(super) async fn keep_alive(&self, mut life: Life) -> LockError {
+    pub(crate) async fn keep_alive(&self, mut life: Life) -> LockError {
         loop {
             tokio::select! {
                 // After a suspension both are ready at once, and the expiry takes precedence.
@@ -106,8 +107,9 @@ impl<'a> Holder<'a> {
         }
     }
 
-    /// Waits for a slot and takes it. Returns the sequencer that proves it.
-    pub(super) async fn acquire(&self) -> Result<String, LockError> {
+    /// Waits for a slot and takes it. Returns the sequencer that proves it. `observe` is given the lock's value
+    /// each time that it is read.
+    pub(crate) async fn acquire(&self, observe: impl Fn(&[u8])) -> Result<String, LockError> {
         if let Some(enter) = self.slots.enter()
             && !self.done(&enter).await?
         {
@@ -117,6 +119,7 @@ impl<'a> Holder<'a> {
         loop {
             let (holding, index) = self.look(seen, wait).await?;
             (seen, wait) = (index, WAIT);
+            observe(holding.value());
             // An earlier request may have taken the slot although its answer was lost.
             if self.slots.is_held(&holding) {
                 return self.sequencer().await;
@@ -149,12 +152,20 @@ impl<'a> Holder<'a> {
         Err(LockError::Taken(key))
     }
 
-    /// Watches the slot. Returns the reason why it is lost.
-    pub(super) async fn lost(&self) -> LockError {
+    /// Replaces the value of a lock of [`Slots::with_value`] that this session holds.
+    pub(crate) async fn store(&self, value: Vec<u8>) -> Result<(), LockError> {
+        if self.done(&self.slots.store(value)).await? { Ok(()) } else { Err(LockError::Taken(self.slots.lock_key())) }
+    }
+
+    /// Watches the slot. Returns the reason why it is lost. `observe`: as for [`Holder::acquire`].
+    pub(crate) async fn lost(&self, observe: impl Fn(&[u8])) -> LockError {
         let mut seen = 0;
         loop {
             match self.look(seen, WAIT).await {
-                Ok((holding, index)) if self.slots.is_held(&holding) => seen = index,
+                Ok((holding, index)) if self.slots.is_held(&holding) => {
+                    seen = index;
+                    observe(holding.value());
+                }
                 Ok(_) => return LockError::Taken(self.slots.lock_key()),
                 Err(error) => return error,
             }
@@ -163,7 +174,7 @@ impl<'a> Holder<'a> {
 
     /// Gives back the slot if it is held, and ends the session. Returns whether the lock's key was removed too, because
     /// it was unused.
-    pub(super) async fn release(self) -> Result<bool, LockError> {
+    pub(crate) async fn release(self) -> Result<bool, LockError> {
         timeout(TTL, self.give_back()).await.unwrap_or(Err(LockError::Slow))
     }
 

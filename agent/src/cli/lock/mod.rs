@@ -1,11 +1,11 @@
 //! `lock`: runs a program while a lock is held, and stops it when the lock is lost. It prints by itself while it runs.
 
-mod hold;
-mod slots;
+pub(super) mod hold;
+pub(super) mod slots;
 
 use super::child::{self, Input, Program, Running, outcome};
 use super::client;
-use super::client::Client;
+use super::client::{Client, ClientError};
 use super::terminal;
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -14,6 +14,7 @@ use lictor_base::time::parse_duration;
 use lictor_config::flags::switch;
 use lictor_runtime::os::signals::Signals;
 use nix::sys::signal::Signal;
+use slots::Slots;
 use std::fmt::Display;
 use std::future::Future;
 use std::io::Write as _;
@@ -110,9 +111,6 @@ impl Wanted {
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let wanted = Wanted::read(matches)?;
     let client = world.client(matches)?;
-    client
-        .get::<serde::de::IgnoredAny>("/v1/agent/self", &[])
-        .map_err(Failure::doing("Error querying Consul agent"))?;
     client.block_on(hold(&client, &wanted))
 }
 
@@ -125,9 +123,12 @@ async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
     }
     // From here on no signal ends this process before the lock is given back.
     let mut signals = child::signals().map_err(failed("Lock setup failed"))?;
-    let (mut holder, life) = Holder::start(client, (prefix, *limit), &wanted.name, wanted.retries)
-        .await
-        .map_err(Failure::doing("Lock setup failed"))?;
+    let slots = |session| Slots::new(prefix, *limit, session);
+    let started = Holder::start(client, *limit, slots, &wanted.name, wanted.retries).await;
+    let (mut holder, life) = started.map_err(|error| match error {
+        ClientError::Status { .. } => Failure::doing("Lock setup failed")(error),
+        _ => Failure::doing("Error querying Consul agent")(error),
+    })?;
     let outcome = {
         let ended = holder.keep_alive(life);
         tokio::pin!(ended);
@@ -136,7 +137,7 @@ async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
             biased;
             _ = signals.next() => None,
             error = &mut ended => Some(Err(error)),
-            acquired = within(wanted.timeout, holder.acquire()) => acquired,
+            acquired = within(wanted.timeout, holder.acquire(|_| ())) => acquired,
         };
         match acquired {
             Some(Ok(sequencer)) => {
@@ -144,7 +145,7 @@ async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
                     tokio::select! {
                         biased;
                         error = ended => error,
-                        error = holder.lost() => error,
+                        error = holder.lost(|_| ()) => error,
                     }
                 };
                 hold_for(wanted, &sequencer, &mut signals, lost).await

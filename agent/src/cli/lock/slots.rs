@@ -19,7 +19,7 @@ const SEMAPHORE_FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 /// Why a prefix cannot be used. Nothing was written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Conflict {
+pub(crate) enum Conflict {
     #[error("Existing key does not match {use_} use: {key} has flags {flags:#x}; choose another prefix")]
     Use { key: String, use_: &'static str, flags: u64 },
     #[error("semaphore limit conflict (lock: {theirs}, local: {ours}); all holders must give the same -n")]
@@ -69,9 +69,15 @@ pub(super) struct Holding {
     holders: BTreeSet<String>,
     /// `ModifyIndex` of `.lock`; 0 while there is none.
     index: u64,
+    /// Empty unless the lock is one of [`Slots::with_value`].
+    value: Vec<u8>,
 }
 
 impl Holding {
+    pub(super) fn value(&self) -> &[u8] {
+        &self.value
+    }
+
     pub(super) fn is_unused(&self) -> bool {
         self.holders.is_empty()
     }
@@ -79,15 +85,23 @@ impl Holding {
 
 /// The slots of one lock, from the view of one contending session.
 #[derive(Debug)]
-pub(super) struct Slots {
+pub(crate) struct Slots {
     prefix: String,
+    /// The key shared by all contenders.
+    key: String,
     limit: u32,
     session: String,
+    keeps_value: bool,
 }
 
 impl Slots {
     pub(super) fn new(prefix: &str, limit: u32, session: String) -> Self {
-        Self { prefix: prefix.to_owned(), limit, session }
+        Self { prefix: prefix.to_owned(), key: format!("{prefix}/.lock"), limit, session, keeps_value: false }
+    }
+
+    /// A lock with one slot at exactly this key. The key is never removed, and its value passes from holder to holder.
+    pub(crate) fn with_value(key: &str, session: String) -> Self {
+        Self { prefix: String::new(), key: key.to_owned(), limit: 1, session, keeps_value: true }
     }
 
     pub(super) fn session(&self) -> &str {
@@ -102,9 +116,8 @@ impl Slots {
         if self.is_mutex() { LOCK_FLAGS } else { SEMAPHORE_FLAGS }
     }
 
-    /// The key shared by all contenders.
     pub(super) fn lock_key(&self) -> String {
-        format!("{}/.lock", self.prefix)
+        self.key.clone()
     }
 
     /// The key that this session locks to hold a slot.
@@ -125,7 +138,7 @@ impl Slots {
     pub(super) fn read(&self, rows: &[Row]) -> Result<Holding, Conflict> {
         let key = self.lock_key();
         let Some(row) = rows.iter().find(|row| row.key == key) else {
-            return Ok(Holding { holders: BTreeSet::new(), index: 0 });
+            return Ok(Holding { holders: BTreeSet::new(), index: 0, value: Vec::new() });
         };
         if row.flags != self.flags() {
             let use_ = if self.is_mutex() { "lock" } else { "semaphore" };
@@ -136,7 +149,8 @@ impl Slots {
             holders = self.listed(row)?;
             holders.retain(|holder| rows.iter().any(|row| row.session() == Some(holder)));
         }
-        Ok(Holding { holders, index: row.modify_index })
+        let value = row.value.as_ref().filter(|_| self.keeps_value).and_then(|value| STANDARD.decode(value).ok());
+        Ok(Holding { holders, index: row.modify_index, value: value.unwrap_or_default() })
     }
 
     fn listed(&self, row: &Row) -> Result<BTreeSet<String>, Conflict> {
@@ -169,22 +183,27 @@ impl Slots {
     /// Takes a free slot. `false`: another session was faster, or the lock's delay after a lost holder is not over.
     pub(super) fn take(&self, holding: &Holding) -> Request {
         if self.is_mutex() {
-            return self.put(self.lock_key(), ("acquire", self.session.clone()), Vec::new());
+            return self.store(holding.value.clone());
         }
         self.list(holding, holding.holders.iter().chain([&self.session]))
+    }
+
+    /// Writes the value of a lock with one slot. `false`: another session holds it.
+    pub(super) fn store(&self, value: Vec<u8>) -> Request {
+        self.put(self.lock_key(), ("acquire", self.session.clone()), value)
     }
 
     /// Gives back the slot. `false`: another session was faster.
     pub(super) fn leave(&self, holding: &Holding) -> Request {
         if self.is_mutex() {
-            return self.put(self.lock_key(), ("release", self.session.clone()), Vec::new());
+            return self.put(self.lock_key(), ("release", self.session.clone()), holding.value.clone());
         }
         self.list(holding, holding.holders.iter().filter(|holder| **holder != self.session))
     }
 
     /// Removes the lock's key if it is unused. `false`: another session came meanwhile.
     pub(super) fn sweep(&self, holding: &Holding) -> Option<Request> {
-        (holding.index > 0 && holding.is_unused()).then(|| Request {
+        (holding.index > 0 && holding.is_unused() && !self.keeps_value).then(|| Request {
             method: Method::DELETE,
             key: self.lock_key(),
             query: vec![("cas", holding.index.to_string())],
@@ -269,6 +288,16 @@ mod tests {
         let released = slots.read(&row("")).expect("a lock");
         assert!(slots.is_free(&released));
         assert_eq!(shown(&slots.sweep(&released).expect("it is unused")), "DELETE p/.lock?cas=7 ");
+        assert_eq!(slots.sweep(&free), None);
+    }
+
+    #[test]
+    fn a_value_passes_from_holder_to_holder() {
+        let slots = Slots::with_value("k", "me".to_owned());
+        let row = format!(r#"[{{"Key":"k","Flags":{LOCK_FLAGS},"Value":"dg==","ModifyIndex":7}}]"#);
+        let free = slots.read(&rows(&row)).expect("a lock");
+        assert_eq!(shown(&slots.take(&free)), "PUT k?flags=3304740253564472344&acquire=me v");
+        assert_eq!(shown(&slots.leave(&free)), "PUT k?flags=3304740253564472344&release=me v");
         assert_eq!(slots.sweep(&free), None);
     }
 
