@@ -1,6 +1,6 @@
 //! The command line, with Consul's commands, flags, texts and exit codes. A command is a file with `arguments` for clap
 //! and a `run` that returns what to print. Only `verb.rs` prints, and `agent`, `debug`, `lock`, `monitor` and `watch`,
-//! which keep running. All of them print through `terminal.rs`. `sidecar` only logs.
+//! which keep running. All of them print through `terminal.rs`. `sidecar` and `snapshot agent` only log.
 //!
 //! Client commands talk to an agent over HTTP, like any other client, and use none of its internals.
 
@@ -270,6 +270,7 @@ const VERBS: &[Verb] = &[
         "snapshot",
         "Saves and restores the catalog",
         &[
+            Verb::Leaf("agent", "Saves snapshots on a schedule", snapshot::agent::arguments, snapshot::agent::run),
             Verb::Leaf(
                 "inspect",
                 "Shows what a saved snapshot holds, without an agent",

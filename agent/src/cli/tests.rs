@@ -106,6 +106,8 @@ fn arguments_are_checked_before_anybody_is_asked() {
     check("lock -monitor-retry=-1 p true", 1, "", "Number for 'monitor-retry' must be >= 0");
     check("lock -timeout=soon p true", 1, "", "time: invalid duration \"soon\"");
     check("lock -try=-1s p true", 1, "", "time: invalid duration \"-1s\"");
+    check("snapshot agent -retain=many", 1, "", "-retain: \"many\" is not a whole number");
+    check("snapshot agent -aws-s3-bucket=b", 1, "", "-aws-s3-bucket: cloud storage is not supported");
     check("members -status=(", 1, "", "Failed to compile status regexp");
     check("debug -interval=1s", 1, "", "Capture validation failed: interval must be at least 5s");
     check("operator usage instances -billable -connect", 1, "", "Cannot specify both -billable and -connect flags");

@@ -7,6 +7,7 @@ mod access;
 mod advisories;
 mod audit;
 mod autopilot;
+mod backups;
 mod bad_input;
 mod browser;
 mod certificates;

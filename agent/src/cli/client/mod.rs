@@ -154,6 +154,11 @@ impl Client {
         succeeded(request.send().await.map_err(|error| failure(&self.options.address(), &error))?).await
     }
 
+    /// The next piece of a response of [`Client::open`]; `None` at its end.
+    pub(crate) async fn piece(&self, response: &mut reqwest::Response) -> Result<Option<bytes::Bytes>, ClientError> {
+        response.chunk().await.map_err(|error| failure(&self.options.address(), &error))
+    }
+
     /// Passes on the answer of a GET piece by piece, until it ends, the reader has gone, or Ctrl-C is pressed.
     pub(crate) fn follow(
         &self,
@@ -189,7 +194,7 @@ impl Client {
         let broken = |error: std::io::Error| ClientError::Broken { address: address.clone(), cause: cause(&error) };
         self.runtime.block_on(async {
             let mut response = self.open(path, query).await?;
-            while let Some(piece) = response.chunk().await.map_err(|error| failure(&address, &error))? {
+            while let Some(piece) = self.piece(&mut response).await? {
                 take(&piece).map_err(broken)?;
             }
             Ok(())

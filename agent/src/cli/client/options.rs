@@ -65,12 +65,21 @@ pub(crate) struct Options {
 impl Options {
     /// `env` looks up a variable; `LICTOR_X` takes precedence over `CONSUL_X`.
     pub(crate) fn read(matches: &ArgMatches, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, ClientError> {
+        let given = |flag: &str| matches.try_get_one::<String>(flag).ok().flatten().cloned();
+        Self::resolve(&given, matches.try_get_one::<bool>("stale").ok().flatten() == Some(&true), env)
+    }
+
+    /// As [`Options::read`]; `given` looks up the value of a flag.
+    pub(crate) fn resolve(
+        given: &dyn Fn(&str) -> Option<String>,
+        stale: bool,
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, ClientError> {
         let variable = |name: &str| {
             [format!("LICTOR_{name}"), format!("CONSUL_{name}")]
                 .iter()
                 .find_map(|name| env(name).filter(|value| !value.is_empty()))
         };
-        let given = |flag: &str| matches.try_get_one::<String>(flag).ok().flatten().cloned();
         let either = |flag: &str, name: &str| given(flag).filter(|text| !text.is_empty()).or_else(|| variable(name));
         let mut warnings = Vec::new();
         let mut yes = |name: &str| match variable(name)?.as_str() {
@@ -114,7 +123,7 @@ impl Options {
         };
         options.tls_name = either("tls-server-name", "TLS_SERVER_NAME").map(without_port);
         options.query.extend(given("datacenter").filter(|dc| !dc.is_empty()).map(|dc| ("dc", dc)));
-        if matches.try_get_one::<bool>("stale").ok().flatten() == Some(&true) {
+        if stale {
             options.query.push(("stale", String::new()));
         }
         options.query.extend(either("namespace", "NAMESPACE").map(|name| ("ns", name)));

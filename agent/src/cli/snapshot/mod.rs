@@ -1,5 +1,8 @@
 //! `snapshot`: saves, inspects and restores backups of the catalog.
 
+pub(super) mod agent;
+mod download;
+
 use super::client;
 use super::format::{self, Format};
 use super::progress::Progress;
@@ -12,9 +15,8 @@ use lictor_migrate::report::Report;
 use lictor_migrate::snapshot::{self, Snapshot, Target};
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
-use std::io::{BufReader, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs::File;
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 fn file_argument() -> Arg {
@@ -29,7 +31,8 @@ fn file(matches: &ArgMatches) -> Result<PathBuf, Failure> {
 pub(crate) fn save_arguments(command: Command) -> Command {
     client::server_options(
         command
-            .after_help("Keys, nodes, services and checks as of one moment. The file is put in its place when it was read back and is sound.")
+            .after_help("Keys, nodes, services and checks as of one moment. The file is put in its place when it was read back and is sound.\n\
+                 Without a leader, run it on a surviving server with -stale.")
             .arg(file_argument())
             .arg(
                 Arg::new("append-filename")
@@ -126,35 +129,12 @@ pub(crate) fn save(matches: &ArgMatches, world: &World) -> Result<Output, Failur
         path = named(&path, words, &myself)?;
     }
     let path = target(path)?;
-    let failed = failed("writing", &path);
-    let mut unverified = path.clone().into_os_string();
-    unverified.push(".unverified");
-    let unverified = PathBuf::from(unverified);
-    let mut out =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unverified).map_err(failed)?;
     let progress = Progress::unbounded("saving");
-    let saved = client
-        .fetch("/v1/snapshot", &[], |piece| {
-            progress.inc(piece.len() as u64);
-            out.write_all(piece)
-        })
-        .map_err(Failure::doing("Error requesting snapshot"))
-        .and_then(|()| out.sync_all().map_err(failed))
-        .and_then(|()| {
-            let file = File::open(&unverified).map_err(failed)?;
-            read(file).map_err(|error| {
-                Failure::Refused(format!("Error verifying snapshot file {}: {error}", unverified.display()))
-            })
-        })
-        .and_then(|backup| std::fs::rename(&unverified, &path).map_err(failed).map(|()| backup.meta.index));
+    let saved = client.block_on(download::save(&client, &[], &path, &progress));
     progress.finish();
-    match saved {
-        Ok(index) => Ok(Output::line(format_args!("Saved and verified snapshot to index {index}"))),
-        Err(failure) => {
-            let _ = std::fs::remove_file(&unverified);
-            Err(failure)
-        }
-    }
+    let saved = saved?;
+    let stderr = if saved.may_be_outdated { format!("Warning: {}\n", download::OUTDATED) } else { String::new() };
+    Ok(Output { stderr, ..Output::line(format_args!("Saved and verified snapshot to index {}", saved.index)) })
 }
 
 pub(crate) fn restore_arguments(command: Command) -> Command {

@@ -1,0 +1,126 @@
+//! The directory of snapshots. A file is named `lictor-ID.snap`, where the ID is the Unix time in nanoseconds at which its
+//! save began. Files with other names are never touched.
+
+use crate::cli::snapshot::download::{UNVERIFIED, Unverified};
+use lictor_base::cause::cause;
+use std::fs::{self, DirBuilder};
+use std::io::{self, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+const NANOS_PER_MS: u64 = 1_000_000;
+/// Number of digits of an ID, so that names sort by time.
+const DIGITS: usize = 19;
+/// Bytes that [`Directory::probe`] writes: an empty file can be created on a full disk.
+const PROBE_BYTES: usize = 64 << 10;
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {action} {}: {}; check its permissions and the free space", path.display(), cause(source))]
+pub(super) struct DirectoryError {
+    action: &'static str,
+    path: PathBuf,
+    source: io::Error,
+}
+
+fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> DirectoryError {
+    move |source| DirectoryError { action, path: path.to_owned(), source }
+}
+
+pub(super) struct Directory<'a>(&'a Path);
+
+impl<'a> Directory<'a> {
+    pub(super) const fn new(path: &'a Path) -> Self {
+        Self(path)
+    }
+
+    /// When the saves of the existing snapshots began, in Unix ms.
+    pub(super) fn times(&self) -> Result<impl Iterator<Item = u64>, DirectoryError> {
+        Ok(self.ids("")?.into_iter().map(|id| id / NANOS_PER_MS))
+    }
+
+    /// The path for a new snapshot. It sorts last even if the clock was set back, so retention removes it last.
+    pub(super) fn next_path(&self, now_ms: u64) -> Result<PathBuf, DirectoryError> {
+        DirBuilder::new().recursive(true).mode(0o700).create(self.0).map_err(failed("create", self.0))?;
+        let after_newest = self.ids("")?.last().map_or(0, |id| id + 1);
+        Ok(self.path(after_newest.max(now_ms.saturating_mul(NANOS_PER_MS)), ""))
+    }
+
+    /// Tests whether a file can be written.
+    pub(super) fn probe(&self, now_ms: u64) -> Result<(), DirectoryError> {
+        let written = Unverified::create(&self.next_path(now_ms)?)
+            .and_then(|(_removed, mut file)| file.write_all(&vec![0; PROBE_BYTES]).and_then(|()| file.sync_all()));
+        written.map_err(failed("write to", self.0))
+    }
+
+    /// Removes all but the newest `count` snapshots.
+    pub(super) fn retain(&self, count: usize) -> Result<(), DirectoryError> {
+        let ids = self.ids("")?;
+        self.remove(ids.into_iter().rev().skip(count), "")
+    }
+
+    /// Removes the partial files of saves that began before this time, which a killed saver has left.
+    pub(super) fn remove_partial(&self, before_ms: u64) -> Result<(), DirectoryError> {
+        self.remove(self.ids(UNVERIFIED)?.into_iter().filter(|id| id / NANOS_PER_MS < before_ms), UNVERIFIED)
+    }
+
+    /// One file that cannot be removed does not keep the others.
+    fn remove(&self, ids: impl Iterator<Item = u64>, suffix: &str) -> Result<(), DirectoryError> {
+        let mut result = Ok(());
+        for path in ids.map(|id| self.path(id, suffix)) {
+            match fs::remove_file(&path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => result = Err(failed("remove", &path)(error)),
+                _ => tracing::debug!(path = %path.display(), "removed an old file"),
+            }
+        }
+        result
+    }
+
+    fn path(&self, id: u64, suffix: &str) -> PathBuf {
+        self.0.join(format!("lictor-{id:0DIGITS$}.snap{suffix}"))
+    }
+
+    /// In ascending order; none if the directory does not exist yet.
+    fn ids(&self, suffix: &str) -> Result<Vec<u64>, DirectoryError> {
+        let entries = match fs::read_dir(self.0).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            entries => entries.map_err(failed("read", self.0))?,
+        };
+        let id = |entry: &fs::DirEntry| {
+            let name = entry.file_name();
+            let digits = name.to_str()?.strip_prefix("lictor-")?.strip_suffix(suffix)?.strip_suffix(".snap")?;
+            let is_own = digits.len() == DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
+            digits.parse().ok().filter(|_| is_own && entry.file_type().is_ok_and(|kind| kind.is_file()))
+        };
+        let mut ids: Vec<u64> = entries.iter().filter_map(id).collect();
+        ids.sort_unstable();
+        Ok(ids)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_own_files_are_removed_and_the_last_saved_stays() {
+        let root = std::env::temp_dir().join(format!("lictor-directory-{}", std::process::id()));
+        let directory = Directory::new(&root);
+        directory.probe(1).unwrap();
+        let foreign = ["consul-0000000000000000001.snap", "lictor-0000000000000000001.snap.gz", "lictor-1.snap"];
+        let partial = |ms: u64| format!("lictor-{:019}.snap.unverified", ms * NANOS_PER_MS);
+        for name in foreign.into_iter().chain([partial(1).as_str(), partial(9).as_str()]) {
+            fs::write(root.join(name), "").unwrap();
+        }
+        // The clock is set back before the last save.
+        for now_ms in [5, 6, 7, 2] {
+            fs::write(directory.next_path(now_ms).unwrap(), "").unwrap();
+        }
+        directory.retain(2).unwrap();
+        directory.remove_partial(9).unwrap();
+        let mut names: Vec<_> = fs::read_dir(&root).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        names.sort();
+        let own = ["lictor-0000000000007000000.snap", "lictor-0000000000007000001.snap", &partial(9)];
+        assert_eq!(names, [foreign[0], foreign[1], own[0], own[1], own[2], foreign[2]]);
+        fs::remove_dir_all(root).unwrap();
+    }
+}

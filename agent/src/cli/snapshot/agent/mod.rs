@@ -1,0 +1,77 @@
+//! `snapshot agent`: saves snapshots to a directory on a schedule.
+//!
+//! [`saver`] contends for the lock and saves while it holds it. It keeps a [`status::Status`], which [`registration`]
+//! reports as health checks. The lock's value is the time of the last snapshot, so all savers share one schedule.
+
+mod config_file;
+mod directory;
+mod registration;
+mod saver;
+mod settings;
+mod status;
+
+pub(crate) use settings::arguments;
+
+use crate::cli::client::{Client, ClientError, Options};
+use crate::cli::verb::{Failure, Output, World};
+use clap::ArgMatches;
+use directory::Directory;
+use lictor_base::cause::cause;
+use lictor_runtime::os::clock;
+use lictor_runtime::os::signals::{self, Signals};
+use lictor_runtime::telemetry::log;
+use nix::sys::signal::Signal;
+use registration::Registration;
+use saver::Saver;
+use settings::{Given, Settings};
+use status::Status;
+use tokio::sync::watch;
+
+pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let refused = |error: settings::SettingsError| Failure::Usage(error.to_string());
+    let given = Given::read(matches).map_err(refused)?;
+    let settings = Settings::new(&given).map_err(refused)?;
+    // Not stale: that applies to the snapshot, and never to the lock.
+    let options = Options::resolve(&|flag| given.text(flag), false, &world.env)?;
+    let _log = log::start(&settings.log).map_err(Failure::Refused)?;
+    for warning in given.warnings.iter().chain(&options.warnings) {
+        tracing::warn!("{warning}");
+    }
+    signals::survive_harmless().map_err(no_signals)?;
+    let client = Client::new(options)?;
+    client.block_on(serve(&client, &settings)).map(|()| Output::default())
+}
+
+async fn serve(client: &Client, settings: &Settings) -> Result<(), Failure> {
+    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(no_signals)?;
+    let directory = Directory::new(&settings.path);
+    let status = watch::Sender::new(Status::new(settings.interval, clock::unix_ms()));
+    let saver = Saver::new(client, settings, &directory, &status);
+    if settings.interval.is_zero() {
+        return tokio::select! {
+            saved = saver.save() => saved.map_err(|error| Failure::Refused(error.to_string())),
+            _ = stop.next() => Err(Failure::Refused("stopped by a signal before the snapshot was saved".to_owned())),
+        };
+    }
+    let registration = Registration::new(client, settings);
+    tracing::info!(service_id = registration.id(), path = %settings.path.display(), "snapshot agent running");
+    tokio::select! {
+        () = saver.run(&mut stop) => {}
+        never = registration.maintain(status.subscribe()) => match never {},
+    }
+    registration.report_stop().await;
+    tracing::info!("snapshot agent stopped");
+    Ok(())
+}
+
+fn no_signals(error: std::io::Error) -> Failure {
+    Failure::Refused(format!("signals cannot be handled: {}", cause(&error)))
+}
+
+/// An error with the rule that the token lacks, if that is its cause.
+fn with_rule(error: &ClientError) -> String {
+    match error {
+        ClientError::Status { missing_rule: Some(rule), .. } => format!("{error}; add this rule to the token: {rule}"),
+        _ => error.to_string(),
+    }
+}

@@ -1,0 +1,116 @@
+//! The saver's service at its agent, with two TTL checks: the process is alive, and backups are saved.
+
+use super::settings::Settings;
+use super::status::{Status, grace};
+use super::with_rule;
+use crate::cli::client::{Client, ClientError, escape};
+use lictor_base::time::format_duration;
+use lictor_catalog::model::Status as Health;
+use lictor_runtime::os::clock;
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+const ALIVE_TTL: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// What the IDs of the checks end with.
+const ALIVE: &str = "alive";
+const SAVING: &str = "saving";
+
+pub(super) struct Registration<'a> {
+    client: &'a Client,
+    settings: &'a Settings,
+    id: String,
+}
+
+impl<'a> Registration<'a> {
+    pub(super) fn new(client: &'a Client, settings: &'a Settings) -> Self {
+        // The same after a restart, so that the new process replaces the failed instance.
+        let directory = crc32c::crc32c(settings.path.as_os_str().as_encoded_bytes());
+        Self { client, settings, id: format!("{}-{directory:08x}", settings.service) }
+    }
+
+    pub(super) fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Reports the status at each change and as a heartbeat. Backups go on if that fails.
+    pub(super) async fn maintain(&self, mut status: watch::Receiver<Status>) -> Infallible {
+        let (mut is_registered, mut logged) = (false, None);
+        loop {
+            let health = status.borrow_and_update().health(clock::unix_ms());
+            let reported = self.report(&mut is_registered, health).await;
+            let error = reported.err().map(|error| with_rule(&error));
+            match &error {
+                _ if error == logged => {}
+                Some(error) => tracing::error!("cannot report the saver's health, retrying: {error}"),
+                None => tracing::info!("the saver's health is reported again"),
+            }
+            logged = error;
+            let _ = timeout(HEARTBEAT_INTERVAL, status.changed()).await;
+        }
+    }
+
+    async fn report(&self, is_registered: &mut bool, (health, output): (Health, String)) -> Result<(), ClientError> {
+        let path = self.settings.path.display();
+        // An expired check shows its last output.
+        let heartbeat = format!("heartbeat of lictor snapshot agent for {path}; without it, restart that process");
+        // An agent that has lost the service responds with 404.
+        *is_registered = *is_registered
+            && match self.update(ALIVE, Health::Passing, &heartbeat).await {
+                Err(error) if error.is_not_found() => false,
+                updated => updated.map(|()| true)?,
+            };
+        if !*is_registered {
+            self.put("/v1/agent/service/register", &self.definition()).await?;
+            self.update(ALIVE, Health::Passing, &heartbeat).await?;
+            *is_registered = true;
+        }
+        let updated = self.update(SAVING, health, &output).await;
+        *is_registered = !updated.as_ref().is_err_and(ClientError::is_not_found);
+        updated
+    }
+
+    /// The service stays registered: if it vanished with the process, the end of backups would go unnoticed.
+    pub(super) async fn report_stop(&self) {
+        let (path, id) = (self.settings.path.display(), &self.id);
+        let output = format!(
+            "lictor snapshot agent for {path} was stopped; start it again, or run: lictor services deregister -id={id}"
+        );
+        match timeout(STOP_TIMEOUT, self.update(ALIVE, Health::Critical, &output)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!("cannot report the stop; the check will expire: {error}"),
+            Err(_) => tracing::warn!("cannot report the stop in time; the check will expire"),
+        }
+    }
+
+    /// The checks have Consul's names, which alerts may refer to.
+    fn definition(&self) -> Value {
+        let Settings { service, interval, deregister_after, .. } = self.settings;
+        let check = |kind: &str, name: &str, ttl: Duration| json!({"CheckID": self.check_id(kind), "Name": name, "TTL": format_duration(ttl), "Status": "passing"});
+        let mut alive = check(ALIVE, "Consul Snapshot Agent Alive", ALIVE_TTL);
+        if !deregister_after.is_zero() {
+            alive["DeregisterCriticalServiceAfter"] = format_duration(*deregister_after).into();
+        }
+        let saving = check(SAVING, "Consul Snapshot Agent Saving Snapshots", *interval + grace(*interval));
+        json!({"ID": self.id, "Name": service, "Checks": [alive, saving]})
+    }
+
+    fn check_id(&self, kind: &str) -> String {
+        format!("{}:{kind}", self.id)
+    }
+
+    async fn update(&self, kind: &str, health: Health, output: &str) -> Result<(), ClientError> {
+        let path = format!("/v1/agent/check/update/{}", escape(&self.check_id(kind)));
+        self.put(&path, &json!({"Status": health.as_str(), "Output": output})).await
+    }
+
+    async fn put(&self, path: &str, body: &Value) -> Result<(), ClientError> {
+        let response = self.client.send(Method::PUT, path, &[], body.to_string().into_bytes()).await?;
+        if response.status == 200 { Ok(()) } else { Err(response.refused()) }
+    }
+}

@@ -1,0 +1,241 @@
+//! Contends for the lock, and saves on schedule while it is held. No failure ends it: each is put into the status, and
+//! the work is retried.
+
+use super::directory::{Directory, DirectoryError};
+use super::settings::Settings;
+use super::status::Status;
+use super::with_rule;
+use crate::cli::client::Client;
+use crate::cli::lock::hold::{Holder, Life, LockError};
+use crate::cli::lock::slots::Slots;
+use crate::cli::progress::Progress;
+use crate::cli::snapshot::download::{self, SaveError};
+use lictor_runtime::os::clock::unix_ms;
+use lictor_runtime::os::signals::Signals;
+use serde::{Deserialize, Serialize};
+use std::cell::Cell;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// Backoff after a failure, and the longest wait between two looks at the clock.
+const PAUSE: Duration = Duration::from_secs(5);
+const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// Failed requests in a row, a second apart, after which the lock counts as lost. Enough for an election.
+const LOCK_RETRIES: u32 = 10;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AttemptError {
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    #[error("{}", describe(.0))]
+    Save(#[from] SaveError),
+    #[error("the snapshot was not saved within {} minutes; check the disk and the network", SAVE_TIMEOUT.as_secs() / 60)]
+    Timeout,
+}
+
+fn describe(error: &SaveError) -> String {
+    match error {
+        SaveError::Request(error) => format!("Error requesting snapshot: {}", with_rule(error)),
+        other => other.to_string(),
+    }
+}
+
+/// The value of the lock's key.
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Record {
+    last_snapshot_unix_ms: u64,
+}
+
+/// Why a session ends.
+enum End {
+    Stopped,
+    /// `max_failures` was reached.
+    GaveUp,
+    Lock(LockError),
+}
+
+pub(super) struct Saver<'a> {
+    client: &'a Client,
+    settings: &'a Settings,
+    directory: &'a Directory<'a>,
+    status: &'a watch::Sender<Status>,
+    /// The time in the lock's value.
+    recorded_ms: Cell<Option<u64>>,
+}
+
+impl<'a> Saver<'a> {
+    pub(super) const fn new(
+        client: &'a Client,
+        settings: &'a Settings,
+        directory: &'a Directory<'a>,
+        status: &'a watch::Sender<Status>,
+    ) -> Self {
+        Self { client, settings, directory, status, recorded_ms: Cell::new(None) }
+    }
+
+    /// Returns after a signal, with the lock released.
+    pub(super) async fn run(&self, stop: &mut Signals) {
+        let mut pause = Duration::ZERO;
+        loop {
+            let (holder, life) = tokio::select! {
+                biased;
+                _ = stop.next() => return,
+                session = self.open_session(pause) => session,
+            };
+            let end = tokio::select! {
+                biased;
+                _ = stop.next() => End::Stopped,
+                error = holder.keep_alive(life) => End::Lock(error),
+                end = self.hold(&holder) => end,
+            };
+            match &end {
+                End::Stopped => {}
+                End::GaveUp => tracing::warn!("giving up the lock, so that another saver can try"),
+                End::Lock(error) => self.note_lock_error(error),
+            }
+            self.release(holder).await;
+            if matches!(end, End::Stopped) {
+                return;
+            }
+            pause = PAUSE;
+        }
+    }
+
+    /// Waits until the directory can be written, so that a saver that cannot work leaves the lock to the others.
+    async fn open_session(&self, mut pause: Duration) -> (Holder<'a>, Life) {
+        loop {
+            sleep(std::mem::replace(&mut pause, PAUSE)).await;
+            let error = self.directory.probe(unix_ms()).err().map(|error| error.to_string());
+            let is_usable = error.is_none();
+            self.set_error(|status| &mut status.directory_error, error);
+            if !is_usable {
+                continue;
+            }
+            let slots = |session| Slots::with_value(&self.settings.lock_key, session);
+            match Holder::start(self.client, 1, slots, "lictor snapshot agent", LOCK_RETRIES).await {
+                Ok(session) => return session,
+                Err(error) => self.note_lock_error(&error.into()),
+            }
+        }
+    }
+
+    async fn hold(&self, holder: &Holder<'_>) -> End {
+        tracing::info!(key = self.settings.lock_key, "waiting for the lock");
+        if let Err(error) = holder.acquire(|value| self.observe(value)).await {
+            return End::Lock(error);
+        }
+        tracing::info!("acquired the lock");
+        // The files also count: a saver may have died before it recorded its last one.
+        let times = self.directory.times().into_iter().flatten();
+        self.status.send_modify(|status| {
+            status.is_active = true;
+            times.for_each(|at_ms| status.note_snapshot(at_ms, unix_ms()));
+        });
+        tokio::select! {
+            biased;
+            error = holder.lost(|value| self.observe(value)) => End::Lock(error),
+            ended = self.save_on_schedule(holder) => ended.map_or_else(End::Lock, |()| End::GaveUp),
+        }
+    }
+
+    /// Returns after too many failures.
+    async fn save_on_schedule(&self, holder: &Holder<'_>) -> Result<(), LockError> {
+        let mut failures = 0;
+        loop {
+            self.record(holder).await?;
+            let wait = self.status.borrow().due_in(unix_ms());
+            if !wait.is_zero() {
+                sleep(wait.min(PAUSE)).await;
+                continue;
+            }
+            let Err(error) = self.save().await else {
+                failures = 0;
+                continue;
+            };
+            failures += 1;
+            tracing::error!(failures, "{error}");
+            self.status.send_modify(|status| status.save_error = Some(error.to_string()));
+            if failures == self.settings.max_failures {
+                return Ok(());
+            }
+            sleep(self.settings.interval.min(PAUSE)).await;
+        }
+    }
+
+    /// Saves one snapshot, and only then removes old ones.
+    pub(super) async fn save(&self) -> Result<(), AttemptError> {
+        let began_ms = unix_ms();
+        // First, since they may be what fills the disk.
+        let cleaned = self.directory.remove_partial(began_ms.saturating_sub(SAVE_TIMEOUT.as_secs() * 1000));
+        let (path, progress) = (self.directory.next_path(began_ms)?, Progress::hidden());
+        let query = self.settings.stale.then(|| ("stale", String::new()));
+        let saved = timeout(SAVE_TIMEOUT, download::save(self.client, query.as_slice(), &path, &progress)).await;
+        let saved = saved.map_err(|_elapsed| AttemptError::Timeout)??;
+        self.status.send_modify(|status| status.note_snapshot(began_ms, unix_ms()));
+        tracing::info!(path = %path.display(), index = saved.index, "saved snapshot");
+        if saved.may_be_outdated {
+            tracing::warn!("{}", download::OUTDATED);
+        }
+        let retained = if self.settings.retain == 0 { Ok(()) } else { self.directory.retain(self.settings.retain) };
+        let error = retained.and(cleaned).err().map(|error| format!("old backups are not removed: {error}"));
+        self.set_error(|status| &mut status.retention_error, error);
+        Ok(())
+    }
+
+    /// Takes in the lock's value.
+    fn observe(&self, value: &[u8]) {
+        let recorded_ms = serde_json::from_slice(value).ok().map(|record: Record| record.last_snapshot_unix_ms);
+        self.recorded_ms.set(recorded_ms);
+        self.set_error(|status| &mut status.lock_error, None);
+        if let Some(at_ms) = recorded_ms {
+            self.status.send_modify(|status| status.note_snapshot(at_ms, unix_ms()));
+        }
+    }
+
+    /// Writes the time of the last snapshot into the lock if that has another: after a save, or a restore.
+    async fn record(&self, holder: &Holder<'_>) -> Result<(), LockError> {
+        let last_ms = self.status.borrow().last_ms(unix_ms());
+        if let Some(last_snapshot_unix_ms) = last_ms.filter(|_| last_ms != self.recorded_ms.get()) {
+            holder.store(serde_json::json!(Record { last_snapshot_unix_ms }).to_string().into_bytes()).await?;
+            self.recorded_ms.set(last_ms);
+        }
+        Ok(())
+    }
+
+    async fn release(&self, mut holder: Holder<'_>) {
+        // If it fails, the session ends by itself.
+        holder.retries = 0;
+        if self.status.send_if_modified(|status| std::mem::take(&mut status.is_active)) {
+            // A signal may have come between a save and its record.
+            let _ = timeout(PAUSE, self.record(&holder)).await;
+        }
+        if let Err(error) = holder.release().await {
+            tracing::warn!("cannot release the lock; it is free once its session has expired: {error}");
+        }
+    }
+
+    fn note_lock_error(&self, error: &LockError) {
+        let cause = match error {
+            // Usual after a restore or a restart of the agent, and a new session cures it.
+            LockError::SessionEnded(_) | LockError::Taken(_) => return tracing::warn!("lost the lock: {error}"),
+            LockError::Asking(error) => with_rule(error),
+            other => other.to_string(),
+        };
+        let error = format!("cannot use the lock {}: {cause}", self.settings.lock_key);
+        self.set_error(|status| &mut status.lock_error, Some(error));
+    }
+
+    /// Logs an error only when it is new.
+    fn set_error(&self, field: fn(&mut Status) -> &mut Option<String>, error: Option<String>) {
+        self.status.send_if_modified(|status| {
+            let is_new = *field(status) != error;
+            if let Some(error) = error.as_ref().filter(|_| is_new) {
+                tracing::error!("{error}");
+            }
+            *field(status) = error;
+            is_new
+        });
+    }
+}

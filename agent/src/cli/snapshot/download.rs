@@ -1,0 +1,101 @@
+//! Downloads a snapshot into a file, which gets its name only once it is verified and on disk.
+
+use crate::cli::client::{Client, ClientError};
+use crate::cli::progress::Progress;
+use crate::cli::verb::Failure;
+use lictor_base::cause::cause;
+use lictor_core::view::OUTDATED_AFTER;
+use lictor_migrate::snapshot::{self, Target};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, BufReader, Seek as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Appended to the name of a file while it is written.
+pub(super) const UNVERIFIED: &str = ".unverified";
+pub(super) const OUTDATED: &str =
+    "the snapshot is from a server that is not in contact with a leader, and may lack the latest writes";
+
+pub(super) struct Saved {
+    pub(super) index: u64,
+    pub(super) may_be_outdated: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SaveError {
+    #[error("Error requesting snapshot: {0}")]
+    Request(#[from] ClientError),
+    #[error("Error writing snapshot file {}: {}", path.display(), cause(source))]
+    Write { path: PathBuf, source: io::Error },
+    #[error("Error verifying snapshot file {}: {source}", path.display())]
+    Verify { path: PathBuf, source: snapshot::Error },
+}
+
+impl From<SaveError> for Failure {
+    fn from(error: SaveError) -> Self {
+        match error {
+            SaveError::Request(error) => Self::doing("Error requesting snapshot")(error),
+            other => Self::Refused(other.to_string()),
+        }
+    }
+}
+
+/// A private file that is removed with this value, unless it was renamed.
+pub(super) struct Unverified(PathBuf);
+
+impl Unverified {
+    pub(super) fn create(target: &Path) -> io::Result<(Self, File)> {
+        let mut path = target.as_os_str().to_owned();
+        path.push(UNVERIFIED);
+        // A leftover may be a link, or readable by others.
+        let _ = fs::remove_file(&path);
+        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+        Ok((Self(path.into()), file))
+    }
+
+    fn rename(self, target: &Path) -> io::Result<()> {
+        fs::rename(&self.0, target)?;
+        // A directory that may only be written cannot be opened.
+        File::open(target.with_file_name(".")).map_or(Ok(()), |directory| directory.sync_all())
+    }
+}
+
+impl Drop for Unverified {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
+/// If this is cancelled, it leaves no file.
+pub(super) async fn save(
+    client: &Client,
+    query: &[(&str, String)],
+    path: &Path,
+    progress: &Progress,
+) -> Result<Saved, SaveError> {
+    let unwritten = |source| SaveError::Write { path: path.to_owned(), source };
+    let (unverified, mut file) = Unverified::create(path).map_err(unwritten)?;
+    let mut response = client.open("/v1/snapshot", query).await?;
+    let may_be_outdated = may_be_outdated(response.headers());
+    while let Some(piece) = client.piece(&mut response).await? {
+        progress.inc(piece.len() as u64);
+        file.write_all(&piece).map_err(unwritten)?;
+    }
+    // On another thread, since a large file takes longer than a session lives without renewal.
+    let verified = tokio::task::spawn_blocking(move || {
+        file.sync_all()?;
+        file.rewind()?;
+        Ok(snapshot::unpack(BufReader::new(file), Target::default()).map(|snapshot| snapshot.meta.index))
+    });
+    let verified = verified.await.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(unwritten)?;
+    let index = verified.map_err(|source| SaveError::Verify { path: unverified.0.clone(), source })?;
+    unverified.rename(path).map_err(unwritten)?;
+    Ok(Saved { index, may_be_outdated })
+}
+
+fn may_be_outdated(headers: &http::HeaderMap) -> bool {
+    let header = |name: &str| headers.get(name)?.to_str().ok();
+    let age = header("x-consul-lastcontact").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+    header("x-consul-knownleader") == Some("false") || age.is_some_and(|age| age > OUTDATED_AFTER)
+}
