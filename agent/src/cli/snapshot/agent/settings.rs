@@ -70,7 +70,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             text("lock-key", "KEY", "Key of the lock that selects the active saver [default: consul-snapshot/lock]"),
             text("max-failures", "N", "Give up the lock after this many failures in a row; 0: never [default: 3]"),
             text("service", "NAME", "Name of the service that reports the saver's health [default: consul-snapshot]"),
-            text("deregister-after", "DURATION", "Remove the service of a saver that is down this long; 0: never [default: 72h]"),
+            text("deregister-after", "DURATION", "Remove the service of a saver that is down this long; 0: never [default: 0]"),
             texts("config-file", "FILE", "Read the snapshot_agent block of this file (repeatable)"),
             texts("config-dir", "DIRECTORY", "The same for every .hcl and .json file of a directory, before -config-file"),
             text("log-level", "LEVEL", "trace, debug, info, warn or error [default: info]"),
@@ -216,7 +216,7 @@ impl Settings {
             lock_key: given.get("lock-key", "consul-snapshot/lock", key)?,
             max_failures: given.get("max-failures", "3", number)?,
             service: given.text("service").unwrap_or_else(|| "consul-snapshot".to_owned()),
-            deregister_after: given.get("deregister-after", "72h", duration)?,
+            deregister_after: given.get("deregister-after", "0", duration)?,
             log: LogConfig { level, json, file: None, rotation: Rotation::default(), syslog },
         })
     }
