@@ -27,12 +27,8 @@ accepted. Without them, /etc/lictor.d is examined if no agent responds.\n\nExit 
 found, 3 none found but something could not be examined.";
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let command = flags::arguments(command).mut_args(|arg| {
-        let is_main = matches!(arg.get_id().as_str(), "config-dir" | "config-file");
-        arg.hide(!is_main)
-    });
     client::options(
-        command.after_help(AFTER_HELP).args([
+        command.after_help(AFTER_HELP).args(agent_flags()).args([
             Arg::new("service").value_name("SERVICE").help("Explain why this service's name does not resolve"),
             Arg::new("dns-addr")
                 .long("dns-addr")
@@ -47,7 +43,8 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let (format, args) = (Format::read(matches)?, flags::read(matches)?);
     let mut report = Report::default();
-    let is_given = has_agent_flags(matches);
+    let is_given =
+        agent_flags().iter().any(|arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine));
     let mut config = is_given.then(|| machine::load(args, &mut report)).flatten();
     let mut client = connect(matches, world, config.as_ref())?;
     let mut troubles = agent::troubles(&client);
@@ -72,9 +69,11 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     Ok(report.output(format))
 }
 
-fn has_agent_flags(matches: &ArgMatches) -> bool {
-    let is_given = |arg: &Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
-    flags::arguments(Command::new("agent")).get_arguments().any(is_given)
+/// The flags of `lictor agent`, of which the help shows only those for files. `-partition` is a client option too.
+fn agent_flags() -> Vec<Arg> {
+    let agent = flags::arguments(Command::new("agent"));
+    let shown = |arg: &Arg| arg.clone().hide(!matches!(arg.get_id().as_str(), "config-dir" | "config-file"));
+    agent.get_arguments().filter(|arg| arg.get_id() != "partition").map(shown).collect()
 }
 
 /// A client for the agent that flags and environment name, or else for the one that runs with this configuration.
