@@ -44,7 +44,8 @@ impl Conditions {
         let earlier: BTreeMap<_, _> = found.extract_if(.., |(_, of), _| *of == source).collect();
         for condition in conditions {
             let Some(key) = condition.kind().map(|kind| (kind, source)) else { continue };
-            found.entry(key).or_insert((condition, earlier.get(&key).map_or(now, |(_, since)| *since)));
+            let since = earlier.get(&key).map_or(now, |(_, since)| *since);
+            found.entry(key).or_insert((condition, since));
         }
     }
 
@@ -64,8 +65,8 @@ impl Conditions {
         let (active, mut logged) = (self.active(now), lock(&self.logged));
         for Active { kind, condition, .. } in &active {
             if !logged.iter().any(|old| old.condition == *condition) {
-                let (title, detail, remedy) = (kind.title(), condition.detail.trim_end_matches('.'), kind.remedy());
-                tracing::warn!(target: LOG, condition = kind.name(), "{title}: {detail}. {remedy}");
+                let [detail, remedy] = [&condition.detail, kind.remedy()].map(|text| text.trim_end_matches('.'));
+                tracing::warn!(target: LOG, condition = kind.name(), "{}: {detail}. {remedy}", kind.title());
             }
         }
         for Active { kind, .. } in logged.iter().filter(|old| !active.iter().any(|new| new.kind == old.kind)) {

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The modules of a crate, from the top layer down. A module may use those below its layer, and none beside it.
 const LAYERS: [(&str, &[&[&str]]); 2] = [
-    ("agent/api/src/", &[&["lib"], &["tasks"], &["forward"], &["hub", "rpc"], &["http"], &["call"], &["acl"], &["ca"]]),
+    (
+        "agent/api/src/",
+        &[&["lib"], &["tasks"], &["forward"], &["hub", "rpc"], &["http"], &["call"], &["acl"], &["ca", "conditions"]],
+    ),
     (
         "agent/core/src/",
         &[
@@ -16,13 +19,13 @@ const LAYERS: [(&str, &[&[&str]]); 2] = [
             &["effect"],
             &["archive"],
             &["view"],
-            &["order", "unserved"],
+            &["conditions", "order", "unserved"],
         ],
     ),
 ];
 
 /// The modules of those crates that log. Scripts filter by a line's module, so a line that moves names a `target`.
-const LOGGING: &[&str] = &["agent", "forward", "http", "owned", "server", "tasks"];
+const LOGGING: &[&str] = &["agent", "conditions", "forward", "http", "owned", "server", "tasks"];
 
 /// The modules of its own crate that a file names, its tests not counted.
 fn named(text: &str) -> BTreeSet<&str> {

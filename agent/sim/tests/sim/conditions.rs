@@ -13,8 +13,9 @@ const CLIENT: usize = 3;
 fn conditions(world: &mut World, node: usize) -> Vec<String> {
     let op = world.call(node, Method::Get, "/v1/health/troubles", "");
     assert!(world.run_until(10 * SECOND, |world| world.history[op].ended.is_some()), "no response");
-    let troubles: Vec<Value> = serde_json::from_slice(&world.history[op].reply.as_ref().unwrap().body).unwrap();
-    let text = |trouble: &Value, field: &str| trouble[field].as_str().unwrap().to_owned();
+    let troubles: Vec<Value> =
+        serde_json::from_slice(&world.history[op].reply.as_ref().expect("a reply").body).expect("a list");
+    let text = |trouble: &Value, field: &str| trouble[field].as_str().expect("a text").to_owned();
     let named = troubles.iter().filter(|trouble| trouble["Condition"] != "");
     named.map(|trouble| format!("{}/{}", text(trouble, "Node"), text(trouble, "Condition"))).collect()
 }
@@ -64,7 +65,11 @@ fn no_side_of_a_partition_reports_an_empty_list() {
     replay::each(2, "conditions::no_side", |seed| {
         let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 2));
         world.net.partition(&[&[0, CLIENT], &[1, 2], &[4]]);
-        world.run(10 * SECOND);
+        world.run(5 * SECOND);
+        for node in [0, CLIENT, 4] {
+            assert_ne!(conditions(&mut world, node), [""; 0], "node {node}");
+        }
+        world.run(20 * SECOND);
         for node in [0, CLIENT] {
             assert_eq!(conditions(&mut world, node).first().unwrap(), "/no-leader", "node {node}");
         }

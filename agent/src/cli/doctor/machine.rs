@@ -86,7 +86,7 @@ fn certificates(config: &Resolved, report: &mut Report) -> Option<Tls> {
 
 fn data_directory(dir: &Path, report: &mut Report) {
     // The agent creates what is missing.
-    let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let existing = dir.ancestors().find(|path| path.exists()).unwrap_or_else(|| Path::new("."));
     let problem = match access(existing, AccessFlags::W_OK | AccessFlags::X_OK) {
         _ if !existing.is_dir() => "is not a directory".to_owned(),
         Err(errno) => format!("is not writable for this user: {}", cause(&errno.into())),

@@ -95,7 +95,7 @@ pub(super) fn examine(client: &Client, given: &str, dns: &Listener, has_catalog:
     let name = given.split_once(".service.").map_or(given, |(name, _)| name);
     let mut report = look_up(client, name, dns, has_catalog);
     if report.findings.iter().any(|finding| finding.name == "dns-differs") {
-        std::thread::sleep(SETTLE_TIME);
+        client.block_on(async { tokio::time::sleep(SETTLE_TIME).await });
         report = look_up(client, name, dns, has_catalog);
     }
     if !report.findings.is_empty() {
