@@ -23,7 +23,7 @@ pub(crate) struct Services {
     instances: OrdMap<Key<3>, Arc<Service>>,
     names: OrdMap<Arc<str>, NameRow>,
     /// The number of uses of each tag, by service name, the name as instances spell it, and the tag as they spell it.
-    /// Every instance also counts under the empty tag.
+    /// An instance without tags counts under the empty one.
     tags: OrdMap<Key<3>, u32>,
     /// Last change of any instance's own row.
     pub(crate) index: Index,
@@ -178,5 +178,5 @@ impl Services {
 }
 
 fn counted_tags(service: &Service) -> impl Iterator<Item = &str> {
-    std::iter::once("").chain(service.tags.iter().map(String::as_str))
+    service.tags.iter().map(String::as_str).chain(service.tags.is_empty().then_some(""))
 }
