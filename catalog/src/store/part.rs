@@ -86,18 +86,22 @@ impl Store {
     /// as running one takes no right, but without their tokens and sessions.
     #[must_use]
     pub fn seen_by(&self, may: &dyn Authorizer) -> Self {
-        let mut seen = self.without_rows();
-        for node in self.nodes().filter(|node| may.node_read(&node.name)) {
-            seen.take_node_row(self, &folded(&node.name));
-        }
-        for service in self.services.iter().filter(|service| may.node_read(&service.node)) {
-            if may.service_read(&service.name) {
-                seen.services.insert(Arc::clone(service));
-                seen.take_name_index(self, &folded(&service.name));
+        // Most readers see all or nearly all, so the tables are shared and the hidden rows removed.
+        let (nodes, services, checks) = (self.nodes.clone(), self.services.clone(), self.checks.clone());
+        let mut seen = Self { nodes, services, checks, ..self.without_rows() };
+        for (key, row) in self.nodes.rows() {
+            if may.node_read(&row.node.name) {
+                seen.take_coordinate(self, key);
+            } else {
+                seen.nodes.remove(key);
             }
         }
-        for check in self.checks.iter().filter(|check| query::may_read(may, check)) {
-            seen.checks.insert(Arc::clone(check));
+        for service in self.services.iter().filter(|row| !(may.node_read(&row.node) && may.service_read(&row.name))) {
+            seen.services.remove(&folded(&service.node), &folded(&service.id));
+        }
+        seen.services.remove_unused_names();
+        for check in self.checks.iter().filter(|check| !query::may_read(may, check)) {
+            seen.checks.remove(&folded(&check.node), &folded(&check.id));
         }
         for query in self.prepared.rows().values() {
             seen.prepared.insert(Arc::new(PreparedQuery { token: String::new(), session: None, ..(**query).clone() }));
@@ -307,5 +311,48 @@ impl Store {
         if let Some((key, row)) = whole.services.names().get_key_value(name) {
             self.services.set_name_index(Arc::clone(key), row.index);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acl::{Level, Resource, Rights, Rule};
+    use crate::{Check, Command, Entry, Node, Register};
+
+    fn store() -> Store {
+        let mut store = Store::default();
+        for (index, (node, service)) in (1..).zip([("N1", "Web"), ("N1", "Db"), ("N2", "Web")]) {
+            let register = Register {
+                node: Node { name: node.into(), ..Node::default() },
+                service: Some(Service { name: service.into(), tags: vec![node.to_owned()], ..Service::default() }),
+                checks: vec![Check { id: service.into(), service_id: service.into(), ..Check::default() }],
+                skip_node_update: false,
+            };
+            store.apply(Index(index), &Entry { time_ms: 0, id: 0, command: Command::Register(Box::new(register)) });
+        }
+        store
+    }
+
+    fn denied(resource: Resource, name: &str) -> Rights {
+        Rights::new(true, &[Rule { resource, name: name.to_owned(), prefix: false, level: Level::Deny }])
+    }
+
+    /// The numbers of nodes, instances, checks, service names and tags.
+    fn counts(part: &Store) -> [usize; 5] {
+        let services = &part.services;
+        [part.nodes.len(), services.len(), part.checks.len(), services.names().len(), services.tags().count()]
+    }
+
+    #[test]
+    fn hidden_rows_leave_no_trace() {
+        let (web, node) =
+            (store().part(&Scope::Service("web".to_owned())), store().part(&Scope::Node("n1".to_owned())));
+        assert_eq!(web.seen_by(&denied(Resource::Service, "Db")), web);
+        assert_eq!(counts(&web.seen_by(&denied(Resource::Node, "N2"))), [1; 5]);
+        assert_eq!(counts(&node.seen_by(&denied(Resource::Service, "Db"))), [1; 5]);
+        assert_eq!(counts(&node.seen_by(&denied(Resource::Node, "N1"))), [0; 5]);
+        let only_the_name = store().part_on(&Scope::Service("web".to_owned()), &[]);
+        assert_eq!(counts(&only_the_name.seen_by(&denied(Resource::Service, "Web"))), [0; 5]);
     }
 }

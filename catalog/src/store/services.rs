@@ -142,6 +142,13 @@ impl Services {
         self.names.entry(name).or_default().index = index;
     }
 
+    /// Removes the names that have an index but no instance.
+    pub(crate) fn remove_unused_names(&mut self) {
+        for (name, _) in self.names.clone().iter().filter(|(_, row)| row.instances == 0) {
+            self.names.remove(name);
+        }
+    }
+
     fn count_tags(&mut self, name: &Arc<str>, service: &Service) {
         let spelling = service.name.as_str();
         for tag in counted_tags(service) {
