@@ -310,6 +310,13 @@ impl Subject {
             Self::Events { .. } | Self::Service { .. } | Self::Barrier => 0,
         }
     }
+
+    /// Whether another agent waits for it, to update its cache.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_subscription(&self) -> bool {
+        matches!(self, Self::Part { .. } | Self::View { .. })
+    }
 }
 
 /// A read, which may block.

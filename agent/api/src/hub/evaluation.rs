@@ -1,6 +1,6 @@
 //! Evaluations that are too large for the hub's own thread.
 
-use super::find::Shown;
+use super::find::{Shown, visible_part};
 use super::list::{self, EncodedList, ListRead};
 use super::retained::Retained;
 use super::{Key, is_news, needs_print};
@@ -98,6 +98,25 @@ impl Evaluator {
         }
     }
 
+    /// Evaluates a read from the start. It is encoded if it `is_needed`, given its index and hash, or for that hash.
+    pub(super) fn evaluate(
+        &self,
+        key: &Key,
+        (view, local): (&View, &LocalView),
+        watched: bool,
+        is_needed: impl FnOnce(Index, Option<u64>) -> bool,
+    ) -> Outcome {
+        let (subject, encoding, may) = key;
+        let noting = Noting::new(may);
+        let (index, shown) = Shown::look(view, local, subject, encoding.near.as_deref(), &noting);
+        let filtered = noting.left_out();
+        let encode = || shown.encode(encoding, &self.datacenter);
+        let hashed = (watched && needs_print(key, filtered)).then(encode);
+        let print = hashed.as_ref().map(|encoded| self.hasher.hash_one(encoded));
+        let is_needed = is_needed(index, print);
+        Outcome { index, filtered, print, encoded: hashed.or_else(|| is_needed.then(encode)) }
+    }
+
     pub(super) fn has_list(&self, key: &Key) -> bool {
         self.lists.contains(key)
     }
@@ -179,15 +198,8 @@ impl Evaluation {
     }
 
     fn whole(&self) -> Outcome {
-        let ((subject, encoding, may), local) = (&self.key, LocalView::default());
-        let noting = Noting::new(may);
-        let (index, shown) = Shown::look(&self.view, &local, subject, encoding.near.as_deref(), &noting);
-        let filtered = noting.left_out();
-        let needs_print = self.watched && needs_print(&self.key, filtered);
-        let is_needed = needs_print || self.seen.is_none_or(|seen| is_news(subject.index_rises(), index, seen));
-        let encoded = is_needed.then(|| shown.encode(encoding, &self.evaluator.datacenter));
-        let print = encoded.as_ref().filter(|_| needs_print).map(|encoded| self.evaluator.hasher.hash_one(encoded));
-        Outcome { index, filtered, print, encoded }
+        let is_needed = |index, _| self.seen.is_none_or(|seen| is_news(self.key.0.index_rises(), index, seen));
+        self.evaluator.evaluate(&self.key, (&self.view, &LocalView::default()), self.watched, is_needed)
     }
 
     fn list(&self) -> Option<Outcome> {
@@ -214,8 +226,7 @@ impl Evaluation {
         let (version, encoded) = match history.as_ref().and_then(|history| history.delta(version, store, may)) {
             Some(delta) => (delta.version, wire::view(Some(&delta.nodes), &delta.rows)),
             None => {
-                let part = store.part(scope).seen_by(may);
-                let fingerprint = part.fingerprint().unwrap_or_default();
+                let (fingerprint, part) = visible_part(store, scope, may);
                 history = history.or_else(|| PartHistory::new(store, &part));
                 history.iter_mut().for_each(|history| history.set_fingerprint(fingerprint));
                 (fingerprint, wire::view(None, &part.changes(since)))

@@ -74,9 +74,14 @@ impl<'a> Shown<'a> {
 
 /// The fingerprint of a part, and its rows that are newer than `since`.
 fn changes(store: &Store, scope: &Scope, since: Option<Index>, may: &dyn Authorizer) -> (Index, Box<Store>) {
+    let (fingerprint, part) = visible_part(store, scope, may);
+    (Index(fingerprint), Box::new(since.map(|since| part.changes(since)).unwrap_or(part)))
+}
+
+/// What may be seen of a part, with its fingerprint.
+pub(super) fn visible_part(store: &Store, scope: &Scope, may: &dyn Authorizer) -> (u64, Store) {
     let part = store.part(scope).seen_by(may);
-    let fingerprint = Index(part.fingerprint().unwrap_or_default());
-    (fingerprint, Box::new(since.map(|since| part.changes(since)).unwrap_or(part)))
+    (part.fingerprint().unwrap_or_default(), part)
 }
 
 /// Evaluates and encodes a read at once.

@@ -44,15 +44,13 @@ pub use recent::Recent;
 use crate::acl::May;
 use crate::call::{Blocking, Encoding, Read, Subject};
 use crate::http::wire::Encoded;
-use evaluation::Evaluator;
-use find::Shown;
+use evaluation::{Evaluator, Outcome};
 use lictor_base::time::Instant;
-use lictor_catalog::acl::Noting;
 use lictor_catalog::{Index, Touched, Watch};
 use lictor_core::view::{LocalView, View};
 use offload::{Progress, Queues};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{BuildHasher as _, RandomState};
+use std::hash::RandomState;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -232,15 +230,11 @@ impl Hub {
     /// # Errors
     /// [`Full`]; nothing was filed.
     pub fn wait(&mut self, waiter: Waiter, answers: &mut Vec<(WaitId, Found)>) -> Result<(), Full> {
-        // Agents that follow parts of the catalog must leave room for clients.
-        let follows = matches!(waiter.subject, Subject::Part { .. } | Subject::View { .. });
-        if waiter.subject == Subject::Barrier && self.queues.barriers() < WAITERS_MAX {
-            self.add_barrier(waiter.id, answers);
-            return Ok(());
+        if waiter.subject == Subject::Barrier {
+            return self.add_barrier(waiter.id, answers);
         }
-        if waiter.subject == Subject::Barrier
-            || self.waiters.len() >= if follows { WAITERS_MAX / 2 } else { WAITERS_MAX }
-        {
+        // Agents that follow parts of the catalog must leave room for clients.
+        if self.waiters.len() >= if waiter.subject.is_subscription() { WAITERS_MAX / 2 } else { WAITERS_MAX } {
             return Err(Full);
         }
         let key = (waiter.subject, waiter.encoding, waiter.may);
@@ -281,14 +275,15 @@ impl Hub {
         let woken: BTreeSet<u64> = if touched.all {
             let Evaluator { datacenter, hasher, thresholds, .. } = &*self.evaluator;
             self.evaluator = Arc::new(Evaluator::new(datacenter.clone(), hasher.clone(), *thresholds));
-            self.keys.keys().copied().collect::<Vec<_>>().into_iter().for_each(|name| self.outdate(name));
+            self.outdate_running(|_| true);
             // A restored store may have a lower index, so that every waiter gets its content now.
             self.release(|subject| !matches!(subject, Subject::Events { .. } | Subject::Service { .. }), answers);
             BTreeSet::new()
         } else {
             touched.watches.iter().flat_map(|watch| self.watchers(watch)).collect()
         };
-        self.outdate_unwatched();
+        // Any batch may change a subject that has no watches, such as the owner of an address.
+        self.outdate_running(|group| group.watches.is_empty());
         for name in woken {
             self.outdate(name);
             self.wake(name, answers);
@@ -389,23 +384,18 @@ impl Hub {
             return;
         }
         let Some(key) = self.keys.get(&name).cloned() else { return };
-        let noting = Noting::new(&key.2);
-        let (index, shown) = Shown::look(&self.view, &self.local, &key.0, key.1.near.as_deref(), &noting);
-        let filtered = noting.left_out();
-        self.counters.evaluations += 1;
         let Some(group) = self.groups.get_mut(&key) else { return };
-        let mut encode = || {
-            self.counters.encodes += 1;
-            shown.encode(&key.1, &self.evaluator.datacenter)
-        };
-        let encoded = needs_print(&key, filtered).then(&mut encode);
-        let print = encoded.as_ref().map(|encoded| self.evaluator.hasher.hash_one(encoded));
-        let mut passed = group.update(&key, index, print);
-        passed.extend(&group.expired);
-        if passed.is_empty() {
-            return;
-        }
-        let found = Found { index, encoded: encoded.unwrap_or_else(encode), filtered, view: Arc::clone(&self.view) };
+        let mut passed = Vec::new();
+        let Outcome { index, filtered, print, encoded } =
+            self.evaluator.evaluate(&key, (&self.view, &self.local), true, |index, print| {
+                passed = group.update(&key, index, print);
+                passed.extend(&group.expired);
+                !passed.is_empty()
+            });
+        self.counters.evaluations += 1;
+        self.counters.encodes += u64::from(encoded.is_some());
+        let Some(encoded) = encoded.filter(|_| !passed.is_empty()) else { return };
+        let found = Found { index, encoded, filtered, view: Arc::clone(&self.view) };
         self.remember(&key, &found, print);
         self.answer(passed, &found, answers);
     }

@@ -1,8 +1,7 @@
 //! The hub's side of large evaluations: which run next, and who gets their results.
 
 use super::evaluation::{Evaluated, Evaluation, Lane, Outcome};
-use super::{Found, Hub, WaitId};
-use crate::call::Subject;
+use super::{Found, Full, Group, Hub, WAITERS_MAX, WaitId};
 use crate::http::wire::Encoded;
 use lictor_catalog::Index;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,9 +15,13 @@ pub(super) type Ticket = u64;
 pub(super) enum Progress {
     #[default]
     Idle,
-    Queued(Lane, Ticket),
-    Running {
+    Queued {
+        lane: Lane,
         ticket: Ticket,
+        /// Estimated size of the result in bytes.
+        size: usize,
+    },
+    Running {
         /// Set once the group is touched again: one more evaluation follows.
         next: Option<Ticket>,
         /// Members that came after that. They may have seen a newer state than this evaluation does.
@@ -29,33 +32,33 @@ pub(super) enum Progress {
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     groups: BTreeMap<(Lane, Ticket), u64>,
-    running: [BTreeSet<u64>; Lane::ALL.len()],
-    /// Changes of subscribed views that are not evaluated yet.
-    deltas: BTreeSet<Ticket>,
+    /// The groups in each lane, with their tickets.
+    running: [BTreeMap<u64, Ticket>; Lane::ALL.len()],
     barriers: VecDeque<(Ticket, WaitId)>,
     last_ticket: Ticket,
 }
 
 impl Queues {
-    /// Notes that a subject needs an evaluation, under an `earlier` ticket or a new one.
-    fn ticket(&mut self, subject: &Subject, earlier: Option<Ticket>) -> Ticket {
+    const fn ticket(&mut self) -> Ticket {
         self.last_ticket += 1;
-        let ticket = earlier.unwrap_or(self.last_ticket);
-        if Lane::of(subject, 0) == Lane::Deltas {
-            self.deltas.insert(ticket);
-        }
-        ticket
+        self.last_ticket
     }
 
     pub(super) fn cancel(&mut self, progress: &Progress) {
-        if let Progress::Queued(lane, ticket) = *progress {
+        if let Progress::Queued { lane, ticket, .. } = *progress {
             self.groups.remove(&(lane, ticket));
-            self.deltas.remove(&ticket);
         }
     }
 
-    pub(super) fn barriers(&self) -> usize {
-        self.barriers.len()
+    /// The first in a lane's queue: its ticket and its group.
+    fn first(&self, lane: Lane) -> Option<(Ticket, u64)> {
+        self.groups.range((lane, 0)..=(lane, Ticket::MAX)).next().map(|(&(_, ticket), &name)| (ticket, name))
+    }
+
+    /// The oldest change of a subscribed view that is not evaluated yet.
+    fn oldest_delta(&self) -> Option<Ticket> {
+        let running = self.running[Lane::Deltas as usize].values().copied();
+        running.chain(self.first(Lane::Deltas).map(|(ticket, _)| ticket)).min()
     }
 }
 
@@ -87,10 +90,10 @@ impl Hub {
                 return false;
             }
             // A list that is encoded already takes little work.
-            let size = if self.evaluator.has_list(key) { 0 } else { size };
-            let (lane, ticket) = (Lane::of(&key.0, size), self.queues.ticket(&key.0, ticket));
+            let lane = Lane::of(&key.0, if self.evaluator.has_list(key) { 0 } else { size });
+            let ticket = ticket.unwrap_or_else(|| self.queues.ticket());
             self.queues.groups.insert((lane, ticket), name);
-            group.progress = Progress::Queued(lane, ticket);
+            group.progress = Progress::Queued { lane, ticket, size };
         }
         true
     }
@@ -101,28 +104,30 @@ impl Hub {
             && let Some(group) = self.groups.get_mut(key)
             && let Progress::Running { next: next @ None, .. } = &mut group.progress
         {
-            *next = Some(self.queues.ticket(&key.0, None));
+            *next = Some(self.queues.ticket());
         }
     }
 
-    /// Any batch may change a subject that has no watches, such as the owner of an address.
-    pub(super) fn outdate_unwatched(&mut self) {
-        let is_unwatched = |name: &u64| self.keys.get(name).is_some_and(|key| self.groups[key].watches.is_empty());
-        let unwatched: Vec<u64> = self.queues.running.iter().flatten().copied().filter(is_unwatched).collect();
-        unwatched.into_iter().for_each(|name| self.outdate(name));
+    /// As [`Hub::outdate`], for each of these groups whose evaluation runs.
+    pub(super) fn outdate_running(&mut self, selects: fn(&Group) -> bool) {
+        let is_selected = |name: &u64| self.keys.get(name).and_then(|key| self.groups.get(key)).is_some_and(selects);
+        let names: Vec<u64> =
+            self.queues.running.iter().flat_map(BTreeMap::keys).copied().filter(is_selected).collect();
+        names.into_iter().for_each(|name| self.outdate(name));
     }
 
     /// An evaluation to start now. After every other call, the owner takes them until there is none.
     #[doc(hidden)]
     pub fn next_evaluation(&mut self) -> Option<Evaluation> {
-        let Queues { groups: queued, running, .. } = &mut self.queues;
-        let mut free = Lane::ALL.into_iter().filter(|lane| running[*lane as usize].len() < lane.width());
-        let (&(lane, ticket), &name) = free.find_map(|lane| queued.range((lane, 0)..=(lane, Ticket::MAX)).next())?;
-        queued.remove(&(lane, ticket));
+        let queues = &mut self.queues;
+        let mut free = Lane::ALL.into_iter().filter(|lane| queues.running[*lane as usize].len() < lane.width());
+        let (_, name) = free.find_map(|lane| queues.first(lane))?;
         let key = self.keys.get(&name)?;
         let group = self.groups.get_mut(key)?;
-        running[lane as usize].insert(name);
-        group.progress = Progress::Running { ticket, next: None, late: BTreeSet::new() };
+        let Progress::Queued { lane, ticket, size } = group.progress else { return None };
+        queues.groups.remove(&(lane, ticket));
+        queues.running[lane as usize].insert(name, ticket);
+        group.progress = Progress::Running { next: None, late: BTreeSet::new() };
         let (lowest, highest) = (group.members.first()?.0, group.members.last()?.0);
         let all_wait = group.expired.is_empty() && (key.0.index_rises() || lowest == highest);
         Some(Evaluation {
@@ -130,7 +135,7 @@ impl Hub {
             lane,
             key: key.clone(),
             view: Arc::clone(&self.view),
-            size: key.0.estimate_size(&self.view.store),
+            size,
             seen: all_wait.then_some(lowest),
             watched: highest > Index(0),
             started: self.now,
@@ -145,14 +150,11 @@ impl Hub {
         let failed = outcome.is_none();
         let Outcome { index, filtered, print, encoded } = outcome.unwrap_or_else(Outcome::failure);
         let Evaluation { group: name, lane, key, view, started, .. } = evaluation;
-        self.queues.running[lane as usize].remove(&name);
+        let ticket = self.queues.running[lane as usize].remove(&name);
         self.counters.evaluations += 1;
         self.counters.encodes += u64::from(encoded.is_some());
         let Some(group) = self.groups.get_mut(&key) else { return };
-        let Progress::Running { ticket, next, late } = std::mem::take(&mut group.progress) else { return };
-        for done in next.into_iter().chain([ticket]) {
-            self.queues.deltas.remove(&done);
-        }
+        let Progress::Running { next, late } = std::mem::take(&mut group.progress) else { return };
         let mut passed = match failed {
             true => group.members.iter().map(|(_, id)| *id).collect(),
             false => group.update(&key, index, print),
@@ -173,7 +175,7 @@ impl Hub {
         }
         self.close_if_unused(name);
         // It keeps its ticket, which barriers may wait for.
-        if let Some(ticket) = next.or_else(|| lacks_response.then_some(ticket))
+        if let Some(ticket) = next.or_else(|| ticket.filter(|_| lacks_response))
             && !self.offload(name, Some(ticket))
         {
             self.wake(name, answers);
@@ -181,13 +183,17 @@ impl Hub {
         self.pass_barriers(answers);
     }
 
-    pub(super) fn add_barrier(&mut self, id: WaitId, answers: &mut Vec<(WaitId, Found)>) {
+    pub(super) fn add_barrier(&mut self, id: WaitId, answers: &mut Vec<(WaitId, Found)>) -> Result<(), Full> {
+        if self.queues.barriers.len() >= WAITERS_MAX {
+            return Err(Full);
+        }
         self.queues.barriers.push_back((self.queues.last_ticket, id));
         self.pass_barriers(answers);
+        Ok(())
     }
 
     pub(super) fn pass_barriers(&mut self, answers: &mut Vec<(WaitId, Found)>) {
-        let oldest = self.queues.deltas.first().copied().unwrap_or(Ticket::MAX);
+        let oldest = self.queues.oldest_delta().unwrap_or(Ticket::MAX);
         let passed = self.queues.barriers.partition_point(|(ticket, _)| *ticket < oldest);
         for (_, id) in self.queues.barriers.drain(..passed) {
             let (encoded, view) = (Encoded::bytes(Vec::new()), Arc::clone(&self.view));

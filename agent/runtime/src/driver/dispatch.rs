@@ -405,9 +405,8 @@ impl Host for Dispatcher {
             self.handle.meter.count(Event::RpcQuery, 1);
         }
         let _permit = self.reserve_waiter(read)?;
-        let follows = matches!(read.subject, Subject::Part { .. } | Subject::View { .. });
         let blocks = read.blocking.is_some_and(|blocking| !blocking.wait.is_zero());
-        let _counted = (blocks && !follows).then(|| self.handle.meter.blocks());
+        let _counted = (blocks && !read.subject.is_subscription()).then(|| self.handle.meter.blocks());
         let found = self.hub.wait(read, until).await?;
         let seen = read.blocking.is_some_and(|blocking| found.index <= blocking.min_index);
         if seen && read.subject.index_rises() && clock::now() < until {
