@@ -163,6 +163,13 @@ impl Envelope {
         }
     }
 
+    /// Whether it is an append without entries. It may be delayed, and any later bulk message makes it needless.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_commit_notice(&self) -> bool {
+        matches!(&self.0, Content::Raft(message) if message.is_empty_append())
+    }
+
     /// Total size of its entries in bytes.
     #[must_use]
     pub fn size(&self) -> usize {

@@ -143,6 +143,10 @@ impl Message {
         self.kind == Kind::Append
     }
 
+    pub(crate) fn is_empty_append(&self) -> bool {
+        self.is_append() && self.entries.is_empty()
+    }
+
     pub(crate) fn size(&self) -> usize {
         let size = |entry: &Entry| match &entry.content {
             EntryContent::Command(command) => command.len(),

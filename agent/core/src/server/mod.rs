@@ -10,6 +10,7 @@ mod disk;
 pub mod health;
 pub mod lineage;
 mod log_time;
+mod notices;
 mod reads;
 pub mod reconcile;
 pub mod replica;

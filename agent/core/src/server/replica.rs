@@ -10,6 +10,7 @@ use super::deferred::Deferred;
 use super::disk::DiskMonitor;
 use super::health::Pulse;
 use super::log_time::LogClock;
+use super::notices::Notices;
 use super::reads::{CatchUp, Reads};
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::unserved::Unserved;
@@ -103,6 +104,7 @@ pub struct Replica {
     pulse: Pulse,
     disk: DiskMonitor,
     deferred: Deferred,
+    notices: Notices<Envelope>,
     failover: Failover,
     diverging: Option<Diverging>,
 }
@@ -140,6 +142,7 @@ impl Replica {
             pulse: Pulse::default(),
             disk: DiskMonitor::default(),
             deferred: Deferred::default(),
+            notices: Notices::new(),
             failover: Failover::default(),
             diverging: None,
         }
@@ -180,7 +183,10 @@ impl Replica {
 
     #[must_use]
     pub const fn deadline(&self) -> Instant {
-        self.next_tick
+        match self.notices.deadline() {
+            Some(due) if due.0 < self.next_tick.0 => due,
+            _ => self.next_tick,
+        }
     }
 
     /// Takes the current addresses of the servers from gossip.
@@ -382,6 +388,9 @@ impl Replica {
                 break;
             }
         }
+        for (to, envelope) in self.notices.take_due(now) {
+            effects.push(Effect::Envelope { to, address: self.address(to), envelope, state: None });
+        }
         let due = self.deferred.take_due();
         self.submit(due, effects);
         self.arrived.clear();
@@ -463,6 +472,13 @@ impl Replica {
 
     fn send(&mut self, envelopes: Vec<(EngineId, Envelope)>, effects: &mut Vec<Effect>) {
         for (to, envelope) in envelopes {
+            if envelope.is_commit_notice() {
+                self.notices.add(to, envelope);
+                continue;
+            }
+            if envelope.is_bulk() {
+                self.notices.supersede(to);
+            }
             let needed = envelope.needs_state();
             let saved = self.saved.as_ref().filter(|(saved, _)| Some(*saved) == needed);
             let state = saved.map(|(_, store)| store.clone());
