@@ -13,8 +13,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::{self, Thread};
 use std::time::Duration;
 use tokio::sync::oneshot;
+
+/// How long views are left to gather while no read waits. Each would otherwise wake the thread.
+const DOZE: Duration = Duration::from_millis(10);
 
 type Reply = oneshot::Sender<Result<Found, Full>>;
 
@@ -33,6 +37,8 @@ enum Message {
 pub struct Hub {
     messages: mpsc::Sender<Message>,
     ids: AtomicU64,
+    /// Unparked for messages that must not wait for the end of a [`DOZE`].
+    thread: Thread,
 }
 
 impl Hub {
@@ -44,10 +50,9 @@ impl Hub {
         let (messages, received) = mpsc::channel();
         let runtime = tokio::runtime::Handle::try_current().ok();
         let workers = runtime.map(|runtime| Workers { runtime, budget: Budget::default(), results: messages.clone() });
-        std::thread::Builder::new()
-            .name("hub".to_owned())
-            .spawn(move || run(received, datacenter, &handle, workers))?;
-        Ok(Arc::new(Self { messages, ids: AtomicU64::new(1) }))
+        let thread =
+            thread::Builder::new().name("hub".to_owned()).spawn(move || run(received, datacenter, &handle, workers))?;
+        Ok(Arc::new(Self { messages, ids: AtomicU64::new(1), thread: thread.thread().clone() }))
     }
 
     /// Waits until the read's index is passed, or until `deadline`.
@@ -60,6 +65,7 @@ impl Hub {
         let (sender, found) = oneshot::channel();
         let guard = Cancel { hub: self, id };
         let _ = self.messages.send(Message::Wait(Waiter { deadline, ..waiter }, sender));
+        self.thread.unpark();
         let found = found.await;
         guard.defuse();
         match found {
@@ -76,6 +82,7 @@ impl Hub {
     /// Passes a newer local view to the hub.
     pub fn told(&self, local: Arc<LocalView>) {
         let _ = self.messages.send(Message::Told(local));
+        self.thread.unpark();
     }
 
     pub fn stop(&self) {
@@ -172,7 +179,11 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
     let mut answers = Vec::new();
     loop {
         let timeout = hub.deadline().map_or(Duration::from_secs(60), |deadline| deadline.since(clock::now()));
-        match inbox.take(timeout) {
+        let message = inbox.take(timeout);
+        // After a view, the inbox has looked ahead: whatever is sent later unparks this thread.
+        let is_drained = matches!(message, Ok(Message::Published(..))) && inbox.next.is_none();
+        let was_idle = askers.is_empty();
+        match message {
             Ok(Message::Wait(waiter, asker)) => {
                 let id = waiter.id;
                 match hub.wait(waiter, &mut answers) {
@@ -207,6 +218,9 @@ fn run(messages: mpsc::Receiver<Message>, datacenter: String, handle: &Handle, w
             if let Some(asker) = askers.remove(&id) {
                 let _ = asker.send(Ok(found));
             }
+        }
+        if is_drained && was_idle {
+            thread::park_timeout(DOZE);
         }
     }
 }
