@@ -52,23 +52,26 @@ pub(super) enum Lane {
     Large,
     /// These may have to wait for memory.
     Bulk,
+    /// As `Bulk`, for lists that are encoded already and so take little work.
+    Lists,
 }
 
 impl Lane {
-    pub(super) const ALL: [Self; 3] = [Self::Deltas, Self::Large, Self::Bulk];
+    pub(super) const ALL: [Self; 4] = [Self::Deltas, Self::Large, Self::Bulk, Self::Lists];
 
     /// Maximum number of evaluations in progress.
     pub(super) const fn width(self) -> usize {
         match self {
             // All readers of a view use its one history.
             Self::Deltas => 1,
-            Self::Large | Self::Bulk => 2,
+            Self::Large | Self::Bulk | Self::Lists => 2,
         }
     }
 
-    pub(super) const fn of(subject: &Subject, size: usize) -> Self {
+    pub(super) const fn of(subject: &Subject, size: usize, has_list: bool) -> Self {
         match subject {
             Subject::View { known: Some(_), .. } => Self::Deltas,
+            Subject::Catalog(_) if size >= BULK && has_list => Self::Lists,
             // Views are far smaller than JSON, and DNS waits for them.
             Subject::Catalog(_) if size >= BULK => Self::Bulk,
             _ => Self::Large,
@@ -185,7 +188,7 @@ impl Evaluation {
     /// The memory in bytes to reserve before it runs.
     #[must_use]
     pub fn reservation(&self) -> usize {
-        if self.lane == Lane::Bulk { self.size } else { 0 }
+        if matches!(self.lane, Lane::Bulk | Lane::Lists) { self.size } else { 0 }
     }
 
     pub fn run(self) -> Evaluated {

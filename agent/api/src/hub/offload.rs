@@ -89,8 +89,7 @@ impl Hub {
             if size < large {
                 return false;
             }
-            // A list that is encoded already takes little work.
-            let lane = Lane::of(&key.0, if self.evaluator.has_list(key) { 0 } else { size });
+            let lane = Lane::of(&key.0, size, self.evaluator.has_list(key));
             let ticket = ticket.unwrap_or_else(|| self.queues.ticket());
             self.queues.groups.insert((lane, ticket), name);
             group.progress = Progress::Queued { lane, ticket, size };

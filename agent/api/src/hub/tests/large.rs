@@ -151,6 +151,21 @@ fn a_watch_that_follows_a_plain_read_sleeps_through_a_change_that_it_does_not_sh
 }
 
 #[test]
+fn each_version_of_a_very_large_list_reserves_memory_but_waits_for_no_full_read() {
+    let mut bench = Bench::new(BULK / 500);
+    let index = bench.view.applied;
+    bench.wait(1, web(), index);
+    bench.finish();
+    for id in 2..6 {
+        let encoding = Encoding { near: Some(id.to_string()), ..Encoding::default() };
+        bench.wait(id, (web().0, encoding, May::default()), Index(0));
+    }
+    bench.apply(register(0, "web", Status::Critical));
+    let update = bench.running.pop().unwrap();
+    assert!(update.key == web() && update.reservation() >= BULK);
+}
+
+#[test]
 fn a_failed_evaluation_answers_its_members_and_frees_its_lane() {
     let mut bench = Bench::new(10);
     for id in 0..3 {
