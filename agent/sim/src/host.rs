@@ -13,7 +13,7 @@ use lictor_api::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
 use lictor_api::forward::lookup::Followed;
 use lictor_api::forward::views::ClusterMember;
 use lictor_api::forward::{Attempt, Held, Host, KnownServers, Operation};
-use lictor_api::hub::{Found, Recent, Unheard};
+use lictor_api::hub::{Found, Recent, Thresholds, Unheard};
 use lictor_api::rpc::{self, Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use lictor_api::tasks::dependencies::Dependencies;
 use lictor_base::rng::Rng;
@@ -59,6 +59,7 @@ pub(super) enum Given {
 pub(super) struct Desk {
     facts: Arc<Facts>,
     speakers: Speakers,
+    thresholds: Thresholds,
     recent: Recent,
     pub(super) cache: Followed,
     pub(super) servers: KnownServers,
@@ -85,7 +86,7 @@ struct State {
 }
 
 impl Desk {
-    pub(super) fn new(facts: Arc<Facts>, rng: Rng) -> Self {
+    pub(super) fn new(facts: Arc<Facts>, thresholds: Thresholds, rng: Rng) -> Self {
         let state = State {
             now: Instant::default(),
             unix_ms: 0,
@@ -102,7 +103,18 @@ impl Desk {
         };
         let speakers = Speakers::new(&facts.config.acl, DATACENTER, &facts.node_name);
         let (recent, servers, cache, dependencies, tls, outbox) = Default::default();
-        Self { facts, speakers, recent, servers, cache, dependencies, tls, outbox, state: Mutex::new(state) }
+        Self {
+            facts,
+            thresholds,
+            speakers,
+            recent,
+            servers,
+            cache,
+            dependencies,
+            tls,
+            outbox,
+            state: Mutex::new(state),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -293,6 +305,10 @@ impl Host for Desk {
 
     fn certify(&self, _: &Certify, _: &View) -> Attempt<Reply> {
         Attempt::Done(absent())
+    }
+
+    fn thresholds(&self) -> Thresholds {
+        self.thresholds
     }
 
     fn known_servers(&self) -> Option<&KnownServers> {

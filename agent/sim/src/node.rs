@@ -189,10 +189,11 @@ impl Node {
         let engine = role.as_ref().map(|role| role.tags().engine);
         let agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
         let view = Arc::new(View::default());
-        let desk = Arc::new(Desk::new(Arc::clone(&facts), rng));
+        let thresholds = call::thresholds(seed[0]);
+        let desk = Arc::new(Desk::new(Arc::clone(&facts), thresholds, rng));
         let process = Process {
             agent,
-            hub: Hub::offloading(DATACENTER.to_owned(), Arc::clone(&view), call::thresholds(seed[0])),
+            hub: Hub::offloading(DATACENTER.to_owned(), Arc::clone(&view), thresholds),
             view,
             local: Arc::new(LocalView { node: Arc::new(node), ..LocalView::default() }),
             facts,

@@ -9,7 +9,7 @@ use super::walk::{CALL_TIMEOUT, Way, pass, trusted};
 use super::{Attempt, Where, place_write, still_leads};
 use crate::call::{Blocking, Call, Consistency, Method, Read, Reply, Subject};
 use crate::http::options;
-use crate::hub::{Found, RELEASE_INTERVAL, Thresholds, Unheard};
+use crate::hub::{Found, RELEASE_INTERVAL, Unheard};
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_core::unserved::Unserved;
@@ -118,7 +118,7 @@ pub(super) async fn find<H: Host>(
     view: &Arc<View>,
     read: &Read,
 ) -> Result<(Found, bool), Attempt<Reply>> {
-    if read.subject.estimate_size(&view.store) < Thresholds::DEFAULT.large {
+    if read.subject.estimate_size(&view.store) < host.thresholds().large {
         return Ok(host.find(view, read));
     }
     if way.batched {

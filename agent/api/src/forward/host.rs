@@ -3,7 +3,7 @@
 use crate::acl::Speakers;
 use crate::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
 use crate::forward::{Attempt, Held, KnownServers, Operation};
-use crate::hub::{Found, Unheard};
+use crate::hub::{Found, Thresholds, Unheard};
 use crate::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use bytes::Bytes;
 use lictor_base::rng::Rng;
@@ -76,6 +76,12 @@ pub trait Host: Sync {
 
     /// Waits until the answer of a blocking read has changed, or until `until`.
     fn wait(&self, read: &Read, until: Instant) -> impl Future<Output = Result<Found, Unheard>> + Send;
+
+    /// What the hub behind [`Host::wait`] counts as large.
+    #[doc(hidden)]
+    fn thresholds(&self) -> Thresholds {
+        Thresholds::DEFAULT
+    }
 
     /// Collects data that only the process and its machine have.
     fn survey(&self, survey: Survey, call: &Call, view: &View) -> impl Future<Output = Reply> + Send;

@@ -5,7 +5,7 @@ use super::walk::current;
 use super::{doors, rows};
 use crate::acl::May;
 use crate::call::{Blocking, Consistency, Encoding, Read, Subject};
-use crate::hub::{Found, Thresholds, Unheard};
+use crate::hub::{Found, Unheard};
 use crate::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
 use crate::rpc::{self, AskedToFollow, News, Told, write_news};
 use bytes::Bytes;
@@ -84,7 +84,7 @@ impl Response {
 pub(super) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> Result<Bytes, Unserved> {
     let ViewRequest { sent, scope, token, max_age } = request;
     let (view, age) = recent_view(host, max_age).await?;
-    if scope.estimate_size(&view.store) >= Thresholds::DEFAULT.large {
+    if scope.estimate_size(&view.store) >= host.thresholds().large {
         // The hub has this state or a later one, and shares the work between agents.
         let watch = AskedToFollow { scope: scope.clone(), known: None };
         let response = next_change(host, &watch, &token, Format::Deltas).await;
