@@ -23,6 +23,7 @@ mod parts;
 pub mod port;
 pub mod restore;
 mod rows;
+mod submit;
 pub(crate) mod timing;
 mod verify;
 pub mod views;
@@ -36,8 +37,9 @@ pub use known_servers::KnownServers;
 pub use parts::{Held, Parts, STALE, ToSave};
 pub(crate) use parts::{Position, Relation};
 pub use rows::{aliased, own_rows, part, seen, seen_by_agent};
+pub use submit::{By, submit, submit_forwarded};
 pub use views::changes;
-pub use walk::{By, admits, current, serve, serve_forwarded, servers, submit, submit_forwarded};
+pub use walk::{admits, current, serve, serve_forwarded, servers};
 
 use crate::call::{Call, Consistency, Plan, Read, Reply, Subject};
 use crate::http::{self, answer, keyring};

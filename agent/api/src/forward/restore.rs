@@ -1,7 +1,8 @@
 //! Replaces the catalog by a backup, step by step through the log.
 
 use super::host::Host;
-use super::walk::{By, current, step, submit};
+use super::submit::{By, step, submit};
+use super::walk::current;
 use super::{doors, given_up, outcome_unknown};
 use crate::call::Reply;
 use crate::http::refusal;
