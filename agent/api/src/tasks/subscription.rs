@@ -12,7 +12,7 @@ use lictor_core::view::OUTDATED_AFTER;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// How long a subscription lasts, so that agents spread over servers that came later.
+/// How long a subscription lasts at most, so that agents spread over servers that came later.
 const TERM: Duration = Duration::from_secs(600);
 /// The same for a server that had no leader to begin with.
 const TERM_WITHOUT_LEADER: Duration = Duration::from_secs(5);
@@ -21,6 +21,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a server may be silent after a later one.
 const SILENCE: Duration = Duration::from_secs(4);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+/// Maximum delay after a subscription has ended, since all subscribers of a failed server lose it at once.
+const RECONNECT_JITTER: Duration = Duration::from_millis(250);
 /// Delay when the servers are of a release without subscriptions.
 const RETRY_UNSUPPORTED: Duration = Duration::from_secs(60);
 /// How often the cache is persisted while its rows change.
@@ -71,6 +73,7 @@ pub async fn run<H: Subscriber>(host: &H, cache: &Followed) {
                 *cache.server() = None;
                 if host.now().since(started) > BEAT {
                     backoff = RETRY;
+                    sleep(host, host.rng().span(RECONNECT_JITTER)).await;
                     continue;
                 }
             }
@@ -123,6 +126,8 @@ async fn receive_updates<H: Subscriber>(
     Connection { mut stream, age, .. }: Connection<H::Stream>,
 ) -> Result<(), Failed> {
     let (started, mut had_leader) = (host.now(), age < OUTDATED_AFTER);
+    // Agents that subscribed together must not move on together.
+    let full_term = TERM.saturating_sub(host.rng().span(TERM / 4));
     cache.parts().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let (mut in_flight, mut deadline) = (None, started);
@@ -150,7 +155,7 @@ async fn receive_updates<H: Subscriber>(
         } else if in_flight.is_some() {
             deadline = host.now() + SILENCE;
         }
-        let term = if has_leader { TERM } else { TERM_WITHOUT_LEADER };
+        let term = if has_leader { full_term } else { TERM_WITHOUT_LEADER };
         if token_unknown || (had_leader && !has_leader) || host.now().since(started) > term {
             break;
         }
