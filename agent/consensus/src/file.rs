@@ -65,6 +65,21 @@ impl FileDirectory {
         Self { path: directory(database).to_owned() }
     }
 
+    /// Renames all segments to `*.orphaned`, and returns their number.
+    ///
+    /// # Errors
+    /// As [`FileBackend::open`].
+    pub fn set_aside(&self) -> Result<usize, OpenError> {
+        let numbers = match self.list() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            numbers => numbers.map_err(|cause| io_refused(&self.path, cause))?,
+        };
+        for file in numbers.iter().map(|number| self.segment(*number)) {
+            std::fs::rename(&file, file.with_added_extension("orphaned")).map_err(|cause| io_refused(&file, cause))?;
+        }
+        Ok(numbers.len())
+    }
+
     fn segment(&self, number: u64) -> PathBuf {
         self.path.join(segment_name(number))
     }

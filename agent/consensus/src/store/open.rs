@@ -82,6 +82,7 @@ pub struct LogStore {
     pub(super) segments: Option<Segments>,
     pub(super) migration_is_due: bool,
     pub(super) has_failed: bool,
+    pub(super) discarded: usize,
 }
 
 /// Opens the store in `backend` and `options.directory`, or creates one if `backend` is empty. `path` names the
@@ -107,6 +108,7 @@ pub fn open_log(
         segments: None,
         migration_is_due: false,
         has_failed: false,
+        discarded: 0,
     };
     let recovered = store.recover(identity)?;
     Ok((store, recovered))
@@ -151,6 +153,13 @@ impl LogStore {
         let directory = Box::new(FileDirectory::beside(path));
         let options = SegmentOptions { directory, segment_bytes: SEGMENT_BYTES, migrate: false };
         open_log(backend, options, path, identity, cache_bytes)
+    }
+
+    /// Size in bytes of the incomplete write that was cut off the last segment when the store was opened.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn discarded_bytes(&self) -> usize {
+        self.discarded
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -24,6 +24,8 @@ pub(super) struct Replayed {
     file: Box<dyn StorageBackend>,
     /// The last frame with its offset, if it follows the checkpoint.
     tail: Option<(u64, Vec<u8>)>,
+    /// Size in bytes of the incomplete write that follows the last frame.
+    discarded: usize,
     /// The last vote after the checkpoint.
     pub(super) vote: Option<Bytes>,
     /// Segments that the manifest does not name.
@@ -49,14 +51,15 @@ impl LogStore {
         let mut recent = content.frames.iter().rev().take_while(|(offset, _)| *offset as u64 >= synced).peekable();
         let tail = recent.peek().map(|(offset, _)| (*offset as u64, bytes[*offset..content.length].to_vec()));
         let vote = recent.find_map(|(_, frame)| frame.vote.clone());
+        let discarded = bytes[content.length..].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         apply(content, &mut extents, log);
         let leftovers = self.leftovers(first, extents.last())?;
-        Ok(Replayed { extents, file, tail, vote, leftovers })
+        Ok(Replayed { extents, file, tail, discarded, vote, leftovers })
     }
 
     /// Makes exactly what was replayed durable, and continues from there.
     pub(super) fn resume(&mut self, replayed: Replayed) -> Result<(), OpenError> {
-        let Replayed { extents, file, tail, vote, leftovers } = replayed;
+        let Replayed { extents, file, tail, discarded, vote, leftovers } = replayed;
         let repair = || -> io::Result<()> {
             // The rest of a torn frame must not end up between later ones.
             file.set_len(extents.active.length)?;
@@ -72,6 +75,7 @@ impl LogStore {
         let mut segments = Segments::new(self.engine, self.witness().clone(), extents, file);
         (segments.vote, segments.changed) = (vote, tail.is_some());
         self.segments = Some(segments);
+        self.discarded = discarded;
         Ok(())
     }
 

@@ -102,6 +102,17 @@ fn format_2_is_pinned() {
 }
 
 #[test]
+fn the_size_of_a_discarded_write_is_reported_once() {
+    let scratch = Scratch::new("discarded");
+    write(&mut scratch.migrated(), &[records(5..6, 2)]);
+    let mut bytes = fs::read(scratch.segment(1)).unwrap();
+    let end = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
+    bytes[end..end + 1000].fill(7);
+    fs::write(scratch.segment(1), bytes).unwrap();
+    assert_eq!([(); 2].map(|()| scratch.open().unwrap().0.discarded_bytes()), [1000, 0]);
+}
+
+#[test]
 fn the_released_way_to_open_a_store_reads_both_formats_and_keeps_them() {
     let scratch = Scratch::new("released");
     let path = scratch.database();

@@ -8,7 +8,7 @@ use lictor_config::Resolved;
 use lictor_consensus::EngineId;
 use lictor_consensus::file::{self, FileBackend, FileDirectory};
 use lictor_consensus::store::{
-    Identity as StoreIdentity, LogStore, OpenError, Recovered, SEGMENT_BYTES, SegmentOptions, Shown, Storage, Volatile,
+    Identity as StoreIdentity, LogStore, OpenError, Recovered, SEGMENT_BYTES, SegmentOptions, Storage, Volatile,
     open_log,
 };
 use std::path::Path;
@@ -49,7 +49,7 @@ fn fresh_engine() -> Result<EngineId, String> {
 /// interrupted first start leaves nothing that looks like a damaged log.
 fn open_store(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recovered), OpenError> {
     if !path.exists() || path.metadata().is_ok_and(|file| file.len() == 0) {
-        set_segments_aside(path).map_err(|cause| OpenError::Io { path: Shown(path.to_owned()), cause })?;
+        set_segments_aside(path)?;
     }
     if !path.exists() {
         let unfinished = path.with_extension("unfinished");
@@ -62,26 +62,29 @@ fn open_store(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recover
 }
 
 /// Renames segments that have lost their database. The new store would overwrite them.
-fn set_segments_aside(database: &Path) -> std::io::Result<()> {
-    let Some(directory) = database.parent().filter(|directory| directory.exists()) else { return Ok(()) };
-    let mut files =
-        std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
-    files.retain(|file| file.extension().is_some_and(|extension| extension == "segment"));
-    if !files.is_empty() {
+fn set_segments_aside(database: &Path) -> Result<(), OpenError> {
+    let count = FileDirectory::beside(database).set_aside()?;
+    if count > 0 {
         tracing::warn!(
-            "{} is missing or empty, so this server starts with an empty log. Its {} segments are kept as *.orphaned: \
+            "{} is missing or empty, so this server starts with an empty log. Its {count} segments are kept as *.orphaned: \
              delete them once the server has its data again",
-            database.display(),
-            files.len()
+            database.display()
         );
     }
-    files.iter().try_for_each(|file| std::fs::rename(file, file.with_added_extension("orphaned")))
+    Ok(())
 }
 
 fn open_made(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recovered), OpenError> {
     let directory = Box::new(FileDirectory::beside(path));
     let options = SegmentOptions { directory, segment_bytes: SEGMENT_BYTES, migrate: true };
-    open_log(FileBackend::open(path)?, options, path, identity, STORE_CACHE)
+    let (log, found) = open_log(FileBackend::open(path)?, options, path, identity, STORE_CACHE)?;
+    if log.discarded_bytes() > 0 {
+        tracing::warn!(
+            bytes = log.discarded_bytes(),
+            "discarded an incomplete write at the end of the log, which is expected after a crash or a full disk"
+        );
+    }
+    Ok((log, found))
 }
 
 fn recover_state(log: &LogStore, path: &Path) -> Result<Store, String> {
