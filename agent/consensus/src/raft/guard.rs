@@ -108,10 +108,18 @@ impl Raft {
         voters.contains(self.id) && voters.ids().len() == 1
     }
 
-    /// The only voter need not wait for an election timeout, unless it still follows a leader: that one may not have
+    /// Whether it follows a leader, or may have followed the one that last changed the members until it restarted.
+    fn may_follow(&self) -> bool {
+        let raft = &self.node.raft;
+        let is_of_this_term = |(index, ..): &(u64, _, _)| raft.raft_log.term(*index) == Ok(raft.term);
+        // The first configuration is that of the snapshot.
+        raft.leader_id != 0 || (self.deaf > 0 && self.confs.iter().skip(1).any(is_of_this_term))
+    }
+
+    /// The only voter need not wait for an election timeout, unless it may still follow a leader: that one may not have
     /// applied its own removal yet, and still hold a lease.
     pub(super) fn elect_alone(&mut self) {
-        if self.node.raft.leader_id == 0 && self.is_alone() && !self.must_wait_for_disk() {
+        if self.is_alone() && !self.may_follow() && !self.must_wait_for_disk() {
             // It stays a follower until agreed changes of members are applied; the next tick tries again.
             let _ = self.node.campaign();
         }

@@ -313,6 +313,20 @@ fn storms_leave_what_was_agreed_and_replay_alike(algorithm: Algorithm) {
     }
 }
 
+#[test]
+fn the_last_voter_waits_for_the_lease_of_a_removed_leader_after_a_restart_too() {
+    let (mut world, leader) = led(Algorithm::Raft, 6, &[1, 2], &[]);
+    let last = 3 - leader;
+    let wished = members(&[last], &[]);
+    world.engine(leader).change(&wished).unwrap();
+    let is_alone = |world: &World| world.servers[&last].engine.as_ref().unwrap().status().members == wished;
+    assert!(world.run_until(5_000, is_alone));
+    world.crash(last);
+    world.start(last);
+    assert!(!world.run_until(450, |world| world.leader() == Some(last)));
+    assert!(world.run_until(5_000, |world| world.leader() == Some(last)));
+}
+
 with_each_engine! {
     a_single_server_leads_at_once
     three_servers_survive_the_loss_of_their_leader
