@@ -33,6 +33,8 @@ const DISK_HOLD: Duration = Duration::from_secs(3);
 const REACH_INTERVAL: Duration = Duration::from_secs(2);
 /// Size up to which a forwarded transaction is accepted, whatever this server's own limit is.
 const FORWARDED_TRANSACTION_MAX: usize = 16 << 20;
+/// Maximum size of the result of a read in a batch, in bytes.
+const BATCHED_RESULT_MAX: usize = 1 << 20;
 const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint only on its own HTTP ports";
 
 /// A call, its route, and how far it has come.
@@ -144,6 +146,10 @@ pub(super) async fn serve_forwarded_with<H: Host>(
         return Answered::Reply(refusal);
     }
     match walk(host, &way).await {
+        // Its size was underestimated, or it came from the leader.
+        Ok(reply) if batched && way.operation() == Operation::Read && reply.body.len() > BATCHED_RESULT_MAX => {
+            Answered::Unserved(Unserved::Busy)
+        }
         Ok(reply) => Answered::Reply(follow::with_age(host, reply)),
         Err(why) => Answered::Unserved(why),
     }

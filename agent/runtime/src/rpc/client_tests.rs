@@ -2,6 +2,7 @@
 
 use super::*;
 use hyper::service::service_fn;
+use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_config::TlsConfig;
 use tokio::net::TcpListener;
 
@@ -129,4 +130,77 @@ async fn what_an_older_server_does_not_serve_is_not_sent() {
     assert!(
         matches!(ask(&["/of-a-later-release"]).await, Err(Failed::Refused(reason)) if reason.contains("upgrade it"))
     );
+}
+
+/// A server that answers a batch in reverse order, each call as its path says. It reports calls that come alone.
+async fn batch_server() -> (SocketAddr, mpsc::UnboundedReceiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("its address");
+    let (alone, seen) = mpsc::unbounded_channel();
+    let serve = service_fn(move |request: Request<Incoming>| {
+        let alone = alone.clone();
+        async move {
+            let body = match request.uri().path() {
+                "/hello" => Paths::of_this_release().into(),
+                rpc::CALLS => answer_batch(request.into_body()).await,
+                _ => {
+                    let call = whole(request.into_body(), CALL_MAX).await.unwrap();
+                    alone.send(rpc::decode::<Forwarded>(&call).unwrap().call.path).unwrap();
+                    rpc::encode(&Answered::Reply(Reply::json("alone")))
+                }
+            };
+            Ok::<_, Infallible>(Response::new(full(body)))
+        }
+    });
+    tokio::spawn(async move {
+        let (stream, _) = listener.accept().await.unwrap();
+        let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        serving.serve_connection(TokioIo::new(stream), serve).await
+    });
+    (address, seen)
+}
+
+async fn answer_batch(body: Incoming) -> Bytes {
+    let (mut requests, mut responses) = (Frames::new(body, CALL_MAX), Vec::new());
+    for position in 0..=u8::MAX {
+        let Some(request) = requests.next().await.unwrap() else { break };
+        let answered = match rpc::decode::<Forwarded>(&request).unwrap().call.path.as_str() {
+            "lost" => continue,
+            "busy" => Answered::Unserved(Unserved::Busy),
+            "leaderless" => Answered::Unserved(Unserved::NoLeader),
+            path => Answered::Reply(Reply::json(path.to_owned())),
+        };
+        responses.insert(0, frame(&[&[position][..], &rpc::encode(&answered)].concat()));
+    }
+    responses.concat().into()
+}
+
+fn write(path: &str) -> Forwarded {
+    let call = Call {
+        method: Method::Put,
+        path: path.to_owned(),
+        params: Params::parse(""),
+        token: String::new(),
+        accept: String::new(),
+        cache_control: String::new(),
+        gzip: false,
+        body: Bytes::new(),
+        source: None,
+        agent: None,
+    };
+    Forwarded { call, hops: 1, budget_ms: 60_000 }
+}
+
+#[tokio::test]
+async fn a_call_in_a_batch_is_sent_again_only_if_the_batch_had_no_room_for_it() {
+    let (address, mut alone) = batch_server().await;
+    let client = Arc::new(client());
+    connection(&client, address, Class::Short).await.unwrap();
+    let _call_in_progress = client.lines.line(address, Class::Short);
+    let writes = ["a", "lost", "busy", "leaderless", "b"].map(write);
+    let results = futures_util::future::join_all(writes.iter().map(|write| client.call_soon(address, write))).await;
+    let reply = |body| Ok(Answered::Reply(Reply::json(body)));
+    let leaderless = Ok(Answered::Unserved(Unserved::NoLeader));
+    assert_eq!(results, [reply("a"), Err(Failed::Lost), reply("alone"), leaderless, reply("b")]);
+    assert_eq!(std::iter::from_fn(|| alone.try_recv().ok()).collect::<Vec<_>>(), ["busy"]);
 }

@@ -7,6 +7,7 @@ use crate::rpc::{Frames, frame};
 use bytes::Bytes;
 use lictor_api::forward::port::MESSAGE_MAX;
 use lictor_api::rpc::{self, Answered, CALL_MAX, CALLS, Failed, Forwarded};
+use lictor_core::unserved::Unserved;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -44,7 +45,8 @@ impl Client {
             && request.len() <= MESSAGE_MAX
         {
             match self.enqueue(to, request, Duration::from_millis(forwarded.budget_ms)).await {
-                Ok(Answered::Unserved(_)) | Err(Failed::Refused(_)) => {}
+                // Neither had an effect, and both may be due to the batch.
+                Ok(Answered::Unserved(Unserved::Busy)) | Err(Failed::Refused(_)) => {}
                 result => return result,
             }
         }

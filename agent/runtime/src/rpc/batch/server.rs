@@ -14,7 +14,7 @@ use lictor_api::forward::port::{MESSAGE_MAX, PortError, Unary};
 use lictor_api::rpc::{Answered, Message};
 use lictor_core::unserved::Unserved;
 use std::sync::Arc;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 /// Returns the body of the response, once the first call is done.
 pub(in crate::rpc) async fn serve(
@@ -27,15 +27,14 @@ pub(in crate::rpc) async fn serve(
     drop(room.split(CALLS_MAX - requests.len()));
     let call = |(request, position)| respond(Arc::clone(connection), position, request);
     let mut calls: FuturesUnordered<_> = requests.into_iter().zip(0..).map(call).collect();
-    let first = ready(&mut calls).await.unwrap_or_default();
+    let first = ready(&mut calls, &mut room).await.unwrap_or_default();
     if calls.is_empty() {
         return Ok(Either::Left(first.into()));
     }
     let (sender, queue) = mpsc::channel(CALLS_MAX);
     tokio::spawn(async move {
-        let _room = room;
         let rest = async {
-            while let Some(frames) = ready(&mut calls).await {
+            while let Some(frames) = ready(&mut calls, &mut room).await {
                 let _ = sender.send(Ok(Some(frames))).await;
             }
             let _ = sender.send(Ok(None)).await;
@@ -67,10 +66,44 @@ async fn respond(connection: Arc<Connection>, position: u8, request: Bytes) -> B
 }
 
 /// Waits for a call, and returns the frames of all that are done. `None` if none is left.
-async fn ready(calls: &mut FuturesUnordered<impl Future<Output = Bytes>>) -> Option<Bytes> {
+async fn ready(
+    calls: &mut FuturesUnordered<impl Future<Output = Bytes>>,
+    room: &mut OwnedSemaphorePermit,
+) -> Option<Bytes> {
+    let open = calls.len();
     let mut frames = Vec::from(calls.next().await?);
     while let Some(frame) = calls.next().now_or_never().flatten() {
         frames.extend_from_slice(&frame);
     }
-    Some(frames.into())
+    Some(Bytes::from_owner(Responses { frames, _room: room.split(open - calls.len()) }))
+}
+
+/// Keeps the room of its calls until it is sent, so that a client that does not read cannot pile up responses.
+struct Responses {
+    frames: Vec<u8>,
+    _room: Option<OwnedSemaphorePermit>,
+}
+
+impl AsRef<[u8]> for Responses {
+    fn as_ref(&self) -> &[u8] {
+        &self.frames
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::sync::Semaphore;
+
+    #[tokio::test]
+    async fn a_call_keeps_its_room_until_its_response_is_sent() {
+        let batched = Arc::new(Semaphore::new(3));
+        let mut room = Arc::clone(&batched).try_acquire_many_owned(3).unwrap();
+        let call = async |is_done| if is_done { Bytes::from_static(b"x") } else { std::future::pending().await };
+        let mut calls = [true, false, true].into_iter().map(call).collect();
+        let frames = ready(&mut calls, &mut room).await.unwrap();
+        assert_eq!((&frames[..], batched.available_permits()), (&b"xx"[..], 0));
+        drop(frames);
+        assert_eq!(batched.available_permits(), 2);
+    }
 }
