@@ -116,6 +116,7 @@ pub static DECODERS: &[Decoder] = &[
     decoder("query_template", catalog::template, by_hand, 4096, 4096),
     decoder("raft_envelope", consensus::malformed::envelope, consensus::malformed::envelopes, 1024, 256),
     decoder("raft_record", consensus::malformed::record, consensus::malformed::records, 512, 256),
+    decoder("rpc_answer", rpc::answer, rpc::answers, 64, 256),
     decoder("rpc_frames", rpc::frames, rpc::framed, 64, 64),
     decoder("rpc_message", rpc::message, rpc::messages, 64, 64),
 ];

@@ -6,7 +6,7 @@ use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::rpc::views::{Content, History, Registration, Request, Stamp, Update, ViewRequest};
 use lictor_api::rpc::{
     Answered, AskedCertificate, AskedPart, AskedSettings, AskedToFollow, ENVELOPE_MAX, Forwarded, Hello, Malformed,
-    News, Signature, Submission, Submitted, Told, VERSION, decode, decode_request, encode,
+    News, Signature, Submission, Submitted, Told, VERSION, decode, decode_answered, decode_request, encode,
 };
 use lictor_base::malformed::{Seeds, Verdict, survives};
 use lictor_catalog::store::Scope;
@@ -99,6 +99,17 @@ pub(super) fn messages() -> Seeds {
         ("followed", encode(&AskedToFollow { scope: scope.clone(), known: Some((7, Index(3))) }).to_vec()),
         ("news", encode(&News::Changed { scope, whole: true, fingerprint: 7 }).to_vec()),
     ]
+}
+
+/// The response to a call, by the decoder that shares its body. It must agree with the plain one.
+pub(super) fn answer(bytes: &[u8]) -> Verdict {
+    let answered = decode_answered(&Bytes::copy_from_slice(bytes));
+    assert_eq!(answered, decode::<Answered>(bytes));
+    answered.map(drop).map_err(|malformed| malformed.to_string())
+}
+
+pub(super) fn answers() -> Seeds {
+    messages().into_iter().filter(|(name, _)| matches!(*name, "reply" | "unserved")).collect()
 }
 
 /// A stream of frames, split in several ways. The frames must not depend on the split, a claimed length must not
