@@ -14,7 +14,7 @@ use lictor_api::conditions::Conditions;
 use lictor_api::forward::lookup::Followed;
 use lictor_api::forward::views::ClusterMember;
 use lictor_api::forward::{Attempt, Held, Host, KnownServers, Operation};
-use lictor_api::hub::{Found, Recent, Unheard};
+use lictor_api::hub::{Found, Recent, Thresholds, Unheard};
 use lictor_api::rpc::{self, Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use lictor_api::tasks::dependencies::Dependencies;
 use lictor_base::rng::Rng;
@@ -60,6 +60,7 @@ pub(super) enum Given {
 pub(super) struct Desk {
     facts: Arc<Facts>,
     speakers: Speakers,
+    thresholds: Thresholds,
     recent: Recent,
     pub(super) cache: Followed,
     pub(super) servers: KnownServers,
@@ -87,7 +88,7 @@ struct State {
 }
 
 impl Desk {
-    pub(super) fn new(facts: Arc<Facts>, rng: Rng) -> Self {
+    pub(super) fn new(facts: Arc<Facts>, thresholds: Thresholds, rng: Rng) -> Self {
         let state = State {
             now: Instant::default(),
             unix_ms: 0,
@@ -106,6 +107,7 @@ impl Desk {
         let (recent, servers, cache, dependencies, conditions, tls, outbox) = Default::default();
         Self {
             facts,
+            thresholds,
             speakers,
             recent,
             servers,
@@ -306,6 +308,10 @@ impl Host for Desk {
 
     fn certify(&self, _: &Certify, _: &View) -> Attempt<Reply> {
         Attempt::Done(absent())
+    }
+
+    fn thresholds(&self) -> Thresholds {
+        self.thresholds
     }
 
     fn known_servers(&self) -> Option<&KnownServers> {
