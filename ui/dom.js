@@ -176,8 +176,20 @@ function patchElement(current, next) {
       current.value = next.value;
     }
   }
-  Object.assign(current, handlersByElement.get(next));
+  replaceHandlers(current, next);
   patchChildren(current, next);
+}
+
+/**
+ * An element may be reused for another control, so none of its previous handlers may remain.
+ * @param {Element} current
+ * @param {Element} next
+ */
+function replaceHandlers(current, next) {
+  const removed = Object.keys(handlersByElement.get(current) ?? {}).map((name) => [name, null]);
+  const handlers = handlersByElement.get(next) ?? {};
+  Object.assign(current, Object.fromEntries(removed), handlers);
+  handlersByElement.set(current, handlers);
 }
 
 /** Attributes for a list whose rows must not move while it is hovered or focused, unless the URL changes. */
@@ -198,7 +210,7 @@ export function rowLinks(parent) {
  * @param {Element} next
  */
 function mustKeepRowOrder(current, next) {
-  if (current.getAttribute('data-still') !== location.href) {
+  if (current.getAttribute('data-still') !== location.href || !next.hasAttribute('data-still')) {
     return false;
   }
   const [currentOrder, nextOrder] = [current, next].map((list) =>

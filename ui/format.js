@@ -2,7 +2,9 @@
 
 /** @import { InstanceAddress, Server } from './api/types.js' */
 
-const MAX_LINE_LENGTH = 200;
+const MAX_EXCERPT_LENGTH = 120;
+/** The stream truncates an output at the last character that fits into 200 bytes. */
+const MAYBE_TRUNCATED_BYTES = 196;
 
 /**
  * @param {number} count
@@ -12,13 +14,35 @@ export function pluralize(count, singular, plural = `${singular}s`) {
   return `${count} ${count === 1 ? singular : plural}`;
 }
 
-/** @param {string | undefined} text */
-export function lastLine(text) {
-  const lines = (text ?? '').trimEnd().split('\n');
-  return lines[lines.length - 1].slice(0, MAX_LINE_LENGTH);
+/** Orders names as people do: `node-2` before `node-10`. */
+export const compareNames = new Intl.Collator('en', { numeric: true }).compare;
+
+/**
+ * Returns the start of a text as one line, with an ellipsis if there is more.
+ * @param {string | undefined} text
+ */
+export function excerpt(text = '') {
+  const line = text.trim().replace(/\s+/g, ' ');
+  const isTruncated = line.length > MAX_EXCERPT_LENGTH || new TextEncoder().encode(text).length > MAYBE_TRUNCATED_BYTES;
+  return isTruncated ? `${line.slice(0, MAX_EXCERPT_LENGTH)}…` : line;
 }
 
-/** @param {InstanceAddress} instance */
+/** @param {string} word */
+export function capitalize(word) {
+  return word.charAt(0).toUpperCase() + word.slice(1);
+}
+
+/** @param {string} word */
+export function shellQuote(word) {
+  return /^[\w.:/@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}
+
+/** @param {string} text Names with commas or spaces between them. */
+export function splitNames(text) {
+  return text.split(/[\s,]+/).filter(Boolean);
+}
+
+/** @param {Pick<InstanceAddress, 'Address' | 'Port'>} instance */
 export function formatAddress({ Address: host, Port: port }) {
   if (!port) {
     return host;
@@ -40,9 +64,13 @@ export function formatDuration(seconds) {
   return `${Math.round(seconds / 86400)} d`;
 }
 
-/** @param {string | number} time */
+/**
+ * Includes the date, unless it is today's.
+ * @param {string | number} time
+ */
 export function formatClockTime(time) {
-  return new Date(time).toLocaleTimeString();
+  const date = new Date(time);
+  return date.toDateString() === new Date().toDateString() ? date.toLocaleTimeString() : date.toLocaleString();
 }
 
 /**
@@ -51,7 +79,7 @@ export function formatClockTime(time) {
  */
 export function serverProblem(server) {
   if (server.State === 'trails') {
-    return `${server.Node} trails`;
+    return `${server.Node} is lagging`;
   }
-  return server.State === 'silent' ? `${server.Node} is silent` : undefined;
+  return server.State === 'silent' ? `${server.Node} is unreachable` : undefined;
 }

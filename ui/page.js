@@ -4,23 +4,29 @@
 // view for the current URL, which builds elements from the store and from `api/queries.js`. `dom.js` then applies the
 // differences to the document. Browsers load these files as they are: there is no build step.
 
-import { findHiddenResources } from './api/client.js';
+import { ACL_KINDS } from './api/acl.js';
+import { findHiddenResources } from './api/permissions.js';
+import { shareTokenWithOpenedTabs } from './api/token.js';
 import { startWatching } from './api/watch.js';
-import { loadingSkeleton, notFound } from './components/elements.js';
+import { loadingPlaceholder, mutedParagraph } from './components/elements.js';
 import { NAVIGATION, initializeFooter, renderFrame } from './components/frame.js';
+import { tokenForm } from './components/sign-in.js';
 import { byId, html, patch, rowLinks } from './dom.js';
-import { BASE_PATH, RENDER_EVENT, currentPath, navigate, scheduleRender } from './router.js';
+import { BASE_PATH, RENDER_EVENT, currentPath, navigate, renderImmediately, scheduleRender } from './router.js';
 import { agent, store } from './store.js';
-import { accessView, aclObjectView } from './views/access.js';
+import { accessView } from './views/access.js';
+import { aclObjectView } from './views/acl-object.js';
 import { changesView } from './views/changes.js';
 import { clusterView } from './views/cluster.js';
 import { findDialog, openFindDialog } from './views/find.js';
+import { instanceView } from './views/instance.js';
 import { keysView } from './views/keys.js';
 import { nodeView } from './views/node.js';
 import { nodesView } from './views/nodes.js';
-import { nowView } from './views/now.js';
+import { overviewView } from './views/overview.js';
 import { serviceView } from './views/service.js';
 import { servicesView } from './views/services.js';
+import { sessionsView } from './views/sessions.js';
 
 /** @import { Content } from './dom.js' */
 
@@ -31,32 +37,43 @@ const RENDER_INTERVAL_MS = 1000;
 
 /** @returns {Content} */
 function currentView() {
-  const [view = '', name, id] = currentPath().split('/').filter(Boolean).map(decodeURIComponent);
+  const [view = '', name, ...rest] = currentPath().split('/').filter(Boolean).map(decodeURIComponent);
   // The token form must work without a stream.
-  if (view === 'access') {
-    return id ? aclObjectView(name, id) : accessView();
-  }
-  if (store.connection === 'connecting') {
-    return performance.now() > SKELETON_DELAY_MS ? [html('h1', 'Asking the agent'), loadingSkeleton()] : [];
+  if (view === 'access' && agent.aclEnabled) {
+    const kind = ACL_KINDS.find((candidate) => candidate === name);
+    return kind && rest.length ? aclObjectView(kind, rest[0]) : accessView(name);
   }
   if (store.connection === 'forbidden') {
-    return html('h1', 'This token is refused');
+    return [html('h1', 'This token is not valid'), mutedParagraph('It may have expired or been deleted.'), tokenForm()];
+  }
+  // Before the first election, only the state of the servers arrives.
+  if (store.connection === 'connecting' && store.cluster.LeaderlessSince) {
+    const explanation = mutedParagraph('The catalog appears when the servers have elected a leader.');
+    return view === 'cluster' ? clusterView() : [html('h1', 'The cluster has no leader'), explanation];
+  }
+  if (store.connection === 'connecting') {
+    return performance.now() > SKELETON_DELAY_MS ? [html('h1', 'Connecting to the agent'), loadingPlaceholder()] : [];
   }
   switch (view) {
     case '':
-      return nowView();
+      return overviewView();
     case 'services':
+      if (rest[0] === 'instances' && rest.length > 2) {
+        return instanceView(name, rest[1], rest.slice(2).join('/'));
+      }
       return name ? serviceView(name) : servicesView();
     case 'nodes':
       return name ? nodeView(name) : nodesView();
     case 'keys':
       return keysView();
+    case 'sessions':
+      return sessionsView();
     case 'changes':
       return changesView();
     case 'cluster':
       return clusterView();
     default:
-      return notFound('page', view);
+      return html('h1', view === 'access' ? 'Access control is disabled' : 'Page not found');
   }
 }
 
@@ -113,7 +130,7 @@ function moveRowFocus(step) {
 }
 
 addEventListener(RENDER_EVENT, render);
-addEventListener('popstate', render);
+addEventListener('popstate', renderImmediately);
 addEventListener('click', handleClick);
 addEventListener('keydown', handleShortcut);
 byId('open-find').onclick = openFindDialog;
@@ -125,5 +142,6 @@ initializeFooter();
 startWatching();
 render();
 if (agent.aclEnabled) {
-  store.hiddenResources = await findHiddenResources();
+  shareTokenWithOpenedTabs();
+  findHiddenResources();
 }

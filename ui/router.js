@@ -27,6 +27,11 @@ export function pageUrl(...segments) {
   return BASE_PATH + segments.map(encodeURIComponent).join('/');
 }
 
+/** @param {{Service: string, Node: string, ID: string}} instance */
+export function instanceUrl(instance) {
+  return pageUrl('services', instance.Service, 'instances', instance.Node, instance.ID);
+}
+
 /** @param {string} key */
 export function keyUrl(key) {
   const escaped = pageUrl('keys', key);
@@ -53,11 +58,13 @@ export function queryParameter(name) {
 
 /**
  * Returns the current URL with one query parameter set, or removed if `value` is empty.
+ * A list whose filter or order changes starts at its first page.
  * @param {string} name
  * @param {string} value
  */
 export function urlWithParameter(name, value) {
   const query = currentQuery();
+  query.delete('page');
   if (value) {
     query.set(name, value);
   } else {

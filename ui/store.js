@@ -1,12 +1,14 @@
 // The state that views render: the agent's settings, and the data of the watch stream.
 
-/** @import { CatalogNode, Change, ClusterState, Instance, InstanceAddress, Status, Trouble } from './api/types.js' */
+/** @import { CatalogNode, Change, ClusterState, Instance, InstanceAddress, Trouble } from './api/types.js' */
 
 const STALE_AFTER_MS = 5000;
+/** The agent repeats the error of a watch more often than this, and does not announce its recovery. */
+const WATCH_ERROR_MS = 35_000;
 
 // The agent writes these attributes into the document, because they are needed before there is a token.
-const { dc, domain, acl } = document.documentElement.dataset;
-export const agent = { datacenter: dc, domain, aclEnabled: Boolean(acl) };
+const { dc, domain, acl, node = '' } = document.documentElement.dataset;
+export const agent = { datacenter: dc, domain, node, aclEnabled: Boolean(acl) };
 
 /**
  * @typedef {object} Store
@@ -15,7 +17,8 @@ export const agent = { datacenter: dc, domain, aclEnabled: Boolean(acl) };
  * @property {number} nextRetry When the stream reconnects, in milliseconds since the epoch.
  * @property {number} clockSkewMs How far the agent's clock is ahead of the browser's.
  * @property {string} streamComment The stream's last message, if it was a comment: why a watch cannot be read.
- * @property {string[]} hiddenResources The kinds of data that ACLs filter for this tab.
+ * @property {number} troublesFailedAt When the agent last could not read the troubles, in milliseconds since the epoch.
+ * @property {string[] | undefined} hiddenResources The kinds of data that ACLs filter for this tab, once known.
  * @property {Map<string, Instance>} instances By `instanceKey`.
  * @property {Map<string, CatalogNode>} nodes By name.
  * @property {Trouble[]} troubles Worst first.
@@ -30,7 +33,8 @@ export const store = {
   nextRetry: 0,
   clockSkewMs: 0,
   streamComment: '',
-  hiddenResources: [],
+  troublesFailedAt: 0,
+  hiddenResources: agent.aclEnabled ? undefined : [],
   instances: new Map(),
   nodes: new Map(),
   troubles: [],
@@ -40,7 +44,7 @@ export const store = {
 
 /**
  * Returns the key by which the stream identifies an instance.
- * @param {InstanceAddress} instance
+ * @param {Pick<InstanceAddress, 'Node' | 'ID'>} instance
  */
 export function instanceKey(instance) {
   return `${instance.Node.replaceAll('%', '%25').replaceAll('/', '%2F')}/${instance.ID}`;
@@ -55,12 +59,9 @@ export function instancesOf(service) {
   return allInstances().filter((instance) => instance.Service === service);
 }
 
-/**
- * @param {string} name
- * @returns {Status}
- */
-export function nodeStatus(name) {
-  return store.troubles.find((trouble) => trouble.Kind === 'node' && trouble.Node === name)?.Status ?? 'passing';
+/** @param {string} name */
+export function instancesOn(name) {
+  return allInstances().filter((instance) => instance.Node === name);
 }
 
 export function isStale() {
@@ -70,6 +71,21 @@ export function isStale() {
 /** Whether the data is current and the cluster has a leader. Otherwise writes are disabled. */
 export function isLive() {
   return store.connection === 'connected' && !store.cluster.LeaderlessSince && !isStale();
+}
+
+/** The troubles without those that only say what is hidden. */
+export function problems() {
+  return store.troubles.filter((trouble) => trouble.Kind !== 'visibility');
+}
+
+/** Whether an empty list of troubles would mean that there are none. */
+export function troublesAreCurrent() {
+  return isLive() && Date.now() - store.troublesFailedAt > WATCH_ERROR_MS;
+}
+
+/** @param {string} resources `services`, `nodes` or `keys`. */
+export function mayBeHidden(resources) {
+  return store.hiddenResources?.includes(resources) ?? true;
 }
 
 /** @param {string} time A timestamp of the agent. */

@@ -1,5 +1,7 @@
 // Sends HTTP requests with this tab's ACL token.
 
+import { aclToken } from './token.js';
+
 /**
  * @template T
  * @typedef {object} ApiResponse
@@ -9,18 +11,6 @@
  * @property {T} [json] The body, if it is a JSON object or array.
  * @property {string} text The body, or an error message.
  */
-
-const TOKEN_STORAGE_KEY = 'lictorToken';
-
-export const aclToken = sessionStorage.getItem(TOKEN_STORAGE_KEY);
-
-/**
- * Stores the token until the tab is closed. It applies from the next page load.
- * @param {string} secret
- */
-export function saveToken(secret) {
-  sessionStorage.setItem(TOKEN_STORAGE_KEY, secret);
-}
 
 /**
  * @param {string} url
@@ -37,7 +27,7 @@ export async function fetchWithToken(url, options) {
 /**
  * Sends a request. Never rejects.
  * @template T
- * @param {'GET' | 'PUT' | 'POST'} method
+ * @param {'GET' | 'PUT' | 'POST' | 'DELETE'} method
  * @param {string} url
  * @param {BodyInit} [body]
  * @returns {Promise<ApiResponse<T>>}
@@ -50,7 +40,7 @@ export async function request(method, url, body) {
     const json = /^[[{]/.test(text) ? /** @type {T} */ (parseJson(text)) : undefined;
     return { ok, status, headers, json, text };
   } catch {
-    return { ok: false, text: 'No answer: the outcome is unknown.' };
+    return { ok: false, text: 'No response: the outcome is unknown.' };
   }
 }
 
@@ -69,22 +59,4 @@ function parseJson(text) {
  */
 export function serializeJson(value) {
   return JSON.stringify(value).replace(/("Flags":)"(\d+)"/g, '$1$2');
-}
-
-/** Returns the kinds of data that ACLs may hide from this tab. */
-export async function findHiddenResources() {
-  const probes = {
-    services: '/v1/catalog/services?stale',
-    nodes: '/v1/catalog/nodes?stale',
-    keys: '/v1/kv/?keys&stale',
-  };
-  // The agent reports filtering only to requests with a token.
-  if (!aclToken) {
-    return Object.keys(probes);
-  }
-  const hidden = Object.entries(probes).map(async ([name, url]) => {
-    const { ok, headers } = await request('GET', url);
-    return ok && !headers?.has('x-consul-results-filtered-by-acls') ? [] : [name];
-  });
-  return (await Promise.all(hidden)).flat();
 }

@@ -69,8 +69,8 @@ export function queryKeys() {
     // With `names` as the version, values are reloaded after each reload of the names.
     entries = cachedQuery('/v1/kv/?recurse', names) ?? [];
   }
-  const values = new Map(entries.map((entry) => [entry.Key, decodeText(entry.Value) ?? 'no text']));
-  return { loaded: Boolean(result), names, namesOnly, entries, values };
+  const values = new Map(entries.map((entry) => [entry.Key, decodeText(entry.Value) ?? 'binary data']));
+  return { loaded: result !== undefined, names, namesOnly, entries, values };
 }
 
 /**
@@ -137,7 +137,7 @@ export async function applyOperation(operation) {
   }
   const url = `${endpoint(operation.Key)}?cas=${operation.Index}&flags=${operation.Flags ?? 0}`;
   const { ok, text } = await request('PUT', url, decodeBytes(operation.Value));
-  return text.startsWith('false') ? { ok: false, text: 'It has changed.' } : { ok, text };
+  return text.startsWith('false') ? { ok: false, text: 'The key was changed concurrently.' } : { ok, text };
 }
 
 /**

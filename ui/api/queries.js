@@ -2,11 +2,11 @@
 // cached result at once, refreshes it in the background if necessary, and then schedules another render.
 
 import { scheduleRender } from '../router.js';
-import { store } from '../store.js';
+import { instancesOf, instancesOn, isLive, store } from '../store.js';
 import { request } from './client.js';
 
 /** @import { ApiResponse } from './client.js' */
-/** @import { AclPolicy, AclToken, Change, Check, Member, NodeCoordinate, Session, Topology } from './types.js' */
+/** @import { Change, Instance, Member, NodeCoordinate, NodeDetails, ServiceEntry, Session, Topology } from './types.js' */
 
 /**
  * `undefined` while loading, and `null` if the request was denied or found nothing.
@@ -16,14 +16,18 @@ import { request } from './client.js';
 
 const REFRESH_INTERVAL_MS = 10_000;
 const MAX_CACHE_ENTRIES = 40;
+/** For this long after a write, reads go to the leader, so that they include it. */
+const READ_OWN_WRITES_MS = 2000;
 
 /** @type {Map<string, {response?: ApiResponse<unknown>, version?: unknown, loading?: boolean}>} */
 const cache = new Map();
 let generation = 0;
+let lastWrite = -Infinity;
 
 /** Refreshes all queries, as is necessary after a write. */
 export function invalidateQueries() {
   generation++;
+  lastWrite = performance.now();
   scheduleRender();
 }
 
@@ -37,6 +41,15 @@ export function versionOf(subject = '') {
 }
 
 /**
+ * As `versionOf`, and also changes with the instances' status: the change journal omits maintenance and outputs.
+ * @param {string} subject
+ * @param {Instance[]} instances
+ */
+function versionOfInstances(subject, instances) {
+  return [versionOf(subject), ...instances.map((instance) => instance.Status + instance.Check?.Output)].join();
+}
+
+/**
  * Reads from any server, so that the UI works without a leader.
  * @template T
  * @param {string} url
@@ -45,13 +58,16 @@ export function versionOf(subject = '') {
  */
 export function cachedQuery(url, version = versionOf()) {
   const entry = cache.get(url) ?? {};
+  // The map is in order of use, so that the least recently used entry is evicted.
+  cache.delete(url);
+  cache.set(url, entry);
+  if (cache.size > MAX_CACHE_ENTRIES) {
+    cache.delete([...cache.keys()][0]);
+  }
   if (entry.version !== version && !entry.loading && entry.response?.status !== 403) {
-    if (cache.size > MAX_CACHE_ENTRIES) {
-      cache.clear();
-    }
-    cache.set(url, entry);
     entry.loading = true;
-    request('GET', url + (url.includes('?') ? '&stale' : '?stale')).then((response) => {
+    const followsWrite = isLive() && performance.now() - lastWrite < READ_OWN_WRITES_MS;
+    request('GET', followsWrite ? url : url + (url.includes('?') ? '&stale' : '?stale')).then((response) => {
       // Keep the previous result through network and server errors.
       if (response.status && response.status < 500) {
         entry.response = response;
@@ -78,10 +94,13 @@ export function queryChanges(filter) {
 
 /**
  * @param {string} service
- * @returns {Cached<Check[]>}
+ * @returns {Cached<ServiceEntry[]>}
  */
-export function queryServiceChecks(service) {
-  return cachedQuery(`/v1/health/checks/${encodeURIComponent(service)}`, versionOf(service));
+export function queryService(service) {
+  return cachedQuery(
+    `/v1/health/service/${encodeURIComponent(service)}`,
+    versionOfInstances(service, instancesOf(service)),
+  );
 }
 
 /**
@@ -94,10 +113,10 @@ export function queryTopology(service) {
 
 /**
  * @param {string} node
- * @returns {Cached<Check[]>}
+ * @returns {Cached<NodeDetails>}
  */
-export function queryNodeChecks(node) {
-  return cachedQuery(`/v1/health/node/${encodeURIComponent(node)}`, versionOf(node));
+export function queryNode(node) {
+  return cachedQuery(`/v1/internal/ui/node/${encodeURIComponent(node)}`, versionOfInstances(node, instancesOn(node)));
 }
 
 /** @returns {Cached<NodeCoordinate[]>} */
@@ -129,28 +148,4 @@ export function queryNodeSessions(node) {
  */
 export function querySession(id) {
   return cachedQuery(`/v1/session/info/${id}`);
-}
-
-/** @returns {Cached<AclToken>} */
-export function queryOwnToken() {
-  return cachedQuery('/v1/acl/token/self');
-}
-
-/** @returns {Cached<AclToken[]>} */
-export function queryTokens() {
-  return cachedQuery('/v1/acl/tokens');
-}
-
-/** @returns {Cached<AclPolicy[]>} */
-export function queryPolicies() {
-  return cachedQuery('/v1/acl/policies');
-}
-
-/**
- * @param {string} kind `token` or `policy`.
- * @param {string} id
- * @returns {Cached<Partial<AclToken & AclPolicy>>}
- */
-export function queryAclObject(kind, id) {
-  return cachedQuery(`/v1/acl/${encodeURIComponent(kind)}/${encodeURIComponent(id)}`);
 }

@@ -1,7 +1,7 @@
 // The fields of API responses that the UI reads. Only the type checker loads this module.
 // The agent describes the complete responses at `/v1/openapi.json`. Times are RFC 3339 strings.
 
-/** @typedef {'critical' | 'warning' | 'out' | 'passing'} Status The UI sets `out` for maintenance mode. */
+/** @typedef {'critical' | 'warning' | 'maintenance' | 'passing'} Status The API reports maintenance as critical. */
 
 /**
  * @typedef {object} InstanceAddress
@@ -14,7 +14,7 @@
 /**
  * @typedef {object} StatusHistory
  * @property {Status} Status
- * @property {string} Since When the status last changed.
+ * @property {string} [Since] When the status last changed.
  * @property {{Time: string, Status: Status}[]} [History] Oldest first.
  */
 
@@ -22,7 +22,8 @@
  * @typedef {object} InstanceDetails
  * @property {string} Service
  * @property {string[]} Tags
- * @property {Omit<Check, 'Node' | 'Status'>} [Check] The worst check, unless all pass.
+ * @property {Pick<Check, 'CheckID' | 'Name' | 'ServiceID' | 'Output'>} [Check] The worst check, unless all pass.
+ *   Its output is truncated.
  */
 
 /** @typedef {InstanceAddress & InstanceDetails & StatusHistory} Instance */
@@ -34,7 +35,32 @@
  * @property {string} Name
  * @property {Status} Status
  * @property {string} Output
+ * @property {string} Notes Of a maintenance check, the reason.
+ * @property {string} Type
+ * @property {string} Interval
  * @property {string} ServiceID Empty for a node check.
+ * @property {string} ServiceName
+ */
+
+/**
+ * @typedef {object} Registration
+ * @property {string} ID
+ * @property {Record<string, string> | null} Meta
+ * @property {Record<string, {Address: string, Port: number}>} [TaggedAddresses]
+ * @property {{Passing: number, Warning: number}} Weights
+ */
+
+/**
+ * @typedef {object} ServiceEntry
+ * @property {CatalogNode} Node
+ * @property {Registration} Service
+ * @property {Check[]} Checks Of the instance and its node.
+ */
+
+/**
+ * @typedef {object} NodeDetails
+ * @property {Registration[] | null} Services
+ * @property {Check[] | null} Checks
  */
 
 /**
@@ -47,18 +73,20 @@
 /**
  * One cause of failures, with everything that it affects.
  * @typedef {object} Trouble
- * @property {'node' | 'service' | 'server'} Kind
+ * @property {string} Kind `node`, `service`, `server`, `agent`, `cluster`, `visibility`, or one of a later release.
  * @property {Status} Status
- * @property {string} Since
- * @property {string} Node
- * @property {string} Service
- * @property {string} Check
- * @property {string} Output
- * @property {InstanceAddress[]} Instances The failing instances.
- * @property {number} Of The service's total number of instances.
- * @property {string[]} Touches Services on the failing node.
- * @property {string[]} AskedBy Dependent services.
- * @property {string[]} AskedFrom Dependent nodes.
+ * @property {string} [Since]
+ * @property {string} [Node]
+ * @property {string} [Service]
+ * @property {string} [Check] The name of a check, or a title.
+ * @property {string} [Output]
+ * @property {string} [Remedy] Commands in it are in backticks.
+ * @property {string} [Condition] A stable name, such as `disk-full`.
+ * @property {InstanceAddress[]} [Instances] The failing instances.
+ * @property {number} [Of] The service's total number of instances.
+ * @property {string[]} [Touches] Services on the failing node.
+ * @property {string[]} [AskedBy] Dependent services.
+ * @property {string[]} [AskedFrom] Dependent nodes.
  */
 
 /**
@@ -94,7 +122,9 @@
 
 /**
  * @typedef {object} Member
+ * @property {string} Name
  * @property {number} Status The gossip status code.
+ * @property {Record<string, string>} Tags
  */
 
 /**
@@ -142,26 +172,39 @@
  */
 
 /**
- * @typedef {object} AclLink
- * @property {string} ID
- * @property {string} Name
+ * A link to a policy or role, a service or node identity, or a templated policy.
+ * @typedef {object} Grant
+ * @property {string} [ID]
+ * @property {string} [Name]
+ * @property {string} [ServiceName]
+ * @property {string} [NodeName]
+ * @property {string} [Datacenter]
+ * @property {string} [TemplateName]
+ * @property {{name: string}} [TemplateVariables]
+ * @property {string[]} [Datacenters]
  */
 
 /**
- * @typedef {object} AclToken
- * @property {string} AccessorID
- * @property {string} Description
- * @property {AclLink[]} [Policies]
- * @property {AclLink[]} [Roles]
- * @property {{ServiceName: string}[]} [ServiceIdentities]
- */
-
-/**
- * @typedef {object} AclPolicy
- * @property {string} ID
- * @property {string} Name
- * @property {string} Description
+ * A token, a policy or a role.
+ * @typedef {object} AclObject
+ * @property {string} [ID] Of a policy or role.
+ * @property {string} [Name] Of a policy or role.
+ * @property {string} [Description]
+ * @property {number} [ModifyIndex]
+ * @property {string} [AccessorID]
+ * @property {string} [SecretID]
+ * @property {boolean} [Local]
+ * @property {string} [AuthMethod]
+ * @property {string} [CreateTime]
+ * @property {string} [ExpirationTime]
+ * @property {string} [ExpirationTTL] Only to create a token.
  * @property {string} [Rules] Absent in lists.
+ * @property {string[] | null} [Datacenters]
+ * @property {Grant[]} [Policies]
+ * @property {Grant[]} [Roles]
+ * @property {Grant[]} [ServiceIdentities]
+ * @property {Grant[]} [NodeIdentities]
+ * @property {Grant[]} [TemplatedPolicies]
  */
 
 /**

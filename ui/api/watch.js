@@ -3,6 +3,7 @@
 import { scheduleRender } from '../router.js';
 import { instanceKey, store } from '../store.js';
 import { fetchWithToken } from './client.js';
+import { isMaintenanceCheck } from './maintenance.js';
 
 /** @import { Instance, KeyedEvent, WatchEvent } from './types.js' */
 
@@ -83,6 +84,9 @@ async function readMessages(reader) {
 function handleMessage(message) {
   if (message.startsWith(':')) {
     store.streamComment = message.slice(': '.length);
+    if (store.streamComment.startsWith('troubles:')) {
+      store.troublesFailedAt = Date.now();
+    }
     return;
   }
   /** @type {WatchEvent} */
@@ -118,6 +122,7 @@ function applyEvent(event) {
       break;
     case 'troubles':
       store.troubles = event.Rows;
+      store.troublesFailedAt = 0;
       break;
     case 'changes':
       store.changes = event.Rows;
@@ -152,7 +157,7 @@ function updateRows(rows, event, keyOf) {
  * @param {Instance | undefined} instance
  */
 function markMaintenance(instance) {
-  if (instance?.Check && /^_(node|service)_maint/.test(instance.Check.CheckID)) {
-    instance.Status = 'out';
+  if (instance?.Check && isMaintenanceCheck(instance.Check)) {
+    instance.Status = 'maintenance';
   }
 }

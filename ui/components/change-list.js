@@ -2,14 +2,14 @@
 
 import { queryChanges } from '../api/queries.js';
 import { html } from '../dom.js';
-import { lastLine } from '../format.js';
-import { keyUrl } from '../router.js';
+import { excerpt } from '../format.js';
+import { keyUrl, pageUrl } from '../router.js';
 import {
   elapsedTime,
-  loadingSkeleton,
+  loadingPlaceholder,
   mutedParagraph,
   mutedText,
-  overflowNote,
+  section,
   resourceLink,
   textLink,
 } from './elements.js';
@@ -18,17 +18,19 @@ import { SERVER_STATUSES, STATUS_LABELS, statusIcon } from './status.js';
 /** @import { Cached } from '../api/queries.js' */
 /** @import { Change, Status } from '../api/types.js' */
 
+const MAX_RECENT_CHANGES = 12;
+
 /** @type {Record<string, string | undefined>} */
 const CHANGE_LABELS = {
   ...STATUS_LABELS,
-  passing: 'is well again',
-  created: 'is new',
-  changed: 'has changed',
-  deleted: 'is gone',
-  leads: 'leads',
-  follows: 'follows again',
-  trails: 'trails the leader',
-  silent: 'is not heard',
+  passing: 'is passing again',
+  created: 'was registered',
+  changed: 'was updated',
+  deleted: 'was deregistered',
+  leads: 'became the leader',
+  follows: 'is healthy again',
+  trails: 'is lagging',
+  silent: 'is unreachable',
 };
 
 /**
@@ -44,29 +46,35 @@ export function changeStatus({ To: outcome }) {
 }
 
 /** @param {Cached<Change[]>} changes */
-export function changeList(changes, limit = 200) {
+export function changeList(changes) {
   if (!changes) {
-    return loadingSkeleton();
+    return loadingPlaceholder();
   }
   if (!changes.length) {
-    return mutedParagraph('Nothing.');
+    return mutedParagraph('No changes.');
   }
-  return [html('ol.changes', changes.slice(0, limit).map(changeItem)), overflowNote(changes, limit)];
+  return html('ol.changes', changes.map(changeItem));
 }
 
 /** @param {string} name A service or node. */
 export function recentChanges(name) {
-  return html(
-    'section',
-    html('h2', 'What has changed'),
-    changeList(queryChanges({ since: '24h', limit: 50, about: name })),
+  return section(
+    'Recent changes',
+    changeList(queryChanges({ since: '24h', limit: MAX_RECENT_CHANGES, about: name })),
+    textLink(changesUrl(name), 'All changes of the last day'),
   );
+}
+
+/** @param {string} name A service or node. */
+export function changesUrl(name) {
+  return `${pageUrl('changes')}?since=24h&about=${encodeURIComponent(name)}`;
 }
 
 /** @param {Change} change */
 function changeItem(change) {
-  const label = change.Kind === 'key' && change.To !== 'deleted' ? 'was written' : CHANGE_LABELS[change.To];
-  const output = change.Output && change.To !== 'passing' && mutedText(', ', lastLine(change.Output));
+  const keyLabel = change.To === 'deleted' ? 'was deleted' : 'was written';
+  const label = change.Kind === 'key' ? keyLabel : (CHANGE_LABELS[change.To] ?? change.To);
+  const output = change.Output && change.To !== 'passing' && mutedText(': ', excerpt(change.Output));
   return html(
     'li',
     elapsedTime(change.Time),

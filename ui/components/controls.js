@@ -2,12 +2,12 @@
 
 import { invalidateQueries } from '../api/queries.js';
 import { html, inputValue, patch } from '../dom.js';
-import { lastLine } from '../format.js';
+import { excerpt } from '../format.js';
 import { navigate, queryParameter, scheduleRender, urlWithParameter } from '../router.js';
-import { isLive } from '../store.js';
 
 /** @import { ApiResponse } from '../api/client.js' */
-/** @import { Attributes } from '../dom.js' */
+/** @import { Permission } from '../api/permissions.js' */
+/** @import { Attributes, Content } from '../dom.js' */
 
 const TOAST_MS = 4000;
 const UNDO_MS = 12_000;
@@ -40,6 +40,17 @@ export function searchField(label) {
   });
 }
 
+/**
+ * Returns the items that contain the text of the search field in one of their terms.
+ * @template T
+ * @param {T[]} items
+ * @param {(item: T) => (string | undefined)[]} termsOf
+ */
+export function searchIn(items, termsOf) {
+  const search = searchText();
+  return items.filter((item) => !search || termsOf(item).some((term) => term?.toLowerCase().includes(search)));
+}
+
 /** Returns the text of the search field in lower case. */
 export function searchText() {
   return queryParameter('q').toLowerCase();
@@ -52,9 +63,10 @@ export function searchText() {
  * @param {string} selected
  */
 export function filterLinks(parameter, options, selected) {
-  return options.map(({ value, label }) =>
+  const links = options.map(({ value, label }) =>
     html('a', { href: urlWithParameter(parameter, value), current: value === selected }, label),
   );
+  return html('span.filters', links);
 }
 
 /**
@@ -62,14 +74,26 @@ export function filterLinks(parameter, options, selected) {
  * @param {() => unknown} [undo]
  */
 export function showToast(message, undo) {
-  const hide = () => patch('said');
   const click = () => {
-    hide();
+    hideToast();
     undo?.();
   };
   patch('said', message, undo && html('button', { click }, 'Undo'));
   clearTimeout(toastTimer);
-  toastTimer = setTimeout(hide, undo ? UNDO_MS : TOAST_MS);
+  toastTimer = setTimeout(hideToast, undo ? UNDO_MS : TOAST_MS);
+}
+
+/**
+ * An error stays until it is closed or replaced.
+ * @param {string} message
+ */
+function showError(message) {
+  clearTimeout(toastTimer);
+  patch('said', message, html('button', { click: hideToast }, 'Close'));
+}
+
+function hideToast() {
+  patch('said');
 }
 
 /**
@@ -83,12 +107,15 @@ export function reportWrite(response, successMessage, undo) {
   if (response.ok) {
     showToast(successMessage, undo);
   } else {
-    showToast(response.text);
+    showError(response.text);
   }
 }
 
-/** @param {string} text */
-export async function copyToClipboard(text) {
+/**
+ * @param {string} text
+ * @param {string} description
+ */
+export async function copyToClipboard(text, description = excerpt(text)) {
   try {
     await navigator.clipboard.writeText(text);
   } catch {
@@ -99,7 +126,7 @@ export async function copyToClipboard(text) {
     document.execCommand('copy');
     textarea.remove();
   }
-  showToast(`Copied ${lastLine(text)}`);
+  showToast(`Copied ${description}`);
 }
 
 /** @param {string} text */
@@ -108,20 +135,51 @@ export function copyButton(text) {
 }
 
 /**
- * A button for a destructive write: the first click shows `confirmationLabel`, the second runs `action`.
+ * A labelled form control.
  * @param {string} label
- * @param {string} confirmationLabel
- * @param {() => unknown} action
+ * @param {Content} control
  */
-export function confirmButton(label, confirmationLabel, action) {
-  const buttonId = location.href + label;
+export function formField(label, control) {
+  return html('label.field', html('span', label), control);
+}
+
+/**
+ * @param {Permission} permission
+ * @param {string} label
+ * @param {Attributes} attributes
+ */
+export function writeButton({ allowed, reason }, label, attributes) {
+  return html('button', { type: 'button', title: reason || null, ...attributes, disabled: !allowed }, label);
+}
+
+/**
+ * Says why the write controls beside it are disabled, if they are.
+ * @param {Permission} permission
+ */
+export function disabledReason({ reason }) {
+  return reason && html('span.reason', reason);
+}
+
+/**
+ * A button for a destructive write: the first click shows `confirmation`, the second runs `action`.
+ * @param {Permission} permission
+ * @param {{label: string, confirmation: string, action: () => unknown, subject?: string}} options `subject` tells equal
+ *   buttons of one view apart.
+ */
+export function confirmButton(permission, { label, confirmation, action, subject = '' }) {
+  const buttonId = location.href + label + subject;
   const confirming = pendingConfirmation?.buttonId === buttonId && Date.now() < pendingConfirmation.deadline;
-  const click = () => {
+  /** @param {MouseEvent} event */
+  const click = (event) => {
+    // A double click is not a confirmation.
+    if (event.detail > 1) {
+      return;
+    }
     pendingConfirmation = confirming ? null : { buttonId, deadline: Date.now() + CONFIRMATION_MS };
     if (confirming) {
       action();
     }
     scheduleRender();
   };
-  return html('button', { disabled: !isLive(), click }, confirming ? confirmationLabel : label);
+  return writeButton(permission, confirming ? confirmation : label, { class: confirming && 'danger', click });
 }

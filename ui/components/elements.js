@@ -1,16 +1,15 @@
-// Text, links, tables and placeholders.
+// Text, links and placeholders.
 
-import { html, stableOrder } from '../dom.js';
+import { html } from '../dom.js';
 import { formatDuration } from '../format.js';
 import { pageUrl } from '../router.js';
-import { secondsSince } from '../store.js';
+import { secondsSince, store } from '../store.js';
 
 /** @import { Content } from '../dom.js' */
 
-/** The most services, instances, nodes or checks that a table shows. */
-export const MAX_TABLE_ROWS = 100;
-
 const HIGHLIGHT_SECONDS = 3;
+const LONG_OUTPUT_LENGTH = 300;
+const LONG_OUTPUT_LINES = 6;
 
 /** @param {Content[]} content */
 export function mutedText(...content) {
@@ -40,29 +39,54 @@ export function resourceLink(view, name) {
 
 /**
  * A link that identifies its row, for keyboard navigation and `stableOrder`.
- * @param {'services' | 'nodes'} view
- * @param {string} name
+ * @param {string} href
+ * @param {Content} content
  */
-export function rowLink(view, name) {
-  return html('a', { href: pageUrl(view, name), 'data-row': true }, name);
+export function rowLink(href, content) {
+  return html('a', { href, 'data-row': true }, content);
 }
 
 /**
- * @param {Content[][]} rows
- * @param {{headings?: string[], wideColumn?: number}} options
+ * The links above a heading.
+ * @param {[href: string, label: string][]} links
  */
-export function dataTable(rows, { headings, wideColumn } = {}) {
-  const headerCells = headings?.map((heading) => html('th', heading));
-  const bodyRows = rows.map((row) => {
-    const cells = row.map((content, column) => html(column === wideColumn ? 'td.why' : 'td', content));
-    return html('tr', cells);
-  });
+export function breadcrumbs(...links) {
   return html(
-    'table.list',
-    stableOrder(),
-    headerCells && html('thead', html('tr', headerCells)),
-    html('tbody', bodyRows),
+    'p.crumbs',
+    links.map(([href, label]) => [textLink(href, label), ' / ']),
   );
+}
+
+/**
+ * @param {string} heading
+ * @param {Content[]} content
+ */
+export function section(heading, ...content) {
+  return html('section', html('h2', heading), content);
+}
+
+/**
+ * Names and values. Those without a value are omitted.
+ * @param {[name: string, value: Content][]} properties
+ */
+export function propertyList(properties) {
+  const shown = properties.filter(([, value]) => value);
+  if (!shown.length) {
+    return mutedParagraph('None.');
+  }
+  return html(
+    'dl.properties',
+    shown.map(([name, value]) => [html('dt', name), html('dd', value)]),
+  );
+}
+
+/**
+ * Shows all of a text. A long one scrolls, also by keyboard.
+ * @param {string} text
+ */
+export function outputBlock(text) {
+  const isLong = text.length > LONG_OUTPUT_LENGTH || text.split('\n').length > LONG_OUTPUT_LINES;
+  return isLong ? html('pre.output.long', { tabindex: 0 }, text) : html('pre.output', text);
 }
 
 /**
@@ -70,16 +94,16 @@ export function dataTable(rows, { headings, wideColumn } = {}) {
  * @param {unknown[]} items
  * @param {number} limit
  */
-export function overflowNote(items, limit, noun = '') {
-  return items.length > limit && mutedParagraph(`and ${items.length - limit} more ${noun}`);
+export function overflowNote(items, limit) {
+  return items.length > limit && mutedParagraph(`and ${items.length - limit} more`);
 }
 
 /**
  * Returns the class that highlights a row just after it has changed.
- * @param {string} time
+ * @param {string | undefined} time
  */
 export function highlightClass(time) {
-  return secondsSince(time) < HIGHLIGHT_SECONDS && 'new';
+  return time && secondsSince(time) < HIGHLIGHT_SECONDS && 'new';
 }
 
 /** @param {string | undefined} time */
@@ -94,26 +118,18 @@ export function elapsedTime(time) {
   );
 }
 
-export function loadingSkeleton() {
+/** Without a current connection and a leader, what is missing may never arrive. */
+export function loadingPlaceholder() {
+  if (store.cluster.LeaderlessSince || store.connection === 'disconnected') {
+    return mutedParagraph('Not available at the moment.');
+  }
   return Array.from({ length: 3 }, () => html('div.bone'));
 }
 
-/**
- * @param {string} kind
- * @param {string} name
- */
-export function notFound(kind, name) {
-  const changesUrl = `${pageUrl('changes')}?since=24h&about=${encodeURIComponent(name)}`;
-  return [
-    html('h1', `No ${kind} ${name}`),
-    mutedParagraph('It may be gone. ', textLink(changesUrl, 'See what has changed')),
-  ];
-}
-
-/**
- * @param {'services' | 'nodes'} view
- * @param {string[]} filters
- */
-export function noMatches(view, ...filters) {
-  return mutedParagraph(`No ${view} fit “${filters.join(' ').trim()}”. `, textLink(pageUrl(view), 'Show all'));
+/** @param {string} plural What the list would show. */
+export function noMatches(plural) {
+  if (!location.search) {
+    return html('p.empty', `No ${plural}${store.hiddenResources?.length ? ' are visible to this token' : ''}.`);
+  }
+  return html('p.empty', `No ${plural} match the filter. `, textLink(location.pathname, 'Show all'));
 }

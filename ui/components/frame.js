@@ -1,24 +1,24 @@
 // What surrounds every view: header, banner and footer.
 
-import { aclToken } from '../api/client.js';
+import { aclToken } from '../api/token.js';
 import { byId, html, patch, svg } from '../dom.js';
 import { formatClockTime, pluralize, serverProblem } from '../format.js';
 import { currentPath, pageUrl } from '../router.js';
-import { agent, isLive, isStale, store } from '../store.js';
+import { agent, isLive, isStale, problems, store } from '../store.js';
 import { textLink } from './elements.js';
+import { signInUrl } from './sign-in.js';
 import { SERVER_STATUSES } from './status.js';
 
 /** @import { Status } from '../api/types.js' */
 /** @import { Content } from '../dom.js' */
 
 const THEME_STORAGE_KEY = 'lictorLight';
-const THEMES = { 'light dark': 'as the system', light: 'light', dark: 'dark' };
-const SHORTCUTS = { '/': 'find', '1–6': 'views', 'j k': 'rows', e: 'edit', u: 'undo' };
+const THEMES = { 'light dark': 'System theme', light: 'Light', dark: 'Dark' };
 const SERVER_BAR_HEIGHTS = { leads: 16, follows: 16, trails: 8, silent: 3 };
 
 /** The navigation bar, in the order of the number keys. */
 export const NAVIGATION = [
-  'Now',
+  'Overview',
   'Services',
   'Nodes',
   'Keys',
@@ -27,19 +27,27 @@ export const NAVIGATION = [
   ...(agent.aclEnabled ? ['Access'] : []),
 ].map((label) => {
   const view = label.toLowerCase();
-  return { view, label, href: view === 'now' ? pageUrl() : pageUrl(view) };
+  return { view, label, href: view === 'overview' ? pageUrl() : pageUrl(view) };
 });
+
+const SHORTCUTS = [
+  ['/', 'find'],
+  [`1–${NAVIGATION.length}`, 'views'],
+  ['j k', 'rows'],
+  ['e', 'edit'],
+  ['u', 'undo'],
+];
 
 export function renderFrame() {
   const path = currentPath();
-  const currentView = path.split('/')[0] || 'now';
-  const troubleCount = store.troubles.length;
+  const currentView = path.split('/')[0].replace('sessions', 'keys') || 'overview';
+  const troubleCount = problems().length;
   const links = NAVIGATION.map(({ view, label, href }) =>
     html(
       'a',
       { href, current: view === currentView },
       label,
-      view === 'now' && troubleCount > 0 && html('b', troubleCount),
+      view === 'overview' && troubleCount > 0 && html('b', troubleCount),
     ),
   );
   patch('nav', links);
@@ -51,7 +59,7 @@ export function renderFrame() {
   patch('banner', content);
 
   document.body.className = isLive() ? '' : 'old';
-  document.title = `${troubleCount ? `(${troubleCount}) ` : ''}${decodeURIComponent(path) || 'now'} – lictor`;
+  document.title = `${troubleCount ? `(${troubleCount}) ` : ''}${decodeURIComponent(path) || 'overview'} – lictor`;
 }
 
 function serverBars() {
@@ -67,9 +75,11 @@ function serverBars() {
 function serverSummary() {
   const { cluster } = store;
   if (cluster.LeaderlessSince) {
-    return 'no server leads';
+    return 'No leader';
   }
-  return cluster.Servers?.map(serverProblem).find(Boolean) ?? (cluster.Leader ? `${cluster.Leader} leads` : 'servers');
+  return (
+    cluster.Servers?.map(serverProblem).find(Boolean) ?? (cluster.Leader ? `Leader: ${cluster.Leader}` : 'Servers')
+  );
 }
 
 /**
@@ -82,7 +92,7 @@ function banner() {
     const [last, next] = [store.lastHeartbeat, store.nextRetry].map(formatClockTime);
     return {
       severity: 'critical',
-      content: `The agent does not answer. This is its last word, of ${last}. Trying again at ${next}.`,
+      content: `The agent is not responding. The data is from ${last}. Retrying at ${next}.`,
     };
   }
   if (leaderlessSince) {
@@ -90,23 +100,23 @@ function banner() {
     return {
       severity: 'critical',
       content: [
-        `No server leads since ${since}. This is what was known then; nothing can be written. `,
-        missing > 0 && textLink(pageUrl('cluster'), `${pluralize(missing, 'server')} must come back`),
+        `No leader since ${since}. The data may be outdated, and writes are disabled. `,
+        missing > 0 && textLink(pageUrl('cluster'), `${pluralize(missing, 'more server')} needed for a quorum`),
       ],
     };
   }
   if (store.connection !== 'forbidden' && isStale()) {
     return {
       severity: 'warning',
-      content: [`Nothing was heard since ${formatClockTime(store.lastHeartbeat)}. `, store.streamComment],
+      content: [`No updates since ${formatClockTime(store.lastHeartbeat)}. `, store.streamComment],
     };
   }
-  if (store.hiddenResources.length) {
+  if (store.connection !== 'forbidden' && store.hiddenResources?.length) {
     return {
       severity: 'warning',
       content: [
-        `${aclToken ? 'This token' : 'A tab without a token'} may not see all ${store.hiddenResources.join(', ')}. `,
-        textLink(pageUrl('access'), 'Enter a token'),
+        `${aclToken ? 'ACLs hide some' : 'Without a token, ACLs may hide'} ${new Intl.ListFormat('en').format(store.hiddenResources)}. `,
+        textLink(signInUrl(), aclToken ? 'Use another token' : 'Enter a token'),
       ],
     };
   }
@@ -119,12 +129,12 @@ export function initializeFooter() {
   const options = Object.entries(THEMES).map(([value, label]) =>
     html('option', { value, selected: value === savedTheme }, label),
   );
-  const select = /** @type {HTMLSelectElement} */ (html('select', { label: 'Light' }, options));
+  const select = /** @type {HTMLSelectElement} */ (html('select', { label: 'Theme' }, options));
   document.documentElement.style.colorScheme = select.value;
   select.onchange = () => {
     localStorage.setItem(THEME_STORAGE_KEY, select.value);
     document.documentElement.style.colorScheme = select.value;
   };
-  const hints = Object.entries(SHORTCUTS).map(([key, action]) => html('span', html('kbd', key), ' ', action));
+  const hints = SHORTCUTS.map(([key, action]) => html('span', html('kbd', key), ' ', action));
   byId('footer').append(select, ...hints);
 }

@@ -1,10 +1,10 @@
 // Edits a key's value, with a live diff, conflict detection and undo.
 
 import { applyOperation, decodeText, deleteOperation, encodeText, setOperation } from '../api/kv.js';
+import { writePermission } from '../api/permissions.js';
 import { byId, html, inputValue } from '../dom.js';
 import { keyUrl, navigate, pageUrl, renderImmediately, scheduleRender } from '../router.js';
-import { isLive } from '../store.js';
-import { reportWrite } from './controls.js';
+import { disabledReason, reportWrite, writeButton } from './controls.js';
 
 /** @import { KeyEntry } from '../api/types.js' */
 
@@ -55,7 +55,8 @@ export function startEditing(entry, text) {
 export function keyEditor(draft, stored) {
   const originalText = decodeText(draft.original?.Value) ?? '';
   const hasConflict = !saving && stored?.ModifyIndex !== draft.original?.ModifyIndex;
-  const canSave = !hasConflict && isLive();
+  const permission = writePermission('key', draft.key);
+  const canSave = permission.allowed && !hasConflict && draft.key !== '';
 
   /** @param {Event} event */
   const input = (event) => {
@@ -74,12 +75,15 @@ export function keyEditor(draft, stored) {
 
   return [
     hasConflict && conflictNote(draft, stored),
-    stored?.Session && html('p.note', 'A lock holder wrote this: changing it may make two lead.'),
+    stored?.Session && html('p.note', 'This key is locked by a session. Its holder may rely on the value.'),
     html('textarea', { id: 'draft', label: 'Value', spellcheck: 'false', input, keydown }, draft.text),
     lineDiff(originalText, draft.text),
-    html('button.main', { disabled: !canSave, click: save }, 'Save'),
-    ' ',
-    html('button', { click: cancel }, 'Cancel'),
+    html(
+      'div.bar',
+      writeButton({ ...permission, allowed: canSave }, 'Save', { class: 'main', click: save }),
+      html('button', { click: cancel }, 'Cancel'),
+      disabledReason(permission),
+    ),
   ];
 }
 
@@ -95,10 +99,10 @@ function conflictNote(draft, stored) {
   return html(
     'div.note',
     { role: 'alert' },
-    'Something else has ',
-    html('span', stored ? ['written ', html('code', decodeText(stored.Value))] : 'deleted it'),
-    '. Yours is not saved. ',
-    html('button', { click: rebase }, 'Go on with mine'),
+    'Another client has ',
+    html('span', stored ? ['written ', html('code', decodeText(stored.Value))] : 'deleted this key'),
+    '. Your edit is not saved. ',
+    html('button', { click: rebase }, 'Keep my edit'),
   );
 }
 
@@ -122,7 +126,7 @@ function lineDiff(before, after) {
     'div.diff',
     removed.map((line) => html('del', `− ${line}`)),
     added.map((line) => html('ins', `+ ${line}`)),
-    isJson(before) && !isJson(after) && html('p.note', 'It is no JSON any more.'),
+    isJson(before) && !isJson(after) && html('p.note', 'The value is no longer valid JSON.'),
   );
 }
 
@@ -158,7 +162,7 @@ async function save() {
  */
 async function undoSave(saved, original) {
   const operation = original ? setOperation(original, saved.ModifyIndex) : deleteOperation(saved);
-  reportWrite(await applyOperation(operation), 'As it was.');
+  reportWrite(await applyOperation(operation), 'Undone.');
 }
 
 function cancel() {

@@ -2,7 +2,7 @@
 
 import { svg } from '../dom.js';
 import { pageUrl } from '../router.js';
-import { nodeStatus } from '../store.js';
+import { nodeStatuses } from './status.js';
 
 /** @import { Coordinate } from '../api/types.js' */
 
@@ -44,6 +44,7 @@ export function latencyMap(origin, coordinates) {
     svg('circle.ring', { r: radiusOf(latencyMs) }),
     svg('text.scale', { x: 4, y: -radiusOf(latencyMs) - 3 }, `${latencyMs} ms`),
   ]);
+  const nodeStatus = nodeStatuses();
   const links = markers.map(({ names: [name, ...others], latencyMs, angle }) => {
     const x = radiusOf(latencyMs) * Math.cos(angle);
     const y = radiusOf(latencyMs) * Math.sin(angle);

@@ -1,34 +1,48 @@
 // Orders and draws health statuses. Each has its own shape, so that colour is never the only signal.
 
+import { queryMaintenance } from '../api/maintenance.js';
 import { html, svg } from '../dom.js';
-import { pluralize } from '../format.js';
-import { pageUrl } from '../router.js';
-import { secondsSince } from '../store.js';
+import { capitalize, compareNames, pluralize } from '../format.js';
+import { instanceUrl, queryParameter } from '../router.js';
+import { secondsSince, store } from '../store.js';
+import { filterLinks } from './controls.js';
 import { highlightClass, mutedText } from './elements.js';
 
 /** @import { Instance, Server, Status, StatusHistory } from '../api/types.js' */
 
 /** @type {Record<string, string | undefined>} */
-export const STATUS_LABELS = { critical: 'fails', warning: 'warns', out: 'is out of service', passing: 'is well' };
+export const STATUS_LABELS = {
+  critical: 'is critical',
+  warning: 'has a warning',
+  maintenance: 'is in maintenance',
+  passing: 'is passing',
+};
 
 /** @type {Record<Server['State'], Status>} */
 export const SERVER_STATUSES = { leads: 'passing', follows: 'passing', trails: 'warning', silent: 'critical' };
 
-const STATUS_RANKS = { critical: 0, warning: 1, out: 2, passing: 3 };
+/** @type {Status[]} Worst first. */
+export const STATUSES = ['critical', 'warning', 'maintenance', 'passing'];
+
 const ICON_PATHS = {
   critical: 'M5 5l6 6M11 5l-6 6',
   warning: 'M8 2L15 14H1ZM8 7v2.6M8 11.9v0',
-  out: 'M3 8h10',
+  maintenance: 'M3 8h10',
   passing: 'M3.5 8.5l3 3 6-7',
   change: 'M8 8v0',
 };
-const CELL_PATHS = { critical: 'M1 1l8 8M9 1l-8 8', warning: 'M5 0v6M5 8.5v1.5', out: 'M1 5h8' };
+const CELL_PATHS = {
+  critical: 'M1 1l8 8M9 1l-8 8',
+  warning: 'M5 0v6M5 8.5v1.5',
+  maintenance: 'M1 5h8',
+  passing: 'M1 5.5l3 3 5-7',
+};
 
 const STRIP_WIDTH = 120;
 const STRIP_HEIGHT = 12;
 const SECONDS_PER_PIXEL = 3600 / STRIP_WIDTH;
 const MIN_BAR_WIDTH = 3;
-const BAR_HEIGHTS = { critical: 12, warning: 6, out: 2, passing: 2 };
+const BAR_HEIGHTS = { critical: 12, warning: 6, maintenance: 2, passing: 2 };
 
 /**
  * Sorts the worst status first.
@@ -36,7 +50,7 @@ const BAR_HEIGHTS = { critical: 12, warning: 6, out: 2, passing: 2 };
  * @param {{Status: Status}} right
  */
 export function compareStatus(left, right) {
-  return STATUS_RANKS[left.Status] - STATUS_RANKS[right.Status];
+  return STATUSES.indexOf(left.Status) - STATUSES.indexOf(right.Status);
 }
 
 /** @param {{Status: Status}[]} items */
@@ -47,7 +61,7 @@ export function worstStatus(items) {
 /** @typedef {{name: string, instances: Instance[], Status: Status}} InstanceGroup */
 
 /**
- * Groups instances by service or node, sorted by worst status and then by name.
+ * Groups instances by service or node, the worst first.
  * @param {Instance[]} instances
  * @param {'Service' | 'Node'} field
  * @returns {InstanceGroup[]}
@@ -55,11 +69,56 @@ export function worstStatus(items) {
 export function groupInstances(instances, field) {
   return [...Map.groupBy(instances, (instance) => instance[field])]
     .map(([name, members]) => ({ name, instances: members, Status: worstStatus(members) }))
-    .sort((left, right) => compareStatus(left, right) || left.name.localeCompare(right.name));
+    .sort((left, right) => compareGroups(left, right) || compareNames(left.name, right.name));
+}
+
+/**
+ * Sorts by status, and then by the share of instances that have it: a total outage comes before a partial one.
+ * @param {InstanceGroup} left
+ * @param {InstanceGroup} right
+ */
+export function compareGroups(left, right) {
+  return compareStatus(left, right) || affectedShare(right) - affectedShare(left);
+}
+
+/** @param {InstanceGroup} group */
+function affectedShare({ instances, Status: status }) {
+  return instances.filter((instance) => instance.Status === status).length / instances.length;
+}
+
+/** Returns a function that gives the status of a node by its name. */
+export function nodeStatuses() {
+  const troubles = store.troubles.filter((trouble) => trouble.Kind === 'node' || trouble.Kind === 'agent');
+  const maintenance = queryMaintenance()
+    .filter((check) => !check.ServiceID)
+    .map((check) => ({ Node: check.Node, Status: /** @type {Status} */ ('maintenance') }));
+  const findings = Map.groupBy([...troubles, ...maintenance], (finding) => finding.Node);
+  return (/** @type {string} */ name) => worstStatus(findings.get(name) ?? []);
+}
+
+/**
+ * Links that filter a list by the query parameter `state`, and the items that pass the selected one.
+ * @template {{Status: Status}} T
+ * @param {T[]} items
+ */
+export function statusFilter(items) {
+  const selected = queryParameter('state');
+  /** @param {string} status */
+  const withStatus = (status) => items.filter((item) => !status || item.Status === status);
+  const options = ['', ...STATUSES].map((value) => ({
+    value,
+    label: `${capitalize(value || 'all')} ${withStatus(value).length}`,
+  }));
+  return { links: filterLinks('state', options, selected), matches: withStatus(selected) };
+}
+
+/** @param {Status} status */
+export function statusBadge(status) {
+  return html(`span.badge.${status}`, status);
 }
 
 /** @param {Status | 'change'} status */
-export function statusIcon(status, label = STATUS_LABELS[status] ?? status) {
+export function statusIcon(status, label = /** @type {string} */ (status)) {
   return svg(
     `svg.mark.${status}`,
     { viewBox: '0 0 16 16', role: 'img', label },
@@ -69,13 +128,13 @@ export function statusIcon(status, label = STATUS_LABELS[status] ?? status) {
 }
 
 /** @param {Instance} instance */
-export function instanceCell({ Service: service, Node: node, Status: status }) {
-  const label = `${service} on ${node} ${STATUS_LABELS[status]}`;
+export function instanceCell(instance) {
+  const status = instance.Status;
+  const label = `${instance.Service} on ${instance.Node} ${STATUS_LABELS[status]}`;
   return html(
     `a.cell.${status}`,
-    { href: pageUrl('services', service), title: label, label },
-    status !== 'passing' &&
-      svg('svg', { viewBox: '0 0 10 10', 'aria-hidden': true }, svg('path', { d: CELL_PATHS[status] })),
+    { href: instanceUrl(instance), title: label, label },
+    svg('svg', { viewBox: '0 0 10 10', 'aria-hidden': true }, svg('path', { d: CELL_PATHS[status] })),
   );
 }
 
@@ -104,7 +163,7 @@ export function historyStrip(subject) {
     const height = BAR_HEIGHTS[period.Status];
     return end > 0 && svg(`rect.${period.Status}`, { x: end - width, y: STRIP_HEIGHT - height, width, height });
   });
-  const summary = periods.length > 1 ? pluralize(periods.length - 1, 'change') : STATUS_LABELS[subject.Status];
+  const summary = periods.length > 1 ? pluralize(periods.length - 1, 'change') : subject.Status;
   return svg(
     'svg',
     {

@@ -1,100 +1,121 @@
-// Access control: this tab's token, and read-only lists of tokens, policies and sessions.
+// Access control: this tab's token, and the lists of tokens, policies and roles.
 
-import { aclToken, saveToken } from '../api/client.js';
-import { queryAclObject, queryOwnToken, queryPolicies, querySessions, queryTokens } from '../api/queries.js';
-import { copyButton, inputField } from '../components/controls.js';
-import { dataTable, mutedParagraph, mutedText, overflowNote, resourceLink, textLink } from '../components/elements.js';
-import { byId, html } from '../dom.js';
-import { pageUrl } from '../router.js';
+import { ACL_KINDS, PLURALS, idOf, nameOf, queryAclObjects, queryOwnToken } from '../api/acl.js';
+import { isAllowed, writePermission } from '../api/permissions.js';
+import { aclToken } from '../api/token.js';
+import { disabledReason, searchField, searchIn, writeButton } from '../components/controls.js';
+import { loadingPlaceholder, mutedParagraph, mutedText, noMatches, rowLink } from '../components/elements.js';
+import { grantTags, grantsOf } from '../components/grants.js';
+import { tokenForm } from '../components/sign-in.js';
+import { byText, dataTable } from '../components/table.js';
+import { html } from '../dom.js';
+import { capitalize, formatClockTime } from '../format.js';
+import { navigate, pageUrl, queryParameter, urlWithParameter } from '../router.js';
+import { store } from '../store.js';
 
-/** @import { Cached } from '../api/queries.js' */
-/** @import { AclToken } from '../api/types.js' */
-/** @import { Content } from '../dom.js' */
+/** @import { AclKind } from '../api/acl.js' */
+/** @import { AclObject } from '../api/types.js' */
+/** @import { Column } from '../components/table.js' */
 
-const MAX_ROWS = 200;
-
-export function accessView() {
-  const ownToken = aclToken && queryOwnToken();
-  const tokens = restrictedTable(queryTokens, (token) => [
-    textLink(pageUrl('access', 'token', token.AccessorID), token.Description || token.AccessorID),
-    policyLinks(token),
-  ]);
-  const policies = restrictedTable(queryPolicies, (policy) => [
-    textLink(pageUrl('access', 'policy', policy.ID), policy.Name),
-    mutedText(policy.Description),
-  ]);
-  const sessions = restrictedTable(querySessions, (session) => [
-    session.Name || session.ID,
-    resourceLink('nodes', session.Node),
-  ]);
+/** @param {string | undefined} plural The list to show. */
+export function accessView(plural) {
+  const kind = ACL_KINDS.find((candidate) => PLURALS[candidate] === plural) ?? 'token';
+  const tabs = ACL_KINDS.map((tab) =>
+    html('a', { href: pageUrl('access', PLURALS[tab]), current: tab === kind }, capitalize(PLURALS[tab])),
+  );
   return [
-    html('h1', 'Access'),
-    mutedParagraph(
-      ownToken ? `This tab speaks as ${ownToken.Description || ownToken.AccessorID}.` : 'This tab has no valid token.',
-      ' A token is kept until the tab is closed.',
-    ),
+    html('h1', 'Access control'),
+    mutedParagraph(identity()),
+    tokenForm(),
+    html('div.tabs', tabs),
+    objectList(kind),
+  ];
+}
+
+function identity() {
+  if (!aclToken) {
+    return 'This tab has no token. A token is stored until the tab closes.';
+  }
+  const ownToken = store.connection === 'forbidden' ? null : queryOwnToken();
+  if (ownToken === null) {
+    return 'The token of this tab is not valid. It may have expired or been deleted.';
+  }
+  return ['This tab uses the token ', html('b', ownToken ? nameOf(ownToken) : '…'), ' until it closes.'];
+}
+
+/** @param {AclKind} kind */
+function objectList(kind) {
+  const mayRead = isAllowed('read', 'acl');
+  const objects = mayRead ? queryAclObjects(kind) : undefined;
+  if (mayRead === false || objects === null) {
+    return html('p.empty', `Listing ${PLURALS[kind]} needs a token with acl:read.`);
+  }
+  if (!objects) {
+    return loadingPlaceholder();
+  }
+  const usedId = queryParameter('uses');
+  const users = objects.filter((object) => !usedId || grantsOf(object).some(({ grant }) => grant.ID === usedId));
+  // Secrets are not searched, because the search text is part of the URL.
+  const matches = searchIn(users, (object) => [
+    idOf(object),
+    object.Name,
+    object.Description,
+    object.AuthMethod,
+    ...grantsOf(object).map(({ text }) => text),
+  ]);
+  const permission = writePermission('acl');
+  const create = () => navigate(pageUrl('access', kind, 'create'));
+  return [
     html(
-      'form.bar',
-      { submit: submitToken },
-      inputField('Secret; empty for none', { id: 'token', type: 'password' }),
-      html('button.main', 'Use it'),
+      'div.bar',
+      searchField(kind === 'policy' ? 'Name, description or ID' : 'Name, description, ID or permission'),
+      usedId && html('a.tag', { href: urlWithParameter('uses', '') }, `Linked to ${usedId.slice(0, 8)} ×`),
+      writeButton(permission, `New ${kind}`, { click: create }),
+      disabledReason(permission),
     ),
-    html(
-      'div.split.even',
-      html('section', html('h2', 'Tokens'), tokens),
-      html('section', html('h2', 'Policies'), policies, html('h2.gap', 'Sessions'), sessions),
-    ),
+    matches.length ? dataTable(matches, columnsOf(kind)) : noMatches(PLURALS[kind]),
   ];
 }
 
 /**
- * @param {string} kind `token` or `policy`.
- * @param {string} id
+ * @param {AclKind} kind
+ * @returns {Column<AclObject>[]}
  */
-export function aclObjectView(kind, id) {
-  const object = queryAclObject(kind, id) ?? {};
-  const roles = (object.Roles ?? []).map((role) => html('span.tag', role.Name));
-  const identities = (object.ServiceIdentities ?? []).map((identity) =>
-    html('span.tag', 'service ', identity.ServiceName),
-  );
-  return [
-    mutedParagraph(textLink(pageUrl('access'), 'All of access control')),
-    html('h1', object.Name || object.Description || id),
-    mutedParagraph(object.Name && object.Description),
-    html('p.names', copyButton(id)),
-    object.Rules == null ? html('p', policyLinks(object), roles, identities) : html('pre.value', object.Rules),
-  ];
+function columnsOf(kind) {
+  /** @type {Column<AclObject>} */
+  const name = {
+    heading: kind === 'token' ? 'Description' : 'Name',
+    style: 'subject',
+    compare: byText(nameOf),
+    cell: (object) => rowLink(pageUrl('access', kind, idOf(object)), nameOf(object)),
+  };
+  const permissions = { heading: 'Permissions', style: 'why', cell: grantTags };
+  if (kind === 'token') {
+    return [
+      name,
+      { heading: 'Accessor ID', style: 'whole', cell: (token) => html('code', `…${idOf(token).slice(-8)}`) },
+      permissions,
+      timeColumn('Created', 'CreateTime'),
+      timeColumn('Expires', 'ExpirationTime'),
+    ];
+  }
+  /** @type {Column<AclObject>} */
+  const description = { heading: 'Description', cell: (object) => mutedText(object.Description) };
+  return kind === 'role' ? [name, description, permissions] : [name, description];
 }
 
 /**
- * A table whose data is requested only if the tab has a token.
- * @template T
- * @param {() => Cached<T[]>} query
- * @param {(item: T) => Content[]} toRow
+ * @param {string} heading
+ * @param {'CreateTime' | 'ExpirationTime'} field
+ * @returns {Column<AclObject>}
  */
-function restrictedTable(query, toRow) {
-  const items = aclToken && query();
-  if (!items) {
-    return mutedParagraph('This tab may not see them.');
-  }
-  if (!items.length) {
-    return mutedParagraph('None.');
-  }
-  return [dataTable(items.slice(0, MAX_ROWS).map(toRow)), overflowNote(items, MAX_ROWS)];
-}
-
-/** @param {Partial<AclToken>} token */
-function policyLinks(token) {
-  return (token.Policies ?? []).map((policy) =>
-    html('a.tag', { href: pageUrl('access', 'policy', policy.ID) }, policy.Name),
-  );
-}
-
-/** @param {Event} event */
-function submitToken(event) {
-  event.preventDefault();
-  const field = /** @type {HTMLInputElement} */ (byId('token'));
-  saveToken(field.value.trim());
-  // A full page load discards everything that was read with the previous token.
-  location.assign(pageUrl());
+function timeColumn(heading, field) {
+  /** @param {AclObject} token */
+  const timeOf = (token) => Date.parse(token[field] ?? '') || Number.MAX_SAFE_INTEGER;
+  return {
+    heading,
+    style: 'whole',
+    compare: (left, right) => timeOf(left) - timeOf(right),
+    cell: (token) => token[field] && mutedText(html('span.narrow', `${heading} `), formatClockTime(token[field])),
+  };
 }

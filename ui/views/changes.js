@@ -3,6 +3,7 @@
 import { queryChanges } from '../api/queries.js';
 import { changeList, changeStatus } from '../components/change-list.js';
 import { filterLinks } from '../components/controls.js';
+import { paginate } from '../components/table.js';
 import { html, svg } from '../dom.js';
 import { formatDuration } from '../format.js';
 import { queryParameter, urlWithParameter } from '../router.js';
@@ -10,7 +11,8 @@ import { secondsSince } from '../store.js';
 
 /** @import { Change } from '../api/types.js' */
 
-const MAX_CHANGES_PER_KIND = 400;
+/** All that the catalog keeps. */
+const MAX_CHANGES_PER_KIND = 2000;
 const LANE_HEIGHT = 24;
 const AXIS_END = 1190;
 const AXIS_LENGTH = 1100;
@@ -38,17 +40,19 @@ export function changesView() {
   const changes = results.every((result) => result != null)
     ? results.flat().sort((left, right) => right.Index - left.Index)
     : undefined;
+  const { visible, pager } = paginate(changes ?? []);
 
   return [
-    html('h1', 'What has changed'),
-    html('div.bar', filterLinks('since', PERIODS, period.value)),
+    html('h1', 'Changes'),
     html(
       'div.bar',
-      filterLinks('kind', [{ value: '', label: 'Everything' }, ...KINDS], selectedKind),
-      about && html('a', { href: urlWithParameter('about', ''), current: true }, `only ${about} ×`),
+      filterLinks('since', PERIODS, period.value),
+      filterLinks('kind', [{ value: '', label: 'All' }, ...KINDS], selectedKind),
+      about && html('a.tag', { href: urlWithParameter('about', '') }, `Only ${about} ×`),
     ),
     changes && timeline(changes, period),
-    changeList(changes),
+    changeList(changes && visible),
+    pager,
   ];
 }
 
@@ -70,11 +74,13 @@ function timeline(changes, { seconds, intervals }) {
   });
   const lanes = KINDS.map(({ value, label }, index) => {
     const top = index * LANE_HEIGHT;
-    const dots = changes
+    const marks = changes
       .filter((change) => change.Kind === value)
-      .map((change) =>
-        svg(`circle.${changeStatus(change)}`, { cx: positionOf(secondsSince(change.Time)), cy: top + 14, r: 5 }),
-      );
+      .map((change) => ({ status: changeStatus(change), x: Math.round(positionOf(secondsSince(change.Time))) }));
+    // Of dots that would cover each other, one is drawn.
+    const dots = [...Map.groupBy(marks, ({ status, x }) => status + x).values()].map(([{ status, x }]) =>
+      svg(`circle.${status}`, { cx: x, cy: top + 14, r: 5 }),
+    );
     return [svg('text', { y: top + 18 }, label), dots];
   });
   return svg('svg.time', { viewBox: '0 0 1210 142', 'aria-hidden': true }, ticks, lanes);

@@ -1,20 +1,23 @@
 // The servers: leader, failure tolerance, replication lag and leadership transfer.
 
 import { request } from '../api/client.js';
+import { writePermission } from '../api/permissions.js';
 import { queryChanges, queryMembers } from '../api/queries.js';
 import { changeList } from '../components/change-list.js';
-import { confirmButton, reportWrite } from '../components/controls.js';
-import { elapsedTime, mutedParagraph, rowLink } from '../components/elements.js';
+import { confirmButton, disabledReason, reportWrite } from '../components/controls.js';
+import { elapsedTime, mutedParagraph, rowLink, section } from '../components/elements.js';
 import { SERVER_STATUSES } from '../components/status.js';
 import { html, svg } from '../dom.js';
 import { pluralize, serverProblem } from '../format.js';
-import { store } from '../store.js';
+import { pageUrl } from '../router.js';
+import { mayBeHidden, store } from '../store.js';
 
 /** @import { Cached } from '../api/queries.js' */
 /** @import { Change, Member, Server } from '../api/types.js' */
 /** @import { Content } from '../dom.js' */
 
 const MEMBER_ALIVE = 1;
+const MEMBER_LEFT = 3;
 /** In log entries. Keeps a small lag from filling the whole chart. */
 const MIN_LAG_SCALE = 100;
 
@@ -23,17 +26,22 @@ export function clusterView() {
   const members = queryMembers() ?? [];
   const changes = queryChanges({ kind: 'server', limit: 50 });
   if (!servers.length) {
-    return [html('h1', 'Cluster'), mutedParagraph('This token may not see the servers.')];
+    return [
+      html('h1', 'Cluster'),
+      mutedParagraph(mayBeHidden('nodes') ? 'No servers are visible to this token.' : 'No servers are known yet.'),
+    ];
   }
   const problems = servers.map(serverProblem).map((problem) => problem && `, ${problem}`);
   const successor = leader && servers.find((server) => server.State === 'follows' && server.Voter);
   return [
-    html('h1', leaderlessSince ? 'No server leads' : `${leader || 'Another server'} leads`, problems),
+    html(
+      'h1',
+      leaderlessSince ? 'The cluster has no leader' : `${leader || 'A hidden server'} is the leader`,
+      problems,
+    ),
     html('div.facts', statistics(servers, members, changes)),
-    html('h2', 'How far behind the leader’s log'),
-    lagChart(servers),
-    successor && html('p.gap', transferButton(successor)),
-    html('section.gap', html('h2', 'Leaders and servers'), changeList(changes)),
+    section('Replication lag', lagChart(servers), successor && html('div.bar', transferButton(successor))),
+    section('Server changes', changeList(changes)),
   ];
 }
 
@@ -45,21 +53,23 @@ export function clusterView() {
 function statistics(servers, members, changes) {
   const { cluster } = store;
   const healthy = servers.filter((server) => server.State === 'leads' || server.State === 'follows');
-  const health = statistic(`${healthy.length} of ${servers.length}`, 'servers are well');
+  const health = statistic(`${healthy.length} of ${servers.length}`, 'servers are healthy');
   if (cluster.LeaderlessSince) {
     return [
       health,
-      statistic(cluster.Missing, 'more must come back before writes go on'),
+      statistic(cluster.Missing, 'more needed for a quorum'),
       statistic(elapsedTime(cluster.LeaderlessSince), 'without a leader'),
     ];
   }
   const election = changes?.find((change) => change.To === 'leads');
+  // A member that has left is not missing.
+  const expected = members.filter((member) => member.Status !== MEMBER_LEFT);
   const alive = members.filter((member) => member.Status === MEMBER_ALIVE);
   return [
     health,
-    statistic(cluster.FailureTolerance, 'more may fail before writes stop'),
-    statistic(elapsedTime(election?.Time), 'since the leader last changed'),
-    statistic(`${alive.length} of ${members.length}`, 'members alive'),
+    statistic(cluster.FailureTolerance, 'failure tolerance'),
+    statistic(elapsedTime(election?.Time) ?? '–', 'since the last election'),
+    statistic(`${alive.length} of ${expected.length}`, 'members alive'),
   ];
 }
 
@@ -78,7 +88,11 @@ function lagChart(servers) {
     const status = SERVER_STATUSES[server.State];
     const percent = 100 - (100 * server.Behind) / scale;
     return [
-      html('div', rowLink('nodes', server.Node), server.State === 'leads' && ' leads'),
+      html(
+        'div',
+        rowLink(pageUrl('nodes', server.Node), server.Node),
+        server.State === 'leads' && [' ', html('span.tag', 'leader')],
+      ),
       svg(`svg.lane.${status}`, server.State !== 'silent' && svg('circle', { cx: `${percent}%`, r: 7 })),
       html(`div.${status}`, lagLabel(server)),
     ];
@@ -89,18 +103,24 @@ function lagChart(servers) {
 /** @param {Server} server */
 function lagLabel(server) {
   if (server.State === 'silent') {
-    return 'is not heard';
+    return 'unreachable';
   }
   if (server.Behind) {
     return `${pluralize(server.Behind, 'entry', 'entries')} behind`;
   }
-  return store.cluster.LeaderlessSince ? 'waits' : 'in step';
+  return store.cluster.LeaderlessSince ? 'waiting for a leader' : 'up to date';
 }
 
 /** @param {Server} successor */
 function transferButton(successor) {
-  return confirmButton(`Hand leadership to ${successor.Node}`, 'Yes: writes pause for a second', async () => {
+  const permission = writePermission('operator');
+  const action = async () => {
     const response = await request('POST', `/v1/operator/raft/transfer-leader?id=${successor.ID}`);
-    reportWrite(response, `${successor.Node} is to lead.`);
-  });
+    reportWrite(response, `Transferring leadership to ${successor.Node}.`);
+  };
+  const label = `Transfer leadership to ${successor.Node}`;
+  return [
+    confirmButton(permission, { label, confirmation: 'Yes, pause writes for a second', action }),
+    disabledReason(permission),
+  ];
 }

@@ -6,7 +6,7 @@ import { mutedParagraph, mutedText } from '../components/elements.js';
 import { statusIcon, worstStatus } from '../components/status.js';
 import { byId, html, patch } from '../dom.js';
 import { formatAddress } from '../format.js';
-import { RENDER_EVENT, keyUrl, navigate, pageUrl } from '../router.js';
+import { RENDER_EVENT, instanceUrl, keyUrl, navigate, pageUrl } from '../router.js';
 import { agent, allInstances, store } from '../store.js';
 
 /** @import { Status } from '../api/types.js' */
@@ -45,7 +45,7 @@ export function openFindDialog() {
     results = search(field.value.toLowerCase().trim());
     selected = Math.min(selected, Math.max(0, results.length - 1));
     const options = results.map((item, index) => resultOption(item, index, index === selected));
-    patch('find-list', options.length ? options : html('li.quiet', 'Nothing has this.'));
+    patch('find-list', options.length ? options : noResults());
     field.setAttribute('aria-activedescendant', options.length ? `found-${selected}` : '');
   }
 
@@ -78,7 +78,11 @@ export function openFindDialog() {
     event.preventDefault();
   }
 
-  findDialog.replaceChildren(field, html('ul', { id: 'find-list', role: 'listbox', label: 'Found' }), keyboardHints());
+  findDialog.replaceChildren(
+    field,
+    html('ul', { id: 'find-list', role: 'listbox', label: 'Results' }),
+    keyboardHints(),
+  );
   findDialog.onclick = (event) => {
     if (event.target === findDialog) {
       findDialog.close();
@@ -88,6 +92,10 @@ export function openFindDialog() {
   findDialog.showModal();
   addEventListener(RENDER_EVENT, renderResults);
   findDialog.addEventListener('close', () => removeEventListener(RENDER_EVENT, renderResults), { once: true });
+}
+
+function noResults() {
+  return html('li.quiet', { role: 'option', 'aria-disabled': 'true' }, 'No matches.');
 }
 
 function keyboardHints() {
@@ -155,10 +163,10 @@ function searchItems() {
     ...instances.map((instance) => ({
       kind: 'instance',
       name: `${instance.Service} on ${instance.Node}`,
-      href: pageUrl('services', instance.Service),
+      href: instanceUrl(instance),
       address: formatAddress(instance),
       status: instance.Status,
-      keywords: instance.Tags.join(' '),
+      keywords: [instance.ID, ...instance.Tags].join(' '),
     })),
     ...Array.from(store.nodes.values(), (node) => ({
       kind: 'node',
@@ -167,6 +175,10 @@ function searchItems() {
       address: node.Address,
     })),
     ...keys.names.map((name) => ({ kind: 'key', name, href: keyUrl(name), keywords: keys.values.get(name) })),
-    ...['services', 'nodes', 'keys', 'changes', 'cluster'].map((name) => ({ kind: 'view', name, href: pageUrl(name) })),
+    ...['services', 'nodes', 'keys', 'sessions', 'changes', 'cluster'].map((name) => ({
+      kind: 'view',
+      name,
+      href: pageUrl(name),
+    })),
   ];
 }

@@ -10,28 +10,38 @@ import {
   queryKeys,
   setOperation,
 } from '../api/kv.js';
+import { writePermission } from '../api/permissions.js';
 import { invalidateQueries, queryChanges, querySession } from '../api/queries.js';
 import {
   confirmButton,
   copyToClipboard,
+  disabledReason,
   inputField,
   searchField,
   searchText,
   showToast,
+  writeButton,
 } from '../components/controls.js';
-import { elapsedTime, mutedParagraph, overflowNote, textLink } from '../components/elements.js';
+import {
+  elapsedTime,
+  loadingPlaceholder,
+  mutedParagraph,
+  noMatches,
+  resourceLink,
+  textLink,
+} from '../components/elements.js';
 import { keyEditor, startEditing, syncDraft } from '../components/key-editor.js';
+import { endSessionButton } from '../components/sessions.js';
+import { tokenForm } from '../components/sign-in.js';
+import { paginate } from '../components/table.js';
 import { html, inputValue, stableOrder } from '../dom.js';
 import { pluralize } from '../format.js';
-import { currentPath, currentQuery, keyUrl, pageUrl } from '../router.js';
-import { isLive } from '../store.js';
+import { currentPath, currentQuery, keyUrl, pageUrl, scheduleRender } from '../router.js';
+import { mayBeHidden } from '../store.js';
 
 /** @import { KeyListing } from '../api/kv.js' */
 /** @import { KeyEntry } from '../api/types.js' */
 /** @import { Draft } from '../components/key-editor.js' */
-
-const MAX_FOLDERS = 500;
-const MAX_KEYS_PER_FOLDER = 200;
 
 export function keysView() {
   // Empty segments and a trailing slash are part of a key, so it is read from the raw path.
@@ -44,8 +54,8 @@ export function keysView() {
     html(
       'section',
       html(hasSelection ? 'h2.title' : 'h1', 'Keys'),
-      searchField(listing.namesOnly ? 'Any part of a key' : 'Any part of a key or value'),
-      html('p.gap', textLink(newKeyUrl(''), 'New key')),
+      searchField(listing.namesOnly ? 'Search keys' : 'Search keys and values'),
+      html('p.names', textLink(newKeyUrl(''), 'New key'), textLink(pageUrl('sessions'), 'Sessions')),
       keyTree(listing, key),
     ),
     html(
@@ -88,20 +98,22 @@ function keyTree({ loaded, names, namesOnly, values }, selectedKey) {
     );
   };
 
-  const folders = [...Map.groupBy(matches, parentFolder)].slice(0, MAX_FOLDERS).map(([folder, keys]) => {
+  // A line is a key, or a whole folder if that is collapsed.
+  const lines = [...Map.groupBy(matches, parentFolder)].flatMap(([folder, keys]) => {
     const expanded = !namesOnly || search !== '' || selectedKey.startsWith(folder);
+    return expanded ? keys.map((key) => ({ folder, key, size: 0 })) : [{ folder, key: '', size: keys.length }];
+  });
+  const selectedIndex = lines.findIndex(({ folder, key }) => selectedKey && [folder, key].includes(selectedKey));
+  const { visible, pager } = paginate(lines, selectedIndex);
+  const folders = [...Map.groupBy(visible, (line) => line.folder)].map(([folder, members]) => {
+    const [{ size }] = members;
     return [
-      html(
-        'h2',
-        folder && textLink(keyUrl(folder), highlight(folder, search)),
-        !expanded && ` ${pluralize(keys.length, 'key')}`,
-      ),
-      expanded && keys.slice(0, MAX_KEYS_PER_FOLDER).map(keyRow),
-      expanded && overflowNote(keys, MAX_KEYS_PER_FOLDER),
+      folder &&
+        html('h2', textLink(keyUrl(folder), highlight(folder, search)), size > 0 && ` ${pluralize(size, 'key')}`),
+      size === 0 && members.map((line) => keyRow(line.key)),
     ];
   });
-  const emptyNote = names.length ? [`No key has “${search}”. `, textLink(pageUrl('keys'), 'Show all')] : 'No keys yet.';
-  return html('div.tree', stableOrder(), folders, loaded && !matches.length && mutedParagraph(emptyNote));
+  return [html('div.tree', stableOrder(), folders, loaded && !matches.length && noMatches('keys')), pager];
 }
 
 /**
@@ -124,13 +136,15 @@ function highlight(text, search) {
  */
 function detailPane(listing, key, draft) {
   if (draft?.isNew) {
-    const nameField = inputField('folder/name', {
+    const nameField = inputField('Key', {
+      placeholder: 'folder/name',
       value: draft.key,
       input: (event) => {
         draft.key = inputValue(event);
+        scheduleRender();
       },
     });
-    return [html('h1', 'A new key'), html('p.bar', nameField), keyEditor(draft, queryEntry(listing, draft.key))];
+    return [html('h1', 'New key'), html('p.bar', nameField), keyEditor(draft, queryEntry(listing, draft.key))];
   }
   const entry = queryEntry(listing, key);
   if (draft?.key === key) {
@@ -144,38 +158,55 @@ function detailPane(listing, key, draft) {
   if (folderSize) {
     return folderDetails(key, folderSize);
   }
-  if (listing.names.includes(key)) {
-    return mutedParagraph('Its value is not known yet.');
+  if (!key) {
+    return listing.names.length > 0 && mutedParagraph('Select a key.');
   }
-  return listing.loaded && mutedParagraph(key ? `There is no key ${key}.` : 'Choose a key.');
+  if (!listing.loaded || listing.names.includes(key)) {
+    return [html('h1', key), loadingPlaceholder()];
+  }
+  if (mayBeHidden('keys')) {
+    return [html('h1', key), mutedParagraph('This key does not exist, or ACLs hide it.'), tokenForm()];
+  }
+  return [html('h1', key), mutedParagraph('This key does not exist.')];
 }
 
 /** @param {KeyEntry} entry */
 function keyDetails(entry) {
   const text = decodeText(entry.Value);
+  const permission = writePermission('key', entry.Key);
   const changedAt = queryChanges({ kind: 'key', limit: 1, about: entry.Key })?.[0]?.Time;
   return [
     html('h1', entry.Key),
-    mutedParagraph(
-      changedAt ? ['Changed ', elapsedTime(changedAt), ' ago'] : `Changed at index ${entry.ModifyIndex}`,
-      entry.Session && `. Locked by ${lockHolder(entry.Session)}`,
-    ),
-    text === null ? mutedParagraph(`${decodeBytes(entry.Value).length} bytes, no text`) : html('pre.value.gap', text),
+    mutedParagraph(changedAt ? ['Changed ', elapsedTime(changedAt), ' ago'] : `Changed at index ${entry.ModifyIndex}`),
+    entry.Session && lockNote(entry.Session),
+    text === null
+      ? mutedParagraph(`${decodeBytes(entry.Value).length} bytes of binary data`)
+      : html('pre.value.gap', text),
     html(
       'div.bar',
       text !== null && [
-        html('button', { id: 'edit', disabled: !isLive(), click: () => startEditing(entry, text) }, 'Edit'),
+        writeButton(permission, 'Edit', { id: 'edit', click: () => startEditing(entry, text) }),
         html('button', { click: () => copyToClipboard(text) }, 'Copy'),
       ],
-      confirmButton('Delete', 'Yes, delete it', () => deleteEntries([entry])),
+      confirmButton(permission, {
+        label: 'Delete',
+        confirmation: 'Yes, delete it',
+        action: () => deleteEntries([entry]),
+      }),
+      disabledReason(permission),
     ),
   ];
 }
 
 /** @param {string} sessionId */
-function lockHolder(sessionId) {
+function lockNote(sessionId) {
   const session = querySession(sessionId)?.[0];
-  return session ? `${session.Name || 'a session'} on ${session.Node}` : sessionId;
+  const holder = html(
+    'span',
+    `Locked by the session ${session?.Name || sessionId}`,
+    session && [' on ', resourceLink('nodes', session.Node)],
+  );
+  return html('div.note.bar', holder, session && endSessionButton(session));
 }
 
 /**
@@ -183,13 +214,16 @@ function lockHolder(sessionId) {
  * @param {number} size
  */
 function folderDetails(folder, size) {
+  const permission = writePermission('key', folder);
+  const confirmation = `Yes, delete ${pluralize(size, 'key')}`;
   return [
     html('h1', folder),
     mutedParagraph(pluralize(size, 'key')),
     html(
       'div.bar',
-      textLink(newKeyUrl(folder), 'New key in it'),
-      confirmButton('Delete all', `Yes, delete ${pluralize(size, 'key')}`, () => deleteFolder(folder)),
+      textLink(newKeyUrl(folder), 'New key in this folder'),
+      confirmButton(permission, { label: 'Delete all', confirmation, action: () => deleteFolder(folder) }),
+      disabledReason(permission),
     ),
   ];
 }
@@ -219,5 +253,5 @@ async function deleteEntries(entries) {
 async function restoreEntries(entries) {
   const restored = await applyToEach(entries, setOperation);
   invalidateQueries();
-  showToast(`${restored.length} of ${pluralize(entries.length, 'key')} written back.`);
+  showToast(`${restored.length} of ${pluralize(entries.length, 'key')} restored.`);
 }

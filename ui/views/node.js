@@ -1,61 +1,71 @@
-// One node: its troubles, instances, checks, sessions, metadata and changes.
+// One node: its troubles, instances, checks, sessions, metadata, maintenance and changes.
 
-import { queryNodeChecks, queryNodeSessions } from '../api/queries.js';
+import { queryNode, queryNodeSessions } from '../api/queries.js';
 import { recentChanges } from '../components/change-list.js';
+import { checkList } from '../components/checks.js';
 import { copyButton } from '../components/controls.js';
-import { mutedParagraph, mutedText, notFound, rowLink } from '../components/elements.js';
-import { instanceTable, maintenanceHint, troubleCard } from '../components/health.js';
-import { compareStatus, statusIcon } from '../components/status.js';
+import { breadcrumbs, loadingPlaceholder, mutedText, propertyList, section } from '../components/elements.js';
+import { instanceTable } from '../components/instance-table.js';
+import { hasAgent, maintenanceSection } from '../components/maintenance.js';
+import { endSessionButton } from '../components/sessions.js';
+import { notFound } from '../components/sign-in.js';
+import { nodeStatuses, statusBadge } from '../components/status.js';
+import { troubleCard } from '../components/trouble.js';
 import { html } from '../dom.js';
-import { lastLine } from '../format.js';
-import { agent, allInstances, store } from '../store.js';
+import { pageUrl } from '../router.js';
+import { agent, instancesOn, store } from '../store.js';
 
-/** @import { Check, Session } from '../api/types.js' */
+/** @import { Session } from '../api/types.js' */
 
 /** @param {string} name */
 export function nodeView(name) {
+  const trail = breadcrumbs([pageUrl('nodes'), 'Nodes']);
   const node = store.nodes.get(name);
-  if (!node) {
-    return notFound('node', name);
-  }
   const troubles = store.troubles.filter((trouble) => trouble.Node === name);
-  const instances = allInstances()
-    .filter((instance) => instance.Node === name)
-    .sort(compareStatus);
-  const checks = queryNodeChecks(name)?.filter((check) => !check.ServiceID);
+  const troubleList = troubles.length > 0 && html('ol.cards.gap', troubles.map(troubleCard));
+  if (!node) {
+    // An agent that cannot register its node still reports why.
+    return [trail, notFound('node', name), troubleList];
+  }
+  const details = queryNode(name);
+  const checks = details?.Checks ?? [];
+  const instances = instancesOn(name).map((instance) => ({
+    ...instance,
+    registration: details?.Services?.find((service) => service.ID === instance.ID),
+    checks: details?.Checks?.filter((check) => check.ServiceID === instance.ID),
+  }));
   const sessions = queryNodeSessions(name) ?? [];
-  const hasAgent = checks?.some((check) => check.CheckID === 'serfHealth');
-  const metadata = Object.entries(node.Meta ?? {}).map(
-    ([key, value]) => value && html('span.tag', `${key} = ${value}`),
-  );
-  const details = html(
-    'div',
-    html('h2', 'Its own checks'),
-    checks?.length ? checks.map(checkLine) : mutedParagraph('It has none.'),
-    sessions.length > 0 && [html('h2.gap', 'Sessions'), sessions.map(sessionLine)],
-    html('p.gap', metadata),
-    hasAgent && maintenanceHint(),
-  );
   return [
-    html('h1', name),
+    trail,
+    html('h1', `${name} `, statusBadge(nodeStatuses()(name))),
     html(
       'p.names',
       copyButton(node.Address),
       copyButton(`${name}.node.${agent.domain}`),
-      checks && !hasAgent && mutedText('no agent runs there'),
+      details && !hasAgent(checks) && mutedText('external node, without an agent'),
     ),
-    troubles.length > 0 && html('ol.troubles.gap', troubles.map(troubleCard)),
-    instanceTable(instances, 'Service', (instance) => rowLink('services', instance.Service)),
-    html('div.split.even', details, recentChanges(name)),
+    troubleList,
+    instances.length > 0 && instanceTable(instances, 'Service'),
+    html(
+      'div.split',
+      html(
+        'div',
+        section('Node checks', details ? checkList(checks.filter((check) => !check.ServiceID)) : loadingPlaceholder()),
+        sessions.length > 0 && section('Sessions', html('ul.cards', sessions.map(sessionItem))),
+        recentChanges(name),
+      ),
+      html('div', section('Meta', propertyList(Object.entries(node.Meta ?? {}))), maintenanceSection(name, checks)),
+    ),
   ];
 }
 
-/** @param {Check} check */
-function checkLine(check) {
-  return html('p', statusIcon(check.Status), ' ', check.Name, mutedText(' ', lastLine(check.Output)));
-}
-
 /** @param {Session} session */
-function sessionLine(session) {
-  return html('p', copyButton(session.ID), mutedText(` ${session.Name} ${session.TTL} ${session.Behavior}`));
+function sessionItem(session) {
+  const properties = propertyList([
+    ['Name', session.Name],
+    ['ID', copyButton(session.ID)],
+    ['TTL', session.TTL],
+    ['Behavior', session.Behavior],
+  ]);
+  return html('li', properties, html('div.bar', endSessionButton(session)));
 }

@@ -1,73 +1,121 @@
-// The list of nodes, with their round-trip times from a selected node.
+// The list of nodes, with their versions and their round-trip times from a selected node.
 
-import { queryCoordinates } from '../api/queries.js';
-import { copyButton, searchField, searchText } from '../components/controls.js';
-import {
-  MAX_TABLE_ROWS,
-  dataTable,
-  mutedParagraph,
-  mutedText,
-  noMatches,
-  overflowNote,
-  rowLink,
-} from '../components/elements.js';
+import { queryCoordinates, queryMembers } from '../api/queries.js';
+import { copyButton, filterLinks, searchField, searchIn } from '../components/controls.js';
+import { mutedParagraph, mutedText, noMatches, rowLink, section } from '../components/elements.js';
 import { latencyMap, roundTripMs } from '../components/latency-map.js';
-import { compareStatus, instanceCells, statusIcon } from '../components/status.js';
+import { compareStatus, instanceCells, nodeStatuses, statusFilter, statusIcon } from '../components/status.js';
+import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
-import { queryParameter } from '../router.js';
-import { allInstances, nodeStatus, store } from '../store.js';
+import { compareNames } from '../format.js';
+import { pageUrl, queryParameter } from '../router.js';
+import { allInstances, store } from '../store.js';
 
-/** @import { CatalogNode, Coordinate, Status } from '../api/types.js' */
+/** @import { CatalogNode, Coordinate, Instance, Status } from '../api/types.js' */
+/** @import { Column } from '../components/table.js' */
+
+/** @typedef {CatalogNode & {Status: Status, version: string, instances: Instance[], latencyMs?: number}} NodeRow */
 
 const MAX_CELLS = 12;
 const MIN_NODES_FOR_MAP = 3;
 
+/** @type {Column<NodeRow>[]} */
+const COLUMNS = [
+  { heading: 'Status', style: 'icon', compare: compareStatus, cell: (node) => statusIcon(node.Status) },
+  { heading: 'Node', style: 'subject', compare: byText((node) => node.Node), cell: nameCell },
+  {
+    heading: 'Address',
+    style: 'whole',
+    compare: byText((node) => node.Address),
+    cell: (node) => copyButton(node.Address),
+  },
+  { heading: 'Version', style: 'whole', compare: byText((node) => node.version), cell: (node) => node.version },
+  {
+    heading: 'Services',
+    compare: (left, right) => left.instances.length - right.instances.length,
+    cell: (node) => instanceCells(node.instances, MAX_CELLS),
+  },
+  {
+    heading: 'Round trip',
+    style: 'whole',
+    compare: (left, right) => (left.latencyMs ?? Number.MAX_VALUE) - (right.latencyMs ?? Number.MAX_VALUE),
+    cell: (node) => node.latencyMs !== undefined && mutedText(`${node.latencyMs.toFixed(1)} ms`),
+  },
+];
+
 export function nodesView() {
-  const search = searchText();
   const coordinates = new Map(queryCoordinates()?.map((entry) => [entry.Node, entry.Coord]));
   const origin =
     [queryParameter('from'), store.cluster.Leader, ...coordinates.keys()].find(
       (name) => name && coordinates.has(name),
     ) ?? '';
-  const nodes = [...store.nodes.values()]
-    .filter((node) => `${node.Node} ${node.Address}`.toLowerCase().includes(search))
-    .map((node) => ({ ...node, Status: nodeStatus(node.Node) }))
-    .sort((left, right) => compareStatus(left, right) || left.Node.localeCompare(right.Node));
-
-  const showMap = coordinates.size >= MIN_NODES_FOR_MAP;
-  const header = [
+  const nodes = nodeRows(origin, coordinates);
+  const version = queryParameter('version');
+  const found = searchIn(nodes, (node) => [
+    node.Node,
+    node.Address,
+    ...Object.entries(node.Meta ?? {}).map(([key, value]) => `${key}=${value}`),
+  ]);
+  const { links, matches } = statusFilter(found.filter((node) => !version || node.version === version));
+  const table = matches.length ? dataTable(matches, COLUMNS) : noMatches('nodes');
+  return [
     html('h1', 'Nodes'),
-    showMap && mutedParagraph(`How far they are from ${origin}, there and back. Choose another one to stand there.`),
-    html('div.bar', searchField('Name or address')),
+    html('div.bar', searchField('Name, address or meta'), links, versionFilter(nodes, version)),
+    coordinates.size >= MIN_NODES_FOR_MAP ? html('div.split', html('div', table), map(origin, coordinates)) : table,
   ];
-  if (!nodes.length) {
-    return [header, noMatches('nodes', search)];
-  }
-  const table = nodeTable(nodes, origin, coordinates);
-  return [header, showMap ? html('div.split.even', table, latencyMap(origin, coordinates)) : table];
 }
 
 /**
- * @param {(CatalogNode & {Status: Status})[]} nodes
+ * @param {string} origin
+ * @param {Map<string, Coordinate>} coordinates
+ * @returns {NodeRow[]}
+ */
+function nodeRows(origin, coordinates) {
+  // A node's meta has the Consul version that its agent implements; gossip has lictor's own.
+  const versions = new Map(queryMembers()?.map((member) => [member.Name, member.Tags.lictor]));
+  const instances = Map.groupBy(allInstances(), (instance) => instance.Node);
+  const statusOf = nodeStatuses();
+  const from = coordinates.get(origin);
+  return [...store.nodes.values()].sort(byText((node) => node.Node)).map((node) => {
+    const to = coordinates.get(node.Node);
+    return {
+      ...node,
+      Status: statusOf(node.Node),
+      version: versions.get(node.Node) ?? node.Meta?.['consul-version'] ?? '',
+      instances: instances.get(node.Node) ?? [],
+      latencyMs: node.Node === origin ? 0 : from && to && roundTripMs(from, to),
+    };
+  });
+}
+
+/** @param {NodeRow} node */
+function nameCell({ Node: name }) {
+  const server = store.cluster.Servers?.find((candidate) => candidate.Node === name);
+  const role = name === store.cluster.Leader ? 'leader' : 'server';
+  return [rowLink(pageUrl('nodes', name), name), server && [' ', html('span.tag', role)]];
+}
+
+/**
+ * @param {NodeRow[]} nodes
+ * @param {string} selected
+ */
+function versionFilter(nodes, selected) {
+  const options = [...Map.groupBy(nodes, (node) => node.version)]
+    .filter(([version]) => version)
+    .sort(([left], [right]) => compareNames(right, left))
+    .map(([version, members]) => ({ value: version, label: `${version} (${members.length})` }));
+  const isUseful = options.length > 1 || selected !== '';
+  return isUseful && filterLinks('version', [{ value: '', label: 'Any version' }, ...options], selected);
+}
+
+/**
  * @param {string} origin
  * @param {Map<string, Coordinate>} coordinates
  */
-function nodeTable(nodes, origin, coordinates) {
-  const instancesByNode = Map.groupBy(allInstances(), (instance) => instance.Node);
-  const from = coordinates.get(origin);
-  const rows = nodes.slice(0, MAX_TABLE_ROWS).map((node) => {
-    const to = coordinates.get(node.Node);
-    const latency = from && to && `${roundTripMs(from, to).toFixed(1)} ms`;
-    return [
-      [statusIcon(node.Status), ' ', rowLink('nodes', node.Node)],
-      copyButton(node.Address),
-      instanceCells(instancesByNode.get(node.Node) ?? [], MAX_CELLS),
-      mutedText(node.Node === origin ? 'here' : latency),
-    ];
-  });
-  return html(
-    'div',
-    dataTable(rows, { headings: ['Node', 'Address', 'Services', 'Distance'] }),
-    overflowNote(nodes, MAX_TABLE_ROWS, 'nodes'),
+function map(origin, coordinates) {
+  return section(
+    `Round-trip time from ${origin}`,
+    mutedParagraph('Select a node to measure from there.'),
+    latencyMap(origin, coordinates),
   );
 }

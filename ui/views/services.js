@@ -1,73 +1,77 @@
 // The list of services, filtered by text and status.
 
-import { filterLinks, searchField, searchText } from '../components/controls.js';
-import { MAX_TABLE_ROWS, dataTable, mutedText, noMatches, overflowNote, rowLink } from '../components/elements.js';
-import { groupInstances, historyStrip, instanceCells, statusIcon } from '../components/status.js';
+import { queryMaintenance } from '../api/maintenance.js';
+import { searchField, searchIn } from '../components/controls.js';
+import { mutedText, noMatches, rowLink } from '../components/elements.js';
+import { searchTerms, tagLinks } from '../components/instance-table.js';
+import {
+  compareGroups,
+  groupInstances,
+  historyStrip,
+  instanceCells,
+  statusFilter,
+  statusIcon,
+} from '../components/status.js';
+import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
-import { formatAddress, lastLine } from '../format.js';
-import { queryParameter, urlWithParameter } from '../router.js';
+import { excerpt } from '../format.js';
+import { instanceUrl, pageUrl } from '../router.js';
 import { allInstances } from '../store.js';
 
-/** @import { Instance } from '../api/types.js' */
+/** @import { Check } from '../api/types.js' */
 /** @import { InstanceGroup } from '../components/status.js' */
 
-const MAX_CELLS = 20;
-const MAX_TAGS = 8;
-const STATUS_FILTERS = [
-  { value: '', label: 'All' },
-  { value: 'critical', label: 'Fail' },
-  { value: 'warning', label: 'Warn' },
-  { value: 'passing', label: 'Well' },
-];
+const MAX_CELLS = 12;
 
 export function servicesView() {
-  const search = searchText();
-  const status = queryParameter('state');
-  const matches = groupInstances(allInstances(), 'Service').filter((service) =>
-    service.instances.some((instance) => matchesSearch(instance, search)),
-  );
-  const filters = STATUS_FILTERS.map(({ value, label }) => ({
-    value,
-    label: `${label} ${withStatus(matches, value).length}`,
-  }));
-  const services = withStatus(matches, status);
-  const rows = services.slice(0, MAX_TABLE_ROWS).map(serviceRow);
+  const services = groupInstances(allInstances(), 'Service');
+  const { links, matches } = statusFilter(searchIn(services, (service) => service.instances.flatMap(searchTerms)));
+  const maintenance = queryMaintenance();
+  const table = dataTable(matches, [
+    { heading: 'Status', style: 'icon', compare: compareGroups, cell: (service) => statusIcon(service.Status) },
+    {
+      heading: 'Service',
+      style: 'subject',
+      compare: byText((service) => service.name),
+      cell: ({ name }) => rowLink(pageUrl('services', name), name),
+    },
+    {
+      heading: 'Instances',
+      compare: (left, right) => left.instances.length - right.instances.length,
+      cell: (service) => instanceCells(service.instances, MAX_CELLS),
+    },
+    { heading: 'Reason', style: 'why', cell: (service) => reason(service, maintenance) },
+    { heading: 'Last hour', cell: (service) => historyStrip(worstInstance(service)) },
+    { heading: 'Tags', cell: (service) => tagLinks([...new Set(service.instances.flatMap(({ Tags: tags }) => tags))]) },
+  ]);
   return [
     html('h1', 'Services'),
-    html('div.bar', searchField('Name, tag, node or address'), filterLinks('state', filters, status)),
-    rows.length
-      ? dataTable(rows, { headings: ['Service', 'Instances', 'Why', 'Last hour', 'Tags'], wideColumn: 2 })
-      : noMatches('services', search, status),
-    overflowNote(services, MAX_TABLE_ROWS, 'services'),
+    html('div.bar', searchField('Name, tag, node or address'), links),
+    matches.length ? table : noMatches('services'),
   ];
-}
-
-/**
- * @param {Instance} instance
- * @param {string} search
- */
-function matchesSearch(instance, search) {
-  const terms = [instance.Service, instance.Node, formatAddress(instance), ...instance.Tags];
-  return terms.some((term) => term.toLowerCase().includes(search));
-}
-
-/**
- * @param {InstanceGroup[]} services
- * @param {string} status Empty for all.
- */
-function withStatus(services, status) {
-  return services.filter((service) => !status || service.Status === status);
 }
 
 /** @param {InstanceGroup} service */
-function serviceRow({ name, instances, Status: status }) {
-  const worst = instances.find((instance) => instance.Status === status && instance.Check);
-  const tags = [...new Set(instances.flatMap((instance) => instance.Tags))].slice(0, MAX_TAGS);
-  return [
-    [statusIcon(status), ' ', rowLink('services', name)],
-    instanceCells(instances, MAX_CELLS),
-    worst?.Check && [!worst.Check.ServiceID && mutedText(worst.Node, ': '), lastLine(worst.Check.Output)],
-    historyStrip(worst ?? instances[0]),
-    tags.map((tag) => html('a.tag', { href: urlWithParameter('q', tag) }, tag)),
-  ];
+function worstInstance({ instances, Status: status }) {
+  return instances.find((instance) => instance.Status === status) ?? instances[0];
+}
+
+/**
+ * Links to the instance, whose view has the whole output.
+ * @param {InstanceGroup} service
+ * @param {Check[]} maintenance
+ */
+function reason(service, maintenance) {
+  const instance = worstInstance(service);
+  const check = instance.Check;
+  if (!check) {
+    return null;
+  }
+  const notes = maintenance.find((other) => other.Node === instance.Node && other.CheckID === check.CheckID)?.Notes;
+  return html(
+    'a.plain',
+    { href: instanceUrl(instance) },
+    !check.ServiceID && mutedText(instance.Node, ': '),
+    excerpt(notes || check.Output || check.Name),
+  );
 }

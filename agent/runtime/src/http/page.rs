@@ -21,19 +21,31 @@ macro_rules! embed {
 /// Every file of `ui/`. The document comes first, because it is the fallback for unknown paths.
 const FILES: &[(&str, &[u8])] = embed![
     "index.html",
+    "api/acl.js",
     "api/client.js",
     "api/kv.js",
+    "api/maintenance.js",
+    "api/permissions.js",
     "api/queries.js",
+    "api/token.js",
     "api/types.js",
     "api/watch.js",
+    "components/acl-editor.js",
     "components/change-list.js",
+    "components/checks.js",
     "components/controls.js",
     "components/elements.js",
     "components/frame.js",
-    "components/health.js",
+    "components/grants.js",
+    "components/instance-table.js",
     "components/key-editor.js",
     "components/latency-map.js",
+    "components/maintenance.js",
+    "components/sessions.js",
+    "components/sign-in.js",
     "components/status.js",
+    "components/table.js",
+    "components/trouble.js",
     "dom.js",
     "format.js",
     "page.css",
@@ -41,15 +53,18 @@ const FILES: &[(&str, &[u8])] = embed![
     "router.js",
     "store.js",
     "views/access.js",
+    "views/acl-object.js",
     "views/changes.js",
     "views/cluster.js",
     "views/find.js",
+    "views/instance.js",
     "views/keys.js",
     "views/node.js",
     "views/nodes.js",
-    "views/now.js",
+    "views/overview.js",
     "views/service.js",
     "views/services.js",
+    "views/sessions.js",
 ];
 
 /// What the page may load and do: nothing but its own files and this agent's API.
@@ -57,17 +72,18 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// The views of the page, by the first part of their addresses.
-const VIEWS: [&str; 6] = ["services", "nodes", "keys", "changes", "cluster", "access"];
+const VIEWS: [&str; 7] = ["services", "nodes", "keys", "sessions", "changes", "cluster", "access"];
 
 /// Maximum size of a file in the directory, in bytes.
 const SIZE_MAX: u64 = 16 << 20;
 
-/// What the page must know before it has a token, as attributes of its document. Neither name can hold a quote.
+/// What the page must know before it has a token, as attributes of its document. Only the node's name can hold a quote.
 #[must_use]
 pub fn about(config: &Resolved) -> String {
     let (datacenter, domain) = (&config.datacenter, config.dns_config.domain.trim_end_matches('.'));
     let acl = if config.acl.enabled { "on" } else { "" };
-    format!(r#"data-dc="{datacenter}" data-domain="{domain}" data-acl="{acl}""#)
+    let node = config.node_name.replace('&', "&amp;").replace('"', "&quot;");
+    format!(r#"data-dc="{datacenter}" data-domain="{domain}" data-acl="{acl}" data-node="{node}""#)
 }
 
 /// Answers a request for the page; `None` if it is for something else. `known`: the version that the browser has.
@@ -98,15 +114,20 @@ fn translated(path: &str) -> Option<String> {
     if VIEWS.contains(&datacenter) {
         return None;
     }
-    Some(match view {
-        "services" | "nodes" => {
-            let name = rest.split('/').next().unwrap_or_default();
-            if name.is_empty() { view.to_owned() } else { format!("{view}/{name}") }
-        }
-        "kv" => format!("keys/{}", rest.strip_suffix("/edit").unwrap_or(rest)),
-        "acls" | "auth-methods" => "access".to_owned(),
-        "overview" => "cluster".to_owned(),
-        "intentions" | "peers" | "routing-config" => String::new(),
+    let segments: Vec<&str> = rest.split('/').filter(|segment| !segment.is_empty()).collect();
+    Some(match (view, segments.as_slice()) {
+        // What follows the id is a tab of Consul's page.
+        ("services", [name, "instances", node, id, ..]) => format!("services/{name}/instances/{node}/{id}"),
+        ("services" | "nodes", [name, ..]) => format!("{view}/{name}"),
+        ("services" | "nodes", []) => view.to_owned(),
+        ("kv", _) => format!("keys/{}", rest.strip_suffix("/edit").unwrap_or(rest)),
+        ("acls", ["tokens", id]) => format!("access/token/{id}"),
+        ("acls", ["policies", id]) => format!("access/policy/{id}"),
+        ("acls", ["roles", id]) => format!("access/role/{id}"),
+        ("acls", [list @ ("tokens" | "policies" | "roles")]) => format!("access/{list}"),
+        ("acls" | "auth-methods", _) => "access".to_owned(),
+        ("overview", _) => "cluster".to_owned(),
+        ("intentions" | "peers" | "routing-config", _) => String::new(),
         _ => return None,
     })
 }
@@ -206,7 +227,11 @@ mod tests {
             ("dc1/kv", "keys/"),
             ("dc1/kv/config/web/workers/edit", "keys/config/web/workers"),
             ("dc1/kv/config/web/", "keys/config/web/"),
-            ("dc1/acls/tokens/1", "access"),
+            ("dc1/services/web/instances/n1/web%2F1/health-checks", "services/web/instances/n1/web%2F1"),
+            ("dc1/acls", "access"),
+            ("dc1/acls/roles", "access/roles"),
+            ("dc1/acls/tokens/1", "access/token/1"),
+            ("dc1/acls/policies/create", "access/policy/create"),
             ("dc1/intentions", ""),
         ] {
             let reply = answer(&config(), "", Method::Get, &format!("/ui/{theirs}"), "").await.expect("an answer");

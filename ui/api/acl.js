@@ -1,0 +1,94 @@
+// Reads and writes tokens, policies and roles.
+
+import { request } from './client.js';
+import { cachedQuery } from './queries.js';
+
+/** @import { ApiResponse } from './client.js' */
+/** @import { Cached } from './queries.js' */
+/** @import { AclObject } from './types.js' */
+
+/** @typedef {'token' | 'policy' | 'role'} AclKind */
+
+/** @type {AclKind[]} */
+export const ACL_KINDS = ['token', 'policy', 'role'];
+export const PLURALS = { token: 'tokens', policy: 'policies', role: 'roles' };
+
+/** The anonymous token and the built-in policies have IDs with this prefix. */
+const RESERVED_ID_PREFIX = '00000000-0000-0000-0000-0000000000';
+
+/** @param {AclObject} object */
+export function idOf(object) {
+  return object.AccessorID ?? object.ID ?? '';
+}
+
+/** @param {AclObject} object */
+export function nameOf(object) {
+  return object.Name || object.Description || idOf(object);
+}
+
+/** @param {AclObject} object */
+export function isBuiltIn(object) {
+  return idOf(object).startsWith(RESERVED_ID_PREFIX);
+}
+
+/**
+ * @param {AclKind} kind
+ * @param {string} id Empty for a new object.
+ */
+function endpoint(kind, id) {
+  return `/v1/acl/${kind}${id && `/${encodeURIComponent(id)}`}`;
+}
+
+/** @returns {Cached<AclObject>} */
+export function queryOwnToken() {
+  return cachedQuery('/v1/acl/token/self');
+}
+
+/**
+ * @param {AclKind} kind
+ * @returns {Cached<AclObject[]>}
+ */
+export function queryAclObjects(kind) {
+  return cachedQuery(`/v1/acl/${PLURALS[kind]}`);
+}
+
+/**
+ * @param {AclKind} kind
+ * @param {string} id
+ * @returns {Cached<AclObject>}
+ */
+export function queryAclObject(kind, id) {
+  return cachedQuery(endpoint(kind, id));
+}
+
+export function queryTemplateNames() {
+  return Object.keys(cachedQuery('/v1/acl/templated-policies') ?? {});
+}
+
+/**
+ * Reads from the leader, bypassing the cache.
+ * @param {AclKind} kind
+ * @param {string} id
+ * @returns {Promise<ApiResponse<AclObject>>}
+ */
+export function fetchAclObject(kind, id) {
+  return request('GET', endpoint(kind, id));
+}
+
+/**
+ * Creates the object if it has no ID, and otherwise replaces all of it.
+ * @param {AclKind} kind
+ * @param {AclObject} object
+ * @returns {Promise<ApiResponse<AclObject>>}
+ */
+export function saveAclObject(kind, object) {
+  return request('PUT', endpoint(kind, idOf(object)), JSON.stringify({ ...object, SecretID: undefined }));
+}
+
+/**
+ * @param {AclKind} kind
+ * @param {AclObject} object
+ */
+export function deleteAclObject(kind, object) {
+  return request('DELETE', endpoint(kind, idOf(object)));
+}

@@ -1,0 +1,136 @@
+// What this tab's token may do, so that a control is disabled before it is tried. The agent still authorizes every request.
+
+import { scheduleRender } from '../router.js';
+import { agent, isLive, store } from '../store.js';
+import { request } from './client.js';
+import { versionOf } from './queries.js';
+import { aclToken } from './token.js';
+
+/** @import { ApiResponse } from './client.js' */
+
+/**
+ * @typedef {object} Permission
+ * @property {boolean} allowed
+ * @property {string} reason Why it is not allowed. Empty while that is being determined.
+ */
+
+/** @typedef {'acl' | 'key' | 'node' | 'operator' | 'service' | 'session'} Resource */
+/** @typedef {{Resource: Resource, Segment: string, Access: 'read' | 'write'}} Question */
+
+/** The agent's limit. */
+const MAX_QUESTIONS_PER_REQUEST = 64;
+
+const PROBE_RETRY_MS = 5000;
+/** @type {{name: string, resource: Resource, url: string}[]} */
+const PROBES = [
+  { name: 'services', resource: 'service', url: '/v1/catalog/services?stale' },
+  { name: 'nodes', resource: 'node', url: '/v1/catalog/nodes?stale' },
+  { name: 'keys', resource: 'key', url: '/v1/kv/?keys&stale' },
+];
+
+/** @type {Map<string, {allowed?: boolean, version: string}>} By question, as JSON. */
+const decisions = new Map();
+/** @type {Question[]} */
+const queue = [];
+
+/**
+ * Returns `undefined` until the agent has decided. The questions of one render share requests.
+ * @param {Question['Access']} access
+ * @param {Resource} resource
+ */
+export function isAllowed(access, resource, segment = '') {
+  if (!agent.aclEnabled) {
+    return true;
+  }
+  if (store.connection === 'forbidden') {
+    return false;
+  }
+  const question = { Resource: resource, Segment: segment, Access: access };
+  const key = JSON.stringify(question);
+  const decision = decisions.get(key);
+  const version = versionOf();
+  if (decision?.version !== version) {
+    decisions.set(key, { ...decision, version });
+    if (queue.push(question) === 1) {
+      queueMicrotask(sendQueue);
+    }
+  }
+  return decision?.allowed;
+}
+
+function sendQueue() {
+  while (queue.length) {
+    decide(queue.splice(0, MAX_QUESTIONS_PER_REQUEST));
+  }
+}
+
+/**
+ * @param {Question[]} questions
+ * @returns {Promise<ApiResponse<{Allow: boolean}[]>>}
+ */
+function authorize(questions) {
+  return request('POST', '/v1/internal/acl/authorize', JSON.stringify(questions));
+}
+
+/** @param {Question[]} questions */
+async function decide(questions) {
+  const response = await authorize(questions);
+  questions.forEach((question, index) => {
+    const decision = decisions.get(JSON.stringify(question));
+    if (decision) {
+      // If the agent cannot decide now, the request itself will tell.
+      decision.allowed = response.json?.[index].Allow ?? response.status !== 403;
+    }
+  });
+  scheduleRender();
+}
+
+/**
+ * @param {Resource} resource
+ * @param {string} segment The name of the key, node or service; for a session, of its node.
+ * @returns {Permission}
+ */
+export function writePermission(resource, segment = '') {
+  if (!isLive()) {
+    return denied(store.cluster.LeaderlessSince ? 'The cluster has no leader.' : 'The connection is not current.');
+  }
+  const allowed = isAllowed('write', resource, segment);
+  if (allowed === false) {
+    const subject = aclToken ? 'This token' : 'The anonymous token';
+    return denied(`${subject} lacks ${resource}:write${segment && ` on “${segment}”`}.`);
+  }
+  return { allowed: Boolean(allowed), reason: '' };
+}
+
+/**
+ * @param {string} reason
+ * @returns {Permission}
+ */
+export function denied(reason) {
+  return { allowed: false, reason };
+}
+
+/** Sets `store.hiddenResources`, and retries while the agent cannot tell. */
+export async function findHiddenResources() {
+  const results = await Promise.all(PROBES.map(isHidden));
+  if (results.includes(undefined)) {
+    setTimeout(findHiddenResources, PROBE_RETRY_MS);
+    return;
+  }
+  store.hiddenResources = PROBES.filter((_, index) => results[index]).map((probe) => probe.name);
+  scheduleRender();
+}
+
+/** @param {{resource: Resource, url: string}} probe */
+async function isHidden({ resource, url }) {
+  // The agent reports filtering only to requests with a token. Only a rule for all names covers the empty name.
+  if (!aclToken) {
+    const { json, status } = await authorize([{ Resource: resource, Segment: '', Access: 'read' }]);
+    return status === 403 || (json && !json[0].Allow);
+  }
+  const { status, headers } = await request('GET', url);
+  if (!status || status >= 500) {
+    return undefined;
+  }
+  return status === 403 || headers?.has('x-consul-results-filtered-by-acls');
+}

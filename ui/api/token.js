@@ -1,0 +1,50 @@
+// This tab's ACL token. It is stored until the tab closes, and never appears in a URL.
+
+const STORAGE_KEY = 'lictorToken';
+const OFFER_MS = 30_000;
+
+export const aclToken = sessionStorage.getItem(STORAGE_KEY);
+
+/**
+ * Loads `url` with another token. A full page load discards everything that was read with the previous one.
+ * @param {string} secret Empty for none.
+ * @param {string} url
+ */
+export function switchToken(secret, url) {
+  sessionStorage.setItem(STORAGE_KEY, secret);
+  location.assign(url);
+}
+
+/**
+ * Browsers do not copy session storage to a link that is opened in a new tab. So a new tab requests a token for its
+ * URL, and only the tab in which that link has just been used responds.
+ */
+export function shareTokenWithOpenedTabs() {
+  const channel = new BroadcastChannel(STORAGE_KEY);
+  /** @type {Map<string, number>} Deadlines by URL. */
+  const offers = new Map();
+  /** @param {MouseEvent} event */
+  const offer = (event) => {
+    const link = event.target instanceof Element && event.target.closest('a');
+    const mayOpenTab = event.type !== 'click' || event.ctrlKey || event.metaKey || event.shiftKey;
+    if (link && mayOpenTab) {
+      offers.set(link.href, Date.now() + OFFER_MS);
+    }
+  };
+  addEventListener('click', offer);
+  addEventListener('auxclick', offer);
+  addEventListener('contextmenu', offer);
+
+  channel.onmessage = ({ data: { url, secret } }) => {
+    if (secret && aclToken === null && url === location.href) {
+      sessionStorage.setItem(STORAGE_KEY, secret);
+      location.reload();
+    } else if (!secret && aclToken && Date.now() < (offers.get(url) ?? 0)) {
+      offers.delete(url);
+      channel.postMessage({ url, secret: aclToken });
+    }
+  };
+  if (aclToken === null) {
+    channel.postMessage({ url: location.href });
+  }
+}

@@ -1,0 +1,56 @@
+// Health checks with everything that the catalog has about them.
+
+import { isMaintenanceCheck } from '../api/maintenance.js';
+import { html } from '../dom.js';
+import { compareNames } from '../format.js';
+import { copyButton } from './controls.js';
+import { mutedParagraph, outputBlock, propertyList } from './elements.js';
+import { compareStatus, statusBadge, statusIcon } from './status.js';
+
+/** @import { Check } from '../api/types.js' */
+
+/**
+ * Returns the checks worst first, with maintenance as a status of its own.
+ * @param {Check[]} checks
+ * @returns {Check[]}
+ */
+export function rankChecks(checks) {
+  return checks
+    .map((check) => /** @type {Check} */ (isMaintenanceCheck(check) ? { ...check, Status: 'maintenance' } : check))
+    .sort((left, right) => compareStatus(left, right) || compareNames(left.Name, right.Name));
+}
+
+/** @param {Check[]} checks */
+export function checkList(checks) {
+  return checks.length ? html('ol.cards', rankChecks(checks).map(checkCard)) : mutedParagraph('None.');
+}
+
+/** @param {Check} check */
+function checkCard(check) {
+  // The gossip check has no type in the API.
+  const type = check.Type || (check.CheckID === 'serfHealth' ? 'serf' : 'unspecified');
+  return html(
+    'li.check',
+    statusIcon(check.Status),
+    html('div.top', html('h3', check.Name), statusBadge(check.Status)),
+    propertyList([
+      ['ID', copyButton(check.CheckID)],
+      ['Type', type + (check.Interval ? `, every ${check.Interval}` : '')],
+      ['Notes', check.Notes],
+    ]),
+    check.Output && html('pre.value', check.Output),
+  );
+}
+
+/**
+ * The whole output of each check that is not passing, or the reason for maintenance.
+ * @param {Check[]} checks
+ */
+export function failingChecks(checks) {
+  return rankChecks(checks)
+    .filter((check) => check.Status !== 'passing')
+    .map((check) => [
+      mutedParagraph(check.Name, !check.ServiceID && ' (node)'),
+      outputBlock(check.Status === 'maintenance' ? check.Notes : check.Output),
+    ]);
+}

@@ -1,0 +1,83 @@
+// The instances of a service or of a node.
+
+import { html } from '../dom.js';
+import { excerpt, formatAddress } from '../format.js';
+import { instanceUrl, urlWithParameter } from '../router.js';
+import { failingChecks } from './checks.js';
+import { copyButton, searchField, searchIn } from './controls.js';
+import { elapsedTime, mutedParagraph, noMatches, rowLink } from './elements.js';
+import { compareStatus, historyStrip, statusFilter, statusIcon } from './status.js';
+import { byText, dataTable } from './table.js';
+
+/** @import { Check, Instance, Registration } from '../api/types.js' */
+
+/** @typedef {Instance & {registration?: Registration, checks?: Check[]}} DetailedInstance Details load separately. */
+
+const MAX_TAGS = 4;
+
+/**
+ * @param {DetailedInstance[]} instances
+ * @param {'Node' | 'Service'} field What tells them apart.
+ */
+export function instanceTable(instances, field) {
+  const byName = byText((/** @type {Instance} */ instance) => `${instance[field]} ${instance.ID}`);
+  const found = searchIn(instances, (instance) => [...searchTerms(instance), versionOf(instance)]);
+  const { links, matches } = statusFilter(found.toSorted(byName));
+  const table = dataTable(matches, [
+    { heading: 'Status', style: 'icon', compare: compareStatus, cell: (instance) => statusIcon(instance.Status) },
+    {
+      heading: field,
+      style: 'subject',
+      compare: byName,
+      cell: (instance) => [
+        rowLink(instanceUrl(instance), instance[field]),
+        instance.ID !== instance.Service && mutedParagraph(instance.ID),
+      ],
+    },
+    {
+      heading: 'Address',
+      style: 'whole',
+      compare: byText(formatAddress),
+      cell: (instance) => copyButton(formatAddress(instance)),
+    },
+    { heading: 'Version', style: 'whole', compare: byText(versionOf), cell: versionOf },
+    { heading: 'Tags', cell: (instance) => tagLinks(instance.Tags) },
+    {
+      heading: 'Since',
+      style: 'whole',
+      compare: (left, right) => (right.Since ?? '').localeCompare(left.Since ?? ''),
+      cell: (instance) => [historyStrip(instance), ' ', elapsedTime(instance.Since)],
+    },
+    {
+      heading: 'Failing checks',
+      style: 'why',
+      cell: (instance) => (instance.checks ? failingChecks(instance.checks) : excerpt(instance.Check?.Output)),
+    },
+  ]);
+  return [
+    html('div.bar', searchField(`${field}, ID, address, tag or version`), links),
+    matches.length ? table : noMatches('instances'),
+  ];
+}
+
+/** @param {Instance} instance */
+export function searchTerms(instance) {
+  return [instance.Service, instance.ID, instance.Node, formatAddress(instance), ...instance.Tags];
+}
+
+/** @param {DetailedInstance} instance */
+function versionOf(instance) {
+  return instance.registration?.Meta?.version;
+}
+
+/**
+ * Tags that filter the list. Long ones are shortened, as the instance's view has them in full.
+ * @param {string[]} tags
+ */
+export function tagLinks(tags) {
+  const links = tags
+    .slice(0, MAX_TAGS)
+    .map((tag) => html('a.tag', { href: urlWithParameter('q', tag), title: tag }, tag));
+  const more = tags.length > MAX_TAGS && html('span.quiet', `+${tags.length - MAX_TAGS}`);
+  return tags.length > 0 && html('span.tags.short', links, more);
+}

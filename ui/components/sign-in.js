@@ -1,0 +1,56 @@
+// Entering a token, and explaining that something may be hidden rather than missing.
+
+import { aclToken, switchToken } from '../api/token.js';
+import { byId, html } from '../dom.js';
+import { capitalize } from '../format.js';
+import { BASE_PATH, currentPath, pageUrl, queryParameter } from '../router.js';
+import { mayBeHidden } from '../store.js';
+import { changesUrl } from './change-list.js';
+import { inputField } from './controls.js';
+import { mutedParagraph, textLink } from './elements.js';
+
+/** The token form, from which the user returns to the current view. */
+export function signInUrl() {
+  if (currentPath().startsWith('access')) {
+    return location.pathname + location.search;
+  }
+  return `${pageUrl('access')}?next=${encodeURIComponent(currentPath() + location.search)}`;
+}
+
+export function tokenForm() {
+  /** @param {Event} event */
+  const submit = (event) => {
+    event.preventDefault();
+    const { value } = /** @type {HTMLInputElement} */ (byId('token'));
+    // With the origin in front, no value of `next` leads to another site.
+    const next = queryParameter('next') || currentPath() + location.search;
+    switchToken(value.trim(), location.origin + BASE_PATH + next);
+  };
+  return html(
+    'form.bar',
+    { submit },
+    inputField('Secret ID of a token', { id: 'token', type: 'password', required: true }),
+    html('button.main', 'Use token'),
+    aclToken && html('button', { type: 'button', click: () => switchToken('', pageUrl('access')) }, 'Sign out'),
+  );
+}
+
+/**
+ * @param {'service' | 'instance' | 'node'} kind
+ * @param {string} name
+ * @param {string} subject The service or node whose changes would tell what happened.
+ */
+export function notFound(kind, name, subject = name) {
+  // An instance is visible only with its node.
+  if (mayBeHidden('nodes') || (kind !== 'node' && mayBeHidden('services'))) {
+    return [
+      html('h1', `${capitalize(kind)} ${name} is not visible`),
+      mutedParagraph(`It does not exist, or ${aclToken ? 'this token may not read it' : 'reading it needs a token'}.`),
+      tokenForm(),
+    ];
+  }
+  return [
+    html('h1', `${capitalize(kind)} ${name} not found`),
+    mutedParagraph('It may have been deregistered. ', textLink(changesUrl(subject), 'See its changes')),
+  ];
+}

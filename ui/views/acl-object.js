@@ -1,0 +1,161 @@
+// One token, policy or role.
+
+import {
+  PLURALS,
+  deleteAclObject,
+  idOf,
+  isBuiltIn,
+  nameOf,
+  queryAclObject,
+  queryAclObjects,
+  queryOwnToken,
+} from '../api/acl.js';
+import { denied, isAllowed, writePermission } from '../api/permissions.js';
+import { aclToken } from '../api/token.js';
+import { aclEditor } from '../components/acl-editor.js';
+import {
+  confirmButton,
+  copyButton,
+  copyToClipboard,
+  disabledReason,
+  reportWrite,
+  writeButton,
+} from '../components/controls.js';
+import {
+  breadcrumbs,
+  loadingPlaceholder,
+  mutedParagraph,
+  mutedText,
+  propertyList,
+  section,
+  textLink,
+} from '../components/elements.js';
+import { grantTags, grantsOf } from '../components/grants.js';
+import { tokenForm } from '../components/sign-in.js';
+import { html } from '../dom.js';
+import { capitalize, formatClockTime, pluralize } from '../format.js';
+import { RENDER_EVENT, currentQuery, navigate, pageUrl, scheduleRender, urlWithParameter } from '../router.js';
+
+/** @import { AclKind } from '../api/acl.js' */
+/** @import { AclObject } from '../api/types.js' */
+
+/** What the API returns in place of a secret to a token without `acl:write`. */
+const REDACTED = '<hidden>';
+
+/** The view in which the secret was requested. Leaving it hides the secret again. */
+let revealedAt = '';
+
+addEventListener(RENDER_EVENT, () => {
+  if (revealedAt !== location.href) {
+    revealedAt = '';
+  }
+});
+
+/**
+ * @param {AclKind} kind
+ * @param {string} id `create` for a new object, as in Consul's URLs.
+ */
+export function aclObjectView(kind, id) {
+  const trail = breadcrumbs([pageUrl('access', PLURALS[kind]), capitalize(PLURALS[kind])]);
+  const mayRead = isAllowed('read', 'acl');
+  if (mayRead === false) {
+    return [trail, html('h1', capitalize(kind)), mutedParagraph('This needs a token with acl:read.'), tokenForm()];
+  }
+  const object = mayRead && (id === 'create' ? {} : queryAclObject(kind, id));
+  if (object === undefined) {
+    return [trail, html('h1', capitalize(kind)), loadingPlaceholder()];
+  }
+  if (object === null) {
+    return [trail, html('h1', `${capitalize(kind)} not found`), mutedParagraph(`No ${kind} has the ID ${id}.`)];
+  }
+  if (id === 'create' || currentQuery().has('edit')) {
+    return [trail, html('h1', id === 'create' ? `New ${kind}` : `Edit ${nameOf(object)}`), aclEditor(kind, object)];
+  }
+  return [
+    trail,
+    html('h1', nameOf(object)),
+    html('div.panel', properties(kind, object)),
+    actions(kind, object),
+    kind === 'policy' && section('Rules', object.Rules ? html('pre.value', object.Rules) : mutedParagraph('None.')),
+  ];
+}
+
+/**
+ * @param {AclKind} kind
+ * @param {AclObject} object
+ */
+function properties(kind, object) {
+  if (kind === 'token') {
+    return propertyList([
+      ['Accessor ID', copyButton(idOf(object))],
+      ['Secret ID', secret(object.SecretID ?? REDACTED)],
+      ['Permissions', grantTags(object)],
+      ['Auth method', object.AuthMethod],
+      ['Scope', object.Local ? 'local' : 'global'],
+      ['Created', object.CreateTime && formatClockTime(object.CreateTime)],
+      ['Expires', object.ExpirationTime ? formatClockTime(object.ExpirationTime) : 'never'],
+    ]);
+  }
+  return propertyList([
+    ['ID', copyButton(idOf(object))],
+    ['Description', object.Description],
+    kind === 'role' ? ['Permissions', grantTags(object)] : ['Datacenters', object.Datacenters?.join(', ') || 'all'],
+    ['Used by', [usersLink('token', object), kind === 'policy' && [', ', usersLink('role', object)]]],
+  ]);
+}
+
+/** @param {string} secretId */
+function secret(secretId) {
+  if (secretId === REDACTED) {
+    return mutedText('Hidden: reading it needs acl:write.');
+  }
+  const isRevealed = revealedAt === location.href;
+  const toggle = () => {
+    revealedAt = isRevealed ? '' : location.href;
+    scheduleRender();
+  };
+  return html(
+    'span.secret',
+    isRevealed && html('code', secretId),
+    html('button', { click: toggle }, isRevealed ? 'Hide secret' : 'Show secret'),
+    html('button', { click: () => copyToClipboard(secretId, 'the secret') }, 'Copy secret'),
+  );
+}
+
+/**
+ * Links to the tokens or roles that are linked to `object` directly.
+ * @param {AclKind} kind
+ * @param {AclObject} object
+ */
+function usersLink(kind, object) {
+  const users = queryAclObjects(kind)?.filter((user) => grantsOf(user).some(({ grant }) => grant.ID === object.ID));
+  const url = `${pageUrl('access', PLURALS[kind])}?uses=${idOf(object)}`;
+  return users && textLink(url, pluralize(users.length, kind, PLURALS[kind]));
+}
+
+/**
+ * @param {AclKind} kind
+ * @param {AclObject} object
+ */
+function actions(kind, object) {
+  const mayEdit = writePermission('acl');
+  let mayDelete = mayEdit;
+  if (mayEdit.allowed && isBuiltIn(object)) {
+    mayDelete = denied(`A built-in ${kind} cannot be deleted.`);
+  } else if (mayEdit.allowed && kind === 'token' && aclToken && queryOwnToken()?.AccessorID === object.AccessorID) {
+    mayDelete = denied('A token cannot delete itself.');
+  }
+  const action = async () => {
+    const response = await deleteAclObject(kind, object);
+    reportWrite(response, `${capitalize(kind)} deleted.`);
+    if (response.ok) {
+      navigate(pageUrl('access', PLURALS[kind]), { replace: true });
+    }
+  };
+  return html(
+    'div.bar',
+    writeButton(mayEdit, 'Edit', { id: 'edit', click: () => navigate(urlWithParameter('edit', 'true')) }),
+    confirmButton(mayDelete, { label: 'Delete', confirmation: `Yes, delete this ${kind}`, action }),
+    disabledReason(mayDelete),
+  );
+}

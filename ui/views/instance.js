@@ -1,0 +1,86 @@
+// One instance of a service: its checks, tags, metadata and maintenance.
+
+import { queryNode } from '../api/queries.js';
+import { checkList } from '../components/checks.js';
+import { copyButton } from '../components/controls.js';
+import {
+  breadcrumbs,
+  elapsedTime,
+  loadingPlaceholder,
+  mutedParagraph,
+  propertyList,
+  resourceLink,
+  section,
+} from '../components/elements.js';
+import { maintenanceSection } from '../components/maintenance.js';
+import { notFound } from '../components/sign-in.js';
+import { historyStrip, statusBadge } from '../components/status.js';
+import { html } from '../dom.js';
+import { formatAddress } from '../format.js';
+import { pageUrl } from '../router.js';
+import { instancesOf } from '../store.js';
+
+/** @import { Instance, Registration } from '../api/types.js' */
+/** @import { Content } from '../dom.js' */
+
+/**
+ * @param {string} service
+ * @param {string} node
+ * @param {string} id
+ */
+export function instanceView(service, node, id) {
+  const trail = breadcrumbs([pageUrl('services'), 'Services'], [pageUrl('services', service), service]);
+  const instance = instancesOf(service).find((candidate) => candidate.Node === node && candidate.ID === id);
+  if (!instance) {
+    return [trail, notFound('instance', `${id} on ${node}`, service)];
+  }
+  const details = queryNode(node);
+  const registration = details?.Services?.find((candidate) => candidate.ID === id);
+  const checks = details?.Checks ?? [];
+  /** @param {string} serviceId */
+  const checksOf = (serviceId) =>
+    details ? checkList(checks.filter((check) => check.ServiceID === serviceId)) : loadingPlaceholder();
+  const tags = instance.Tags.map((tag) => html('span.tag', tag));
+  return [
+    trail,
+    html('h1', `${id} on ${node} `, statusBadge(instance.Status)),
+    html(
+      'div.split',
+      html('div', section('Service checks', checksOf(id)), section('Node checks', checksOf(''))),
+      html(
+        'div',
+        section('Instance', properties(instance, registration)),
+        section('Tags', tags.length ? html('p.tags', tags) : mutedParagraph('None.')),
+        registration && section('Meta', metaList(registration.Meta)),
+        maintenanceSection(node, checks, instance),
+      ),
+    ),
+  ];
+}
+
+/** @param {Registration['Meta']} meta */
+function metaList(meta) {
+  return propertyList(Object.entries(meta ?? {}).map(([key, value]) => [key, value || '(empty)']));
+}
+
+/**
+ * @param {Instance} instance
+ * @param {Registration | undefined} registration
+ */
+function properties(instance, registration) {
+  const weights = registration?.Weights;
+  /** @type {[string, Content][]} */
+  const taggedAddresses = Object.entries(registration?.TaggedAddresses ?? {}).map(([name, address]) => [
+    `Address (${name})`,
+    copyButton(formatAddress(address)),
+  ]);
+  return propertyList([
+    ['Service', resourceLink('services', instance.Service)],
+    ['Node', resourceLink('nodes', instance.Node)],
+    ['Address', copyButton(formatAddress(instance))],
+    ...taggedAddresses,
+    ['Weights', weights && `passing ${weights.Passing}, warning ${weights.Warning}`],
+    ['Status since', instance.Since && [elapsedTime(instance.Since), ' ago']],
+    ['Last hour', instance.Since && historyStrip(instance)],
+  ]);
+}

@@ -1,0 +1,43 @@
+// The list of sessions.
+
+import { querySessions } from '../api/queries.js';
+import { copyButton, searchField, searchIn } from '../components/controls.js';
+import { breadcrumbs, loadingPlaceholder, noMatches, resourceLink } from '../components/elements.js';
+import { endSessionButton } from '../components/sessions.js';
+import { byText, dataTable } from '../components/table.js';
+import { html } from '../dom.js';
+import { pageUrl } from '../router.js';
+
+/** @import { Session } from '../api/types.js' */
+/** @import { Column } from '../components/table.js' */
+
+/** @type {Column<Session>[]} */
+const COLUMNS = [
+  {
+    heading: 'Name',
+    style: 'subject',
+    compare: byText((session) => session.Name),
+    cell: (session) => session.Name || 'unnamed',
+  },
+  {
+    heading: 'Node',
+    compare: byText((session) => session.Node),
+    cell: (session) => resourceLink('nodes', session.Node),
+  },
+  { heading: 'ID', cell: (session) => copyButton(session.ID) },
+  { heading: 'TTL', style: 'whole', cell: (session) => session.TTL },
+  { heading: 'Behavior', style: 'whole', cell: (session) => session.Behavior },
+  { heading: 'Action', style: 'action', cell: endSessionButton },
+];
+
+export function sessionsView() {
+  const sessions = querySessions();
+  const matches = searchIn(sessions ?? [], (session) => [session.Name, session.Node, session.ID]);
+  const list = matches.length ? dataTable(matches, COLUMNS) : noMatches('sessions');
+  return [
+    breadcrumbs([pageUrl('keys'), 'Keys']),
+    html('h1', 'Sessions'),
+    html('div.bar', searchField('Name, node or ID')),
+    sessions === undefined ? loadingPlaceholder() : list,
+  ];
+}
