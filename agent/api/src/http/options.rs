@@ -57,6 +57,16 @@ pub fn here(context: &Context<'_>, call: &Call) -> Result<(), Reply> {
     own_datacenter(context, datacenter(call))
 }
 
+/// Refuses a request whose `?node=` names another agent, as happens behind a load balancer.
+pub fn own_node(context: &Context<'_>, call: &Call) -> Result<(), Reply> {
+    match call.params.get("node") {
+        Some(node) if !node.eq_ignore_ascii_case(&context.facts.config.node_name) => {
+            Err(Reply::text(400, format!("This request is for the agent of node {node:?}, but reached another agent")))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// As [`here`], for a body that may also name a datacenter, which then takes precedence.
 pub fn here_by(context: &Context<'_>, call: &Call, body: &Object<'_>) -> Result<(), Reply> {
     let named = body.string("Datacenter").map_err(undecodable)?;

@@ -339,11 +339,15 @@ pub const SEND_AWAY: &[Param] = &[
 ];
 pub const REPORT: &[Param] =
     &[Param::new("report", Flag, "Answer with what has changed; an addition to Consul's API.")];
+const OWN_NODE: Param =
+    Param::new("node", Text, "The request is refused unless it reaches this node's agent.").refused(400);
 pub const MAINTENANCE: &[Param] = &[
+    OWN_NODE,
     Param::new("enable", Boolean, "Whether maintenance begins or ends.").required().refused(400),
     Param::new("reason", Text, "The reason, for other users."),
 ];
 pub const DRAIN: &[Param] = &[
+    OWN_NODE,
     Param::new("reason", Text, "The reason, for other users."),
     Param::new("for", Span, "The drain ends by itself after this time.").refused(400),
     Param::new("min-available", Number, "Number of passing instances that must remain of each service that loses one.")
