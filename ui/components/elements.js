@@ -2,11 +2,12 @@
 
 import { html } from '../dom.js';
 import { formatDuration } from '../format.js';
-import { pageUrl } from '../router.js';
+import { pageUrl, queryParameter } from '../router.js';
 import { secondsSince, store } from '../store.js';
 
 /** @import { Content } from '../dom.js' */
 
+const FILTER_PARAMETERS = ['q', 'state', 'version', 'uses'];
 const HIGHLIGHT_SECONDS = 3;
 const LONG_OUTPUT_LENGTH = 300;
 const LONG_OUTPUT_LINES = 6;
@@ -128,7 +129,7 @@ export function loadingPlaceholder() {
 
 /** @param {string} plural What the list would show. */
 export function noMatches(plural) {
-  if (!location.search) {
+  if (!FILTER_PARAMETERS.some(queryParameter)) {
     return html('p.empty', `No ${plural}${store.hiddenResources?.length ? ' are visible to this token' : ''}.`);
   }
   return html('p.empty', `No ${plural} match the filter. `, textLink(location.pathname, 'Show all'));

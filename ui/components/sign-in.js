@@ -3,7 +3,7 @@
 import { aclToken, switchToken } from '../api/token.js';
 import { byId, html } from '../dom.js';
 import { capitalize } from '../format.js';
-import { BASE_PATH, currentPath, pageUrl, queryParameter } from '../router.js';
+import { BASE_PATH, currentPath, currentQuery, pageUrl } from '../router.js';
 import { mayBeHidden } from '../store.js';
 import { changesUrl } from './change-list.js';
 import { inputField } from './controls.js';
@@ -23,7 +23,7 @@ export function tokenForm() {
     event.preventDefault();
     const { value } = /** @type {HTMLInputElement} */ (byId('token'));
     // With the origin in front, no value of `next` leads to another site.
-    const next = queryParameter('next') || currentPath() + location.search;
+    const next = currentQuery().get('next') ?? currentPath() + location.search;
     switchToken(value.trim(), location.origin + BASE_PATH + next);
   };
   return html(
