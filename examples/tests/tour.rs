@@ -80,6 +80,7 @@ fn top() -> PathBuf {
 fn pages() -> Vec<String> {
     let docs = fs::read_dir(top().join("docs")).unwrap();
     let docs = docs.map(|entry| format!("docs/{}", entry.unwrap().file_name().into_string().unwrap()));
+    let docs = docs.filter(|path| Path::new(path).extension().is_some_and(|extension| extension == "md"));
     let mut pages: Vec<String> = docs.chain(["README.md".to_owned()]).collect();
     pages.sort();
     pages
