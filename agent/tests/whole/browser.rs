@@ -14,6 +14,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of looks at what a page should show by itself, 20 ms apart.
 const ROUNDS_MAX: usize = 3000;
+/// The bit of this key among the modifiers of an input event.
+const CTRL: u8 = 2;
 
 pub struct Browser {
     child: Child,
@@ -76,12 +78,18 @@ impl Browser {
         let (session, profile) = (String::new(), profile.to_owned());
         let mut browser = Self { child, orders, answers, session, next: 0, clicks: 0, messages: Vec::new(), profile };
         let page = browser.order("Target.createTarget", json!({"url": "about:blank"}));
-        let attached = browser.order("Target.attachToTarget", json!({"targetId": page["targetId"], "flatten": true}));
-        browser.session = attached["sessionId"].as_str().unwrap().to_owned();
-        for domain in ["Runtime.enable", "Log.enable", "Page.enable"] {
-            browser.order(domain, json!({}));
-        }
+        browser.attach(&page["targetId"]);
         Some(browser)
+    }
+
+    /// Makes this tab the visible one, and the one that is driven.
+    fn attach(&mut self, target: &Value) {
+        self.session.clear();
+        let attached = self.order("Target.attachToTarget", json!({"targetId": target, "flatten": true}));
+        attached["sessionId"].as_str().unwrap().clone_into(&mut self.session);
+        for method in ["Runtime.enable", "Log.enable", "Page.enable", "Page.bringToFront"] {
+            self.order(method, json!({}));
+        }
     }
 
     fn order(&mut self, method: &str, params: Value) -> Value {
@@ -132,6 +140,11 @@ impl Browser {
         self.until("!window.left && document.readyState === 'complete'");
     }
 
+    /// Runs a script in every page that is opened from now on, before the page's own.
+    pub fn inject(&mut self, script: &str) {
+        self.order("Page.addScriptToEvaluateOnNewDocument", json!({"source": script}));
+    }
+
     /// The value of an expression of the page.
     pub fn value(&mut self, expression: &str) -> Value {
         let asked = json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
@@ -160,6 +173,26 @@ impl Browser {
 
     /// Clicks on the first link or button that has this text, once it can be used.
     pub fn click(&mut self, text: &str) {
+        self.click_with(text, 0);
+    }
+
+    /// Clicks on a link with Ctrl, and continues in the tab that opens.
+    pub fn click_into_new_tab(&mut self, text: &str) {
+        let before = self.tabs();
+        self.click_with(text, CTRL);
+        let opened = (0..ROUNDS_MAX).find_map(|_| {
+            self.until("true");
+            self.tabs().into_iter().find(|tab| !before.contains(tab))
+        });
+        self.attach(&opened.unwrap());
+    }
+
+    fn tabs(&mut self) -> Vec<Value> {
+        let targets = self.order("Target.getTargets", json!({"filter": [{"type": "page"}]}));
+        targets["targetInfos"].as_array().unwrap().iter().map(|target| target["targetId"].clone()).collect()
+    }
+
+    fn click_with(&mut self, text: &str, modifiers: u8) {
         let found = format!(
             "[...document.querySelectorAll('a, button:enabled')].find(e => e.textContent.trim().startsWith({}) && e.offsetParent)",
             Value::from(text)
@@ -174,7 +207,8 @@ impl Browser {
         };
         let place = (0..ROUNDS_MAX).find_map(|_| pointed()).unwrap_or_else(|| panic!("{text} is covered"));
         for kind in ["mousePressed", "mouseReleased"] {
-            let event = json!({"type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1});
+            let mut event = json!({"type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1});
+            event["modifiers"] = modifiers.into();
             self.order("Input.dispatchMouseEvent", event);
         }
         self.clicks += 1;
@@ -184,7 +218,7 @@ impl Browser {
 
     /// Presses a key: a character, or `Enter`; with Ctrl if it begins with `Ctrl `.
     pub fn press(&mut self, key: &str) {
-        let (modifiers, key) = key.strip_prefix("Ctrl ").map_or((0, key), |key| (2, key));
+        let (modifiers, key) = key.strip_prefix("Ctrl ").map_or((0, key), |key| (CTRL, key));
         let code = match key {
             "Enter" => 13,
             "Escape" => 27,
@@ -205,6 +239,13 @@ impl Browser {
 
     pub fn write(&mut self, text: &str) {
         text.chars().for_each(|letter| self.press(&letter.to_string()));
+    }
+
+    /// Replaces the text of the last field that matches a CSS selector.
+    pub fn fill(&mut self, selector: &str, text: &str) {
+        let field = format!("[...document.querySelectorAll({})].at(-1)", Value::from(selector));
+        self.until(&format!("(field => (field.focus(), field.select(), document.activeElement === field))({field})"));
+        self.order("Input.insertText", json!({"text": text}));
     }
 
     /// Keeps a picture of the page, for people to look at.

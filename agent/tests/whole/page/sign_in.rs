@@ -1,0 +1,59 @@
+//! What a tab sees without a token, with a narrow one and with a wrong one, and how it gets another.
+
+use super::{MANAGEMENT, Site, browser, inspect, submit_token};
+use crate::cluster::Cluster;
+use serde_json::json;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tab_sees_what_its_token_may() {
+    let cluster = Cluster::new();
+    let Some(mut browser) = browser(&cluster) else { return };
+    let site = Site::with_acls(&cluster, 1).await;
+    let rules = "service \"web\" { policy = \"read\" }\nnode_prefix \"\" { policy = \"read\" }";
+    site.put("acl/policy", json!({"Name": "web-reader", "Rules": rules})).await;
+    let narrow = site.put("acl/token", json!({"Policies": [{"Name": "web-reader"}]})).await;
+
+    site.open(&mut browser, "");
+    browser.shows("Without a token, ACLs may hide services, nodes, and keys");
+    inspect(&mut browser, "no-token", "Status is incomplete");
+    browser.click("Enter a token");
+    inspect(&mut browser, "sign-in", "Listing tokens needs a token with acl:read");
+    submit_token(&mut browser, MANAGEMENT);
+    inspect(&mut browser, "new-agent", "No services are registered");
+    for name in ["web", "payments"] {
+        site.register((name, "shop-1"), ("passing", "")).await;
+    }
+    site.put("kv/a", json!("1")).await;
+    inspect(&mut browser, "all-well", "All is well");
+    let stored =
+        browser.value("JSON.stringify([localStorage, document.cookie, performance.getEntries(), main.innerText])");
+    assert!(!stored.to_string().contains(MANAGEMENT), "{stored}");
+
+    browser.click_into_new_tab("payments");
+    browser.shows("payments.service.consul");
+
+    // A link that is opened without a token asks for one, and then shows its target.
+    browser.click("Access");
+    browser.click("Sign out");
+    browser.shows("This tab has no token");
+    site.open(&mut browser, "keys");
+    browser.shows("No keys are visible to this token");
+    site.open(&mut browser, "services/payments");
+    inspect(&mut browser, "hidden-service", "Service payments is not visible");
+    submit_token(&mut browser, MANAGEMENT);
+    browser.shows("payments.service.consul");
+
+    site.sign_in(&mut browser, narrow["SecretID"].as_str().unwrap());
+    browser.click("Overview");
+    browser.shows("1 service,");
+    browser.shows("Status is incomplete");
+    inspect(&mut browser, "narrow-token", "ACLs hide some services and keys.");
+    assert_eq!(browser.value("main.innerText.includes('payments')"), false);
+    assert_eq!(browser.messages, [""; 0], "the console is silent");
+
+    // The browser itself reports refusals.
+    site.sign_in(&mut browser, "unknown");
+    browser.shows("The token of this tab is not valid");
+    browser.click("Overview");
+    inspect(&mut browser, "wrong-token", "This token is not valid");
+}

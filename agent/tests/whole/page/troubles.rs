@@ -1,0 +1,80 @@
+//! Every kind of trouble, and when the UI may say that all is well. The watch stream is a mock, so that it can carry
+//! kinds of a later release.
+
+use super::{Site, browser, inspect};
+use crate::browser::Browser;
+use crate::cluster::Cluster;
+use serde_json::{Value, json};
+
+/// `send` writes to the stream. While `state` is set, it is sent as the heartbeat.
+const MOCK: &str = r"
+    const realFetch = fetch;
+    const stream = new ReadableStream({ start(controller) {
+        window.send = text => controller.enqueue(new TextEncoder().encode(`${text}\n\n`));
+    } });
+    window.snapshot = (Watch, Rows) => send(`id: 1\nevent: snapshot\ndata: ${JSON.stringify({ Watch, Rows })}`);
+    window.fetch = async (url, options) => url.startsWith('/v1/watch') ? new Response(stream) : realFetch(url, options);
+    setInterval(() => window.state && snapshot('state', state), 200);";
+
+fn snapshot(browser: &mut Browser, watch: &str, rows: &Value) {
+    browser.value(&format!("snapshot('{watch}', {rows})"));
+}
+
+fn headline(browser: &mut Browser, text: &str) {
+    browser.until(&format!("document.querySelector('h1').innerText === '{text}'"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
+    const LEADERLESS: &str = "window.state = { LeaderlessSince: new Date().toISOString(), Missing: 1, Servers: [] }";
+    const LED: &str = "window.state = { Leader: 'atlas', Servers: [] }";
+    let cluster = Cluster::new();
+    let Some(mut browser) = browser(&cluster) else { return };
+    let site = Site::new(&cluster, 1, &[]).await;
+    site.register(("web", "shop-1"), ("passing", "")).await;
+    browser.inject(MOCK);
+    site.open(&mut browser, "");
+
+    // Before the first election, only the state arrives.
+    browser.value(LEADERLESS);
+    inspect(&mut browser, "first-election", "The catalog appears when the servers have elected a leader");
+    snapshot(&mut browser, "instances", &site.get("health/services").await);
+    for watch in ["nodes", "changes", "troubles"] {
+        snapshot(&mut browser, watch, &json!([]));
+    }
+    browser.shows("Instances by node");
+    headline(&mut browser, "The cluster has no leader");
+    browser.value(LED);
+    headline(&mut browser, "All is well");
+    browser.value("send(': troubles: 500 No path to the servers')");
+    headline(&mut browser, "Status is unknown");
+
+    let hidden = json!({"Kind": "visibility", "Status": "warning", "Check": "Hidden by ACLs", "Output": "some nodes"});
+    snapshot(&mut browser, "troubles", &json!([hidden]));
+    headline(&mut browser, "Status is incomplete");
+    let troubles = json!([
+        {"Kind": "cluster", "Status": "critical", "Check": "Majority lost", "Output": "1 of 3", "Remedy": "", "Condition": ""},
+        {"Kind": "agent", "Status": "critical", "Node": "atlas", "Check": "Disk full", "Output": "no space left",
+         "Since": "2020-01-01T00:00:00Z", "Condition": "disk-full", "Remedy": "Free <i>space</i>, then run `lictor doctor`."},
+        {"Kind": "service", "Status": "critical", "Service": "web", "Check": "Maintenance", "Output": "deploy", "Of": 1,
+         "Instances": [{"Node": "shop-1", "ID": "web", "Address": "10.20.1.49", "Port": 8110}]},
+        {"Kind": "novel", "Status": "warning", "Output": "from a later release", "Instances": null},
+        hidden,
+    ]);
+    snapshot(&mut browser, "troubles", &troubles);
+    headline(&mut browser, "4 problems");
+    for text in
+        ["Majority lost", "agent · Disk full", "disk-full", "1 of 1 instance · Maintenance", "novel", "some nodes"]
+    {
+        browser.shows(text);
+    }
+    inspect(&mut browser, "troubles", "Remedy: Free <i>space</i>, then run ");
+    browser.click("lictor doctor");
+    browser.shows("Copied lictor doctor");
+
+    snapshot(&mut browser, "troubles", &json!([]));
+    headline(&mut browser, "All is well");
+    browser.value("window.state = null");
+    headline(&mut browser, "Status is unknown");
+    assert_eq!(browser.messages, [""; 0], "the console is silent");
+}
