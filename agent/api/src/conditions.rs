@@ -1,9 +1,12 @@
-//! The problems that this agent has now. This one list feeds the log, the metric, the catalog and `/v1/health/troubles`.
+//! The problems that this agent has now. This one list feeds the log, the metric, the catalog, a gossip tag and `/v1/health/troubles`.
 //!
 //! Each [`Source`] replaces its own findings. A finding becomes active once it has lasted for the delay of its kind.
 
 use lictor_base::time::Instant;
-use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_catalog::model::{Condition, ConditionKind, Status};
+use lictor_core::conditions::CONDITION_TAG;
+use lictor_gossip::Member;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -19,6 +22,7 @@ pub enum Source {
     /// Certificate files and free space.
     Machine,
     Reload,
+    Backups,
 }
 
 /// An active condition.
@@ -28,6 +32,20 @@ pub struct Active {
     pub condition: Condition,
     /// When it was first found.
     pub since: Instant,
+}
+
+/// The value of the lock of `lictor snapshot agent`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct BackupSchedule {
+    pub last_snapshot_unix_ms: u64,
+    /// From then on, the next one is overdue.
+    pub overdue_unix_ms: u64,
+}
+
+impl BackupSchedule {
+    /// The default key of the lock, which the leader watches.
+    pub const KEY: &str = "consul-snapshot/lock";
 }
 
 /// See the module documentation.
@@ -80,11 +98,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// How long a finding must last. These also occur briefly during a start, an election or a restart.
+/// How long a finding must last. These also occur briefly during a start or an election, or near a threshold.
 const fn delay(kind: ConditionKind) -> Duration {
     use ConditionKind as Kind;
     Duration::from_secs(match kind {
-        Kind::NoServers | Kind::ServerConnection | Kind::NoCluster | Kind::NoLeader => 8,
+        Kind::DiskLow | Kind::ClockSkew => 15,
+        Kind::NoServers | Kind::ServerConnection | Kind::ServerRefused | Kind::NoCluster | Kind::NoLeader => 8,
         Kind::AgentToken | Kind::UnknownToken | Kind::RegistrationRefused => 5,
         Kind::NameConflict | Kind::JoinerRefused => 3,
         _ => 0,
@@ -108,16 +127,35 @@ pub(crate) const fn isolates(kind: ConditionKind) -> bool {
             | Kind::JoinRefused
             | Kind::NoServers
             | Kind::ServerConnection
+            | Kind::ServerRefused
             | Kind::NoCluster
             | Kind::NoLeader
     )
+}
+
+/// The value of the gossip tag for these conditions: the names of those that keep the agent from writing to the catalog.
+pub(crate) fn tag(active: &[Active]) -> String {
+    use ConditionKind as Kind;
+    let blocks_writes = |active: &&Active| {
+        let is_own_failure = matches!(active.kind, Kind::AgentToken | Kind::DiskFull | Kind::CertificateInvalid);
+        let is_cut_off = matches!(active.kind, Kind::ServerConnection | Kind::ServerRefused | Kind::NoCluster);
+        active.condition.status == Status::Critical && (is_own_failure || is_cut_off)
+    };
+    active.iter().filter(blocks_writes).map(|active| active.kind.name()).collect::<Vec<_>>().join(",")
+}
+
+/// The conditions that a member announces by that tag.
+pub(crate) fn of_member(member: &Member) -> impl Iterator<Item = Condition> {
+    let names = member.tags.get(CONDITION_TAG).map_or("", String::as_str);
+    let announced = ConditionKind::ALL.iter().filter(move |kind| names.split(',').any(|name| name == kind.name()));
+    announced.map(|kind| Condition::new(*kind, "announced by gossip; `lictor doctor` on that machine has the details"))
 }
 
 /// The condition of a cluster without a leader. `failed`: the servers that gossip lists as failed.
 pub(crate) fn no_leader<'a>(failed: impl Iterator<Item = &'a str>) -> Condition {
     let failed: Vec<&str> = failed.collect();
     let detail = match failed.is_empty() {
-        true => "nothing can be written".to_owned(),
+        true => "this agent knows no leader, and no failed server".to_owned(),
         false => format!("nothing can be written; failed servers: {}", failed.join(", ")),
     };
     Condition::new(ConditionKind::NoLeader, detail)

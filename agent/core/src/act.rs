@@ -44,4 +44,6 @@ pub enum Act {
     },
     /// Compares the catalog with the agent's own services and checks soon.
     Resync,
+    /// Sets the gossip tag `condition`; an empty value removes it.
+    AnnounceConditions(String),
 }

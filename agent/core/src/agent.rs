@@ -7,7 +7,7 @@
 //! runtime and the simulator drive it alike.
 
 use crate::act::Act;
-use crate::conditions::{self, ConditionMonitor};
+use crate::conditions::{self, CONDITION_TAG, ConditionMonitor};
 use crate::effect::{Answer, Effect, Ending, Holder, Ticket};
 use crate::event::Event;
 use crate::order::CannotRecover;
@@ -65,6 +65,8 @@ pub struct Agent {
     answers: Vec<Effect>,
     counts: Counts,
     monitor: ConditionMonitor,
+    /// The value of [`CONDITION_TAG`].
+    announced: String,
     /// The last member that was logged for using this server's node ID.
     duplicate: Option<SocketAddr>,
     ending: Option<Ending>,
@@ -113,6 +115,7 @@ impl Agent {
             answers: Vec::new(),
             counts: Counts::default(),
             monitor: ConditionMonitor::default(),
+            announced: String::new(),
             duplicate: None,
             ending: None,
         }
@@ -233,6 +236,11 @@ impl Agent {
             }
             Act::Keys(order) => self.gossip.rekey(now, ticket, order),
             Act::Turn => effects.push(Effect::Answer { ticket, answer: Answer::Done }),
+            Act::AnnounceConditions(names) => {
+                self.announced = names;
+                self.retag(now);
+                effects.push(Effect::Answer { ticket, answer: Answer::Done });
+            }
             Act::Resync => {
                 self.owned.resync(now);
                 effects.push(Effect::Answer { ticket, answer: Answer::Done });
@@ -339,8 +347,6 @@ impl Agent {
         found.extend(self.role.as_ref().and_then(Role::condition));
         found.extend(self.owned.conditions());
         effects.extend(self.monitor.update(now, found).map(Effect::Conditions));
-        self.retag(now);
-        self.drain_gossip(now, effects);
     }
 
     fn drain_gossip(&mut self, now: Instant, effects: &mut Vec<Effect>) {
@@ -460,7 +466,9 @@ impl Agent {
     /// Updates this agent's tags in gossip.
     fn retag(&mut self, now: Instant) {
         let mut tags = own_tags(&self.facts, self.role.as_ref());
-        tags.extend(self.monitor.tag(now));
+        if !self.announced.is_empty() {
+            tags.insert(CONDITION_TAG.to_owned(), self.announced.clone());
+        }
         self.gossip.set_tags(now, tags);
     }
 

@@ -7,10 +7,8 @@ use lictor_gossip::{Diagnosis, JoinError, JoinRefused, Member, Reachability};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The gossip tag of an agent that has no usable token. It cannot write this condition to the catalog.
+/// The gossip tag with the conditions that an agent may be unable to write to the catalog.
 pub const CONDITION_TAG: &str = "condition";
-/// How long the token must be refused before the tag is set. A new cluster creates its tokens after its first election.
-const TAG_AFTER: Duration = Duration::from_secs(10);
 /// Slightly less than the longest time between two turns, so that an idle agent looks in each.
 const INTERVAL: Duration = Duration::from_millis(900);
 
@@ -18,7 +16,6 @@ const INTERVAL: Duration = Duration::from_millis(900);
 pub(crate) struct ConditionMonitor {
     next: Instant,
     found: Vec<Condition>,
-    tokenless_since: Option<Instant>,
 }
 
 impl ConditionMonitor {
@@ -29,17 +26,10 @@ impl ConditionMonitor {
     /// Returns the conditions if they have changed.
     pub(crate) fn update(&mut self, now: Instant, found: Vec<Condition>) -> Option<Vec<Condition>> {
         self.next = now + INTERVAL;
-        let tokenless = found.iter().any(|condition| condition.kind() == Some(ConditionKind::AgentToken));
-        self.tokenless_since = self.tokenless_since.or(Some(now)).filter(|_| tokenless);
         (found != self.found).then(|| {
             self.found.clone_from(&found);
             found
         })
-    }
-
-    pub(crate) fn tag(&self, now: Instant) -> Option<(String, String)> {
-        let lasts = self.tokenless_since.is_some_and(|since| now.since(since) >= TAG_AFTER);
-        lasts.then(|| (CONDITION_TAG.to_owned(), ConditionKind::AgentToken.name().to_owned()))
     }
 }
 

@@ -31,7 +31,7 @@ pub struct View {
     pub epoch: u64,
     pub applied: Index,
     /// When this state was last known to be complete: this server had applied everything that its leader had committed,
-    /// or, on the leader itself, a quorum confirmed it.
+    /// or, on the leader itself, a quorum confirmed it. Until it has caught up, when this server started.
     pub heard: Instant,
     /// Until then the leader may answer default reads without asking a quorum.
     pub lease_until: Option<Instant>,
@@ -49,7 +49,8 @@ impl View {
     #[must_use]
     pub fn age(&self, now: Instant) -> Duration {
         let leased = self.leading && self.lease_until.is_some_and(|until| now < until);
-        if leased { Duration::ZERO } else { now.since(self.heard) }
+        let heard = if self.caught_up { self.heard } else { Instant::default() };
+        if leased { Duration::ZERO } else { now.since(heard) }
     }
 
     /// Whether this server has stopped following the log: it is cut off, has no leader, or cannot write.

@@ -1,10 +1,11 @@
 //! `troubles` and `changes`: what is wrong, and what has changed, as the web page shows it.
 
-use super::client;
+use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
 use super::table::{self, Tone};
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgMatches, Command};
+use lictor_api::forward::troubles::PATH;
 use lictor_api::http::wire::WireTrouble;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -13,6 +14,22 @@ pub(crate) fn arguments(command: Command) -> Command {
     let command =
         command.after_help("The exit code is 2 if anything is wrong or may be hidden, so that scripts can ask.");
     client::server_options(command.arg(format::flag()))
+}
+
+/// The agent's list. One of an earlier release does not say what it lacks, so that is added.
+pub(super) async fn read(client: &Client) -> Result<Vec<WireTrouble>, ClientError> {
+    let answer = client.send(reqwest::Method::GET, PATH, &[], Vec::new()).await?;
+    if answer.status != 200 {
+        return Err(answer.refused());
+    }
+    let mut troubles: Vec<WireTrouble> = client.parse(&answer.body)?;
+    if !answer.has_conditions {
+        let output =
+            "The agent is of an earlier release, which reports neither its own problems nor what a token hides.";
+        let remedy = "Upgrade and restart the agent.";
+        troubles.push(WireTrouble::of_visibility("earlier-release", "List incomplete", output.to_owned(), remedy));
+    }
+    Ok(troubles)
 }
 
 fn row(trouble: &WireTrouble) -> Vec<String> {
@@ -39,7 +56,7 @@ fn remedies(troubles: &[WireTrouble]) -> String {
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let (client, format) = (world.client(matches)?, Format::read(matches)?);
-    let troubles: Vec<WireTrouble> = client.get("/v1/health/troubles", &[]).map_err(Failure::doing("Error asking"))?;
+    let troubles = client.block_on(read(&client)).map_err(Failure::doing("Error asking"))?;
     let code = if troubles.is_empty() { 0 } else { 2 };
     if format == Format::Json {
         return Ok(Output { code, ..format::json(&troubles) });

@@ -337,7 +337,14 @@ mod tests {
     }
 
     fn answer(status: u16, index: u64, body: &str) -> Answer {
-        Answer { status, body: body.as_bytes().to_vec(), index: Some(index), missing_rule: None, filtered: false }
+        Answer {
+            status,
+            body: body.as_bytes().to_vec(),
+            index: Some(index),
+            missing_rule: None,
+            filtered: false,
+            has_conditions: false,
+        }
     }
 
     #[track_caller]

@@ -167,7 +167,10 @@ async fn ten_everyday_mistakes_are_named() {
     assert!(!named(&key, token, "gossip-key").await.contains(&server.ip.to_string()));
     let files = site.config(10, |config| config["encrypt"] = json!(OTHER_KEY));
     let data = format!("-data-dir={}", cluster.dir.join("data10").display());
-    assert!(named(&key, &[&files, &data, "-bind=127.0.0.1"], "gossip-key").await.contains("another key"));
+    until("the cause in the data directory", async || {
+        named(&key, &[&files, &data, "-bind=127.0.0.1"], "gossip-key").await.contains("another key").then_some(())
+    })
+    .await;
     named(&datacenter, token, "datacenter").await;
     named(&name, token, "name-conflict").await;
     named(&certificate, token, "certificate-invalid").await;
@@ -178,7 +181,11 @@ async fn ten_everyday_mistakes_are_named() {
     assert!(named(&address, token, "unreachable").await.contains(&cluster.ip(112).to_string()));
     assert!(udp.log().contains("UDP blocked: "), "{}", udp.log());
     let mut reported = vec![("udp", "udp-blocked"), ("address", "unreachable"), ("no-dns", "dns-token")];
-    reported.extend([("no-agent", "agent-token"), ("server1", "joiner-refused")]);
+    reported.extend([
+        ("no-agent", "agent-token"),
+        ("server1", "joiner-refused"),
+        ("certificate", "certificate-invalid"),
+    ]);
     if let Some((agent, ballast)) = &small {
         site.secure.joined(agent).await;
         assert!(std::fs::write(ballast, vec![1; 17 << 20]).is_err());
@@ -198,6 +205,8 @@ async fn ten_everyday_mistakes_are_named() {
     for (node, condition) in reported {
         until(&format!("{condition} of {node}"), async || listed(node, condition).await.then_some(())).await;
     }
+    let narrow = format!("-token={}", site.secure.token("one", r#"node "server3" { policy = "read" }"#).await);
+    assert_eq!(doctor(Some(&no_agent), &[&narrow]).0, 3, "its own condition is hidden");
     let metrics = site.secure.ask(&no_dns, &site.secure.root, "GET", "/v1/agent/metrics", Value::Null).await.1;
     assert!(metrics.contains("\"dns-token\""), "{metrics}");
 
@@ -280,7 +289,7 @@ async fn files_ports_and_members_are_examined_without_an_agent() {
     assert_eq!(names(&|config| config["acl"]["tokens"] = json!({})), "agent-token dns-token");
     assert_eq!(names(&|config| config["advertise_addr"] = json!(cluster.ip(98))), "unreachable");
     assert_eq!(names(&|config| config["tls"]["defaults"]["key_file"] = json!(expired)), "tls-files");
-    assert!(names(&|config| config["tls"]["defaults"]["ca_file"] = json!(expired)).contains("server-connection"));
+    assert!(names(&|config| config["tls"]["defaults"]["ca_file"] = json!(expired)).contains("server-refused"));
     let _taken = std::net::UdpSocket::bind((cluster.ip(9), 8301)).unwrap();
     assert_eq!(names(&|_| {}), "port");
     assert!(!data.exists(), "nothing is created");
@@ -307,6 +316,8 @@ async fn a_name_that_does_not_resolve_is_explained() {
             .to_string()
             .contains("web")
     );
+    named(&client, &[&site.token], "service-down").await;
+    named(&client, &["web"], "not-resolving").await;
     secure.put(&client, &web, "/v1/agent/check/pass/service:web", Value::Null).await;
     healthy(&client, &args("web.service.consul")).await;
     let (code, report) = doctor(Some(&client), &["web"]);
@@ -329,12 +340,14 @@ async fn a_name_that_does_not_resolve_is_explained() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_without_a_cluster_gives_no_time_since_its_last_leader() {
+async fn a_new_server_is_leaderless_since_its_start() {
+    let started_ms = lictor_runtime::os::clock::unix_ms();
     let cluster = Cluster::new();
     let server = cluster.agent(1, "first", &["-server", "-bootstrap-expect=3"]);
     listens(&server).await;
     let state = cluster.json(&server, "/v1/status/servers").await;
-    assert_eq!((&state["LeaderlessSince"], &state["Missing"]), (&json!(""), &json!(1)));
+    let since_ms = lictor_api::http::wire::read_rfc3339(state["LeaderlessSince"].as_str().unwrap()).unwrap();
+    assert!(since_ms + 2000 >= started_ms, "{state}");
     let troubles = cluster.json(&server, "/v1/health/troubles").await;
     assert_eq!((&troubles[0]["Status"], &troubles[1]["Condition"]), (&json!("critical"), &json!("no-catalog")));
 }

@@ -96,11 +96,13 @@ kinds! {
     NoServers "no-servers" Critical "No server known"
         "Start the servers, and check `retry_join` and that their gossip port is open for TCP and UDP.";
     ServerConnection "server-connection" Critical "No connection to a server"
-        "Open the server port to this agent, and check `tls.internal_rpc` on both sides.";
+        "Open the server port of all servers to this agent.";
+    ServerRefused "server-refused" Critical "Connection to a server refused"
+        "Check `datacenter` and `tls.internal_rpc`. If the agent's certificate is revoked, remove its configuration files and `auto-config.json` in its data directory, and invite it again.";
     NoCluster "no-cluster" Critical "Cluster not formed"
         "Start all servers with the same `bootstrap_expect`, and let them join each other.";
     NoLeader "no-leader" Critical "No cluster leader"
-        "Start the missing servers. If they are permanently lost, see `lictor operator raft recover`.";
+        "Start the failed servers. If none has failed, open the server port between all servers. Only if most are permanently lost, see `lictor operator raft recover`.";
     DiskFull "disk-full" Critical "Disk full or stalled"
         "Free some space, or repair the disk. Writes resume automatically.";
     DiskLow "disk-low" Warning "Disk almost full"
@@ -114,13 +116,15 @@ kinds! {
     DnsToken "dns-token" Warning "No usable DNS token"
         "Create a token with `lictor acl token create -templated-policy=builtin/dns`, and set it as `acl.tokens.dns`. If DNS is not used, set `ports.dns` to -1.";
     UnknownToken "unknown-token" Critical "Configured token not found"
-        "Create the token again, or set another one with `lictor acl set-agent-token`.";
+        "Create the token again, or set another one in the configuration and run `lictor reload`.";
     RegistrationRefused "registration-refused" Critical "Registration refused"
         "Register it with a token of its own that has the missing permission. The agent retries automatically.";
     ClockSkew "clock-skew" Warning "Clock skew"
         "Synchronize this machine's clock. Certificates and token expiry depend on it.";
     ConfigRefused "config-refused" Warning "Configuration refused"
         "Correct the file, check it with `lictor validate`, and run `lictor reload`. The agent would not start with it.";
+    BackupOverdue "backup-overdue" Critical "Backup overdue"
+        "Start `lictor snapshot agent`, or read its log. If backups are no longer wanted, run `lictor kv delete consul-snapshot/lock`.";
 }
 
 #[cfg(test)]

@@ -283,6 +283,7 @@ pub(super) fn admit_act<H: Host>(host: &H, act: &Act, speaker: &Speaker, permiss
         | Act::Recover(_)
         | Act::SetToken { .. }
         | Act::Resync
+        | Act::AnnounceConditions(_)
         | Act::Turn => Ok(()),
     };
     permitted.map_err(|right| denied(speaker, &right, permission))

@@ -7,19 +7,21 @@ use super::timing::{sleep, unless};
 use super::{Host, doors, servers, status, walk};
 use crate::acl::{Issuers, May, Who};
 use crate::call::{Call, Reply};
-use crate::conditions::{Active, Conditions, is_public, no_leader};
+use crate::conditions::{self, Active, Conditions, is_public, no_leader};
 use crate::http::answer::Freshness;
 use crate::http::route::Route;
 use crate::http::wire::{self, WireTrouble};
 use crate::http::{self, acl};
 use lictor_catalog::Authorizer as _;
-use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::model::{Condition, ConditionKind, folded};
-use lictor_core::conditions::CONDITION_TAG;
+use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::model::{Condition, ConditionKind};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub const PATH: &str = "/v1/health/troubles";
+/// The header of a response that says what it lacks. Agents of earlier releases do not send it.
+pub const COMPLETED: &str = "x-lictor-conditions";
 
 /// How long the leader may take before any server is asked, and how long that one may.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,35 +46,45 @@ pub async fn serve<H: Host>(
 async fn complete<H: Host>(host: &H, conditions: &Conditions, call: &Call) -> (Reply, Option<&'static Route>) {
     let call = &Call { gzip: false, ..call.clone() };
     let (reply, route) = read(host, call).await;
-    let stored = match &reply {
-        Some(reply) if reply.status != 200 => return (reply.clone(), route),
-        Some(reply) => serde_json::from_slice(&reply.body).ok(),
-        None => None,
-    };
-    let reply = reply.filter(|_| stored.is_some());
+    if let Some(refusal) = reply.as_ref().filter(|reply| reply.status != 200) {
+        return (refusal.clone(), route);
+    }
     let secret = host.speakers().secret_for(call.secret());
     let (who, may) = match doors::identify(host, &host.view(), &secret).await {
         Ok(speaker) => (speaker.who.clone(), speaker.may.clone()),
         Err(_) => (Who::Anonymous, May::nothing()),
     };
-    let active = conditions.active(host.now());
-    let mut troubles: Vec<WireTrouble> = leaderless(host, reply.as_ref(), &active, &may).into_iter().collect();
-    troubles.extend(of_this_agent(host, &active, &may));
-    // The catalog's copy of this agent's conditions may lag.
-    let name = folded(&host.facts().node_name);
-    let is_copy = |trouble: &WireTrouble| trouble.kind == WireTrouble::AGENT && folded(&trouble.node) == name;
-    troubles.extend(stored.into_iter().flat_map(Vec::<WireTrouble>::into_iter).filter(|trouble| !is_copy(trouble)));
-    troubles.extend(of_members(host, &may));
-    troubles.sort_by_key(|trouble| Reverse(trouble.is_critical()));
-    troubles.extend(blind_spots(reply.as_ref(), &who, &may));
+    let (active, seen) = (conditions.active(host.now()), Noting::new(&may));
+    // This agent's own conditions first: they may be why it knows no leader.
+    let mut known = of_this_agent(host, &active, &seen);
+    known.extend(leaderless(host, reply.as_ref(), &active, &may));
+    let announced = of_members(host, &seen);
+    let blind_spots = blind_spots(reply.as_ref(), &who, &may, seen.left_out());
 
-    let body = wire::shown(&troubles, http::pretty(host.facts(), call));
     let reply = reply.unwrap_or_else(|| {
         // The client's own index, so that it does not fall.
         let index = call.params.get("index").and_then(|index| index.parse::<u64>().ok()).unwrap_or(0).max(1);
-        Reply::json("").with("x-consul-index", index.to_string()).with("x-consul-knownleader", "false")
+        Reply::json("[]").with("x-consul-index", index.to_string()).with("x-consul-knownleader", "false")
     });
-    (reply.body(body), route)
+    let reply = reply.with(COMPLETED, "true");
+    if known.is_empty() && announced.is_empty() && blind_spots.is_empty() {
+        return (reply, route);
+    }
+    let Ok(stored) = serde_json::from_slice(&reply.body) else {
+        return (Reply::text(500, "the server's list of troubles cannot be read: upgrade this agent"), route);
+    };
+    let troubles = [merge(known, stored, announced), blind_spots].concat();
+    (reply.body(wire::shown(&troubles, http::pretty(host.facts(), call))), route)
+}
+
+/// The sources are in the order of their precision. A condition that several have is taken from the first.
+fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireTrouble>) -> Vec<WireTrouble> {
+    let mut seen = BTreeSet::new();
+    let mut troubles: Vec<_> = known.into_iter().chain(stored).chain(announced).collect();
+    troubles
+        .retain(|one| one.kind != WireTrouble::AGENT || seen.insert((one.node.to_lowercase(), one.condition.clone())));
+    troubles.sort_by_key(|trouble| Reverse(trouble.is_critical()));
+    troubles
 }
 
 /// The leader's response, or else that of any server; `None` if none responds.
@@ -116,32 +128,30 @@ fn leaderless<H: Host>(host: &H, reply: Option<&Reply>, active: &[Active], may: 
     Some(WireTrouble { kind: WireTrouble::CLUSTER.to_owned(), since, ..WireTrouble::of_agent("", &condition) })
 }
 
-fn of_this_agent<H: Host>(host: &H, active: &[Active], may: &May) -> Vec<WireTrouble> {
+fn of_this_agent<H: Host>(host: &H, active: &[Active], may: &Noting<'_>) -> Vec<WireTrouble> {
     let name = &host.facts().node_name;
     let detailed = may.allows(Access::Read, Resource::Agent, name);
-    let listed = detailed || may.node_read(name);
     let trouble = |active: &Active| {
+        let is_named = detailed || may.node_read(name);
         let detail = if detailed { active.condition.detail.clone() } else { String::new() };
-        let node = if listed { name.as_str() } else { "" };
-        let trouble = WireTrouble::of_agent(node, &Condition { detail, ..active.condition.clone() });
-        WireTrouble { since: since(host, active), ..trouble }
+        let condition = Condition { detail, ..active.condition.clone() };
+        let trouble = WireTrouble::of_agent(if is_named { name } else { "" }, &condition);
+        (is_named || is_public(active.kind)).then(|| WireTrouble { since: since(host, active), ..trouble })
     };
-    let is_shown = |active: &&Active| active.kind != ConditionKind::NoLeader && (listed || is_public(active.kind));
-    active.iter().filter(is_shown).map(trouble).collect()
+    active.iter().filter(|active| active.kind != ConditionKind::NoLeader).filter_map(trouble).collect()
 }
 
-/// The agents that announce by gossip that they cannot write to the catalog.
-fn of_members<H: Host>(host: &H, may: &May) -> Vec<WireTrouble> {
-    let (local, kind) = (host.local(), ConditionKind::AgentToken);
-    let condition = Condition::new(kind, "the agent cannot write its node to the catalog");
+/// The conditions that other agents announce by gossip, because they may be unable to write to the catalog.
+fn of_members<H: Host>(host: &H, may: &Noting<'_>) -> Vec<WireTrouble> {
+    let local = host.local();
     let others = local.members.iter().filter(|member| member.id != host.facts().node_id && member.is_live());
-    let tagged = others.filter(|member| member.tags.get(CONDITION_TAG).is_some_and(|tag| tag == kind.name()));
-    let visible = tagged.filter(|member| may.node_read(&member.name));
-    visible.map(|member| WireTrouble::of_agent(&member.name, &condition)).collect()
+    let announced = others.flat_map(|member| conditions::of_member(member).map(move |one| (&member.name, one)));
+    let visible = announced.filter(|(node, _)| may.node_read(node));
+    visible.map(|(node, condition)| WireTrouble::of_agent(node, &condition)).collect()
 }
 
-/// Why the list may be incomplete.
-fn blind_spots(reply: Option<&Reply>, who: &Who, may: &May) -> Vec<WireTrouble> {
+/// Why the list may be incomplete. `is_filtered`: this agent has left something out.
+fn blind_spots(reply: Option<&Reply>, who: &Who, may: &May, is_filtered: bool) -> Vec<WireTrouble> {
     let Some(reply) = reply else {
         let output = "No server has responded, so the troubles of services and of other agents are unknown.";
         let remedy = "Run `lictor doctor` on this machine.";
@@ -162,7 +172,8 @@ fn blind_spots(reply: Option<&Reply>, who: &Who, may: &May) -> Vec<WireTrouble> 
     let reads_all = may.reads_all(Resource::Node) && may.reads_all(Resource::Service);
     let hidden = match who {
         Who::Anonymous => (!reads_all).then_some("The request has no token, and may not read all nodes and services."),
-        _ => reply.header(acl::FILTERED).map(|_| "There are troubles that this token may not read."),
+        _ => (is_filtered || reply.header(acl::FILTERED).is_some())
+            .then_some("There are troubles that this token may not read."),
     };
     found.extend(hidden.map(|output| {
         let remedy = "Use a token that may read all nodes and services.";

@@ -4,7 +4,6 @@
 use super::answer::Freshness;
 use super::{Context, options, wire};
 use crate::call::{Call, Plan, Reply};
-use lictor_base::time::Instant;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::model::ServerState;
 use lictor_core::view::Server;
@@ -19,10 +18,9 @@ use uuid::Uuid;
 pub(super) struct Servers<'a> {
     /// The name of the leader; empty if there is none, or it may not be seen.
     leader: &'a str,
-    /// Since when there is no leader; empty while there is one, and if the server has known none since its start.
+    /// Since when there is no leader; empty while there is one.
     leaderless_since: String,
-    /// When the server that answers last heard its leader. It moves on each second while all is well, and is empty
-    /// before the first contact.
+    /// When the server that answers last heard its leader. It moves on each second while all is well.
     last_contact: String,
     /// How many servers may fail before nothing can be written.
     failure_tolerance: usize,
@@ -85,9 +83,9 @@ pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Rep
     let (failure_tolerance, lacking) = spare(all.iter().map(|(server, state)| (*server, state.is_well())));
     let seen = all.iter().filter(|(server, _)| context.speaker.may.node_read(&server.name));
     let leader = seen.clone().find(|(_, state)| *state == ServerState::Leads);
-    let age = u64::try_from(view.age(context.now).as_millis()).unwrap_or(u64::MAX);
-    let has_heard = view.heard != Instant::default();
-    let last_contact = if has_heard { wire::rfc3339(context.unix_ms.saturating_sub(age)) } else { String::new() };
+    let age = view.age(context.now).min(context.now.since(view.heard));
+    let last_contact =
+        wire::rfc3339(context.unix_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
     let shown = |(server, state): &(&'a Server, ServerState)| {
         let (state, behind) = wire::server_state(*state);
         Shown { id: server.id, node: &server.name, voter: server.voter, state, behind }

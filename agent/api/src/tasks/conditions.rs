@@ -5,9 +5,11 @@
 
 use super::LOG;
 use crate::acl::Stranger;
-use crate::conditions::{Conditions, Source, isolates, no_leader};
+use crate::call::Act;
+use crate::conditions::{self, BackupSchedule, Conditions, Source, isolates, no_leader};
 use crate::forward::timing::sleep;
 use crate::forward::{self, By, Host, status};
+use crate::http::wire::rfc3339;
 use crate::rpc::status::{Digest, STATUS, ServerStatus};
 use crate::rpc::{self, Failed};
 use bytes::Bytes;
@@ -15,7 +17,8 @@ use futures_util::future::{join, join_all};
 use lictor_catalog::acl::Resource;
 use lictor_catalog::model::{Condition, ConditionKind, Status};
 use lictor_catalog::{Command, Outcome};
-use lictor_core::effect::Pushed;
+use lictor_core::effect::{Answer, Pushed};
+use lictor_core::view::View;
 use lictor_local::Credential;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -40,16 +43,36 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
 ) {
     sleep(host, FIRST_DELAY).await;
     let local = async {
+        let mut announced = String::new();
         loop {
             conditions.set(Source::Machine, machine().await, host.now());
             if let Some(found) = examine_tokens(host).await {
                 conditions.set(Source::Tokens, found, host.now());
             }
+            conditions.set(Source::Backups, overdue_backup(&host.view(), host.unix_ms()), host.now());
             conditions.log_changes(host.now());
+            announce(host, conditions, &mut announced).await;
             sleep(host, INTERVAL).await;
         }
     };
     join(local, examine_and_report(host, conditions)).await;
+}
+
+/// Updates the gossip tag, if there are other members to read it.
+async fn announce<H: Host>(host: &H, conditions: &Conditions, announced: &mut String) {
+    let has_others = host.local().members.len() > 1;
+    let tag = if has_others { conditions::tag(&conditions.active(host.now())) } else { String::new() };
+    if tag != *announced && host.act(Act::AnnounceConditions(tag.clone()), host.now() + TIMEOUT).await == Answer::Done {
+        *announced = tag;
+    }
+}
+
+/// The leader watches the schedule of backups, since a saver's own checks vanish when its agent leaves.
+fn overdue_backup(view: &View, unix_ms: u64) -> Option<Condition> {
+    let row = view.store.key(BackupSchedule::KEY).filter(|_| view.leading)?;
+    let schedule: BackupSchedule = serde_json::from_slice(row.entry().value).ok()?;
+    let detail = format!("the last scheduled backup began at {}", rfc3339(schedule.last_snapshot_unix_ms));
+    (unix_ms > schedule.overdue_unix_ms).then(|| Condition::new(ConditionKind::BackupOverdue, detail))
 }
 
 /// The problems of the tokens that DNS and requests without a token use. `None` while no server can tell.
@@ -152,19 +175,24 @@ async fn examine_servers<H: Host>(host: &H) -> (Vec<Condition>, Option<Digest>) 
     if has_cluster && all_told && !deciding.is_empty() && !deciding.iter().any(|status| status.has_leader) {
         found.push(no_leader(status::failed_servers(&host.local())));
     }
-    found.extend(clock_skew(&others.map(|(_, ahead_ms)| *ahead_ms).collect::<Vec<_>>()));
+    // A server counts itself, so that one wrong peer is no majority.
+    let ahead_ms: Vec<_> = others.map(|(_, ahead_ms)| *ahead_ms).chain(config.server.then_some(0)).collect();
+    found.extend(clock_skew(&ahead_ms));
     (found, statuses.iter().find_map(|status| status.conditions))
 }
 
 /// Names the first server that gossip lists as alive, and that does not respond.
 fn connection_failure(servers: &[SocketAddr], responses: &[Response]) -> Option<Condition> {
     let (server, failure) = servers.iter().zip(responses).find_map(|(to, one)| Some((to, one.as_ref().err()?)))?;
-    let detail = match failure {
-        Failed::Refused(reason) => reason.clone(),
-        Failed::NotSent | Failed::Lost => format!("the server at {server} is alive in gossip, but does not respond"),
+    let condition = match failure {
+        Failed::Refused(reason) => Condition::new(ConditionKind::ServerRefused, reason),
+        Failed::NotSent | Failed::Lost => {
+            let detail = format!("the server at {server} is alive in gossip, but does not respond");
+            Condition::new(ConditionKind::ServerConnection, detail)
+        }
     };
     let status = if responses.iter().any(Result::is_ok) { Status::Warning } else { Status::Critical };
-    Some(Condition { status, ..Condition::new(ConditionKind::ServerConnection, detail) })
+    Some(Condition { status, ..condition })
 }
 
 /// This clock is wrong if it differs from those of most servers.
@@ -189,6 +217,19 @@ mod tests {
         }
         assert_eq!(skew(&[0, 70_000, 65_000]).unwrap(), "the clock is more than a minute ahead of the servers'");
         assert_eq!(skew(&[-11_000]).unwrap(), "the clock is more than 10 seconds behind the servers'");
+    }
+
+    #[test]
+    fn the_leader_reports_a_backup_once_it_is_overdue() {
+        let value = serde_json::to_vec(&BackupSchedule { last_snapshot_unix_ms: 0, overdue_unix_ms: 9 }).unwrap();
+        let set = lictor_catalog::KvCommand::Set { key: BackupSchedule::KEY.to_owned(), value: value.into(), flags: 0 };
+        let mut view = View { leading: true, ..View::default() };
+        assert_eq!(overdue_backup(&view, 10), None, "no saver has ever run");
+        let entry = lictor_catalog::command::Entry { time_ms: 0, id: 0, command: Command::Kv(set) };
+        view.store.apply(lictor_catalog::Index(1), &entry);
+        assert_eq!(overdue_backup(&view, 9), None);
+        assert_eq!(overdue_backup(&view, 10).unwrap().kind(), Some(ConditionKind::BackupOverdue));
+        assert_eq!(overdue_backup(&View { leading: false, ..view }, 10), None);
     }
 
     #[test]

@@ -121,7 +121,7 @@ impl Replica {
             lease,
             // The snapshot's own index: that of the store is the index of its last command, and may be lower.
             saved: Some((status.applied, store.clone())),
-            view: View { store: store.clone(), algorithm: Some(status.algorithm), ..View::default() },
+            view: View { store: store.clone(), algorithm: Some(status.algorithm), heard: now, ..View::default() },
             store,
             arrived: BTreeMap::new(),
             compacting: None,

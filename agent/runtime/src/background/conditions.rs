@@ -1,11 +1,28 @@
 //! Runs the examination of this agent (`tasks/conditions.rs`), with its certificates and its disk.
 
 use crate::driver::dispatch::Dispatcher;
+use crate::os::clock;
+use crate::storage::datadir;
 use crate::tls::Tls;
+use lictor_api::conditions::Conditions;
 use lictor_api::tasks;
 use lictor_catalog::model::{Condition, ConditionKind};
-use std::path::Path;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// The copy of the conditions in the data directory. Whoever may read it needs no token, which an isolated agent could not
+/// verify. No agent reads it.
+const FILE: &str = "conditions.json";
+const FORMAT: u32 = 1;
+const SAVE_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Deserialize, Serialize)]
+struct Saved {
+    format: u32,
+    conditions: Vec<Condition>,
+}
 
 /// A disk is almost full with less than this share free, and less than this many bytes.
 const LOW_DIVISOR: u64 = 20;
@@ -15,6 +32,7 @@ const FULL_BYTES: u64 = 64 << 10;
 
 pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     let data_dir = &dispatcher.handle.facts.config.data_dir;
+    let conditions = &dispatcher.handle.meter.conditions;
     let machine = || async {
         let mut found = tls.conditions();
         if let Some(dir) = data_dir.clone() {
@@ -23,7 +41,38 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
         }
         found
     };
-    tasks::conditions::run(&*dispatcher, &dispatcher.handle.meter.conditions, machine).await;
+    let save = async {
+        if let Some(dir) = data_dir {
+            save_changes(conditions, dir.join(FILE)).await;
+        }
+    };
+    tokio::join!(tasks::conditions::run(&*dispatcher, conditions, machine), save);
+}
+
+/// Keeps the file equal to the active conditions. It does not exist while there are none.
+async fn save_changes(conditions: &Conditions, file: PathBuf) {
+    let mut saved = None;
+    loop {
+        let active: Vec<_> = conditions.active(clock::now()).into_iter().map(|active| active.condition).collect();
+        if saved.as_ref() != Some(&active) {
+            let (file, content) = (file.clone(), Saved { format: FORMAT, conditions: active.clone() });
+            let save = move || match content.conditions.is_empty() {
+                true => std::fs::remove_file(file),
+                false => datadir::replace(&file, &serde_json::to_vec(&content)?),
+            };
+            // It is only a hint for `doctor`, which examines the disk itself.
+            let _ = tokio::task::spawn_blocking(save).await;
+            saved = Some(active);
+        }
+        tokio::time::sleep(SAVE_INTERVAL).await;
+    }
+}
+
+/// The conditions of the agent that runs in this data directory, if they can be read.
+#[must_use]
+pub fn saved(data_dir: &Path) -> Vec<Condition> {
+    let saved = std::fs::read(data_dir.join(FILE)).ok().and_then(|text| serde_json::from_slice::<Saved>(&text).ok());
+    saved.filter(|saved| saved.format == FORMAT).map(|saved| saved.conditions).unwrap_or_default()
 }
 
 /// The condition of the file system that holds the data directory.

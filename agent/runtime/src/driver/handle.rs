@@ -69,7 +69,7 @@ impl Handle {
             gossip_key: ArcSwapOption::new(facts.config.encrypt.clone().map(Arc::new)),
             facts,
             mailbox: Mailbox::default(),
-            view: ArcSwap::from_pointee(View::default()),
+            view: ArcSwap::from_pointee(View { heard: clock::now(), ..View::default() }),
             local: ArcSwap::new(local),
             meter: Meter::default(),
             leadership: watch::Sender::new(0),

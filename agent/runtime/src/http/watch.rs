@@ -162,6 +162,7 @@ async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: 
             Ok(reply) if reply.status == 200 => reply,
             _ => dispatcher.serve(watch.read.clone()).await,
         };
+        let rests = (1 + reply.body.len() / BYTES_A_REST).min(RESTS_MAX);
         if reply.status != 200 {
             let why = String::from_utf8_lossy(&reply.body);
             room.send(News::Trouble(format!("{}: {} {why}", watch.name, reply.status)));
@@ -169,7 +170,7 @@ async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: 
             last = Some(reply.body.clone());
             room.send(News::Answer(number, reply));
         }
-        rest(POLL).await;
+        rest(POLL * rests as u32).await;
     }
 }
 

@@ -48,6 +48,20 @@ fn a_condition_is_written_when_it_begins_and_when_it_ends() {
 }
 
 #[test]
+fn a_disk_that_stops_all_writes_is_announced_by_gossip() {
+    replay::each(2, "conditions::a_disk_that_stops", |seed| {
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 1, 1));
+        world.nodes[0].disk.fill(true);
+        world.put(1, "key", "value");
+        world.run(15 * SECOND);
+        assert_eq!(conditions(&mut world, 1), [format!("{}/disk-full", world.nodes[0].name)]);
+        world.nodes[0].disk.fill(false);
+        world.run(90 * SECOND);
+        assert_eq!(conditions(&mut world, 1), [""; 0]);
+    });
+}
+
+#[test]
 fn an_agent_that_cannot_be_reached_says_why_it_has_failed() {
     replay::each(2, "conditions::an_agent_that_cannot", |seed| {
         let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 1));
@@ -71,7 +85,7 @@ fn no_side_of_a_partition_reports_an_empty_list() {
         }
         world.run(20 * SECOND);
         for node in [0, CLIENT] {
-            assert_eq!(conditions(&mut world, node).first().unwrap(), "/no-leader", "node {node}");
+            assert!(conditions(&mut world, node).contains(&"/no-leader".to_owned()), "node {node}");
         }
         assert_eq!(conditions(&mut world, 4).last().unwrap(), "/no-catalog");
         world.net.heal();

@@ -51,6 +51,8 @@ pub(crate) struct Answer {
     pub(crate) missing_rule: Option<String>,
     /// `X-Consul-Results-Filtered-By-ACLs`.
     pub(crate) filtered: bool,
+    /// `X-Lictor-Conditions`.
+    pub(crate) has_conditions: bool,
 }
 
 /// How a followed answer ended.
@@ -137,6 +139,7 @@ impl Client {
         let index = response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
         let missing_rule = missing_rule(&response);
         let filtered = response.headers().get("x-consul-results-filtered-by-acls").is_some_and(|value| value == "true");
+        let has_conditions = response.headers().contains_key(lictor_api::forward::troubles::COMPLETED);
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|error| failure(&address, &error))? {
             if body.len() + chunk.len() > BODY_MAX {
@@ -145,7 +148,7 @@ impl Client {
             }
             body.extend_from_slice(&chunk);
         }
-        Ok(Answer { status, body, index, missing_rule, filtered })
+        Ok(Answer { status, body, index, missing_rule, filtered, has_conditions })
     }
 
     /// Sends a GET whose answer is read piece by piece, without a timeout.

@@ -2,29 +2,33 @@
 
 use super::report::{Finding, Report};
 use crate::cli::client::{Client, ClientError};
-use lictor_api::forward::troubles::PATH;
 use lictor_api::http::wire::WireTrouble;
+use std::time::Duration;
 
+/// Longer than an agent waits for its servers.
+const TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const SERVICE_DOWN: &str = "service-down";
 /// The name of the check that stands for gossip.
 const GOSSIP_CHECK: &str = "Serf Health Status";
 
-pub(super) type Troubles = Result<Vec<WireTrouble>, ClientError>;
+/// `None` if the agent accepts the connection, but does not respond.
+pub(super) type Troubles = Option<Result<Vec<WireTrouble>, ClientError>>;
 
 pub(super) fn troubles(client: &Client) -> Troubles {
-    client.get(PATH, &[])
+    client.block_on(async { tokio::time::timeout(TIMEOUT, crate::cli::troubles::read(client)).await.ok() })
 }
 
 /// Whether nothing listens at the agent's address.
 pub(super) const fn is_absent(troubles: &Troubles) -> bool {
-    matches!(troubles, Err(ClientError::Unreachable { .. }))
+    matches!(troubles, Some(Err(ClientError::Unreachable { .. })))
 }
 
 /// Returns whether the catalog can be read.
 pub(super) fn examine(troubles: Troubles, report: &mut Report) -> bool {
     let troubles = match troubles {
-        Ok(troubles) => troubles,
-        Err(error) => {
-            report.add(failure(&error));
+        Some(Ok(troubles)) => troubles,
+        failed => {
+            report.add(failure(failed.and_then(Result::err)));
             return false;
         }
     };
@@ -41,11 +45,17 @@ pub(super) fn examine(troubles: Troubles, report: &mut Report) -> bool {
             WireTrouble::NODE if trouble.check == GOSSIP_CHECK => {
                 report.add(of_member("agent-failed", "Agent failed", trouble));
             }
+            WireTrouble::SERVICE if trouble.is_critical() && trouble.instances.len() == trouble.of => {
+                let (cause, service) = (format!("{}: {}", trouble.check, trouble.output), trouble.service);
+                let (title, remedy) =
+                    (format!("No usable instance of {service}"), format!("Run `lictor doctor {service}`."));
+                report.add(Finding::critical(SERVICE_DOWN, &title, cause, remedy));
+            }
             _ => checks += 1,
         }
     }
     if checks > 0 {
-        report.notes.push(format!("Troubles of services and checks: {checks}. `lictor troubles` lists them."));
+        report.notes.push(format!("Other failing checks: {checks}. `lictor troubles` lists them."));
     }
     has_catalog
 }
@@ -56,13 +66,18 @@ fn of_member(name: &str, title: &str, trouble: WireTrouble) -> Finding {
     finding(name, title, trouble.output, remedy).on(trouble.node)
 }
 
-fn failure(error: &ClientError) -> Finding {
+fn failure(error: Option<ClientError>) -> Finding {
+    let Some(error) = &error else {
+        let cause = format!("it accepts connections, but has not responded within {} s", TIMEOUT.as_secs());
+        let remedy = "Find out whether its process is stopped, or lacks CPU or memory. Resume or restart it.";
+        return Finding::critical("http-api", "The agent hangs", cause, remedy);
+    };
     match error {
         ClientError::Unreachable { address, cause } => Finding::critical(
             "no-agent",
             "No agent responds",
             format!("{address}: {cause}"),
-            "Start the agent and read its log, or name its address with -http-addr.",
+            "Start the agent, or name its address with -http-addr. If it exits, or waits for its servers, its log says why.",
         ),
         ClientError::Status { status: 403, body, .. } => Finding::critical(
             "token-refused",

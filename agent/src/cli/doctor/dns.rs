@@ -11,7 +11,8 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(3);
+/// Longer than an agent waits for its servers before it responds with an error.
+const TIMEOUT: Duration = Duration::from_secs(8);
 const DEFAULT_PORT: u16 = 8600;
 
 /// The agent's DNS settings, as far as they can be found out.

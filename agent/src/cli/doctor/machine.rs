@@ -43,18 +43,17 @@ fn refused(error: &impl ToString) -> Finding {
 /// A running agent reports most of this itself, and holds the ports.
 pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Report) {
     lictor_pki::install_provider();
+    report.node.clone_from(&config.node_name);
     let tls = certificates(config, report);
     let dir = config.data_dir.as_deref();
     dir.and_then(conditions::of_disk).into_iter().for_each(|condition| report.confirm(condition));
+    let used_dir = dir.filter(|dir| datadir::is_in_use(dir));
+    used_dir.into_iter().flat_map(conditions::saved).for_each(|condition| report.confirm(condition));
     if is_running {
-        // Without a token that it can verify, it names no cause.
-        if report.findings.iter().any(|finding| is_join_failure(&finding.name)) {
-            members(config, report).await;
-        }
         return;
     }
-    if dir.is_some_and(datadir::is_in_use) {
-        report.notes.push("An agent runs in the data directory. It may be waiting for its servers.".to_owned());
+    if used_dir.is_some() {
+        report.notes.push("An agent runs in the data directory. Its HTTP API may have another address.".to_owned());
     } else {
         dir.into_iter().for_each(|dir| data_directory(dir, report));
         ports(config, report);
@@ -65,11 +64,6 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
     if let Some(tls) = tls {
         servers(config, &tls, members, report).await;
     }
-}
-
-fn is_join_failure(name: &str) -> bool {
-    use ConditionKind::{Datacenter, GossipKey, JoinRefused, NoServers};
-    [GossipKey, Datacenter, JoinRefused, NoServers].iter().any(|kind| kind.name() == name)
 }
 
 fn certificates(config: &Resolved, report: &mut Report) -> Option<Tls> {
@@ -130,6 +124,7 @@ fn agent_tokens(config: &Resolved, report: &mut Report) {
     if !config.acl.enabled || config.acl.open {
         return;
     }
+    report.unexamined("Whether the servers accept the agent's tokens. A running agent reports that.");
     let mut own = config.acl.tokens.clone();
     match config.data_dir.as_deref().filter(|_| config.acl.persist).map(tokens::Kept::open).transpose() {
         Ok(saved) => saved.into_iter().for_each(|saved| saved.apply(&mut own)),
@@ -209,7 +204,7 @@ async fn servers(config: &Resolved, tls: &Tls, members: Vec<SocketAddr>, report:
     for server in &servers {
         match tokio::time::timeout(TIMEOUT, tls.connect(*server, false)).await {
             Ok(Ok(Some(_))) => return,
-            Ok(Err(reason)) => return report.confirm(Condition::new(ConditionKind::ServerConnection, reason)),
+            Ok(Err(reason)) => return report.confirm(Condition::new(ConditionKind::ServerRefused, reason)),
             Ok(Ok(None)) | Err(_) => {}
         }
     }

@@ -53,7 +53,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         client = connect(matches, world, config.as_ref())?;
         troubles = agent::troubles(&client);
     }
-    let (is_running, responds) = (!agent::is_absent(&troubles), troubles.is_ok());
+    let (is_running, responds) = (!agent::is_absent(&troubles), matches!(troubles, Some(Ok(_))));
     let has_catalog = agent::examine(troubles, &mut report);
     match &config {
         Some(config) => client.block_on(machine::examine(config, is_running, &mut report)),

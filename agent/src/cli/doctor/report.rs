@@ -18,7 +18,7 @@ pub(super) struct Finding {
     pub(super) name: String,
     title: String,
     /// The node or server, if an agent has reported it.
-    node: String,
+    pub(super) node: String,
     cause: String,
     remedy: String,
 }
@@ -43,7 +43,7 @@ impl Finding {
         Self { node, ..self }
     }
 
-    fn is_critical(&self) -> bool {
+    pub(super) fn is_critical(&self) -> bool {
         self.status == Status::Critical.as_str()
     }
 }
@@ -68,6 +68,9 @@ pub(super) struct Report {
     pub(super) unexamined: Vec<String>,
     /// Facts that are no problem of this machine.
     pub(super) notes: Vec<String>,
+    /// This machine's node, if its configuration is known.
+    #[serde(skip)]
+    pub(super) node: String,
 }
 
 impl Report {
@@ -75,11 +78,13 @@ impl Report {
         self.findings.push(finding.into());
     }
 
-    /// Adds what `doctor` has found itself, unless an agent has already reported it with its cause.
+    /// Adds what `doctor` has found on this machine, unless its agent has already reported it with its cause.
     pub(super) fn confirm(&mut self, finding: impl Into<Finding>) {
         let finding = finding.into();
-        self.findings.retain(|known| known.name != finding.name || known.cause != WireTrouble::DETAIL_HIDDEN);
-        if !self.findings.iter().any(|known| known.name == finding.name) {
+        let is_same =
+            |known: &Finding| known.name == finding.name && (known.node.is_empty() || known.node == self.node);
+        self.findings.retain(|known| !is_same(known) || known.cause != WireTrouble::DETAIL_HIDDEN);
+        if !self.findings.iter().any(is_same) {
             self.findings.push(finding);
         }
     }

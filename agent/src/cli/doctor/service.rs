@@ -1,10 +1,12 @@
 //! `doctor SERVICE`: follows a service from its registration through the catalog and its checks to DNS.
 
+use super::agent::SERVICE_DOWN;
 use super::dns::{self, Listener, Response};
 use super::report::{Finding, Report};
 use crate::cli::client::{self, Client, ClientError};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::Name;
+use lictor_api::http::wire::WireTrouble;
 use lictor_base::nearest::nearest;
 use lictor_catalog::model::{CheckId, ConditionKind};
 use serde::Deserialize;
@@ -90,23 +92,28 @@ impl Catalog {
     }
 }
 
-/// `machine`: what was found about the agent and its cluster. It is shown only if the service has a problem.
+/// `machine`: what was found about the agent and its cluster. It is shown if it concerns the service.
 pub(super) fn examine(client: &Client, given: &str, dns: &Listener, has_catalog: bool, machine: Report) -> Report {
     let name = given.split_once(".service.").map_or(given, |(name, _)| name);
-    let mut report = look_up(client, name, dns, has_catalog);
+    let (mut report, mut nodes) = look_up(client, name, dns, has_catalog);
     if report.findings.iter().any(|finding| finding.name == "dns-differs") {
         client.block_on(async { tokio::time::sleep(SETTLE_TIME).await });
-        report = look_up(client, name, dns, has_catalog);
+        (report, nodes) = look_up(client, name, dns, has_catalog);
     }
-    if !report.findings.is_empty() {
-        report.findings.extend(machine.findings);
-    } else if !machine.findings.is_empty() {
-        report.notes.push("The agent or its cluster has problems. `lictor doctor` lists them.".to_owned());
+    let has_problem = !report.findings.is_empty();
+    // An agent that cannot write to the catalog leaves its instances there as they were.
+    let matters = |finding: &Finding| has_problem || (finding.is_critical() && nodes.contains(&finding.node));
+    let (related, others): (Vec<_>, Vec<_>) =
+        machine.findings.into_iter().filter(|finding| finding.name != SERVICE_DOWN).partition(matters);
+    report.findings.extend(related);
+    if !others.is_empty() {
+        report.notes.push("Apart from this service, `lictor doctor` finds problems.".to_owned());
     }
     report
 }
 
-fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> Report {
+/// Also returns the nodes of the instances.
+fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> (Report, BTreeSet<String>) {
     let mut report = Report::default();
     let catalog = match has_catalog.then(|| Catalog::read(client, name)) {
         Some(Ok(catalog)) => Some(catalog),
@@ -134,7 +141,8 @@ fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> Re
         None => {}
     }
     resolve(name, dns, catalog.as_ref(), &mut report);
-    report
+    let instances = catalog.into_iter().flat_map(|catalog| catalog.instances);
+    (report, instances.map(|instance| instance.node.node).collect())
 }
 
 /// Whether the token may read the service, and nodes in general.
@@ -188,7 +196,7 @@ fn checks(instances: &[Instance], only_passing: bool) -> Vec<Finding> {
     let (maintenance, failing): (Vec<_>, Vec<_>) =
         excluded.into_iter().partition(|(_, check)| check.id.is_maintenance());
     let groups = [
-        (maintenance, "maintenance", "in maintenance", "End it with `lictor maint -disable` on their agents."),
+        (maintenance, "maintenance", "in maintenance", WireTrouble::END_MAINTENANCE),
         (failing, "checks-failing", "with a failing check", "Repair the instances, or correct their checks."),
     ];
     let finding = |(group, name, state, remedy): (Vec<(&Instance, &Check)>, &str, &str, &'static str)| {
@@ -249,12 +257,14 @@ fn judge(name: &str, Response { code, records }: Response, expected: Option<(usi
     );
     match (code, expected) {
         (ResponseCode::NoError | ResponseCode::NXDomain, Some((0, false))) if records == 0 => None,
-        (ResponseCode::NoError | ResponseCode::NXDomain, _) if records == 0 => {
-            let usable = expected
-                .filter(|(usable, _)| *usable > 0)
-                .map(|(usable, _)| format!(", although the catalog has {usable}"));
-            let cause = format!("DNS finds no instance of {name}{}", usable.unwrap_or_default());
+        (ResponseCode::NoError | ResponseCode::NXDomain, Some((usable @ 1.., _))) if records == 0 => {
+            let cause = format!("DNS finds no instance of {name}, although the catalog has {usable}");
             Some(Finding::critical("dns-differs", "Missing from DNS", cause, permissions))
+        }
+        (ResponseCode::NoError | ResponseCode::NXDomain, _) if records == 0 => {
+            let cause = format!("DNS finds no instance of {name}, and the catalog cannot be read to tell why");
+            let remedy = "Run this again with a token that may read the service and all nodes.";
+            Some(Finding::critical("not-resolving", "Name does not resolve", cause, remedy))
         }
         (ResponseCode::NoError, Some((usable, false))) if records != usable && usable <= COMPARED_MAX => {
             let cause = format!("DNS has {records} instances of {name}, and the catalog {usable} usable ones");
@@ -264,8 +274,8 @@ fn judge(name: &str, Response { code, records }: Response, expected: Option<(usi
         }
         (ResponseCode::NoError, _) => None,
         (code, _) => {
-            let remedy = "The agent reaches no server and has no cached response, does not know its DNS token, or serves \
-                          another domain.";
+            let remedy =
+                "Correct the agent's problems below. If there are none, run this with a token, and check `domain`.";
             Some(Finding::critical("dns-failure", "DNS fails", format!("the response for {name} is: {code}"), remedy))
         }
     }
@@ -284,7 +294,7 @@ mod tests {
             (NoError, 2, Some((1, true)), None),
             (NXDomain, 0, Some((0, false)), None),
             (NXDomain, 0, Some((2, false)), Some("dns-differs")),
-            (NXDomain, 0, None, Some("dns-differs")),
+            (NXDomain, 0, None, Some("not-resolving")),
             (NoError, 1, Some((2, false)), Some("dns-differs")),
             (NoError, 1, Some((0, false)), Some("dns-differs")),
             (ServFail, 0, Some((0, false)), Some("dns-failure")),

@@ -64,7 +64,7 @@ impl Agent for AgentClient<'_> {
         let Request { method, path, name, query, body } = request;
         let path = format!("{path}{}", client::escape(name));
         match self.client.send(method, &path, &query, body).await {
-            Ok(client::Answer { status, body, index, missing_rule, filtered }) => {
+            Ok(client::Answer { status, body, index, missing_rule, filtered, .. }) => {
                 Ok(Response { status, body, index, filtered, missing_rule })
             }
             Err(error) if error.is_temporary() => Err(AgentError::Unavailable(error.to_string())),

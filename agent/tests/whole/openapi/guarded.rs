@@ -36,8 +36,9 @@ async fn plant(world: &World) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_without_a_token_learns_and_changes_nothing() {
-    let acl =
-        format!("-hcl=acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{ROOT}\" }} }}");
+    // Without tokens of its own, the agent would report conditions meanwhile.
+    let tokens = format!("initial_management = \"{ROOT}\" agent = \"{ROOT}\" dns = \"{ROOT}\"");
+    let acl = format!("-hcl=acl {{ enabled = true default_policy = \"deny\" tokens {{ {tokens} }} }}");
     let world = World::with(&[&acl], ROOT).await;
     plant(&world).await;
     let mut before = world.state().await;

@@ -66,7 +66,8 @@ impl WireTrouble {
     /// The condition of a list that has nothing from the catalog.
     pub const NO_CATALOG: &str = "no-catalog";
     /// The output of a condition whose detail the reader may not see.
-    pub const DETAIL_HIDDEN: &str = "The details are in the agent's log, or need a verified token with agent:read.";
+    pub const DETAIL_HIDDEN: &str = "Details need a verified token with agent:read. On that machine, read the log or run `lictor doctor -config-dir=DIR`.";
+    pub const END_MAINTENANCE: &str = "On each instance's agent, run `lictor maint -disable -service=ID`, or for a whole node `lictor maint -disable`.";
 
     /// A condition of the agent on `node`. An empty detail is one that the reader may not see.
     #[must_use]
@@ -85,7 +86,8 @@ impl WireTrouble {
     }
 
     /// Says that the list may be incomplete.
-    pub(crate) fn of_visibility(condition: &str, title: &str, output: String, remedy: &str) -> Self {
+    #[must_use]
+    pub fn of_visibility(condition: &str, title: &str, output: String, remedy: &str) -> Self {
         Self {
             status: Status::Warning.as_str().to_owned(),
             kind: Self::VISIBILITY.to_owned(),
@@ -133,8 +135,7 @@ impl WireTrouble {
                     instances: instances(affected),
                     of: *of,
                     condition: "maintenance".to_owned(),
-                    remedy: "No instance is usable. End the maintenance with `lictor maint -disable` on their agents."
-                        .to_owned(),
+                    remedy: Self::END_MAINTENANCE.to_owned(),
                     ..Self::default()
                 }
             }

@@ -79,7 +79,7 @@ impl<'a> Registration<'a> {
     pub(super) async fn report_stop(&self) {
         let (path, id) = (self.settings.path.display(), &self.id);
         let output = format!(
-            "lictor snapshot agent for {path} was stopped; start it again, or run: lictor services deregister -id={id}"
+            "lictor snapshot agent for {path} was stopped; start it again, or run on its machine: lictor services deregister -id={id}"
         );
         match timeout(STOP_TIMEOUT, self.update(ALIVE, Health::Critical, &output)).await {
             Ok(Ok(())) => {}

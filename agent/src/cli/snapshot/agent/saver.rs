@@ -3,16 +3,16 @@
 
 use super::directory::{Directory, DirectoryError};
 use super::settings::Settings;
-use super::status::Status;
+use super::status::{Status, grace};
 use super::with_rule;
 use crate::cli::client::Client;
 use crate::cli::lock::hold::{Holder, Life, LockError};
 use crate::cli::lock::slots::Slots;
 use crate::cli::progress::Progress;
 use crate::cli::snapshot::download::{self, SaveError};
+use lictor_api::conditions::BackupSchedule;
 use lictor_runtime::os::clock::unix_ms;
 use lictor_runtime::os::signals::Signals;
-use serde::{Deserialize, Serialize};
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -41,13 +41,6 @@ fn describe(error: &SaveError) -> String {
     }
 }
 
-/// The value of the lock's key.
-#[derive(Deserialize, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Record {
-    last_snapshot_unix_ms: u64,
-}
-
 /// Why a session ends.
 enum End {
     Stopped,
@@ -61,8 +54,8 @@ pub(super) struct Saver<'a> {
     settings: &'a Settings,
     directory: &'a Directory<'a>,
     status: &'a watch::Sender<Status>,
-    /// The time in the lock's value.
-    recorded_ms: Cell<Option<u64>>,
+    /// The lock's value.
+    recorded: Cell<Option<BackupSchedule>>,
 }
 
 impl<'a> Saver<'a> {
@@ -72,7 +65,7 @@ impl<'a> Saver<'a> {
         directory: &'a Directory<'a>,
         status: &'a watch::Sender<Status>,
     ) -> Self {
-        Self { client, settings, directory, status, recorded_ms: Cell::new(None) }
+        Self { client, settings, directory, status, recorded: Cell::new(None) }
     }
 
     /// Returns after a signal, with the lock released.
@@ -186,20 +179,24 @@ impl<'a> Saver<'a> {
 
     /// Takes in the lock's value.
     fn observe(&self, value: &[u8]) {
-        let recorded_ms = serde_json::from_slice(value).ok().map(|record: Record| record.last_snapshot_unix_ms);
-        self.recorded_ms.set(recorded_ms);
+        self.recorded.set(serde_json::from_slice(value).ok());
         self.set_error(|status| &mut status.lock_error, None);
-        if let Some(at_ms) = recorded_ms {
+        if let Some(BackupSchedule { last_snapshot_unix_ms: at_ms, .. }) = self.recorded.get() {
             self.status.send_modify(|status| status.note_snapshot(at_ms, unix_ms()));
         }
     }
 
-    /// Writes the time of the last snapshot into the lock if that has another: after a save, or a restore.
+    /// Writes the schedule into the lock if that has another: after a save, a restore, or a change of the interval.
     async fn record(&self, holder: &Holder<'_>) -> Result<(), LockError> {
         let last_ms = self.status.borrow().last_ms(unix_ms());
-        if let Some(last_snapshot_unix_ms) = last_ms.filter(|_| last_ms != self.recorded_ms.get()) {
-            holder.store(serde_json::json!(Record { last_snapshot_unix_ms }).to_string().into_bytes()).await?;
-            self.recorded_ms.set(last_ms);
+        let allowed = self.settings.interval + grace(self.settings.interval);
+        let schedule = last_ms.map(|last_ms| BackupSchedule {
+            last_snapshot_unix_ms: last_ms,
+            overdue_unix_ms: last_ms.saturating_add(u64::try_from(allowed.as_millis()).unwrap_or(u64::MAX)),
+        });
+        if schedule.is_some() && schedule != self.recorded.get() {
+            holder.store(serde_json::json!(schedule).to_string().into_bytes()).await?;
+            self.recorded.set(schedule);
         }
         Ok(())
     }

@@ -213,7 +213,7 @@ impl Settings {
             path: given.get("local-path", ".", directory)?,
             retain: given.get("retain", "30", number)?,
             stale: given.get("stale", "false", boolean)?,
-            lock_key: given.get("lock-key", "consul-snapshot/lock", key)?,
+            lock_key: given.get("lock-key", lictor_api::conditions::BackupSchedule::KEY, key)?,
             max_failures: given.get("max-failures", "3", number)?,
             service: given.text("service").unwrap_or_else(|| "consul-snapshot".to_owned()),
             deregister_after: given.get("deregister-after", "0", duration)?,
