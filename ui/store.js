@@ -17,7 +17,8 @@ export const agent = { datacenter: dc, domain, node, aclEnabled: Boolean(acl) };
  * @property {number} nextRetry When the stream reconnects, in milliseconds since the epoch.
  * @property {number} clockSkewMs How far the agent's clock is ahead of the browser's.
  * @property {string} streamComment The stream's last message, if it was a comment: why a watch cannot be read.
- * @property {number} troublesFailedAt When the agent last could not read the troubles, in milliseconds since the epoch.
+ * @property {Map<string, number>} watchFailures When the agent last could not read a watch, in milliseconds since the epoch.
+ * @property {boolean} troublesPending The tab was hidden, and the troubles have not arrived since.
  * @property {string[] | undefined} hiddenResources The kinds of data that ACLs filter for this tab, once known.
  * @property {Map<string, Instance>} instances By `instanceKey`.
  * @property {Map<string, CatalogNode>} nodes By name.
@@ -33,7 +34,8 @@ export const store = {
   nextRetry: 0,
   clockSkewMs: 0,
   streamComment: '',
-  troublesFailedAt: 0,
+  watchFailures: new Map(),
+  troublesPending: false,
   hiddenResources: agent.aclEnabled ? undefined : [],
   instances: new Map(),
   nodes: new Map(),
@@ -80,7 +82,12 @@ export function problems() {
 
 /** Whether an empty list of troubles would mean that there are none. */
 export function troublesAreCurrent() {
-  return isLive() && Date.now() - store.troublesFailedAt > WATCH_ERROR_MS;
+  return isLive() && !store.troublesPending && !failingWatches().includes('troubles');
+}
+
+/** The watches whose data is frozen, because the agent cannot read it. */
+export function failingWatches() {
+  return [...store.watchFailures].filter(([, time]) => Date.now() - time < WATCH_ERROR_MS).map(([watch]) => watch);
 }
 
 /** @param {string} resources `services`, `nodes` or `keys`. */

@@ -5,6 +5,13 @@ const OFFER_MS = 30_000;
 
 export const aclToken = sessionStorage.getItem(STORAGE_KEY);
 
+// The back/forward cache would restore a page with the token that it had before a sign-out.
+addEventListener('pageshow', (event) => {
+  if (event.persisted) {
+    location.reload();
+  }
+});
+
 /**
  * Loads `url` with another token. A full page load discards everything that was read with the previous one.
  * @param {string} secret Empty for none.
@@ -20,6 +27,10 @@ export function switchToken(secret, url) {
  * URL, and only the tab in which that link has just been used responds.
  */
 export function shareTokenWithOpenedTabs() {
+  // Under another path, a proxy may serve other applications from this origin, and they could listen.
+  if (!location.pathname.startsWith('/ui/')) {
+    return;
+  }
   const channel = new BroadcastChannel(STORAGE_KEY);
   /** @type {Map<string, number>} Deadlines by URL. */
   const offers = new Map();

@@ -25,6 +25,9 @@ export function startWatching() {
   document.addEventListener('visibilitychange', () => {
     connection?.abort();
     connection = null;
+    // A resumed stream would not confirm that unchanged troubles are current.
+    lastEventId = '';
+    store.troublesPending = true;
     connect();
   });
   connect();
@@ -84,8 +87,9 @@ async function readMessages(reader) {
 function handleMessage(message) {
   if (message.startsWith(':')) {
     store.streamComment = message.slice(': '.length);
-    if (store.streamComment.startsWith('troubles:')) {
-      store.troublesFailedAt = Date.now();
+    const failed = WATCHES.find((watch) => store.streamComment.startsWith(`${watch}:`));
+    if (failed) {
+      store.watchFailures.set(failed, Date.now());
     }
     return;
   }
@@ -93,6 +97,7 @@ function handleMessage(message) {
   const event = { ...JSON.parse(messageField(message, 'data')), type: messageField(message, 'event') };
   lastEventId = messageField(message, 'id');
   receivedWatches.add(event.Watch);
+  store.watchFailures.delete(event.Watch);
   applyEvent(event);
   store.streamComment = '';
 }
@@ -122,7 +127,7 @@ function applyEvent(event) {
       break;
     case 'troubles':
       store.troubles = event.Rows;
-      store.troublesFailedAt = 0;
+      store.troublesPending = false;
       break;
     case 'changes':
       store.changes = event.Rows;

@@ -130,8 +130,7 @@ async function findConflict({ kind, object }) {
   if (stored.ModifyIndex === object.ModifyIndex) {
     return '';
   }
-  object.ModifyIndex = stored.ModifyIndex;
-  return `Another client has changed this ${kind} since you opened it. Save again to overwrite that change.`;
+  return `Another client has changed this ${kind} since you opened it. Cancel to see that change, and edit it again.`;
 }
 
 /**

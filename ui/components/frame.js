@@ -4,7 +4,7 @@ import { aclToken } from '../api/token.js';
 import { byId, html, patch, svg } from '../dom.js';
 import { formatClockTime, pluralize, serverProblem } from '../format.js';
 import { currentPath, pageUrl } from '../router.js';
-import { agent, isLive, isStale, problems, store } from '../store.js';
+import { agent, failingWatches, isLive, isStale, problems, store } from '../store.js';
 import { textLink } from './elements.js';
 import { signInUrl } from './sign-in.js';
 import { SERVER_STATUSES } from './status.js';
@@ -110,6 +110,10 @@ function banner() {
       severity: 'warning',
       content: [`No updates since ${formatClockTime(store.lastHeartbeat)}. `, store.streamComment],
     };
+  }
+  if (store.connection === 'connected' && failingWatches().length) {
+    const failing = new Intl.ListFormat('en').format(failingWatches());
+    return { severity: 'warning', content: `The agent could not read the ${failing}. They may be outdated.` };
   }
   if (store.connection !== 'forbidden' && store.hiddenResources?.length) {
     return {

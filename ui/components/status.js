@@ -88,7 +88,7 @@ function affectedShare({ instances, Status: status }) {
 
 /** Returns a function that gives the status of a node by its name. */
 export function nodeStatuses() {
-  const troubles = store.troubles.filter((trouble) => trouble.Kind === 'node' || trouble.Kind === 'agent');
+  const troubles = store.troubles.filter((trouble) => ['node', 'agent', 'server'].includes(trouble.Kind));
   const maintenance = queryMaintenance()
     .filter((check) => !check.ServiceID)
     .map((check) => ({ Node: check.Node, Status: /** @type {Status} */ ('maintenance') }));

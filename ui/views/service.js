@@ -77,5 +77,10 @@ function dependencies(name) {
 
 /** @param {{Name: string}} service */
 function dependency({ Name: name }) {
-  return html('p', statusIcon(worstStatus(instancesOf(name))), ' ', resourceLink('services', name));
+  const instances = instancesOf(name);
+  const link = resourceLink('services', name);
+  return html(
+    'p',
+    instances.length ? [statusIcon(worstStatus(instances)), ' ', link] : [link, ' (no visible instance)'],
+  );
 }
