@@ -191,6 +191,12 @@ impl Evaluation {
         if matches!(self.lane, Lane::Bulk | Lane::Lists) { self.size } else { 0 }
     }
 
+    /// Whether it updates a watched list. That must not wait for the memory of full reads.
+    #[must_use]
+    pub fn is_update(&self) -> bool {
+        self.lane == Lane::Lists
+    }
+
     pub fn run(self) -> Evaluated {
         // A bug must cost one response, not a place in the lane. Retained state is taken out while it is changed.
         let outcome = catch_unwind(AssertUnwindSafe(|| match &self.key.0 {

@@ -49,7 +49,12 @@ impl Hub {
     pub fn start(datacenter: String, handle: Arc<Handle>) -> std::io::Result<Arc<Self>> {
         let (messages, received) = mpsc::channel();
         let runtime = tokio::runtime::Handle::try_current().ok();
-        let workers = runtime.map(|runtime| Workers { runtime, budget: Budget::default(), results: messages.clone() });
+        let workers = runtime.map(|runtime| Workers {
+            runtime,
+            read_budget: Budget::default(),
+            update_budget: Budget::default(),
+            results: messages.clone(),
+        });
         let thread =
             thread::Builder::new().name("hub".to_owned()).spawn(move || run(received, datacenter, &handle, workers))?;
         Ok(Arc::new(Self { messages, ids: AtomicU64::new(1), thread: thread.thread().clone() }))
@@ -100,13 +105,15 @@ impl Drop for Hub {
 /// Runs large evaluations. The hub limits their number.
 struct Workers {
     runtime: tokio::runtime::Handle,
-    budget: Budget,
+    read_budget: Budget,
+    update_budget: Budget,
     results: mpsc::Sender<Message>,
 }
 
 impl Workers {
     fn start(&self, evaluation: Evaluation) {
-        let (budget, results) = (self.budget.clone(), self.results.clone());
+        let budget = if evaluation.is_update() { &self.update_budget } else { &self.read_budget };
+        let (budget, results) = (budget.clone(), self.results.clone());
         self.runtime.spawn(async move {
             let reservation = budget.reserve(evaluation.reservation()).await;
             tokio::task::spawn_blocking(move || {
