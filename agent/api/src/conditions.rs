@@ -13,6 +13,12 @@ use std::time::Duration;
 
 const LOG: &str = "lictor_agent::runtime";
 
+/// The kinds that, when critical, can keep a live member from writing to the catalog.
+pub const BLOCKING_WRITES: [ConditionKind; 6] = {
+    use ConditionKind::{AgentToken, CertificateInvalid, DiskFull, NoCluster, ServerConnection, ServerRefused};
+    [AgentToken, DiskFull, CertificateInvalid, ServerConnection, ServerRefused, NoCluster]
+};
+
 /// What has found a condition. Of several findings of one kind, that of the first source is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
@@ -135,13 +141,8 @@ pub(crate) const fn isolates(kind: ConditionKind) -> bool {
 
 /// The value of the gossip tag for these conditions: the names of those that keep the agent from writing to the catalog.
 pub(crate) fn tag(active: &[Active]) -> String {
-    use ConditionKind as Kind;
-    let blocks_writes = |active: &&Active| {
-        let is_own_failure = matches!(active.kind, Kind::AgentToken | Kind::DiskFull | Kind::CertificateInvalid);
-        let is_cut_off = matches!(active.kind, Kind::ServerConnection | Kind::ServerRefused | Kind::NoCluster);
-        active.condition.status == Status::Critical && (is_own_failure || is_cut_off)
-    };
-    active.iter().filter(blocks_writes).map(|active| active.kind.name()).collect::<Vec<_>>().join(",")
+    let blocks = |one: &&Active| one.condition.status == Status::Critical && BLOCKING_WRITES.contains(&one.kind);
+    active.iter().filter(blocks).map(|active| active.kind.name()).collect::<Vec<_>>().join(",")
 }
 
 /// The conditions that a member announces by that tag.

@@ -8,7 +8,7 @@ use lictor_api::conditions::Conditions;
 use lictor_api::tasks;
 use lictor_catalog::model::{Condition, ConditionKind};
 use serde::{Deserialize, Serialize};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Deserialize, Serialize)]
 struct Saved {
     format: u32,
+    /// The start of the agent that has written it.
+    start: Option<u64>,
     conditions: Vec<Condition>,
 }
 
@@ -43,36 +45,42 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     };
     let save = async {
         if let Some(dir) = data_dir {
-            save_changes(conditions, dir.join(FILE)).await;
+            save_changes(conditions, dir).await;
         }
     };
     tokio::join!(tasks::conditions::run(&*dispatcher, conditions, machine), save);
 }
 
 /// Keeps the file equal to the active conditions. It does not exist while there are none.
-async fn save_changes(conditions: &Conditions, file: PathBuf) {
+async fn save_changes(conditions: &Conditions, data_dir: &Path) {
     let mut saved = None;
     loop {
         let active: Vec<_> = conditions.active(clock::now()).into_iter().map(|active| active.condition).collect();
         if saved.as_ref() != Some(&active) {
-            let (file, content) = (file.clone(), Saved { format: FORMAT, conditions: active.clone() });
-            let save = move || match content.conditions.is_empty() {
-                true => std::fs::remove_file(file),
-                false => datadir::replace(&file, &serde_json::to_vec(&content)?),
-            };
-            // It is only a hint for `doctor`, which examines the disk itself.
-            let _ = tokio::task::spawn_blocking(save).await;
-            saved = Some(active);
+            let (dir, content) = (data_dir.to_owned(), active.clone());
+            // A failure is not logged: the disk has a condition of its own.
+            let result = tokio::task::spawn_blocking(move || save(&dir, content)).await;
+            saved = matches!(result, Ok(Ok(()))).then_some(active);
         }
         tokio::time::sleep(SAVE_INTERVAL).await;
     }
+}
+
+fn save(data_dir: &Path, conditions: Vec<Condition>) -> std::io::Result<()> {
+    let file = data_dir.join(FILE);
+    if conditions.is_empty() {
+        return if file.exists() { std::fs::remove_file(file) } else { Ok(()) };
+    }
+    let content = Saved { format: FORMAT, start: datadir::last_start(data_dir), conditions };
+    datadir::replace(&file, &serde_json::to_vec(&content)?)
 }
 
 /// The conditions of the agent that runs in this data directory, if they can be read.
 #[must_use]
 pub fn saved(data_dir: &Path) -> Vec<Condition> {
     let saved = std::fs::read(data_dir.join(FILE)).ok().and_then(|text| serde_json::from_slice::<Saved>(&text).ok());
-    saved.filter(|saved| saved.format == FORMAT).map(|saved| saved.conditions).unwrap_or_default()
+    let is_current = |saved: &Saved| saved.format == FORMAT && saved.start == datadir::last_start(data_dir);
+    saved.filter(is_current).map(|saved| saved.conditions).unwrap_or_default()
 }
 
 /// The condition of the file system that holds the data directory.

@@ -50,6 +50,13 @@ pub enum DataDirError {
 /// The file that a running agent has locked.
 const LOCK: &str = "lock";
 
+const STARTS: &str = "starts";
+
+/// [`DataDir::starts`] of the agent that has last opened this directory.
+pub(crate) fn last_start(path: &Path) -> Option<u64> {
+    fs::read_to_string(path.join(STARTS)).ok()?.trim().parse().ok()
+}
+
 /// Whether an agent runs in this data directory.
 #[must_use]
 pub fn is_in_use(path: &Path) -> bool {
@@ -89,7 +96,7 @@ impl DataDir {
             Err(TryLockError::Error(cause)) => return Err(io("lock", &lock_path)(cause)),
         }
         let node_id = keep_node_id(&path.join("node-id"), node_id)?;
-        let starts_path = path.join("starts");
+        let starts_path = path.join(STARTS);
         let stored = read(&starts_path)?.and_then(|text| text.trim().parse::<u64>().ok()).unwrap_or_default();
         // At least the wall clock: after its directory was emptied, a node must still override its own past.
         let starts = clock::unix_ms().max(stored.saturating_add(1));

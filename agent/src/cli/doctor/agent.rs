@@ -3,6 +3,7 @@
 use super::report::{Finding, Report};
 use crate::cli::client::{Client, ClientError};
 use lictor_api::http::wire::WireTrouble;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Longer than an agent waits for its servers.
@@ -33,6 +34,7 @@ pub(super) fn examine(troubles: Troubles, report: &mut Report) -> bool {
         }
     };
     let has_catalog = !troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG);
+    let down = services_down(&troubles, report);
     let mut checks = 0;
     for trouble in troubles {
         match trouble.kind.as_str() {
@@ -45,12 +47,7 @@ pub(super) fn examine(troubles: Troubles, report: &mut Report) -> bool {
             WireTrouble::NODE if trouble.check == GOSSIP_CHECK => {
                 report.add(of_member("agent-failed", "Agent failed", trouble));
             }
-            WireTrouble::SERVICE if trouble.is_critical() && trouble.instances.len() == trouble.of => {
-                let (cause, service) = (format!("{}: {}", trouble.check, trouble.output), trouble.service);
-                let (title, remedy) =
-                    (format!("No usable instance of {service}"), format!("Run `lictor doctor {service}`."));
-                report.add(Finding::critical(SERVICE_DOWN, &title, cause, remedy));
-            }
+            WireTrouble::SERVICE if down.contains(&trouble.service) => {}
             _ => checks += 1,
         }
     }
@@ -58,6 +55,25 @@ pub(super) fn examine(troubles: Troubles, report: &mut Report) -> bool {
         report.notes.push(format!("Other failing checks: {checks}. `lictor troubles` lists them."));
     }
     has_catalog
+}
+
+/// Reports the services that have no usable instance, and returns their names.
+fn services_down(troubles: &[WireTrouble], report: &mut Report) -> BTreeSet<String> {
+    let mut services: BTreeMap<&str, Vec<&WireTrouble>> = BTreeMap::new();
+    for trouble in troubles.iter().filter(|trouble| trouble.kind == WireTrouble::SERVICE && trouble.is_critical()) {
+        services.entry(&trouble.service).or_default().push(trouble);
+    }
+    services.retain(|_, troubles| {
+        let failing: BTreeSet<_> = troubles.iter().flat_map(|trouble| &trouble.instances).collect();
+        // Maintenance is listed only if no instance is left.
+        troubles.iter().any(|trouble| trouble.of == failing.len() || trouble.condition == WireTrouble::MAINTENANCE)
+    });
+    for (service, troubles) in &services {
+        let causes: Vec<_> = troubles.iter().map(|trouble| format!("{}: {}", trouble.check, trouble.output)).collect();
+        let (title, remedy) = (format!("No usable instance of {service}"), format!("Run `lictor doctor {service}`."));
+        report.add(Finding::critical(SERVICE_DOWN, &title, causes.join("\n"), remedy));
+    }
+    services.into_keys().map(str::to_owned).collect()
 }
 
 fn of_member(name: &str, title: &str, trouble: WireTrouble) -> Finding {

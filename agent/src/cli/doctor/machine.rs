@@ -3,6 +3,7 @@
 
 use super::report::{Finding, Report};
 use crate::cli::{agent, host, watches};
+use lictor_api::http::wire::WireTrouble;
 use lictor_base::cause::cause;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::{AgentArgs, HttpAddr, Resolved};
@@ -50,6 +51,9 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
     let used_dir = dir.filter(|dir| datadir::is_in_use(dir));
     used_dir.into_iter().flat_map(conditions::saved).for_each(|condition| report.confirm(condition));
     if is_running {
+        if used_dir.is_none() && report.findings.iter().any(|finding| finding.cause == WireTrouble::DETAIL_HIDDEN) {
+            report.unexamined("The details in the agent's data directory: name it, and run this as the agent's user.");
+        }
         return;
     }
     if used_dir.is_some() {

@@ -19,7 +19,7 @@ pub(super) struct Finding {
     title: String,
     /// The node or server, if an agent has reported it.
     pub(super) node: String,
-    cause: String,
+    pub(super) cause: String,
     remedy: String,
 }
 

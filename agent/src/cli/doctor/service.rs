@@ -6,6 +6,7 @@ use super::report::{Finding, Report};
 use crate::cli::client::{self, Client, ClientError};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::Name;
+use lictor_api::conditions::BLOCKING_WRITES;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::nearest::nearest;
 use lictor_catalog::model::{CheckId, ConditionKind};
@@ -102,7 +103,11 @@ pub(super) fn examine(client: &Client, given: &str, dns: &Listener, has_catalog:
     }
     let has_problem = !report.findings.is_empty();
     // An agent that cannot write to the catalog leaves its instances there as they were.
-    let matters = |finding: &Finding| has_problem || (finding.is_critical() && nodes.contains(&finding.node));
+    let blocks_updates = |finding: &Finding| {
+        let is_refused = finding.name == ConditionKind::RegistrationRefused.name() && finding.cause.contains(name);
+        is_refused || (finding.is_critical() && BLOCKING_WRITES.iter().any(|kind| kind.name() == finding.name))
+    };
+    let matters = |finding: &Finding| has_problem || (nodes.contains(&finding.node) && blocks_updates(finding));
     let (related, others): (Vec<_>, Vec<_>) =
         machine.findings.into_iter().filter(|finding| finding.name != SERVICE_DOWN).partition(matters);
     report.findings.extend(related);

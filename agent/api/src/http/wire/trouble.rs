@@ -46,7 +46,7 @@ pub struct WireTrouble {
     pub remedy: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct FailingInstance {
     node: String,
@@ -63,6 +63,8 @@ impl WireTrouble {
     pub const AGENT: &str = "agent";
     pub const CLUSTER: &str = "cluster";
     pub const VISIBILITY: &str = "visibility";
+    /// The condition of a service that has no usable instance because of maintenance.
+    pub const MAINTENANCE: &str = "maintenance";
     /// The condition of a list that has nothing from the catalog.
     pub const NO_CATALOG: &str = "no-catalog";
     /// The output of a condition whose detail the reader may not see.
@@ -134,7 +136,7 @@ impl WireTrouble {
                     output: cut(&reasons.join("; "), OUTPUT_MAX).to_owned(),
                     instances: instances(affected),
                     of: *of,
-                    condition: "maintenance".to_owned(),
+                    condition: Self::MAINTENANCE.to_owned(),
                     remedy: Self::END_MAINTENANCE.to_owned(),
                     ..Self::default()
                 }
