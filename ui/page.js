@@ -13,7 +13,7 @@ import { NAVIGATION, initializeFooter, renderFrame } from './components/frame.js
 import { tokenForm } from './components/sign-in.js';
 import { byId, html, patch, rowLinks } from './dom.js';
 import { BASE_PATH, RENDER_EVENT, currentPath, navigate, renderImmediately, scheduleRender } from './router.js';
-import { agent, store } from './store.js';
+import { agent, isCutOff, store } from './store.js';
 import { accessView } from './views/access.js';
 import { aclObjectView } from './views/acl-object.js';
 import { changesView } from './views/changes.js';
@@ -23,7 +23,7 @@ import { instanceView } from './views/instance.js';
 import { keysView } from './views/keys.js';
 import { nodeView } from './views/node.js';
 import { nodesView } from './views/nodes.js';
-import { overviewView } from './views/overview.js';
+import { cutOffView, overviewView } from './views/overview.js';
 import { serviceView } from './views/service.js';
 import { servicesView } from './views/services.js';
 import { sessionsView } from './views/sessions.js';
@@ -50,6 +50,10 @@ function currentView() {
   if (store.connection === 'connecting' && store.cluster.LeaderlessSince) {
     const explanation = mutedParagraph('The catalog appears when the servers have elected a leader.');
     return view === 'cluster' ? clusterView() : [html('h1', 'The cluster has no leader'), explanation];
+  }
+  const showsHealth = ['', 'nodes', 'cluster'].includes(view) && !store.cluster.LeaderlessSince;
+  if (isCutOff() && (showsHealth || store.connection === 'connecting')) {
+    return cutOffView();
   }
   if (store.connection === 'connecting') {
     return performance.now() > SKELETON_DELAY_MS ? [html('h1', 'Connecting to the agent'), loadingPlaceholder()] : [];

@@ -72,7 +72,12 @@ export function isStale() {
 
 /** Whether the data is current and the cluster has a leader. Otherwise writes are disabled. */
 export function isLive() {
-  return store.connection === 'connected' && !store.cluster.LeaderlessSince && !isStale();
+  return store.connection === 'connected' && !store.cluster.LeaderlessSince && !isStale() && !isCutOff();
+}
+
+/** Whether the agent reaches no server. It then reports only its own conditions. */
+export function isCutOff() {
+  return store.troubles.some((trouble) => trouble.Condition === 'no-catalog');
 }
 
 /** The troubles without those that only say what is hidden. */

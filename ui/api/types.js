@@ -91,6 +91,7 @@
 
 /**
  * @typedef {object} Change
+ * @property {string} [ID] Of the instance or check.
  * @property {'check' | 'service' | 'node' | 'key' | 'server'} Kind
  * @property {number} Index
  * @property {string} Time

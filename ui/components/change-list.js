@@ -1,5 +1,6 @@
 // Lists entries of the catalog's change journal.
 
+import { isMaintenanceCheck } from '../api/maintenance.js';
 import { queryChanges } from '../api/queries.js';
 import { html } from '../dom.js';
 import { excerpt } from '../format.js';
@@ -38,7 +39,11 @@ const CHANGE_LABELS = {
  * @param {Change} change
  * @returns {Status | 'change'}
  */
-export function changeStatus({ To: outcome }) {
+export function changeStatus(change) {
+  const outcome = change.To;
+  if (isMaintenance(change) && outcome === 'critical') {
+    return 'maintenance';
+  }
   if (outcome === 'trails' || outcome === 'silent') {
     return SERVER_STATUSES[outcome];
   }
@@ -73,7 +78,9 @@ export function changesUrl(name) {
 /** @param {Change} change */
 function changeItem(change) {
   const keyLabel = change.To === 'deleted' ? 'was deleted' : 'was written';
-  const label = change.Kind === 'key' ? keyLabel : (CHANGE_LABELS[change.To] ?? change.To);
+  const maintenanceLabel = change.To === 'passing' ? 'left maintenance' : 'entered maintenance';
+  const statusLabel = isMaintenance(change) ? maintenanceLabel : (CHANGE_LABELS[change.To] ?? change.To);
+  const label = change.Kind === 'key' ? keyLabel : statusLabel;
   const output = change.Output && change.To !== 'passing' && mutedText(': ', excerpt(change.Output));
   return html(
     'li',
@@ -84,13 +91,19 @@ function changeItem(change) {
 }
 
 /** @param {Change} change */
+function isMaintenance(change) {
+  return change.Kind === 'check' && isMaintenanceCheck({ CheckID: change.ID ?? '' });
+}
+
+/** @param {Change} change */
 function changeSubject(change) {
   if (change.Kind === 'key') {
     return textLink(keyUrl(change.Key ?? ''), change.Key);
   }
   const node = resourceLink('nodes', change.Node ?? '');
   if (change.Service) {
-    return [resourceLink('services', change.Service), ' on ', node];
+    const id = change.Kind === 'service' ? change.ID : change.ID?.match(/^(?:service|_service_maintenance):(.+)/)?.[1];
+    return [resourceLink('services', change.Service), id && id !== change.Service && ` (${id})`, ' on ', node];
   }
-  return change.Kind === 'check' ? [change.Name, ' of ', node] : node;
+  return change.Kind === 'check' && !isMaintenance(change) ? [change.Name, ' of ', node] : node;
 }

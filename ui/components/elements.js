@@ -3,7 +3,7 @@
 import { html } from '../dom.js';
 import { formatDuration } from '../format.js';
 import { pageUrl, queryParameter } from '../router.js';
-import { secondsSince, store } from '../store.js';
+import { isCutOff, secondsSince, store } from '../store.js';
 
 /** @import { Content } from '../dom.js' */
 
@@ -121,7 +121,7 @@ export function elapsedTime(time) {
 
 /** Without a current connection and a leader, what is missing may never arrive. */
 export function loadingPlaceholder() {
-  if (store.cluster.LeaderlessSince || store.connection === 'disconnected') {
+  if (store.cluster.LeaderlessSince || store.connection === 'disconnected' || isCutOff()) {
     return mutedParagraph('Not available at the moment.');
   }
   return Array.from({ length: 3 }, () => html('div.bone'));

@@ -4,7 +4,7 @@ import { aclToken } from '../api/token.js';
 import { byId, html, patch, svg } from '../dom.js';
 import { formatClockTime, pluralize, serverProblem } from '../format.js';
 import { currentPath, pageUrl } from '../router.js';
-import { agent, failingWatches, isLive, isStale, problems, store } from '../store.js';
+import { agent, failingWatches, isCutOff, isLive, isStale, problems, store } from '../store.js';
 import { textLink } from './elements.js';
 import { signInUrl } from './sign-in.js';
 import { SERVER_STATUSES } from './status.js';
@@ -77,6 +77,9 @@ function serverSummary() {
   if (cluster.LeaderlessSince) {
     return 'No leader';
   }
+  if (isCutOff()) {
+    return 'No server';
+  }
   return (
     cluster.Servers?.map(serverProblem).find(Boolean) ?? (cluster.Leader ? `Leader: ${cluster.Leader}` : 'Servers')
   );
@@ -103,6 +106,12 @@ function banner() {
         `No leader since ${since}. The data may be outdated, and writes are disabled. `,
         missing > 0 && textLink(pageUrl('cluster'), `${pluralize(missing, 'more server')} needed for a quorum`),
       ],
+    };
+  }
+  if (isCutOff()) {
+    return {
+      severity: 'critical',
+      content: 'No server responds. Data is missing or outdated, and writes are disabled.',
     };
   }
   if (store.connection !== 'forbidden' && isStale()) {

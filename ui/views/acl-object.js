@@ -66,7 +66,11 @@ export function aclObjectView(kind, id) {
     return [trail, html('h1', capitalize(kind)), loadingPlaceholder()];
   }
   if (object === null) {
-    return [trail, html('h1', `${capitalize(kind)} not found`), mutedParagraph(`No ${kind} has the ID ${id}.`)];
+    return [
+      trail,
+      html('h1', `${capitalize(kind)} not found`),
+      mutedParagraph(`No ${kind} has the ID ${id}, or this tab's token may no longer read it.`),
+    ];
   }
   if (id === 'create' || currentQuery().has('edit')) {
     return [trail, html('h1', id === 'create' ? `New ${kind}` : `Edit ${nameOf(object)}`), aclEditor(kind, object)];

@@ -45,6 +45,11 @@ export function overviewView() {
   ];
 }
 
+/** Replaces the views that would show outdated health. */
+export function cutOffView() {
+  return [html('h1', 'No server responds'), troubleList(store.troubles)];
+}
+
 /** An empty list proves nothing if it is outdated or filtered. */
 function isAllWell() {
   return !store.troubles.length && troublesAreCurrent() && !mayBeHidden('services') && !mayBeHidden('nodes');

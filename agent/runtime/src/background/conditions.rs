@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The copy of the conditions in the data directory. Whoever may read it needs no token, which an isolated agent could not
+/// The copy of the conditions in the data directory. Reading it needs no token, which an isolated agent could not
 /// verify. No agent reads it.
 const FILE: &str = "conditions.json";
 const FORMAT: u32 = 1;

@@ -62,6 +62,8 @@ async fn every_row_of_a_long_list_is_reachable() {
     browser.click("Warning 20");
     rows_begin_with(&mut browser, &["service-0", "service-100"]);
     site.open(&mut browser, "nodes?page=3");
+    // The agent's own version arrives later, and moves the links.
+    browser.shows(concat!(env!("CARGO_PKG_VERSION"), " (1)"));
     browser.click("1.9.0 (100)");
     browser.click("Passing 90");
     browser.click("Status");

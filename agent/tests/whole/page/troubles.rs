@@ -52,6 +52,10 @@ async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
     let hidden = json!({"Kind": "visibility", "Status": "warning", "Check": "Hidden by ACLs", "Output": "some nodes"});
     snapshot(&mut browser, "troubles", &json!([hidden]));
     headline(&mut browser, "Status is incomplete");
+    let cut_off = json!({"Kind": "visibility", "Status": "warning", "Check": "Unavailable", "Condition": "no-catalog"});
+    snapshot(&mut browser, "troubles", &json!([cut_off]));
+    headline(&mut browser, "No server responds");
+    browser.shows("Data is missing or outdated");
     let troubles = json!([
         {"Kind": "cluster", "Status": "critical", "Check": "Majority lost", "Output": "1 of 3", "Remedy": "", "Condition": ""},
         {"Kind": "agent", "Status": "critical", "Node": "atlas", "Check": "Disk full", "Output": "no space left",
