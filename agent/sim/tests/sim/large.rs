@@ -42,7 +42,8 @@ fn an_agent_that_can_only_send_is_written_as_failed_once() {
         let first = world.logs.commands.len();
         let writes = |world: &World| {
             let written = world.logs.commands[first..].iter();
-            written.filter(|agreed| !matches!(agreed.command, Command::Coordinate(_))).count()
+            let is_report = |command: &Command| matches!(command, Command::Coordinate(_) | Command::Conditions { .. });
+            written.filter(|agreed| !is_report(&agreed.command)).count()
         };
         world.block_inbound(4, true);
         world.run(200 * SECOND);

@@ -191,11 +191,13 @@ fn the_staler_survivor_refuses_and_the_fresher_recovers() {
             world.crash(at, true);
         }
         world.net.heal();
-        // The tags of a server that was cut off spread with the next full exchange.
+        // Both must have noticed the losses. The tags of a server that was cut off spread with the next full exchange.
         let told = |world: &mut World| {
             (0..12).any(|_| {
                 world.run(5 * SECOND);
-                !text(&ask(world, fresh, Method::Get, "/v1/operator/raft/recover")).contains("has not told yet")
+                let mut prospect = |at| text(&ask(world, at, Method::Get, "/v1/operator/raft/recover"));
+                let both = prospect(fresh) + &prospect(stale);
+                !both.contains("has not told yet") && !both.contains("which is a majority")
             })
         };
         assert!(told(&mut world), "seed {seed}");
