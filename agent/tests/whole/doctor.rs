@@ -348,6 +348,9 @@ async fn a_new_server_is_leaderless_since_its_start() {
     let state = cluster.json(&server, "/v1/status/servers").await;
     let since_ms = lictor_api::http::wire::read_rfc3339(state["LeaderlessSince"].as_str().unwrap()).unwrap();
     assert!(since_ms + 2000 >= started_ms, "{state}");
+    let options =
+        cluster.http.request(reqwest::Method::OPTIONS, server.url("/v1/health/troubles")).send().await.unwrap();
+    assert_eq!((options.status().as_u16(), options.headers()["allow"].to_str().unwrap()), (200, "OPTIONS,GET"));
     let troubles = cluster.json(&server, "/v1/health/troubles").await;
     assert_eq!((&troubles[0]["Status"], &troubles[1]["Condition"]), (&json!("critical"), &json!("no-catalog")));
 }

@@ -6,7 +6,7 @@
 use super::timing::{sleep, unless};
 use super::{Host, doors, servers, status, walk};
 use crate::acl::{Issuers, May, Who};
-use crate::call::{Call, Reply};
+use crate::call::{Call, Method, Reply};
 use crate::conditions::{self, Active, Conditions, is_public, no_leader};
 use crate::http::answer::Freshness;
 use crate::http::route::Route;
@@ -38,7 +38,7 @@ pub async fn serve<H: Host>(
 ) -> (Reply, Option<&'static Route>) {
     match call.path.as_str() {
         // Boxed, so that it does not make every waiting query larger.
-        PATH => Box::pin(complete(host, conditions, call)).await,
+        PATH if call.method == Method::Get => Box::pin(complete(host, conditions, call)).await,
         _ => walk::serve_with(host, issuers, call).await,
     }
 }
