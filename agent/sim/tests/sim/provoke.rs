@@ -311,7 +311,8 @@ pub(crate) fn waiting_readers(seed: u64, bug: Option<Bug>) -> Ran {
 /// Agents are paused for a second or two: long enough to be suspected, but not to be declared dead.
 pub(crate) fn short_pauses(seed: u64, bug: Option<Bug>) -> Ran {
     let mut scene = Scene::new(setup(seed, 3, 2, bug));
-    for _ in 0..8 {
+    // Few pauses lead to a suspicion that must be refuted.
+    for _ in 0..32 {
         let at = scene.below(5);
         let span = 1_000 * MS + scene.rng.below(1_500 * MS);
         scene.note(format!("node {at} stops for {} ms", span / MS));
