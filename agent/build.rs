@@ -8,6 +8,7 @@ fn main() {
     // The sources, not the commit: a commit alone must not cause everything to be compiled again. A program that was built
     // before its changes were committed says `+CHANGES`. A path that is missing, as in a package, would always count as changed.
     let crates = [
+        "notation",
         "base",
         "gossip",
         "consensus",

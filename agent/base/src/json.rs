@@ -5,6 +5,7 @@
 mod decode;
 
 pub use decode::{DecodeError, GoDuration};
+pub use lictor_notation::same;
 
 use crate::time::parse_duration;
 use serde_json::{Map, Value};
@@ -69,15 +70,6 @@ const fn kind(value: &Value) -> &'static str {
         Value::Array(_) => "a list",
         Value::Object(_) => "an object",
     }
-}
-
-/// Whether two keys are equal except for case and underscores. It does not allocate, since every absent field is
-/// compared with every key.
-pub fn same(a: &str, b: &str) -> bool {
-    fn plain(text: &str) -> impl Iterator<Item = char> {
-        text.chars().filter(|c| *c != '_').flat_map(char::to_lowercase)
-    }
-    plain(a).eq(plain(b))
 }
 
 /// Go does not accept a number with a decimal point as an integer, not even `80.0`.

@@ -65,7 +65,7 @@ fn modules_use_only_lower_layers() {
 #[test]
 fn crates_below_the_runtime_have_no_async_io() {
     let mut complaints = Vec::new();
-    for name in ["base", "gossip", "consensus", "local", "config", "core", "pki", "api", "migrate", "sim"] {
+    for name in ["notation", "base", "gossip", "consensus", "local", "config", "core", "pki", "api", "migrate", "sim"] {
         let manifest = std::fs::read_to_string(root().join(format!("agent/{name}/Cargo.toml"))).unwrap();
         let is_io = |line: &&str| ["tokio", "hyper", "reqwest", "lictor-runtime"].iter().any(|io| line.starts_with(io));
         complaints.extend(manifest.lines().filter(is_io).map(|line| format!("{name}: {line}")));
