@@ -1,17 +1,18 @@
 //! The replicated catalog of a lictor datacenter, as a pure value.
 //!
-//! A [`Store`] holds nodes and their coordinates, services, checks, keys, sessions, prepared queries, access control and
-//! the root that signs certificates. It changes only by [`Store::apply`], one [`Command`] at a time, in the order of the replicated
+//! A [`Store`] holds nodes and their coordinates, services, checks, keys, sessions, prepared queries, access control,
+//! config entries and the roots that sign certificates. It changes only by [`Store::apply`], one [`Command`] at a time, in the order of the replicated
 //! log; every server that applies the same commands holds the same store. A clone of a store is a snapshot and costs
 //! O(1). Reads are [`Query`] values, evaluated by pure functions in [`query`].
 //!
-//! This crate opens no socket and no file, starts no thread, reads no clock, has no source of randomness, and knows
-//! neither JSON nor DNS. The proposer of a command resolves times, ids and tokens into it.
+//! This crate opens no socket and no file, starts no thread, reads no clock, and has no source of randomness. It knows
+//! JSON only for the documents of the [`mesh`]. The proposer of a command resolves times, ids and tokens into it.
 
 #![warn(missing_docs)]
 
 pub mod acl;
 pub mod command;
+pub mod mesh;
 pub mod model;
 pub mod query;
 mod splitmix;

@@ -20,7 +20,6 @@ const FORBIDDEN: &[&str] = &[
     "chrono",
     "time",
     "tracing",
-    "serde_json",
 ];
 
 #[test]

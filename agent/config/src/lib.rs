@@ -14,6 +14,7 @@ mod definition;
 pub mod dial;
 mod dns;
 pub mod encoding;
+pub mod entries;
 mod error;
 mod extra;
 pub mod facts;

@@ -1,0 +1,122 @@
+//! A compiled discovery chain: the routers, splitters and resolvers between a service's name and its instances.
+
+use super::{
+    EnvoyExtension, LoadBalancer, MeshGateway, Meta, NanoDuration, Route, Split, Subset, TextDuration,
+    TransparentProxy, Weight,
+};
+use std::collections::BTreeMap;
+
+document! {
+    /// How one service is reached.
+    Chain {
+        service_name: String = "ServiceName",
+        namespace: String = "Namespace",
+        partition: String = "Partition",
+        datacenter: String = "Datacenter",
+        /// Set if an override has changed the chain. It prefixes the names of clusters.
+        customization_hash: String = "CustomizationHash" omitempty,
+        /// No router, splitter or resolver entry has shaped it.
+        default: bool = "Default" omitempty,
+        protocol: String = "Protocol" omitempty,
+        service_meta: Meta = "ServiceMeta" omitempty,
+        envoy_extensions: Vec<EnvoyExtension> = "EnvoyExtensions" omitempty,
+        start_node: String = "StartNode" omitempty,
+        /// By `<type>:<name>`.
+        nodes: BTreeMap<String, ChainNode> = "Nodes" omitempty,
+        /// By ID.
+        targets: BTreeMap<String, ChainTarget> = "Targets" omitempty,
+        auto_virtual_ips: Vec<String> = "AutoVirtualIPs",
+        manual_virtual_ips: Vec<String> = "ManualVirtualIPs",
+    }
+
+    /// A router leads to splitters and resolvers, a splitter to resolvers, and a resolver to targets.
+    ChainNode {
+        /// `router`, `splitter` or `resolver`.
+        node_type: String = "Type",
+        name: String = "Name",
+        routes: Vec<ChainRoute> = "Routes" omitempty,
+        splits: Vec<ChainSplit> = "Splits" omitempty,
+        resolver: Option<ChainResolver> = "Resolver" omitempty,
+        load_balancer: Option<LoadBalancer> = "LoadBalancer" omitempty,
+    }
+
+    /// A route. The last one of a router matches every request.
+    ChainRoute {
+        definition: Route = "Definition",
+        next_node: String = "NextNode",
+    }
+
+    /// A share of traffic.
+    ChainSplit {
+        definition: Split = "Definition",
+        /// The product of the weights of nested splitters.
+        weight: Weight = "Weight" omitempty,
+        next_node: String = "NextNode",
+    }
+
+    /// A target and its fallbacks.
+    ChainResolver {
+        connect_timeout: TextDuration = "ConnectTimeout",
+        default: bool = "Default" omitempty,
+        request_timeout: NanoDuration = "RequestTimeout" omitempty,
+        target: String = "Target",
+        failover: Option<ChainFailover> = "Failover" omitempty,
+    }
+
+    /// The IDs of further targets, in order of preference.
+    ChainFailover {
+        targets: Vec<String> = "Targets" omitempty,
+    }
+
+    /// A set of instances.
+    ChainTarget {
+        connect_timeout: TextDuration = "ConnectTimeout",
+        id: String = "ID",
+        service: String = "Service",
+        service_subset: String = "ServiceSubset" omitempty,
+        namespace: String = "Namespace",
+        partition: String = "Partition",
+        datacenter: String = "Datacenter" omitempty,
+        peer: String = "Peer" omitempty,
+        mesh_gateway: MeshGateway = "MeshGateway",
+        subset: Subset = "Subset",
+        transparent_proxy: TransparentProxy = "TransparentProxy",
+        /// Its SNI is the `ExternalSNI` of its `service-defaults`.
+        external: bool = "External" omitempty,
+        sni: String = "SNI" omitempty,
+        /// The name of its cluster.
+        name: String = "Name" omitempty,
+    }
+
+    /// Settings of one upstream that take precedence over the entries: the body of `POST /v1/discovery-chain`.
+    ChainOverrides {
+        mesh_gateway: MeshGateway = "OverrideMeshGateway" omitempty,
+        protocol: String = "OverrideProtocol" omitempty,
+        connect_timeout: TextDuration = "OverrideConnectTimeout" omitempty,
+    }
+}
+
+impl ChainNode {
+    /// The keys of the nodes that it leads to.
+    pub fn successors(&self) -> impl Iterator<Item = &String> {
+        self.routes.iter().map(|route| &route.next_node).chain(self.splits.iter().map(|split| &split.next_node))
+    }
+}
+
+impl ChainOverrides {
+    /// Eight hexadecimal digits. They are part of Envoy's cluster names, and so of metrics, and therefore equal
+    /// Consul's: FNV-1 over each field's name and value, combined as by Go's `hashstructure`.
+    pub(super) fn digest(&self) -> String {
+        let fnv = |bytes: &[u8]| {
+            let step = |hash: u64, byte: &u8| hash.wrapping_mul(0x100_0000_01b3) ^ u64::from(*byte);
+            bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
+        };
+        let field = |name: &str, value: u64| fnv(&[fnv(name.as_bytes()).to_le_bytes(), value.to_le_bytes()].concat());
+        let gateway = fnv(b"MeshGatewayConfig") ^ field("Mode", fnv(self.mesh_gateway.mode.as_bytes()));
+        let hash = fnv(b"")
+            ^ field("OverrideMeshGateway", gateway)
+            ^ field("OverrideProtocol", fnv(self.protocol.as_bytes()))
+            ^ field("OverrideConnectTimeout", fnv(&self.connect_timeout.0.to_le_bytes()));
+        format!("{hash:x}").chars().take(8).collect()
+    }
+}

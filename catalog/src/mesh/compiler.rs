@@ -1,0 +1,354 @@
+//! Compiles config entries into a discovery chain.
+
+use super::document::{SignedDuration, is_default, or};
+use super::{
+    Chain, ChainFailover, ChainNode, ChainOverrides, ChainResolver, ChainRoute, ChainSplit, ChainTarget, ConfigEntries,
+    DEFAULT, HeaderModifiers, HttpMatch, Invalid, Route, RouteDestination, RouteMatch, ServiceResolver, ServiceRouter,
+    ServiceSplitter, Split, TargetReference, TextDuration, TransparentProxy, WILDCARD, Weight, is_http,
+};
+use std::collections::BTreeMap;
+
+const CONNECT_TIMEOUT: TextDuration = SignedDuration(5_000_000_000);
+
+/// Maximum nesting of splitters, and maximum number of redirects in a row.
+const DEPTH_MAX: usize = 32;
+
+/// Maximum number of splits of a node. Nested splitters multiply theirs.
+const SPLITS_MAX: usize = 1024;
+
+/// The chain to compile.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct ChainRequest {
+    /// The service.
+    pub service: String,
+    /// The datacenter of targets that name none.
+    pub datacenter: String,
+    /// Settings of the upstream.
+    pub overrides: ChainOverrides,
+}
+
+impl ConfigEntries {
+    /// Compiles the discovery chain of a service. `trust_domain` ends the names of its targets.
+    ///
+    /// # Errors
+    /// If the entries contradict each other. The store refuses writes that would cause this.
+    pub fn compile(&self, request: &ChainRequest, trust_domain: &str) -> Result<Chain, Invalid> {
+        let ChainRequest { service, datacenter, overrides } = request;
+        let mut compiler = Compiler {
+            entries: self,
+            request,
+            trust_domain,
+            plain_resolver: &ServiceResolver::default(),
+            protocol: None,
+            effective: ChainOverrides::default(),
+            open_splitters: Vec::new(),
+            nodes: BTreeMap::new(),
+            targets: BTreeMap::new(),
+        };
+        let start_node = match compiler.unless_tcp(self.router(service)) {
+            Some(router) => compiler.router(router)?,
+            None => compiler.destination(service, "")?,
+        };
+        let Compiler { protocol, mut effective, mut nodes, targets, .. } = compiler;
+        let mut protocol = protocol.unwrap_or_else(|| "tcp".to_owned());
+        let resolver = nodes.get(&start_node).and_then(|node| node.resolver.as_ref());
+        ensure!(
+            resolver.is_some() || is_http(&protocol),
+            "discovery chain {service:?} uses a protocol {protocol:?} that does not permit advanced routing or splitting behavior"
+        );
+        let is_own = |id| targets.get(id).is_some_and(|target| target.service == *service);
+        let default = resolver.is_some_and(|resolver| resolver.default && is_own(&resolver.target));
+        if !overrides.protocol.is_empty() && overrides.protocol != protocol {
+            protocol.clone_from(&overrides.protocol);
+            effective.protocol.clone_from(&protocol);
+        }
+        let own = self.service_defaults(service);
+        let extensions = [self.proxy_defaults().map(|all| &all.envoy_extensions), own.map(|own| &own.envoy_extensions)];
+        Ok(Chain {
+            service_name: service.clone(),
+            namespace: DEFAULT.to_owned(),
+            partition: DEFAULT.to_owned(),
+            datacenter: datacenter.clone(),
+            customization_hash: if is_default(&effective) { String::new() } else { effective.digest() },
+            default,
+            protocol,
+            service_meta: own.map(|own| own.meta.clone()).unwrap_or_default(),
+            envoy_extensions: extensions.into_iter().flatten().flatten().cloned().collect(),
+            nodes: take_reachable(&mut nodes, &start_node),
+            start_node,
+            targets,
+            ..Chain::default()
+        })
+    }
+}
+
+/// Leaves behind the splitters that were only folded into others.
+fn take_reachable(nodes: &mut BTreeMap<String, ChainNode>, start: &str) -> BTreeMap<String, ChainNode> {
+    let (mut reachable, mut pending) = (BTreeMap::new(), vec![start.to_owned()]);
+    while let Some(key) = pending.pop() {
+        if let Some(node) = nodes.remove(&key) {
+            pending.extend(node.successors().cloned());
+            reachable.insert(key, node);
+        }
+    }
+    reachable
+}
+
+struct Compiler<'a> {
+    entries: &'a ConfigEntries,
+    request: &'a ChainRequest,
+    trust_domain: &'a str,
+    /// Stands in for a missing `service-resolver`.
+    plain_resolver: &'a ServiceResolver,
+    /// That of the first service; all others must have it too.
+    protocol: Option<String>,
+    /// The overrides that have changed something.
+    effective: ChainOverrides,
+    /// The keys of the splitters that are being compiled, the outermost first.
+    open_splitters: Vec<String>,
+    nodes: BTreeMap<String, ChainNode>,
+    targets: BTreeMap<String, ChainTarget>,
+}
+
+/// Each method that adds a node returns its key.
+impl<'a> Compiler<'a> {
+    /// An upstream that is forced to TCP ignores routers and splitters.
+    fn unless_tcp<T>(&mut self, entry: Option<T>) -> Option<T> {
+        let forced = &self.request.overrides.protocol;
+        if entry.is_some() && !forced.is_empty() && !is_http(forced) {
+            self.effective.protocol.clone_from(forced);
+            return None;
+        }
+        entry
+    }
+
+    fn add(&mut self, node_type: &str, name: String, node: ChainNode) -> String {
+        let key = format!("{node_type}:{name}");
+        self.nodes.insert(key.clone(), ChainNode { node_type: node_type.to_owned(), name, ..node });
+        key
+    }
+
+    fn require_protocol(&mut self, service: &str) -> Result<(), Invalid> {
+        let own = self.entries.protocol(service);
+        let common = self.protocol.get_or_insert_with(|| own.clone());
+        ensure!(
+            *common == own,
+            "discovery chain {:?} uses inconsistent protocols; service {service:?} has {own:?} which is not {common:?}",
+            self.request.service
+        );
+        Ok(())
+    }
+
+    fn router(&mut self, router: &ServiceRouter) -> Result<String, Invalid> {
+        let service = &self.request.service;
+        self.require_protocol(service)?;
+        let all = HttpMatch { path_prefix: "/".to_owned(), ..HttpMatch::default() };
+        let (namespace, partition) = (DEFAULT.to_owned(), DEFAULT.to_owned());
+        let itself = RouteDestination { service: service.clone(), namespace, partition, ..RouteDestination::default() };
+        let rest = Route { matcher: Some(RouteMatch { http: Some(all) }), destination: Some(itself) };
+        let mut routes = Vec::new();
+        for route in router.routes.iter().chain([&rest]) {
+            let (name, subset) = route.destination.as_ref().map_or(("", ""), |to| (&to.service, &to.service_subset));
+            routes.push(ChainRoute {
+                definition: route.clone(),
+                next_node: self.destination(or(name, service), subset)?,
+            });
+        }
+        Ok(self.add("router", qualified(service), ChainNode { routes, ..ChainNode::default() }))
+    }
+
+    /// Naming a subset bypasses the service's splitter.
+    fn destination(&mut self, service: &str, subset: &str) -> Result<String, Invalid> {
+        match self.unless_tcp(self.entries.splitter(service).filter(|_| subset.is_empty())) {
+            Some(splitter) => self.splitter(service, splitter),
+            None => self.resolver(service, subset),
+        }
+    }
+
+    fn splitter(&mut self, service: &str, splitter: &ServiceSplitter) -> Result<String, Invalid> {
+        let key = format!("splitter:{}", qualified(service));
+        if self.nodes.contains_key(&key) {
+            return Ok(key);
+        }
+        let is_open = self.open_splitters.contains(&key);
+        self.open_splitters.push(key);
+        ensure!(!is_open, "detected circular reference: [{}]", self.open_splitters.join(" -> "));
+        ensure!(
+            self.open_splitters.len() <= DEPTH_MAX,
+            "splitters are nested more than {DEPTH_MAX} deep at {service:?}"
+        );
+        let mut node = ChainNode::default();
+        for split in &splitter.splits {
+            let name = or(&split.service, service);
+            let next_node = match name == service {
+                true => self.resolver(name, &split.service_subset)?,
+                false => self.destination(name, &split.service_subset)?,
+            };
+            let next = &self.nodes[&next_node];
+            if next.resolver.is_some() {
+                let hashing = next.load_balancer.as_ref().filter(|balancer| balancer.is_hash_based());
+                node.load_balancer = node.load_balancer.or_else(|| hashing.cloned());
+                node.splits.push(ChainSplit { definition: split.clone(), weight: split.weight, next_node });
+            } else {
+                node.splits.extend(next.splits.iter().map(|inner| nested(split, inner)));
+            }
+            ensure!(
+                node.splits.len() <= SPLITS_MAX,
+                "the splitter of {service:?} has more than {SPLITS_MAX} destinations"
+            );
+        }
+        // After the loop, so that other problems are reported first, as by Consul.
+        ensure!(
+            splitter.splits.iter().all(|split| split.weight.0 >= 0),
+            "the splitter of {service:?} has a negative weight"
+        );
+        self.open_splitters.pop();
+        Ok(self.add("splitter", qualified(service), node))
+    }
+
+    fn resolver(&mut self, service: &str, subset: &str) -> Result<String, Invalid> {
+        let (service, service_subset) = (service.to_owned(), subset.to_owned());
+        let datacenter = self.request.datacenter.clone();
+        let (found, entry) =
+            self.target(TargetReference { service, service_subset, datacenter, peer: String::new() })?;
+        let id = id_of(&found);
+        let mut targets = Vec::new();
+        let failover = entry.failover.get(&found.service_subset).or_else(|| entry.failover.get(WILDCARD));
+        for reference in failover.into_iter().flat_map(|failover| failover.references()) {
+            let other = self.follow(&found, &reference);
+            if other != found {
+                targets.push(id_of(&self.target(other)?.0));
+            }
+        }
+        let bare = ServiceResolver { name: entry.name.clone(), meta: entry.meta.clone(), ..ServiceResolver::default() };
+        let resolver = ChainResolver {
+            connect_timeout: self.targets[&id].connect_timeout,
+            default: *entry == bare && found.peer.is_empty(),
+            request_timeout: SignedDuration(entry.request_timeout.0),
+            target: id.clone(),
+            failover: (!targets.is_empty()).then_some(ChainFailover { targets }),
+        };
+        let load_balancer = entry.load_balancer.clone();
+        Ok(self.add("resolver", id, ChainNode { resolver: Some(resolver), load_balancer, ..ChainNode::default() }))
+    }
+
+    /// The target that a redirect or a failover leads to.
+    fn follow(&self, from: &TargetReference, to: &TargetReference) -> TargetReference {
+        let service = or(&to.service, &from.service);
+        let subset = or(&to.service_subset, if service == from.service { &from.service_subset } else { "" });
+        let datacenter = or(&to.datacenter, or(&from.datacenter, &self.request.datacenter));
+        TargetReference {
+            service: service.to_owned(),
+            service_subset: subset.to_owned(),
+            datacenter: if to.peer.is_empty() { datacenter.to_owned() } else { String::new() },
+            peer: to.peer.clone(),
+        }
+    }
+
+    /// Follows redirects and default subsets, and adds the target where they end. Returns it with its resolver.
+    fn target(&mut self, mut at: TargetReference) -> Result<(TargetReference, &'a ServiceResolver), Invalid> {
+        let mut visited = Vec::new();
+        loop {
+            if at.peer.is_empty() {
+                self.require_protocol(&at.service)?;
+            }
+            let is_repeat = visited.contains(&id_of(&at));
+            visited.push(id_of(&at));
+            ensure!(!is_repeat, "detected circular resolver redirect: [{}]", visited.join(" -> "));
+            ensure!(visited.len() <= DEPTH_MAX, "more than {DEPTH_MAX} redirects lead to {:?}", at.service);
+            let entry = self.entries.resolver(&at.service).unwrap_or(self.plain_resolver);
+            if let Some(next) = entry.redirect.as_ref().map(|to| self.follow(&at, to)).filter(|next| *next != at) {
+                at = next;
+            } else if at.service_subset.is_empty() && !entry.default_subset.is_empty() {
+                at.service_subset.clone_from(&entry.default_subset);
+            } else {
+                let target = self.describe(&at, entry)?;
+                self.targets.insert(target.id.clone(), target);
+                return Ok((at, entry));
+            }
+        }
+    }
+
+    fn describe(&mut self, at: &TargetReference, entry: &ServiceResolver) -> Result<ChainTarget, Invalid> {
+        let TargetReference { service, service_subset: subset, datacenter, peer } = at;
+        ensure!(
+            subset.is_empty() || entry.subsets.contains_key(subset),
+            "service {service:?} does not have a subset named {subset:?}"
+        );
+        let (own, global) = (self.entries.service_defaults(service), self.entries.proxy_defaults());
+        let external_sni = own.map_or("", |own| &own.external_sni);
+        let external = !external_sni.is_empty();
+        for (what, is_set) in [
+            ("redirects", entry.redirect.is_some()),
+            ("subsets", !entry.subsets.is_empty()),
+            ("failover", !entry.failover.is_empty()),
+        ] {
+            ensure!(
+                !(external && is_set),
+                "service {service:?} has an external SNI set; cannot define {what} for external services"
+            );
+        }
+        let overrides = &self.request.overrides;
+        let mut connect_timeout = if entry.connect_timeout.0 > 0 { entry.connect_timeout } else { CONNECT_TIMEOUT };
+        if overrides.connect_timeout.0 > 0 && overrides.connect_timeout != connect_timeout {
+            (connect_timeout, self.effective.connect_timeout) = (overrides.connect_timeout, overrides.connect_timeout);
+        }
+        let gateways = [own.map(|own| &own.mesh_gateway), global.map(|global| &global.mesh_gateway)];
+        let gateway = gateways.into_iter().flatten().find(|gateway| !external && !is_default(*gateway));
+        let mut mesh_gateway = gateway.cloned().unwrap_or_default();
+        if !external && !is_default(&overrides.mesh_gateway) && overrides.mesh_gateway != mesh_gateway {
+            mesh_gateway.clone_from(&overrides.mesh_gateway);
+            self.effective.mesh_gateway.clone_from(&mesh_gateway);
+        }
+        let dialed_directly = own.is_some_and(|own| own.transparent_proxy.dialed_directly)
+            || global.is_some_and(|global| global.transparent_proxy.dialed_directly);
+        let name = match peer.is_empty() {
+            true => format!("{}{service}.{DEFAULT}.{datacenter}.internal.{}", label(subset), self.trust_domain),
+            false => String::new(),
+        };
+        Ok(ChainTarget {
+            connect_timeout,
+            id: id_of(at),
+            service: service.clone(),
+            service_subset: subset.clone(),
+            namespace: DEFAULT.to_owned(),
+            partition: DEFAULT.to_owned(),
+            datacenter: datacenter.clone(),
+            peer: peer.clone(),
+            mesh_gateway,
+            subset: entry.subsets.get(subset).cloned().unwrap_or_default(),
+            transparent_proxy: TransparentProxy { dialed_directly, outbound_listener_port: 0 },
+            external,
+            sni: or(external_sni, &name).to_owned(),
+            name,
+        })
+    }
+}
+
+/// A split of an inner splitter, as a split of the outer one.
+fn nested(outer: &Split, inner: &ChainSplit) -> ChainSplit {
+    let own = &inner.definition;
+    let definition = Split {
+        request_headers: HeaderModifiers::combine(outer.request_headers.as_ref(), own.request_headers.as_ref()),
+        response_headers: HeaderModifiers::combine(own.response_headers.as_ref(), outer.response_headers.as_ref()),
+        ..own.clone()
+    };
+    let share = f64::from(outer.weight.0) * f64::from(inner.weight.0) / f64::from(Weight::FULL.0);
+    ChainSplit { definition, weight: Weight(share.round() as i32), next_node: inner.next_node.clone() }
+}
+
+fn qualified(service: &str) -> String {
+    format!("{service}.{DEFAULT}.{DEFAULT}")
+}
+
+fn label(subset: &str) -> String {
+    if subset.is_empty() { String::new() } else { format!("{subset}.") }
+}
+
+fn id_of(target: &TargetReference) -> String {
+    let TargetReference { service, service_subset: subset, datacenter, peer } = target;
+    match peer.is_empty() {
+        true => format!("{}{}.{datacenter}", label(subset), qualified(service)),
+        false => format!("{}{}.external.{peer}", label(subset), qualified(service)),
+    }
+}

@@ -1,0 +1,123 @@
+//! Merges `proxy-defaults` and `service-defaults` into the settings of a proxy.
+
+use super::document::is_default;
+use super::{ConfigEntries, Opaque, Proxy, ProxyDefaults, ServiceDefaults, Upstream, UpstreamConfig};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+document! {
+    /// The config entries that one proxy's settings depend on.
+    CentralDefaults {
+        proxy: ProxyDefaults = "ProxyDefaults",
+        /// Those of the proxy's destination, or of the gateway itself.
+        service: ServiceDefaults = "ServiceDefaults",
+        /// By upstream, for those whose `service-defaults` name a protocol.
+        protocols: BTreeMap<String, String> = "UpstreamProtocols",
+    }
+}
+
+impl ConfigEntries {
+    /// The defaults for a proxy of this service with these upstreams.
+    pub fn central_defaults<'a>(&self, service: &str, upstreams: impl Iterator<Item = &'a str>) -> CentralDefaults {
+        let protocol = |name: &str| {
+            let protocol = &self.service_defaults(name)?.protocol;
+            (!protocol.is_empty()).then(|| (name.to_owned(), protocol.clone()))
+        };
+        CentralDefaults {
+            proxy: self.proxy_defaults().cloned().unwrap_or_default(),
+            service: self.service_defaults(service).cloned().unwrap_or_default(),
+            protocols: upstreams.filter_map(protocol).collect(),
+        }
+    }
+}
+
+/// Sets the value to the first of the fallbacks that is set, unless it is set itself.
+fn inherit<T: Clone + Default + PartialEq>(value: &mut T, fallbacks: [&T; 2]) {
+    if is_default(value) {
+        *value = fallbacks.into_iter().find(|fallback| !is_default(*fallback)).cloned().unwrap_or_default();
+    }
+}
+
+/// Adds the settings that have a value, unless the map has their key.
+fn inherit_keys<'a>(config: &mut Opaque, settings: impl IntoIterator<Item = (&'a str, Value)>) {
+    for (key, value) in settings {
+        if !value.is_null() && value != "" && value != 0 {
+            config.entry(key.to_owned()).or_insert(value);
+        }
+    }
+}
+
+impl Proxy {
+    /// The service whose `service-defaults` apply to a proxy or a gateway with this name.
+    #[must_use]
+    pub fn subject<'a>(&'a self, own_name: &'a str) -> &'a str {
+        super::document::or(&self.destination_service_name, own_name)
+    }
+
+    /// The names of the upstreams that are services.
+    pub fn upstream_services(&self) -> impl Iterator<Item = &str> {
+        self.upstreams.iter().filter(|upstream| upstream.is_service()).map(|upstream| &*upstream.destination_name)
+    }
+
+    /// Fills in what the registration leaves open: from `service-defaults` first, then from `proxy-defaults`.
+    pub fn merge(&mut self, defaults: &CentralDefaults) {
+        let CentralDefaults { proxy: global, service, .. } = defaults;
+        let registered_gateway = self.mesh_gateway.mode.clone();
+        inherit_keys(
+            &mut self.config,
+            [
+                ("protocol", json!(service.protocol)),
+                ("balance_inbound_connections", json!(service.balance_inbound_connections)),
+                ("max_inbound_connections", json!(service.max_inbound_connections.max(0))),
+                ("local_connect_timeout_ms", json!(service.local_connect_timeout_ms.max(0))),
+                ("local_request_timeout_ms", json!(service.local_request_timeout_ms.max(0))),
+            ],
+        );
+        for (key, value) in &global.config {
+            self.config.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+        inherit(&mut self.mode, [&service.mode, &global.mode]);
+        inherit(&mut self.mesh_gateway, [&service.mesh_gateway, &global.mesh_gateway]);
+        inherit(&mut self.transparent_proxy, [&service.transparent_proxy, &global.transparent_proxy]);
+        inherit(&mut self.expose.checks, [&service.expose.checks, &global.expose.checks]);
+        inherit(&mut self.expose.paths, [&service.expose.paths, &global.expose.paths]);
+        inherit(&mut self.access_logs, [&global.access_logs; 2]);
+        // Those of the registration stay, so that a proxy which cannot apply one denies traffic.
+        self.envoy_extensions.extend(global.envoy_extensions.iter().chain(&service.envoy_extensions).cloned());
+        for upstream in self.upstreams.iter_mut().filter(|upstream| upstream.is_service()) {
+            upstream.merge(defaults, &registered_gateway);
+            inherit(&mut upstream.mesh_gateway, [&self.mesh_gateway; 2]);
+        }
+    }
+}
+
+impl Upstream {
+    fn merge(&mut self, defaults: &CentralDefaults, registered_gateway: &str) {
+        let configuration = defaults.service.upstream_config.as_ref();
+        let is_own =
+            |config: &&UpstreamConfig| config.name == self.destination_name && config.peer == self.destination_peer;
+        let own = configuration.and_then(|configuration| configuration.overrides.iter().rfind(is_own));
+        let common = configuration.and_then(|configuration| configuration.defaults.as_ref());
+        for config in own.into_iter().chain(common) {
+            inherit_keys(
+                &mut self.config,
+                [
+                    ("envoy_listener_json", json!(config.envoy_listener_json)),
+                    ("envoy_cluster_json", json!(config.envoy_cluster_json)),
+                    ("protocol", json!(config.protocol)),
+                    ("connect_timeout_ms", json!(config.connect_timeout_ms)),
+                    ("limits", json!(config.limits)),
+                    ("passive_health_check", json!(config.passive_health_check)),
+                    ("balance_outbound_connections", json!(config.balance_outbound_connections)),
+                ],
+            );
+        }
+        let protocols =
+            [defaults.protocols.get(&self.destination_name).map(String::as_str), Some(defaults.proxy.protocol())];
+        inherit_keys(&mut self.config, protocols.map(|protocol| ("protocol", json!(protocol))));
+        let mode =
+            |config: Option<&UpstreamConfig>| config.map(|config| config.mesh_gateway.mode.clone()).unwrap_or_default();
+        inherit(&mut self.mesh_gateway.mode, [&mode(own), &registered_gateway.to_owned()]);
+        inherit(&mut self.mesh_gateway.mode, [&mode(common); 2]);
+    }
+}

@@ -1,0 +1,150 @@
+//! The table of config entries, with its secondary indexes.
+
+use super::document::or;
+use super::{
+    ConfigEntry, IngressGateway, Kind, MeshSettings, ProxyDefaults, ServiceDefaults, ServiceIntentions,
+    ServiceResolver, ServiceRouter, ServiceSplitter,
+};
+use crate::model::{Index, folded};
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// A stored config entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigRow {
+    /// Its content.
+    pub entry: Arc<ConfigEntry>,
+    /// The entry of the log that created it.
+    pub create_index: Index,
+    /// The entry of the log that changed it last.
+    pub modify_index: Index,
+}
+
+/// The kind and the folded name of an entry.
+type RowKey = (Kind, Arc<str>);
+
+fn row_key(kind: Kind, name: &str) -> RowKey {
+    (kind, folded(name).into())
+}
+
+/// All config entries. Names are compared regardless of case. A clone costs O(1).
+#[derive(Clone, Default, PartialEq)]
+pub struct ConfigEntries {
+    rows: OrdMap<RowKey, ConfigRow>,
+    /// The folded name of a service, and an entry that has it among its [destinations](ConfigEntry::destinations).
+    references: OrdSet<(Arc<str>, RowKey)>,
+    /// The destinations of the intentions that have an ID, by that ID.
+    intention_ids: OrdMap<String, Arc<str>>,
+    /// The last change of any entry.
+    pub(crate) index: Index,
+}
+
+macro_rules! getters {
+    ($($name:ident -> $kind:ident,)*) => {$(
+        #[doc = concat!("The [`", stringify!($kind), "`] with this name.")]
+        #[must_use]
+        pub fn $name(&self, name: &str) -> Option<&$kind> {
+            match &*self.get(Kind::$kind, name)?.entry {
+                ConfigEntry::$kind(entry) => Some(entry),
+                _ => None,
+            }
+        }
+    )*};
+}
+
+impl ConfigEntries {
+    getters! {
+        service_defaults -> ServiceDefaults,
+        router -> ServiceRouter,
+        splitter -> ServiceSplitter,
+        resolver -> ServiceResolver,
+        service_intentions -> ServiceIntentions,
+        ingress_gateway -> IngressGateway,
+    }
+
+    /// The `proxy-defaults` entry.
+    #[must_use]
+    pub fn proxy_defaults(&self) -> Option<&ProxyDefaults> {
+        match &*self.get(Kind::ProxyDefaults, ProxyDefaults::NAME)?.entry {
+            ConfigEntry::ProxyDefaults(entry) => Some(entry),
+            _ => None,
+        }
+    }
+
+    /// The `mesh` entry.
+    #[must_use]
+    pub fn settings(&self) -> Option<&MeshSettings> {
+        match &*self.get(Kind::Mesh, MeshSettings::NAME)?.entry {
+            ConfigEntry::Mesh(entry) => Some(entry),
+            _ => None,
+        }
+    }
+
+    /// The protocol of a service, from its own defaults or else those of all proxies.
+    #[must_use]
+    pub fn protocol(&self, service: &str) -> String {
+        let own = self.service_defaults(service).map_or("", |defaults| &defaults.protocol);
+        or(or(own, self.proxy_defaults().map_or("", ProxyDefaults::protocol)), "tcp").to_lowercase()
+    }
+
+    /// One entry.
+    #[must_use]
+    pub fn get(&self, kind: Kind, name: &str) -> Option<&ConfigRow> {
+        self.rows.get(&row_key(kind, name))
+    }
+
+    /// The entries of a kind, by name.
+    pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &ConfigRow> {
+        self.rows.range(row_key(kind, "")..).take_while(move |(key, _)| key.0 == kind).map(|(_, row)| row)
+    }
+
+    /// The entries that send traffic to this service, by kind and name.
+    pub fn referring_to(&self, service: &str) -> impl Iterator<Item = &ConfigRow> + use<'_> {
+        let service: Arc<str> = folded(service).into();
+        let references = self.references.range((Arc::clone(&service), row_key(Kind::ALL[0], ""))..);
+        references.take_while(move |(name, _)| *name == service).filter_map(|(_, key)| self.rows.get(key))
+    }
+
+    /// The folded destination of the intention with this ID.
+    #[must_use]
+    pub fn destination_of_intention(&self, id: &str) -> Option<&str> {
+        self.intention_ids.get(id).map(|name| &**name)
+    }
+
+    pub(crate) const fn rows(&self) -> &OrdMap<RowKey, ConfigRow> {
+        &self.rows
+    }
+
+    /// Adds or replaces an entry without any check.
+    pub(crate) fn insert(&mut self, row: ConfigRow) {
+        let key = row_key(row.entry.kind(), row.entry.name());
+        self.remove(key.0, &key.1);
+        self.references.extend(references(&row.entry, &key));
+        self.intention_ids.extend(intention_ids(&row.entry).map(|id| (id.to_owned(), Arc::clone(&key.1))));
+        self.rows.insert(key, row);
+    }
+
+    pub(crate) fn remove(&mut self, kind: Kind, name: &str) {
+        let key = row_key(kind, name);
+        let Some(row) = self.rows.remove(&key) else { return };
+        for reference in references(&row.entry, &key) {
+            self.references.remove(&reference);
+        }
+        for id in intention_ids(&row.entry) {
+            self.intention_ids.remove(id);
+        }
+    }
+}
+
+fn references<'a>(entry: &'a ConfigEntry, key: &'a RowKey) -> impl Iterator<Item = (Arc<str>, RowKey)> {
+    entry.destinations().into_iter().map(|name| (folded(name).into(), key.clone()))
+}
+
+fn intention_ids(entry: &ConfigEntry) -> impl Iterator<Item = &str> {
+    let sources = match entry {
+        ConfigEntry::ServiceIntentions(entry) => &*entry.sources,
+        _ => &[],
+    };
+    sources.iter().map(|source| &*source.legacy_id).filter(|id| !id.is_empty())
+}
