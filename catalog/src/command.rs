@@ -3,6 +3,7 @@
 //! An entry of the log is an [`Entry`]: the time its batch was proposed at, an id by which the proposer finds the answer,
 //! and the command. An entry that this release cannot read stops the server rather than letting it diverge.
 
+use crate::mesh::{ConfigEntry, IntentionChange, Kind};
 use crate::model::{
     AclPolicy, AclRole, AuthMethod, Authority, Autopilot, BindingRule, Check, CheckId, Condition, Dependency, Index,
     Node, NodeCoordinate, NodeName, PreparedQuery, Sequencer, ServerState, Service, ServiceId, Session, Signing, Token,
@@ -20,8 +21,8 @@ use uuid::Uuid;
 /// Level 2 adds services with named ports, the log's clock, and with it the history of checks; level 3 access control; level 4
 /// the journal, and which services are asked for from where; level 5 drains that keep a minimum of instances;
 /// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments; level 8 the conditions of
-/// agents, and maintenance in the journal.
-pub const FEATURE_LEVEL: u32 = 8;
+/// agents, and maintenance in the journal; level 9 the service mesh.
+pub const FEATURE_LEVEL: u32 = 9;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
@@ -37,6 +38,9 @@ pub const SEGMENTS_LEVEL: u32 = 7;
 
 /// The feature level of [`Command::Conditions`].
 pub const CONDITIONS_LEVEL: u32 = 8;
+
+/// The feature level of [`Command::Mesh`], and of virtual addresses.
+pub const MESH_LEVEL: u32 = 9;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -122,6 +126,8 @@ pub enum Command {
         /// All that it has now.
         conditions: Vec<Condition>,
     },
+    /// Changes the service mesh.
+    Mesh(MeshCommand),
 }
 
 impl Command {
@@ -144,6 +150,7 @@ impl Command {
             Self::Server { .. } | Self::Depend { .. } => return JOURNAL_LEVEL,
             Self::Drain { .. } => return DRAIN_LEVEL,
             Self::Conditions { .. } => return CONDITIONS_LEVEL,
+            Self::Mesh(_) => return MESH_LEVEL,
             _ => false,
         };
         if later { 2 } else { 0 }
@@ -295,6 +302,62 @@ pub enum PreparedCommand {
     Update(Box<PreparedQuery>),
     /// Deletes it; it must exist.
     Delete(Uuid),
+}
+
+/// A change of the service mesh.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MeshCommand {
+    /// Adds or replaces a config entry, which the proposer has validated.
+    Put {
+        /// The entry.
+        entry: Arc<ConfigEntry>,
+        /// Only if its `modify_index` equals this; 0 means "must not exist".
+        cas: Option<Index>,
+    },
+    /// Deletes a config entry. One that does not exist counts as deleted.
+    Delete {
+        /// Its kind.
+        kind: Kind,
+        /// Its name.
+        name: String,
+        /// Only if its `modify_index` equals this.
+        cas: Option<Index>,
+    },
+    /// Writes one intention.
+    Intention(IntentionChange),
+    /// Replaces the settings of the CA, and perhaps its root.
+    ConfigureCa(Box<CaUpdate>),
+    /// Drops the retired roots whose time is over.
+    PruneRoots {
+        /// Unix time in ms.
+        now_ms: u64,
+    },
+}
+
+/// New settings of the CA.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CaUpdate {
+    /// Parameters of certificates from now on.
+    pub signing: Signing,
+    /// See [`Rotation::config`](crate::model::Rotation::config).
+    pub config: String,
+    /// See [`Rotation::forced`](crate::model::Rotation::forced).
+    pub forced: bool,
+    /// The next root, if it changes.
+    pub successor: Option<Successor>,
+}
+
+/// A root that replaces the active one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Successor {
+    /// The ID of the root that it replaces. The command is refused if another one is active by then.
+    pub predecessor: Bytes,
+    /// Its settings and indexes are ignored.
+    pub root: Authority,
+    /// See [`Rotation::cross_signed`](crate::model::Rotation::cross_signed).
+    pub cross_signed: Bytes,
+    /// Unix time in ms at which all certificates of the predecessor have expired.
+    pub trust_predecessor_until_ms: u64,
 }
 
 /// A change of access control. The indexes of rows are ignored.

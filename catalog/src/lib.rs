@@ -21,14 +21,14 @@ pub mod txn;
 
 pub use acl::{AllowAll, Authorizer};
 pub use command::{
-    AclCommand, AclKey, AclRow, Command, Deregister, Entry, KvCommand, PreparedCommand, Register, RestoreCommand,
-    SessionCommand,
+    AclCommand, AclKey, AclRow, Command, Deregister, Entry, KvCommand, MeshCommand, PreparedCommand, Register,
+    RestoreCommand, SessionCommand,
 };
 pub use model::{
     Authority, Autopilot, Check, Coordinate, Index, KvEntry, KvRow, Node, NodeCoordinate, PreparedQuery, Sequencer,
     Service, Session, Status,
 };
-pub use query::{Executed, Execution, Instance, Query, Rows};
+pub use query::{Executed, Execution, Instance, MeshQuery, MeshRows, Query, Rows};
 pub use splitmix::SplitMix64;
 pub use store::{Applied, Damaged, Outcome, Refusal, Restore, Scope, Store, Touched, Watch};
 pub use txn::{Txn, TxnFailure, TxnFault, TxnLook, TxnOp, TxnPut, TxnResult, TxnRow, TxnThing};

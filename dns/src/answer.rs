@@ -9,6 +9,7 @@ use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, SOA};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use lictor_catalog::Store;
+use lictor_catalog::query::Origin;
 use std::cell::RefCell;
 use std::net::IpAddr;
 
@@ -114,17 +115,25 @@ impl<'a> Ask<'a> {
         match &asked.subject {
             // An address written in the name is the same everywhere.
             Subject::Address(address) => self.address(*address),
+            Subject::Virtual(name) => self.virtual_address(name, asked),
             // Other datacenters cannot be asked yet, so they are unknown.
             _ if asked.elsewhere.is_some() => self.not_found(),
             Subject::Node(name) => node::node(self, name),
             Subject::Service { name, tag } => service::service(self, name, tag.as_deref(), rng),
-            Subject::Connect(name) => service::native(self, name, rng),
+            Subject::Connect(name) => service::endpoints(self, name, Origin::Mesh, rng),
+            Subject::Ingress(name) => service::endpoints(self, name, Origin::Ingress, rng),
             Subject::Prepared(name) => service::prepared(self, name, rng),
             Subject::Above => self.no_data(),
-            Subject::Ingress(_) | Subject::Virtual(_) | Subject::Reverse(_) | Subject::Bad | Subject::Outside => {
-                self.not_found()
-            }
+            Subject::Reverse(_) | Subject::Bad | Subject::Outside => self.not_found(),
         }
+    }
+
+    /// As in Consul, the address is the answer whatever type was asked for, and every name exists.
+    fn virtual_address(&self, service: &str, asked: &Asked) -> Answer {
+        let address = self.store.virtual_address(service).filter(|_| asked.elsewhere.is_none());
+        let record =
+            |address| record::address_record(self.owner.clone(), self.settings.node_ttl(), IpAddr::V4(address));
+        Answer { answers: address.map(record).into_iter().collect(), ..self.nothing() }
     }
 
     /// NXDOMAIN.

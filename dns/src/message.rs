@@ -371,7 +371,7 @@ impl Question {
     /// Notes whether the rows are stale, and tells the source what the client asks for, if that is there.
     fn report<S: Source>(&mut self, source: &S, store: &S::Held) {
         self.stale = self.stale || source.is_stale(store);
-        if let (Some(client), Some(Scope::Service(name))) = (self.asker.address, self.scope())
+        if let (Some(client), Some(Scope::Service(name) | Scope::Connect(name))) = (self.asker.address, self.scope())
             && query::instances(store, &name).next().is_some()
         {
             source.looked_up(client, &name);

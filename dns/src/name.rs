@@ -29,7 +29,7 @@ pub enum Subject {
     /// An address written in hexadecimal, as SRV targets are.
     Address(IpAddr),
     Reverse(IpAddr),
-    /// Instances of a service that speak the mesh's protocol.
+    /// The proxies, native instances and terminating gateways of a service.
     Connect(String),
     /// Ingress gateways for a service.
     Ingress(String),
@@ -74,9 +74,12 @@ impl Asked {
             _ if matches!(kind, RecordType::SOA | RecordType::NS) => Some(Scope::Servers),
             _ if self.elsewhere.is_some() => None,
             Subject::Node(name) => Some(Scope::Node(name.clone())),
-            Subject::Service { name, .. } | Subject::Connect(name) => Some(Scope::Service(name.clone())),
+            Subject::Service { name, .. } => Some(Scope::Service(name.clone())),
+            Subject::Connect(name) => Some(Scope::Connect(name.clone())),
+            Subject::Ingress(name) => Some(Scope::Ingress(name.clone())),
+            Subject::Virtual(name) => Some(Scope::Virtual(name.clone())),
             Subject::Prepared(name) => Some(Scope::Prepared(name.clone())),
-            Subject::Above | Subject::Address(_) | Subject::Ingress(_) | Subject::Virtual(_) | Subject::Bad => None,
+            Subject::Above | Subject::Address(_) | Subject::Bad => None,
         }
     }
 }
@@ -169,7 +172,8 @@ fn inside(labels: &[&str], kind: RecordType, settings: &Settings) -> Option<(Sub
     let (last, before) = parts.split_last()?;
     if word == "virtual" {
         // The one suffix it may have names a peer, never a datacenter; there is no peering yet.
-        return suffixes.is_empty().then(|| (Subject::Virtual(last.to_ascii_lowercase()), None));
+        let peer = suffixes.first().map(|peer| peer.to_ascii_lowercase());
+        return (suffixes.len() <= 1).then(|| (Subject::Virtual(last.to_ascii_lowercase()), peer));
     }
     let elsewhere = datacenter(suffixes)?.filter(foreign);
     let subject = match word.as_str() {

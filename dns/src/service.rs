@@ -8,7 +8,7 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::SRV;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use lictor_catalog::model::is_below;
-use lictor_catalog::query::{self, Instance, order};
+use lictor_catalog::query::{self, Instance, Origin, order};
 use lictor_catalog::{AllowAll, Execution, Status};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -23,10 +23,9 @@ pub(crate) fn service(ask: &Ask<'_>, name: &str, tag: Option<&str>, rng: &mut im
     if answer.code == ResponseCode::NXDomain && tag.is_some_and(is_above) { ask.no_data() } else { answer }
 }
 
-/// The instances that speak the mesh's protocol themselves.
-pub(crate) fn native(ask: &Ask<'_>, name: &str, rng: &mut impl FnMut(u64) -> u64) -> Answer {
-    let asked = query::instances(ask.store, name).filter(|instance| instance.service.connect.native);
-    healthy(ask, name, asked, rng)
+/// The instances through which a service is reached in the mesh, or from outside it.
+pub(crate) fn endpoints(ask: &Ask<'_>, name: &str, origin: Origin, rng: &mut impl FnMut(u64) -> u64) -> Answer {
+    healthy(ask, name, query::endpoints(ask.store, name, origin).into_iter(), rng)
 }
 
 fn is_healthy(ask: &Ask<'_>, instance: &Instance) -> bool {

@@ -130,6 +130,7 @@ const AS_WRITTEN: &[(&str, &str)] = &[
     ("DNSRecursorStrategy", "dns_config.recursor_strategy"),
     ("DNSRecursorTimeout", "dns_config.recursor_timeout"),
     ("DNSUseCache", "dns_config.use_cache"),
+    ("DefaultIntentionPolicy", "default_intention_policy"),
     ("DisableAnonymousSignature", "disable_anonymous_signature"),
     ("DisableRemoteExec", "disable_remote_exec"),
     ("DisableUpdateCheck", "disable_update_check"),

@@ -197,7 +197,8 @@ fn blocks(value: &Value) -> impl Iterator<Item = &Map<String, Value>> {
 
 /// A parsed definition.
 pub(crate) enum Spec {
-    Service(ServiceSpec),
+    /// A service, and then its sidecar if it has one.
+    Service(Vec<ServiceSpec>),
     Check(CheckSpec),
 }
 
@@ -208,7 +209,10 @@ impl Spec {
     /// [`ConfigError::Definition`], which names the definition and the key as the file spells it.
     pub(crate) fn read(what: Defined, file: &str, number: usize, definition: &Value) -> Result<Self, ConfigError> {
         let read = match what {
-            Defined::Service => ServiceSpec::parse(definition).and_then(in_one_place).map(Self::Service),
+            Defined::Service => ServiceSpec::parse(definition).and_then(in_one_place).and_then(|service| {
+                let sidecar = service.sidecar(definition)?;
+                Ok(Self::Service([service].into_iter().chain(sidecar).collect()))
+            }),
             Defined::Check => CheckSpec::parse(definition).map(Self::Check),
         };
         read.map_err(|error| {
@@ -221,30 +225,30 @@ impl Spec {
     /// The id. A later definition replaces an earlier one with the same id.
     pub(crate) fn id(&self) -> &str {
         match self {
-            Self::Service(spec) => &spec.service.id,
+            Self::Service(specs) => specs.first().map_or("", |spec| &spec.service.id),
             Self::Check(spec) => &spec.id,
         }
     }
 
-    pub(crate) fn service(self) -> Option<ServiceSpec> {
-        if let Self::Service(spec) = self { Some(spec) } else { None }
+    pub(crate) fn services(self) -> Vec<ServiceSpec> {
+        if let Self::Service(specs) = self { specs } else { Vec::new() }
     }
 
     pub(crate) fn check(self) -> Option<CheckSpec> {
         if let Self::Check(spec) = self { Some(spec) } else { None }
     }
 
-    pub(crate) fn warnings(&self) -> &[String] {
+    pub(crate) fn warnings(&self) -> Vec<&String> {
         match self {
-            Self::Service(spec) => &spec.warnings,
-            Self::Check(spec) => &spec.warnings,
+            Self::Service(specs) => specs.iter().flat_map(|spec| &spec.warnings).collect(),
+            Self::Check(spec) => spec.warnings.iter().collect(),
         }
     }
 
-    pub(crate) fn checks(&self) -> &[CheckSpec] {
+    pub(crate) fn checks(&self) -> Vec<&CheckSpec> {
         match self {
-            Self::Service(spec) => &spec.checks,
-            Self::Check(spec) => std::slice::from_ref(spec),
+            Self::Service(specs) => specs.iter().flat_map(|spec| &spec.checks).collect(),
+            Self::Check(spec) => vec![spec],
         }
     }
 }

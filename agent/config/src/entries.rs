@@ -1,6 +1,9 @@
 //! Config entries in files: one for `lictor config write`, or several in `config_entries.bootstrap`.
 
 use super::file;
+use super::raw::Raw;
+use super::signing::CaSettings;
+use lictor_base::json::Object;
 use lictor_catalog::mesh::{ConfigEntry, DecodeError};
 use serde_json::Value;
 
@@ -11,6 +14,42 @@ pub enum EntryError {
     Syntax(String),
     #[error(transparent)]
     Decode(#[from] DecodeError),
+}
+
+/// What the first leader of a cluster writes. It may hold private keys, and is therefore not part of
+/// [`Resolved`](super::Resolved), which is shown.
+#[derive(Clone, Debug, Default)]
+pub struct MeshBootstrap {
+    /// The valid entries of `config_entries.bootstrap`.
+    pub entries: Vec<ConfigEntry>,
+    /// What is wrong with the others. Earlier releases started with them, so they stop only `lictor validate`.
+    pub problems: Vec<String>,
+    /// `connect.ca_config`, if it is set.
+    pub ca: Option<CaSettings>,
+}
+
+impl MeshBootstrap {
+    pub(crate) fn read(raw: &Raw) -> Self {
+        let ca =
+            raw.get("connect.ca_config").and_then(|leaf| CaSettings::read_file(&Object::of(&leaf.value).ok()?).ok());
+        let mut bootstrap = Self { ca, ..Self::default() };
+        for (at, value) in listed(raw).iter().enumerate() {
+            let entry = ConfigEntry::decode(value).map_err(|error| error.to_string());
+            match entry.and_then(|entry| entry.validate().map(|()| entry).map_err(|invalid| invalid.0)) {
+                Ok(entry) => bootstrap.entries.push(entry),
+                Err(problem) => bootstrap.problems.push(format!("config_entries.bootstrap[{at}]: {problem}")),
+            }
+        }
+        bootstrap
+    }
+}
+
+/// The values of `config_entries.bootstrap`.
+pub(crate) fn listed(raw: &Raw) -> &[Value] {
+    raw.get("config_entries.bootstrap").map_or(&[], |leaf| match &leaf.value {
+        Value::Array(list) => list,
+        one => std::slice::from_ref(one),
+    })
 }
 
 /// Decodes one entry from HCL, or from JSON if the text begins with a brace. It is not validated.

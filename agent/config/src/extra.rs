@@ -5,6 +5,7 @@
 use super::Resolved;
 use lictor_gossip::Plaintext;
 use serde::Deserialize;
+use std::ops::RangeInclusive;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -15,6 +16,25 @@ struct Extra {
     gossip: Gossip,
     #[serde(rename = "DNSRecursors")]
     recursors: Vec<String>,
+    #[serde(rename = "ConnectSidecarMinPort")]
+    sidecar_min_port: Option<i64>,
+    #[serde(rename = "ConnectSidecarMaxPort")]
+    sidecar_max_port: Option<i64>,
+    #[serde(rename = "EnableCentralServiceConfig")]
+    central_defaults: Option<bool>,
+    #[serde(rename = "DefaultIntentionPolicy")]
+    intention_policy: Option<String>,
+}
+
+/// An agent's settings for the mesh.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MeshOptions {
+    /// `ports.sidecar_min_port` to `ports.sidecar_max_port`.
+    pub sidecar_ports: RangeInclusive<u16>,
+    /// `enable_central_service_config`
+    pub central_defaults: bool,
+    /// `default_intention_policy`, if it is set. Any word but `allow` denies.
+    pub intentions_allow: Option<bool>,
 }
 
 #[derive(Default, Deserialize)]
@@ -32,6 +52,17 @@ impl Resolved {
     /// `recursors`, with their templates expanded.
     pub(crate) fn recursor_entries(&self) -> Vec<String> {
         self.extra().recursors
+    }
+
+    #[doc(hidden)]
+    pub fn mesh(&self) -> MeshOptions {
+        let Extra { sidecar_min_port, sidecar_max_port, central_defaults, intention_policy, .. } = self.extra();
+        let port = |port: Option<i64>, default| port.map_or(default, |port| u16::try_from(port).unwrap_or(0));
+        MeshOptions {
+            sidecar_ports: port(sidecar_min_port, 21000)..=port(sidecar_max_port, 21255),
+            central_defaults: central_defaults != Some(false),
+            intentions_allow: intention_policy.filter(|word| !word.is_empty()).map(|word| word == "allow"),
+        }
     }
 
     /// `http_config.verify_browser_host`

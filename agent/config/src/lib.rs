@@ -46,6 +46,7 @@ pub use audit::AuditFile;
 pub use auto_config::{Authorization, AutoConfig, Introduction};
 pub use dns::{DnsConfig, Soa};
 pub use error::ConfigError;
+pub use extra::MeshOptions;
 pub use file::Format;
 pub use flags::AgentArgs;
 pub use resolved::{

@@ -2,6 +2,7 @@
 
 use super::address::{Host, HttpAddr};
 use super::definition::{self, Defined, Spec};
+use super::entries::MeshBootstrap;
 use super::error::{ConfigError, Faults};
 use super::raw::{Raw, opened};
 use super::resolved::{
@@ -12,7 +13,7 @@ use super::settings::Settings;
 use super::tls::TlsConfig;
 use super::unix::UnixSockets;
 use super::{audit, auto_config, debug, dns, rules, tls, ui, unbuilt};
-use crate::signing::{BadSigning, provided_by, read as read_signing};
+use crate::signing::{BadSigning, CaSettings, provided_by};
 use lictor_base::json::Object;
 use lictor_base::origin::Origins;
 use lictor_catalog::Autopilot;
@@ -49,7 +50,7 @@ impl Settings<'_> {
         let Some(leaf) = self.0.get(path) else { return Ok((None, Signing::default())) };
         let read = || {
             let config = Object::of(&leaf.value)?;
-            Ok((config.string("ClusterID")?, read_signing(&config)?))
+            Ok((config.string("ClusterID")?, CaSettings::read_file(&config)?.signing))
         };
         let (domain, signing) = read().or_else(|problem: BadSigning| self.refuse(path, problem.to_string()))?;
         match Uuid::try_parse(&domain) {
@@ -401,6 +402,8 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
     let checks = settings.runnable(Defined::Check, &mut faults, &mut warnings);
     let shown = [&services, &checks].map(|all| debug::definitions(all.iter().map(|one| one.text)));
     settings.check_all(server, dev, &mut faults);
+    let problems = MeshBootstrap::read(raw).problems;
+    warnings.extend(problems.iter().map(|problem| format!("{}; the entry is ignored", problem.trim_end())));
     faults.or(())?;
     let (datacenter, primary_datacenter) = settings.datacenters()?;
     let (bootstrap, bootstrap_expect) = rules::bootstrap(&settings, server, dev, &mut warnings)?;
@@ -453,7 +456,11 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         trust_domain,
         signing,
         autopilot: settings.autopilot()?,
-        services: services.into_iter().filter_map(|one| Some(one.spec.service()?.located(locality.as_ref()))).collect(),
+        services: services
+            .into_iter()
+            .flat_map(|one| one.spec.services())
+            .map(|spec| spec.located(locality.as_ref()))
+            .collect(),
         checks: checks.into_iter().filter_map(|one| one.spec.check()).collect(),
         watches: raw.value("watches").as_array().cloned().unwrap_or_default(),
         debug: Arc::from(""),

@@ -194,8 +194,8 @@ const TABLE: &[Row] = rows! {
     "checks" Definitions Works("") "Several checks.";
     "client_addr" Text Works("127.0.0.1") "Addresses for HTTP and DNS, separated by spaces.";
     "cloud" Anything Unused("") "Connection to HashiCorp's cloud.";
-    "config_entries.bootstrap" Anything Unused("") "Configuration entries to write at the start.";
-    "connect.ca_config" Anything Works("") "Certificates: `cluster_id` (trust domain), `leaf_cert_ttl`, `intermediate_cert_ttl`, `root_cert_ttl`. Used until they are set over the API.";
+    "config_entries.bootstrap" Anything Works("") "Config entries that a server writes when it first leads, unless they exist.";
+    "connect.ca_config" Anything Works("") "Certificates: `cluster_id` (trust domain), `leaf_cert_ttl`, `intermediate_cert_ttl`, `root_cert_ttl`, and the root's `private_key_type`, `private_key_bits`, `private_key` and `root_cert`. Used until they are set over the API.";
     "connect.ca_provider" Text Works("consul") "CA provider; only the built-in one exists.";
     "connect.enable_mesh_gateway_wan_federation" Boolean Unused("false") "Connects datacenters through gateways.";
     "connect.enable_serverless_plugin" Boolean Unused("false") "Mesh for AWS Lambda.";
@@ -211,7 +211,7 @@ const TABLE: &[Row] = rows! {
     "consul.server.health_interval" Duration Moot("2s") "Interval between server health checks.";
     "data_dir" Text Works("") "[Directory](operations.md#data-directory) for persistent state. Required, except with `-dev`.";
     "datacenter" Text Works("dc1") "Name of the datacenter: letters, digits, `-` and `_`.";
-    "default_intention_policy" Text Unused("") "Policy for connections that no intention covers.";
+    "default_intention_policy" Text Works("") "`allow` or `deny`, for connections that no intention matches. By default `acl.default_policy` decides.";
     "default_query_time" Duration Works("5m") "Default `wait` of a blocking query.";
     "disable_anonymous_signature" Boolean Moot("false") "Anonymises the update check.";
     "disable_coordinates" Boolean Works("false") "Disables network coordinates.";
@@ -249,7 +249,7 @@ const TABLE: &[Row] = rows! {
     "domain" Text Works("consul.") "Domain for DNS.";
     "enable_acl_replication" Boolean Unused("false") "Old name of `acl.enable_token_replication`.";
     "enable_agent_tls_for_checks" Boolean Works("false") "TLS checks present the agent's certificate, and trust its CAs instead of the system's.";
-    "enable_central_service_config" Boolean Unused("true") "Merges configuration entries into services.";
+    "enable_central_service_config" Boolean Works("true") "Merges `proxy-defaults` and `service-defaults` into the proxies of this agent.";
     "enable_debug" Boolean Unused("false") "Profiling endpoints.";
     "enable_local_script_checks" Boolean Works("false") "Allows [script checks](security.md#script-checks) from configuration files.";
     "enable_script_checks" Boolean Works("false") "Allows [script checks](security.md#script-checks) from files and from the HTTP API.";
@@ -327,8 +327,8 @@ const TABLE: &[Row] = rows! {
     "ports.serf_lan" Number Works("8301") "Port for gossip.";
     "ports.serf_wan" Number Moot("8302") "Port for gossip between datacenters; only checked against the other ports.";
     "ports.server" Number Works("8300") "Port for server RPC.";
-    "ports.sidecar_max_port" Number Unused("21255") "Ports for sidecar proxies.";
-    "ports.sidecar_min_port" Number Unused("21000") "Ports for sidecar proxies.";
+    "ports.sidecar_max_port" Number Works("21255") "The last port for sidecar proxies that name none.";
+    "ports.sidecar_min_port" Number Works("21000") "The first such port; 0 assigns none.";
     "primary_datacenter" Text Moot("") "Datacenter that owns replicated data. Shown only.";
     "primary_gateways" Texts Unused("") "Gateways of the primary datacenter.";
     "primary_gateways_interval" Duration Unused("30s") "Interval between attempts to reach them.";

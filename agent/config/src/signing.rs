@@ -1,9 +1,10 @@
 //! Settings of the certificate authority, as an operator writes them: `connect.ca_config` in a file, or `Config` of
 //! `PUT /v1/connect/ca/configuration`. The rules are Consul's, and so are their messages.
 
-use lictor_base::json::{BadField, Object};
+use lictor_base::json::{BadField, Object, same};
 use lictor_base::time::format_duration;
-use lictor_catalog::model::Signing;
+use lictor_catalog::model::{Secret, Signing};
+use serde_json::{Map, Value};
 use std::time::Duration;
 
 /// The only provider: the built-in one, under Consul's name.
@@ -18,12 +19,12 @@ const LEAF_LIFE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 pub enum BadSigning {
     #[error(transparent)]
     Field(#[from] BadField),
-    #[error("unknown CA provider {0:?}: lictor has its own only, which is called \"consul\"")]
+    #[error("unknown CA provider {0:?}")]
     Provider(String),
-    #[error("{0} cannot be set: the cluster generates its root, or gets it from Consul's snapshot; remove the setting")]
+    #[error("{0} cannot be set until all servers support the service mesh: upgrade them first")]
     OtherRoot(&'static str),
     #[error(
-        "private key type must be 'ec' with 256 bits: lictor generates no other root. Remove the setting; a root from Consul's snapshot keeps its key"
+        "private key type must be 'ec' with 256 bits until all servers support the service mesh: upgrade them first"
     )]
     OtherKey,
     #[error(
@@ -38,6 +39,74 @@ pub enum BadSigning {
     LeafLong,
     #[error("Intermediate Cert TTL must be greater or equal than 3 * LeafCertTTL (>={}).", format_duration(*least))]
     IntermediateShort { least: Duration },
+    #[error("Intermediate Cert TTL must be greater or equal than 3h")]
+    IntermediateBelowMinimum,
+    #[error("private key type must be either 'ec' or 'rsa'")]
+    KeyType,
+    #[error("RSA key length must be 2048 or 4096 bits")]
+    RsaBits,
+    #[error("EC key length must be one of (224, 256, 384, 521) bits")]
+    EcBits,
+}
+
+/// All settings of the CA.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CaSettings {
+    pub signing: Signing,
+    /// The type and size of the root's key, if either was given.
+    pub key_kind: Option<(&'static str, u32)>,
+    /// In PEM, or empty.
+    pub private_key: Secret,
+    /// In PEM, or empty.
+    pub root_certificate: String,
+    /// The settings as they were written, in JSON, without the private key.
+    pub written: String,
+}
+
+impl CaSettings {
+    /// Reads the settings; absent ones get their defaults.
+    ///
+    /// # Errors
+    /// [`BadSigning`].
+    pub fn read(config: &Object<'_>) -> Result<Self, BadSigning> {
+        let bits = config.number("PrivateKeyBits", u32::MAX.into())?.unwrap_or_default();
+        let key_kind = match (config.string("PrivateKeyType")?.as_str(), u32::try_from(bits).unwrap_or_default()) {
+            ("", 0) => None,
+            ("ec", 0) => Some(("ec", 256)),
+            ("" | "ec", bits @ (224 | 256 | 384 | 521)) => Some(("ec", bits)),
+            ("" | "ec", _) => return Err(BadSigning::EcBits),
+            ("rsa", bits @ (2048 | 4096)) => Some(("rsa", bits)),
+            ("rsa", _) => return Err(BadSigning::RsaBits),
+            _ => return Err(BadSigning::KeyType),
+        };
+        let written = config.iter().filter(|(key, _)| !same(key, "PrivateKey"));
+        Ok(Self {
+            signing: lifetimes(config)?,
+            key_kind,
+            private_key: config.string("PrivateKey")?.into(),
+            root_certificate: config.string("RootCert")?,
+            written: Value::from_iter(written.map(|(key, value)| (key, value.clone()))).to_string(),
+        })
+    }
+
+    /// As [`Self::read`], for `connect.ca_config`. Consul shows it with its defaults, and with known keys in the API's
+    /// spelling.
+    pub(crate) fn read_file(config: &Object<'_>) -> Result<Self, BadSigning> {
+        const DEFAULTS: [(&str, &str); 3] =
+            [("IntermediateCertTTL", "8760h"), ("LeafCertTTL", "72h"), ("RootCertTTL", "87600h")];
+        let known = DEFAULTS.map(|(key, _)| key).into_iter().chain([
+            "PrivateKey",
+            "PrivateKeyBits",
+            "PrivateKeyType",
+            "RootCert",
+        ]);
+        let mut all: Map<String, Value> =
+            DEFAULTS.iter().map(|(key, value)| ((*key).to_owned(), (*value).into())).collect();
+        for (key, value) in config.iter() {
+            all.insert(known.clone().find(|known| same(known, key)).unwrap_or(key).to_owned(), value.clone());
+        }
+        Self::read(&Object::from(&all))
+    }
 }
 
 /// # Errors
@@ -46,7 +115,7 @@ pub fn provided_by(provider: &str) -> Result<(), BadSigning> {
     if provider == PROVIDER { Ok(()) } else { Err(BadSigning::Provider(provider.to_owned())) }
 }
 
-/// Reads the settings; absent ones get their defaults.
+/// As [`CaSettings::read`], for settings that leave the root as it is.
 ///
 /// # Errors
 /// Any other [`BadSigning`].
@@ -60,6 +129,10 @@ pub fn read(config: &Object<'_>) -> Result<Signing, BadSigning> {
     if !matches!((config.string("PrivateKeyType")?.as_str(), bits), ("" | "ec", 0 | 256)) {
         return Err(BadSigning::OtherKey);
     }
+    lifetimes(config)
+}
+
+fn lifetimes(config: &Object<'_>) -> Result<Signing, BadSigning> {
     let default = Signing::default();
     let signing = Signing {
         leaf_life: config.duration("LeafCertTTL")?.unwrap_or(default.leaf_life),
@@ -74,13 +147,15 @@ pub fn read(config: &Object<'_>) -> Result<Signing, BadSigning> {
 
 fn check(signing: &Signing) -> Result<(), BadSigning> {
     let Signing { leaf_life, intermediate_life: intermediate, root_life: root, state: _ } = signing;
-    let least = *leaf_life * 3;
+    let least = leaf_life.saturating_mul(3);
     if root < intermediate {
         Err(BadSigning::RootShort { root: *root, intermediate: *intermediate })
     } else if *leaf_life < LEAF_LIFE_MIN {
         Err(BadSigning::LeafShort)
     } else if *leaf_life > LEAF_LIFE_MAX {
         Err(BadSigning::LeafLong)
+    } else if *intermediate < 3 * LEAF_LIFE_MIN {
+        Err(BadSigning::IntermediateBelowMinimum)
     } else if *intermediate < least {
         Err(BadSigning::IntermediateShort { least })
     } else {

@@ -1,6 +1,7 @@
 //! The sources of an agent's configuration, for reading them again while it runs.
 
 use super::address::Host;
+use super::entries::MeshBootstrap;
 use super::error::{ConfigError, Faults};
 use super::flags::AgentArgs;
 use super::raw::{Packed, Prints, Raw};
@@ -15,6 +16,7 @@ pub struct Sources {
     merged: Prints,
     /// The settings as they were at the start.
     started: Prints,
+    mesh: MeshBootstrap,
 }
 
 /// What a second reading found.
@@ -41,8 +43,14 @@ impl Sources {
     /// As [`super::load`].
     pub fn load(args: AgentArgs, host: &Host) -> Result<(Self, Resolved), ConfigError> {
         let (files, merged, config) = super::read(&args, host).map_err(ConfigError::placed)?;
-        let merged = merged.prints();
-        Ok((Self { args, files: packed(files), started: merged.clone(), merged }, config))
+        let (mesh, merged) = (MeshBootstrap::read(&merged), merged.prints());
+        Ok((Self { args, files: packed(files), started: merged.clone(), merged, mesh }, config))
+    }
+
+    /// What was configured at the start for a new cluster's mesh.
+    #[doc(hidden)]
+    pub const fn mesh_bootstrap(&self) -> &MeshBootstrap {
+        &self.mesh
     }
 
     /// Adds settings that servers have given, a text in JSON. Those of files count more.

@@ -84,11 +84,7 @@ pub(crate) fn check(settings: &Settings<'_>) -> Result<(), ConfigError> {
         return settings.refuse(path, "must be strictly positive");
     }
     let path = "config_entries.bootstrap";
-    let entries = settings.0.get(path).map(|leaf| match &leaf.value {
-        Value::Array(list) => list.as_slice(),
-        one => std::slice::from_ref(one),
-    });
-    for entry in entries.into_iter().flatten() {
+    for entry in super::entries::listed(settings.0) {
         let kind = entry.get("kind").or_else(|| entry.get("Kind")).and_then(Value::as_str).unwrap_or_default();
         if !ENTRIES.contains(&kind) {
             return settings.refuse(path, format!("invalid config entry kind: {kind:?}"));

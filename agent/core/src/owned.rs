@@ -90,6 +90,19 @@ impl Owned {
     #[must_use]
     /// `records` are those that the last process left, each with the name of its file.
     pub fn start(settings: Settings, records: Vec<(String, Vec<u8>)>, rng: Rng, now: Instant) -> Self {
+        Self::start_with(settings, None, records, rng, now)
+    }
+
+    /// As [`Self::start`], with other ports for sidecars than the default ones.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn start_with(
+        settings: Settings,
+        sidecar_ports: Option<std::ops::RangeInclusive<u16>>,
+        records: Vec<(String, Vec<u8>)>,
+        rng: Rng,
+        now: Instant,
+    ) -> Self {
         let Settings { node, local, sync, services, checks } = settings;
         let mut owned = Self {
             local: Local::new(Arc::new(node), local),
@@ -106,6 +119,7 @@ impl Owned {
             servers: Servers::Awaited(now + TOLD_WITHIN),
             silent: false,
         };
+        sidecar_ports.into_iter().for_each(|ports| owned.local.set_sidecar_ports(ports, &records));
         owned.define(now, services, checks);
         owned.local.restore(now, records, &mut owned.local_effects);
         owned

@@ -31,15 +31,19 @@ pub(super) enum Admitted {
 impl Local {
     pub(super) fn admit(&self, now: Instant, change: &Change) -> Result<Admitted, Refused> {
         match change {
-            Change::RegisterService { spec, replace_checks } => self.admit_service(spec, *replace_checks),
+            Change::RegisterService { spec, replace_checks } => self.admit_service(spec, *replace_checks, false),
+            Change::RegisterSidecar { spec, replace_checks } => self.admit_service(spec, *replace_checks, true),
             Change::RegisterCheck(spec) => self.admit_check(spec),
             Change::DeregisterService(id) => {
                 let key = id.folded();
                 if !self.service_expected(&key) {
                     return Err(Refused::UnknownService(id.to_string()));
                 }
-                let mut writes = vec![Write::Remove(RecordKey::new(RecordKind::Service, id))];
-                self.checks_expected_of(&key).iter().for_each(|check| writes.extend(removal(check)));
+                let mut writes = Vec::new();
+                for key in self.sidecar_of(&key).into_iter().chain([key]) {
+                    writes.push(Write::Remove(RecordKey::new(RecordKind::Service, &key)));
+                    self.checks_expected_of(&key).iter().for_each(|check| writes.extend(removal(check)));
+                }
                 Ok(Admitted::Writes(writes))
             }
             Change::DeregisterCheck(id) => match self.check_expected(&id.folded()) {
@@ -67,7 +71,7 @@ impl Local {
         Ok(())
     }
 
-    fn admit_service(&self, spec: &ServiceSpec, replace_checks: bool) -> Result<Admitted, Refused> {
+    fn admit_service(&self, spec: &ServiceSpec, replace_checks: bool, is_sidecar: bool) -> Result<Admitted, Refused> {
         spec.checks.iter().try_for_each(|check| self.runnable(check, Origin::Api))?;
         let key = spec.service.id.folded();
         let fresh: BTreeSet<Key> = spec.checks.iter().map(|check| check.id.folded()).collect();
@@ -75,11 +79,11 @@ impl Local {
             true => self.checks_expected_of(&key).into_iter().filter(|check| !fresh.contains(check)).collect(),
             false => Vec::new(),
         };
-        if self.staged.is_empty() && dropped.is_empty() && self.holds_service(spec) {
+        if self.staged.is_empty() && dropped.is_empty() && self.holds_service(spec, is_sidecar) {
             // Registering an unchanged service again needs no disk, but still takes effect: TTLs start anew.
             return Ok(Admitted::Writes(Vec::new()));
         }
-        let mut writes = vec![records::service(spec.service.clone(), spec.token.clone())];
+        let mut writes = vec![records::registration(spec.service.clone(), spec.token.clone(), is_sidecar)];
         for check in &spec.checks {
             writes.push(records::check(check, Placement::Embedded));
         }
@@ -99,10 +103,10 @@ impl Local {
     }
 
     /// Whether exactly this service with exactly these checks is registered.
-    fn holds_service(&self, spec: &ServiceSpec) -> bool {
+    fn holds_service(&self, spec: &ServiceSpec, is_sidecar: bool) -> bool {
         self.services.get(&spec.service.id.folded()).is_some_and(|owned| {
             let given = Service { node: owned.row.node.clone(), ..spec.service.clone() };
-            *owned.row == given && owned.token == spec.token
+            *owned.row == given && owned.token == spec.token && owned.is_sidecar == is_sidecar
         }) && spec.checks.iter().all(|check| self.holds_check(check, Placement::Embedded))
     }
 
@@ -118,7 +122,11 @@ impl Local {
     /// Whether the service will exist once all pending writes are on disk.
     pub(super) fn service_expected(&self, key: &Key) -> bool {
         let staged = self.staged.values().rev().find_map(|change| match change {
-            Change::RegisterService { spec, .. } if spec.service.id.folded() == *key => Some(true),
+            Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. }
+                if spec.service.id.folded() == *key =>
+            {
+                Some(true)
+            }
             Change::DeregisterService(id) if id.folded() == *key => Some(false),
             _ => None,
         });
@@ -129,7 +137,11 @@ impl Local {
     pub(super) fn check_expected(&self, key: &Key) -> bool {
         let service = self.checks.get(key).map(|check| check.row.service_id.folded());
         let staged = self.staged.values().rev().find_map(|change| match change {
-            Change::RegisterService { spec, .. } if spec.checks.iter().any(|c| c.id.folded() == *key) => Some(true),
+            Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. }
+                if spec.checks.iter().any(|c| c.id.folded() == *key) =>
+            {
+                Some(true)
+            }
             Change::RegisterCheck(spec) if spec.id.folded() == *key => Some(true),
             Change::DeregisterCheck(id) if id.folded() == *key => Some(false),
             Change::DeregisterService(id) if service == Some(id.folded()) => Some(false),
@@ -143,7 +155,9 @@ impl Local {
         let mut keys: BTreeSet<Key> = self.checks_of(service).cloned().collect();
         for change in self.staged.values() {
             match change {
-                Change::RegisterService { spec, .. } if spec.service.id.folded() == *service => {
+                Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. }
+                    if spec.service.id.folded() == *service =>
+                {
                     keys.extend(spec.checks.iter().map(|check| check.id.folded()));
                 }
                 Change::RegisterCheck(spec) if spec.service_id.folded() == *service => {

@@ -32,6 +32,22 @@ pub enum Change {
     Drain(Drain),
     /// Ends the drain of a service, or of the node if the id is empty.
     EndDrain(ServiceId),
+    /// As [`Self::RegisterService`], for the result of [`ServiceSpec::sidecar`]. It is deregistered with its service.
+    RegisterSidecar {
+        spec: ServiceSpec,
+        replace_checks: bool,
+    },
+}
+
+impl Change {
+    /// The service that it registers.
+    #[doc(hidden)]
+    pub const fn service_spec(&self) -> Option<&ServiceSpec> {
+        match self {
+            Self::RegisterService { spec, .. } | Self::RegisterSidecar { spec, .. } => Some(spec),
+            _ => None,
+        }
+    }
 }
 
 /// Why a change was refused; nothing was changed.
@@ -70,4 +86,8 @@ pub enum Refused {
          without min-available"
     )]
     DrainUnconfirmed,
+    #[error("no port provided for sidecar_service and none left in the configured range [{0}, {1}]")]
+    NoSidecarPort(u16, u16),
+    #[error("no port provided for sidecar_service and auto-assignment disabled in config")]
+    SidecarPortsDisabled,
 }

@@ -21,6 +21,12 @@ impl Local {
                 self.put_service(now, spec, replace_checks, Origin::Api, effects);
                 Ok(())
             }
+            Change::RegisterSidecar { spec, replace_checks } => {
+                let key = spec.service.id.folded();
+                self.put_service(now, spec, replace_checks, Origin::Api, effects);
+                self.mark_sidecar(&key);
+                Ok(())
+            }
             Change::RegisterCheck(spec) => {
                 let (id, service) = (spec.id.clone(), spec.service_id.to_string());
                 if self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::Api, effects) {
@@ -30,7 +36,9 @@ impl Local {
                 Err(Refused::NoSuchServiceForCheck(service))
             }
             Change::DeregisterService(id) => {
-                self.remove_service(&id.folded(), effects);
+                for key in self.sidecar_of(&id.folded()).into_iter().chain([id.folded()]) {
+                    self.remove_service(&key, effects);
+                }
                 Ok(())
             }
             Change::DeregisterCheck(id) => {
@@ -93,7 +101,7 @@ impl Local {
         let row = old.filter(|_| same).unwrap_or_else(|| Arc::new(service));
         let from_file = origin == Origin::File;
         let old_credential = self.credential_of(&key);
-        self.services.insert(Arc::clone(&key), OwnedService { row, token, from_file });
+        self.services.insert(Arc::clone(&key), OwnedService { row, token, from_file, is_sidecar: false });
         // Another token may be allowed to write what was denied.
         if !same || self.credential_of(&key) != old_credential {
             self.touch_service(&key);

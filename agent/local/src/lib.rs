@@ -23,6 +23,7 @@ pub mod records;
 mod remote;
 mod restore;
 mod retry;
+mod sidecar;
 mod spec;
 mod state;
 mod sync;

@@ -56,8 +56,15 @@ pub enum InvalidService {
     NoGatewayPort(&'static str),
     #[error("service {name} cannot have both socket path {path} and address/port")]
     TwoPlaces { name: String, path: String },
+    /// No longer returned.
     #[error("this release does not register sidecar proxies; leave out Connect.SidecarService")]
     Sidecar,
+    #[error("A SidecarService cannot specify an ID as this is managed by the agent")]
+    SidecarId,
+    #[error("A SidecarService cannot have a nested SidecarService")]
+    NestedSidecar,
+    #[error("{0}")]
+    Proxy(String),
 }
 
 /// What is reserved for Consul may be spoken of, but not be given to anything but a gateway.

@@ -52,6 +52,9 @@ pub(super) enum Record {
     Service {
         service: Box<Service>,
         token: String,
+        /// Earlier releases ignore it, and so keep a sidecar when its service is deregistered.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_sidecar: bool,
     },
     #[serde(deserialize_with = "read_check")]
     Check {

@@ -8,8 +8,14 @@ use lictor_catalog::{Service, Status};
 
 #[must_use]
 pub fn service(service: Service, token: String) -> Write {
+    registration(service, token, false)
+}
+
+/// A service, which goes with another one if it `is_sidecar`.
+#[must_use]
+pub fn registration(service: Service, token: String, is_sidecar: bool) -> Write {
     let id = service.id.clone();
-    put(RecordKind::Service, &id, &Record::Service { service: Box::new(service), token })
+    put(RecordKind::Service, &id, &Record::Service { service: Box::new(service), token, is_sidecar })
 }
 
 #[must_use]

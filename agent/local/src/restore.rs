@@ -4,6 +4,7 @@ use super::admit::{Origin, removal};
 use super::change::Refused;
 use super::effect::{Effect, Write};
 use super::record::{Record, RecordKey, RecordKind, State};
+use super::sidecar::is_sidecar;
 use super::spec::ServiceSpec;
 use super::state::{Key, Local};
 use crate::checks::{CheckSpec, Kind, Placement};
@@ -30,7 +31,13 @@ impl Local {
         let check_keys: BTreeSet<Key> =
             services.iter().flat_map(|spec| &spec.checks).chain(&checks).map(|check| check.id.folded()).collect();
         self.forget_undefined(&keys, &check_keys, effects);
-        for mut spec in services {
+        // Sidecars without a port come last, so that they avoid the ports of all others.
+        let (unassigned, services): (Vec<_>, Vec<_>) = services.into_iter().partition(ServiceSpec::needs_port);
+        for mut spec in services.into_iter().chain(unassigned) {
+            if let Err(why) = self.assign_port(&mut spec) {
+                effects.push(Effect::Warn(format!("the sidecar {:?} is left out: {why}", spec.service.id)));
+                continue;
+            }
             spec.checks.retain(|check| match self.runnable(check, Origin::File) {
                 Ok(()) => true,
                 Err(why) => {
@@ -42,7 +49,9 @@ impl Local {
             for check in &spec.checks {
                 self.forget_record(RecordKind::Check, &check.id.folded(), effects);
             }
+            let sidecar = is_sidecar(&spec.service).then(|| spec.service.id.folded());
             self.put_service(now, spec, false, Origin::File, effects);
+            sidecar.iter().for_each(|key| self.mark_sidecar(key));
         }
         for spec in checks {
             if let Err(why) = self.runnable(&spec, Origin::File) {
@@ -103,13 +112,16 @@ impl Local {
         let (mut writes, mut orphans, mut damaged) = (Vec::new(), Vec::new(), false);
         for (name, content) in records {
             match Record::decode(&content) {
-                Ok(Record::Service { service, token }) => {
+                Ok(Record::Service { service, token, is_sidecar }) => {
                     let key = service.id.folded();
                     if self.services.contains_key(&key) {
                         writes.push(Write::Remove(RecordKey::new(RecordKind::Service, &key)));
                     } else {
                         let spec = ServiceSpec { service: *service, token, checks: Vec::new(), warnings: Vec::new() };
                         self.put_service(now, spec, false, Origin::Api, effects);
+                        if is_sidecar {
+                            self.mark_sidecar(&key);
+                        }
                     }
                 }
                 Ok(Record::Check { spec, placement }) => checks.push((*spec, placement)),
@@ -121,6 +133,7 @@ impl Local {
                 }
             }
         }
+        self.sidecar_ports.reserved.clear();
         for (spec, placement) in checks {
             self.restore_check(now, spec, placement, &mut writes, &mut orphans, effects);
         }

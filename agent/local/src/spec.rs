@@ -6,6 +6,7 @@ use crate::meta::{InvalidService, validate_meta, validate_weights};
 use lictor_base::json::{BadField, Object};
 use lictor_base::time::parse_duration;
 use lictor_catalog::Service;
+use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::{Connect, Locality, ServiceAddress, ServiceKind, Weights};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -33,10 +34,20 @@ impl ServiceSpec {
 
     /// Reads one service definition, from a request's body or a configuration file's block: every field of
     /// Consul's registration in every spelling, with its `Check` and `Checks`. The node's name is filled in by `local`.
+    /// [`Self::sidecar`] reads its `SidecarService`.
     ///
     /// # Errors
     /// [`SpecError`]; its text is what the API answers with 400.
     pub fn parse(definition: &Value) -> Result<Self, SpecError> {
+        let spec = Self::parse_sidecar(definition)?;
+        if spec.needs_port() {
+            return Err(SpecError::Service(InvalidService::NoPort("connect-proxy")));
+        }
+        Ok(spec)
+    }
+
+    /// As [`Self::parse`], but a proxy may lack a port.
+    pub(super) fn parse_sidecar(definition: &Value) -> Result<Self, SpecError> {
         let object = Object::of(definition)?;
         let name = object.string("Name")?;
         if name.is_empty() {
@@ -44,7 +55,7 @@ impl ServiceSpec {
         }
         let id = Some(object.string("ID")?).filter(|id| !id.is_empty()).unwrap_or_else(|| name.clone());
         let word = object.string("Kind")?;
-        let kind = ServiceKind::parse(&word).ok_or(SpecError::Service(InvalidService::Kind(word)))?;
+        let kind = ServiceKind::parse(&word).unwrap_or_default();
         let extension = extension::read(&object)?;
         let service = Service {
             id: id.into(),
@@ -68,6 +79,12 @@ impl ServiceSpec {
         let service = with_default_tagged_addresses(service);
         let checks = inner_checks(&object, &service)?;
         let mut warnings = name_warnings(&service);
+        if kind.as_str() != word {
+            warnings.push(format!("Service {:?} is an ordinary one: {}", service.id, InvalidService::Kind(word)));
+        }
+        warnings.extend(
+            proxy_problems(&service).iter().map(|problem| format!("Proxy {:?} will not work: {problem}", service.id)),
+        );
         warnings.extend(checks.iter().flat_map(|check| check.warnings.iter().cloned()));
         Ok(Self { service, checks, token: object.string("Token")?, warnings })
     }
@@ -86,9 +103,6 @@ fn validate(service: &Service, object: &Object<'_>) -> Result<(), SpecError> {
         if destination.is_none_or(|name| name.is_empty()) {
             return invalid(InvalidService::NoDestination);
         }
-        if nowhere {
-            return invalid(InvalidService::NoPort("connect-proxy"));
-        }
     }
     let gateway = matches!(service.kind, ServiceKind::MeshGateway | ServiceKind::TerminatingGateway);
     if gateway && service.port == 0 {
@@ -98,6 +112,15 @@ fn validate(service: &Service, object: &Object<'_>) -> Result<(), SpecError> {
         return invalid(InvalidService::NoPort("Connect native service."));
     }
     Ok(())
+}
+
+/// Consul refuses a proxy for these, but earlier releases did not.
+fn proxy_problems(service: &Service) -> Vec<String> {
+    match Proxy::of(service) {
+        Some(proxy) => proxy.problems(service.kind),
+        None if service.kind == ServiceKind::Typical => Vec::new(),
+        None => vec!["a value in Proxy has the wrong type".to_owned()],
+    }
 }
 
 pub fn tagged_addresses(service: &Object<'_>) -> Result<BTreeMap<String, ServiceAddress>, BadField> {
@@ -141,14 +164,11 @@ fn weights(object: &Object<'_>) -> Result<Weights, SpecError> {
 
 fn connect(object: &Object<'_>) -> Result<Connect, SpecError> {
     let Some(fields) = object.object("Connect")? else { return Ok(Connect::default()) };
-    if fields.get("SidecarService").is_some() {
-        return Err(SpecError::Service(InvalidService::Sidecar));
-    }
     Ok(Connect { native: fields.boolean("Native")? })
 }
 
 /// The checks of the definition, with the ids and names that Consul gives them. Empty objects are ignored.
-fn inner_checks(object: &Object<'_>, service: &Service) -> Result<Vec<CheckSpec>, SpecError> {
+pub(super) fn inner_checks(object: &Object<'_>, service: &Service) -> Result<Vec<CheckSpec>, SpecError> {
     let token = object.string("Token")?;
     let is_check = |value: &&Value| !value.is_null() && value.as_object().is_none_or(|fields| !fields.is_empty());
     let single = object.get("Check").filter(is_check).and_then(|value| match CheckSpec::parse_inner(value) {
@@ -306,14 +326,10 @@ mod tests {
                 json!({"Name": "a", "Kind": "connect-proxy", "Port": 1}),
                 "Validation failed: 1 error occurred:\n\t* Proxy.DestinationServiceName must be non-empty for Connect proxy services\n\n",
             ),
-            (
-                json!({"Name": "a", "Connect": {"SidecarService": {}}}),
-                "Validation failed: 1 error occurred:\n\t* this release does not register sidecar proxies; leave out Connect.SidecarService\n\n",
-            ),
         ] {
             assert_eq!(ServiceSpec::parse(&body).expect_err("refused").to_string(), text, "{body}");
         }
-        let unknown = ServiceSpec::parse(&json!({"Name": "a", "Kind": "odd"})).expect_err("refused").to_string();
+        let unknown = parsed(&json!({"Name": "a", "Kind": "odd"})).warnings.concat();
         assert!(unknown.contains("unknown Kind \"odd\""), "{unknown}");
         assert!(matches!(ServiceSpec::parse(&json!({"Name": "a", "Meta": {"k": long}})), Err(SpecError::Meta(_))));
     }

@@ -12,6 +12,7 @@ use super::admit::Admitted;
 use super::change::{Change, Refused};
 use super::effect::{Effect, Ticket, Write};
 use super::record::{Record, RecordKey, RecordKind, State};
+use super::sidecar::SidecarPorts;
 use crate::checks::{CheckSpec, Checks, Flaps, Judged, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId, folded};
@@ -90,6 +91,8 @@ pub(super) struct OwnedService {
     pub(super) token: String,
     /// Defined in a configuration file rather than through the API: not persisted.
     pub(super) from_file: bool,
+    /// Registered with its service, and deregistered with it.
+    pub(super) is_sidecar: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -125,6 +128,7 @@ pub struct Local {
     pub(super) flapping: BTreeSet<Key>,
     /// The maintenance checks that are drains, and when each ends by itself.
     pub(super) drains: BTreeMap<Key, Option<Instant>>,
+    pub(super) sidecar_ports: SidecarPorts,
     changed: bool,
     published: Published,
     pub(super) reap_at: Option<Instant>,
@@ -154,6 +158,7 @@ impl Local {
             moved: BTreeSet::new(),
             flapping: BTreeSet::new(),
             drains: BTreeMap::new(),
+            sidecar_ports: SidecarPorts::default(),
             changed: false,
             published: Published::default(),
             reap_at: None,
@@ -178,7 +183,7 @@ impl Local {
     #[doc(hidden)]
     pub fn service_of(&self, change: &Change) -> Key {
         match change {
-            Change::RegisterService { spec, .. } => spec.service.id.folded(),
+            Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. } => spec.service.id.folded(),
             Change::DeregisterService(id) | Change::ServiceMaintenance(id, _) | Change::EndDrain(id) => id.folded(),
             Change::Drain(drain) => drain.service_id.folded(),
             Change::RegisterCheck(spec) => spec.service_id.folded(),
@@ -193,7 +198,15 @@ impl Local {
     ///
     /// # Errors
     /// [`Refused`]; nothing was changed.
-    pub fn apply(&mut self, now: Instant, change: Change, effects: &mut Vec<Effect>) -> Result<Acceptance, Refused> {
+    pub fn apply(
+        &mut self,
+        now: Instant,
+        mut change: Change,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Acceptance, Refused> {
+        if let Change::RegisterSidecar { spec, .. } = &mut change {
+            self.assign_port(spec)?;
+        }
         if let Change::UpdateCheck { id, status, output } = &change {
             self.update(now, id, *status, output, effects)?;
             self.settle(now, effects);

@@ -33,8 +33,6 @@ pub enum BadFile {
     NoId,
     #[error("the check {0:?} has no definition; register it again")]
     NoDefinition(CheckId),
-    #[error("{0:?} is a sidecar proxy, and lictor has no service mesh")]
-    Sidecar(String),
 }
 
 impl Folder {
@@ -72,10 +70,7 @@ fn service(file: &Object<'_>) -> Result<Write, BadFile> {
     if service.id.is_empty() || service.name.is_empty() {
         return Err(BadFile::NoId);
     }
-    if file.boolean("LocallyRegisteredAsSidecar")? {
-        return Err(BadFile::Sidecar(service.id.to_string()));
-    }
-    Ok(records::service(service, file.string("Token")?))
+    Ok(records::registration(service, file.string("Token")?, file.boolean("LocallyRegisteredAsSidecar")?))
 }
 
 /// The check counts as registered over HTTP whatever its `Source`, so a script needs `enable_script_checks`.

@@ -66,27 +66,80 @@ impl Issuer {
     /// When `params` cannot be encoded, or the system gives no randomness.
     pub fn sign(
         &self,
-        mut params: CertificateParams,
+        params: CertificateParams,
         subject: &impl PublicKeyData,
     ) -> Result<CertificateDer<'static>, rcgen::Error> {
+        self.complete(&self.draft(params, subject)?, None, None)
+    }
+
+    /// Makes a root certificate for a key.
+    ///
+    /// # Errors
+    /// As [`Self::sign`].
+    pub fn self_sign(mut params: CertificateParams, key: &PrivateKey) -> Result<CertificateDer<'static>, rcgen::Error> {
+        let public = key.signer.public_key().ok_or(rcgen::Error::CouldNotParseKeyPair)?;
+        let key_id = ring::digest::digest(&ring::digest::SHA256, &public).as_ref()[..20].to_vec();
+        params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.clone());
+        let mut issuer = Self { name: Vec::new(), key_id: Some(key_id), key: key.clone() };
+        let draft = issuer.draft(params, &Placeholder)?;
+        let subject = fields(&draft).and_then(|fields| fields.get(5).copied());
+        issuer.name = subject.ok_or(rcgen::Error::CouldNotParseCertificate)?.to_vec();
+        issuer.complete(&draft, None, Some(&public))
+    }
+
+    /// Signs a certificate with the subject, the key and the key identifier of another CA, so that what that one signs
+    /// also chains up to this one.
+    ///
+    /// # Errors
+    /// As [`Self::sign`].
+    pub fn cross_sign(
+        &self,
+        mut params: CertificateParams,
+        other: &Self,
+    ) -> Result<CertificateDer<'static>, rcgen::Error> {
+        let public = other.key.signer.public_key().ok_or(rcgen::Error::CouldNotParseKeyPair)?;
+        if let Some(key_id) = &other.key_id {
+            params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.clone());
+        }
+        self.complete(&self.draft(params, &Placeholder)?, Some(&other.name), Some(&public))
+    }
+
+    fn draft(&self, mut params: CertificateParams, subject: &impl PublicKeyData) -> Result<Vec<u8>, rcgen::Error> {
         params.use_authority_key_identifier_extension = self.key_id.is_some();
         let mut ca = CertificateParams::default();
         ca.key_identifier_method = KeyIdMethod::PreSpecified(self.key_id.clone().unwrap_or_default());
-        let draft = params.signed_by(subject, &rcgen::Issuer::new(ca, Placeholder))?;
-        self.complete(draft.der()).map(CertificateDer::from).ok_or(rcgen::Error::RingUnspecified)
+        Ok(params.signed_by(subject, &rcgen::Issuer::new(ca, Placeholder))?.der().to_vec())
     }
 
-    fn complete(&self, draft: &[u8]) -> Option<Vec<u8>> {
+    /// Signs a draft. Its subject and its public key can be replaced by others in DER.
+    fn complete(
+        &self,
+        draft: &[u8],
+        subject: Option<&[u8]>,
+        key: Option<&[u8]>,
+    ) -> Result<CertificateDer<'static>, rcgen::Error> {
+        self.signed(draft, subject, key).map(CertificateDer::from).ok_or(rcgen::Error::RingUnspecified)
+    }
+
+    fn signed(&self, draft: &[u8], subject: Option<&[u8]>, key: Option<&[u8]>) -> Option<Vec<u8>> {
         let mut schemes = SCHEMES.iter();
         let (signer, id) = schemes.find_map(|(scheme, id)| Some((self.key.signer.choose_scheme(&[*scheme])?, id)))?;
         let algorithm = der::sequence(&[id]);
-        let fields = der::elements(der::elements(draft)?.first()?)?;
-        let [version, serial, _algorithm, _issuer, ref rest @ ..] = fields[..] else { return None };
-        let body = der::sequence(&[&[version, serial, &algorithm, &self.name], rest].concat());
+        let [version, serial, _algorithm, _issuer, validity, own_subject, own_key, ref rest @ ..] = fields(draft)?[..]
+        else {
+            return None;
+        };
+        let (subject, key) = (subject.unwrap_or(own_subject), key.unwrap_or(own_key));
+        let body = der::sequence(&[&[version, serial, &algorithm, &self.name, validity, subject, key], rest].concat());
         let signature = signer.sign(&body).ok()?;
         let signature = yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));
         Some(der::sequence(&[body, algorithm, signature]))
     }
+}
+
+/// The elements of what a certificate's signature covers.
+fn fields(certificate: &[u8]) -> Option<Vec<&[u8]>> {
+    der::elements(der::elements(certificate)?.first()?)
 }
 
 /// The key of a draft, which has no signature.

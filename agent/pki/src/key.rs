@@ -12,6 +12,7 @@ use rustls::{InconsistentKeys, SignatureAlgorithm};
 use std::fmt;
 use std::sync::Arc;
 use x509_parser::prelude::FromDer as _;
+use x509_parser::public_key::PublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 /// Why a private key cannot be used.
@@ -107,6 +108,24 @@ impl PrivateKey {
         Ok(Self { pkcs8, kind: kind.ok_or(KeyError::Unsupported)?, signer })
     }
 
+    /// Generates a key on P-256, P-384 or P-521. `None` for other sizes, and if the system gives no randomness.
+    #[must_use]
+    pub fn generate_ec(bits: u32) -> Option<Self> {
+        let algorithm = match bits {
+            256 => &rcgen::PKCS_ECDSA_P256_SHA256,
+            384 => &rcgen::PKCS_ECDSA_P384_SHA384,
+            521 => {
+                let mut scalar = [0; 66];
+                ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), &mut scalar).ok()?;
+                scalar[0] &= 1;
+                return Self::from_pkcs8(p521::SecretKey::from_slice(&scalar).ok()?.to_pkcs8_der().ok()?.as_bytes())
+                    .ok();
+            }
+            _ => return None,
+        };
+        Self::from_pkcs8(rcgen::KeyPair::generate_for(algorithm).ok()?.serialized_der()).ok()
+    }
+
     /// The key in PKCS #8, DER.
     #[must_use]
     pub fn pkcs8(&self) -> &[u8] {
@@ -137,6 +156,18 @@ impl PrivateKey {
     pub(crate) fn has_public_key(&self, info: &[u8]) -> bool {
         self.signer.public_key().is_some_and(|own| *own == *info)
     }
+}
+
+/// As [`PrivateKey::kind`], for the key of a certificate in DER.
+#[must_use]
+pub fn key_kind(certificate: &[u8]) -> Option<(&'static str, u32)> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    Some(match certificate.public_key().parsed().ok()? {
+        PublicKey::RSA(key) => ("rsa", key.key_size().try_into().ok()?),
+        // The coordinates of P-521 are padded to 528 bits.
+        PublicKey::EC(point) => ("ec", u32::try_from(point.key_size()).ok()?.min(521)),
+        _ => ("ed25519", 256),
+    })
 }
 
 fn rsa_pkcs8(pkcs1: &[u8]) -> Vec<u8> {

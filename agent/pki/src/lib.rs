@@ -20,7 +20,7 @@ mod verifier;
 
 pub use error::{describe, explain, tls_error};
 pub use issuer::{IssueError, Issuer};
-pub use key::{KeyError, PrivateKey};
+pub use key::{KeyError, PrivateKey, key_kind};
 pub use provider::{install_provider, provider};
 pub use trust::{TrustStore, Usage, verify_name};
 pub use verifier::{ClientTrust, ServerTrust};

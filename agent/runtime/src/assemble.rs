@@ -37,6 +37,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::Node;
 use lictor_catalog::model::NodeName;
 use lictor_config::Resolved;
+use lictor_config::entries::MeshBootstrap;
 use lictor_config::facts::Facts;
 use lictor_consensus::store::Storage;
 use lictor_consensus::{self as consensus, Algorithm};
@@ -139,7 +140,16 @@ fn identify(config: &Resolved) -> Result<Own, String> {
 ///
 /// # Errors
 /// A sentence that names the cause and the remedy.
-pub async fn start(config: &Resolved, (monitor, log_level): (Arc<Monitor>, SetLevel)) -> Result<Running, String> {
+pub async fn start(config: &Resolved, log: (Arc<Monitor>, SetLevel)) -> Result<Running, String> {
+    start_with(config, MeshBootstrap::default(), log).await
+}
+
+/// As [`start`], with what a new cluster's mesh begins with.
+pub(crate) async fn start_with(
+    config: &Resolved,
+    mesh: MeshBootstrap,
+    (monitor, log_level): (Arc<Monitor>, SetLevel),
+) -> Result<Running, String> {
     let programs = OpenFiles::raise();
     let Own { node_id, starts, mut rng, data_dir } = identify(config)?;
     let keys = keyring::load(config)?;
@@ -159,7 +169,8 @@ pub async fn start(config: &Resolved, (monitor, log_level): (Arc<Monitor>, SetLe
         None => (None, None),
     };
     let (records, kept) = open_records(data_dir.as_ref())?;
-    let owned = Owned::start(owned_settings(config, node_id), kept, rng.split(), now);
+    let owned =
+        Owned::start_with(owned_settings(config, node_id), Some(config.mesh().sidecar_ports), kept, rng.split(), now);
     let gossip = gossip_value(config, keys, &facts, role.as_ref(), (starts, rng.split(), now))?;
     let cluster = role.as_ref().and_then(Role::cluster);
     let engine = role.as_ref().map(|role| role.tags().engine);
@@ -205,7 +216,7 @@ pub async fn start(config: &Resolved, (monitor, log_level): (Arc<Monitor>, SetLe
     let mut tasks = JoinSet::new();
     tasks.spawn(meter::run(Arc::clone(&handle)));
     tasks.spawn(statsd::run(Arc::clone(&handle)));
-    start_tasks(&mut tasks, config, &dispatcher, &live.tls);
+    start_tasks(&mut tasks, config, mesh, &dispatcher, &live.tls);
     serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
     threads.push(start_core(agent, world, &handle, endings.clone())?);
     tasks.spawn(manager::show_life(Arc::clone(&handle)));
@@ -389,7 +400,13 @@ fn start_disk(
 }
 
 /// Starts the background tasks that this agent's configuration calls for.
-fn start_tasks(tasks: &mut JoinSet<()>, config: &Resolved, dispatcher: &Arc<Dispatcher>, tls: &Arc<Tls>) {
+fn start_tasks(
+    tasks: &mut JoinSet<()>,
+    config: &Resolved,
+    mesh: MeshBootstrap,
+    dispatcher: &Arc<Dispatcher>,
+    tls: &Arc<Tls>,
+) {
     let host = Arc::clone(dispatcher);
     tasks.spawn(async move { registration::run(&*host, &host.dependencies).await });
     tasks.spawn(dependencies::run(Arc::clone(dispatcher)));
@@ -412,7 +429,11 @@ fn start_tasks(tasks: &mut JoinSet<()>, config: &Resolved, dispatcher: &Arc<Disp
     }
     if config.server && config.connect {
         let founding = connect::Founding { trust_domain: config.trust_domain, signing: config.signing.clone() };
-        tasks.spawn(connect::keep(Arc::clone(dispatcher), founding));
+        tasks.spawn(connect::keep_with(Arc::clone(dispatcher), founding, mesh.ca));
+    }
+    if config.server {
+        let host = Arc::clone(dispatcher);
+        tasks.spawn(async move { lictor_api::tasks::mesh::bootstrap(&*host, mesh.entries).await });
     }
 }
 

@@ -124,9 +124,10 @@ impl Started {
         if let Some(introduction) = config.auto_config.introduction.clone() {
             config = sources.complete(enrol::settings(&config, &introduction).await?)?;
         }
+        let mesh = sources.mesh_bootstrap();
         // Before the files are loaded, so that a change during the start is noticed.
         let mut reloader = Reloader::new(&config, sources);
-        let running = assemble::start(&config, log).await?;
+        let running = assemble::start_with(&config, mesh, log).await?;
         reloader.started(&config, LocalApi::new(Arc::clone(&running.live.dispatcher)));
         let pid_file = PidFile::write(config.pid_file.as_deref());
         Ok(Self { config: config.without_definitions(), running, reloader, _pid_file: pid_file })

@@ -43,6 +43,12 @@ pub trait Configured: Send {
     /// When they make no configuration with the others.
     fn complete(&mut self, given: String) -> Result<Resolved, String>;
 
+    /// What a new cluster's mesh begins with.
+    #[doc(hidden)]
+    fn mesh_bootstrap(&self) -> lictor_config::entries::MeshBootstrap {
+        lictor_config::entries::MeshBootstrap::default()
+    }
+
     /// Called once, when the agent begins to serve requests.
     #[doc(hidden)]
     fn started(&mut self, _config: &Resolved, _api: LocalApi) {}

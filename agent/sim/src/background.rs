@@ -34,11 +34,11 @@ impl World {
         }
         if config.certifies_agents() {
             self.spawn_own(node, async |desk| {
-                let trust = |root: &Authority| {
-                    lock(&desk.tls).trusted = root.id.clone();
+                let trust = |roots: &[&Authority]| {
+                    lock(&desk.tls).trusted = roots.iter().map(|root| root.id.clone()).collect();
                     Ok::<_, Infallible>(())
                 };
-                ca::trust_root(&*desk, trust).await;
+                ca::trust_roots(&*desk, trust).await;
             });
         }
         if config.tls.auto_encrypt.take {
@@ -49,7 +49,7 @@ impl World {
         }
         if config.server && config.connect {
             self.spawn_own(node, async |desk| {
-                ca::ensure_root(&*desk, || Ok::<_, Infallible>(tls::root(desk.secret()))).await
+                ca::maintain(&*desk, None, || Ok::<_, Infallible>(tls::root(desk.secret()))).await
             });
         }
     }

@@ -347,7 +347,7 @@ impl Host for Desk {
     }
 
     fn want(&self, scope: Scope) {
-        self.cache.want(|parts| parts.want(scope, self.now()));
+        self.cache.subscribe(scope, self.now());
     }
 
     async fn fetch(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {

@@ -30,8 +30,8 @@ struct Certificate {
 /// The TLS state of a process.
 #[derive(Default)]
 pub(super) struct Tls {
-    /// The id of the root that a server trusts.
-    pub(super) trusted: Bytes,
+    /// The ids of the roots that a server trusts.
+    pub(super) trusted: Vec<Bytes>,
     certificate: Certificate,
     rejected: bool,
     renewal: Option<Waker>,
@@ -95,7 +95,7 @@ impl World {
         }
         let trusted = lock(&server.desk.tls).trusted.clone();
         let Certificate { root, expires_ms, .. } = &lock(&agent.desk.tls).certificate;
-        *root == trusted && unix_ms(self.now) < *expires_ms
+        trusted.contains(root) && unix_ms(self.now) < *expires_ms
     }
 
     /// Checks an agent's certificate, and tells it of a rejection. Each request counts as a new connection.

@@ -4,6 +4,7 @@ use super::host;
 use super::verb::{Failure, Output};
 use super::watches::{self, Watches};
 use clap::ArgMatches;
+use lictor_config::entries::MeshBootstrap;
 use lictor_config::{AgentArgs, ConfigError, Resolved, Sources, flags};
 use lictor_core::order::Reloaded;
 use lictor_runtime::http::local::LocalApi;
@@ -66,6 +67,10 @@ impl Configured for Followed {
 
     fn complete(&mut self, given: String) -> Result<Resolved, String> {
         self.sources.complete(given, &host::gather()).map_err(|error| error.to_string())
+    }
+
+    fn mesh_bootstrap(&self) -> MeshBootstrap {
+        self.sources.mesh_bootstrap().clone()
     }
 
     fn started(&mut self, config: &Resolved, api: LocalApi) {

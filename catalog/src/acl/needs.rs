@@ -2,9 +2,10 @@
 //! entry of the log needs a token; a new command does not compile without an answer here.
 
 use super::{Access, Authorizer, Resource, Right};
-use crate::command::{Command, Deregister, KvCommand, PreparedCommand, Register, SessionCommand};
+use crate::command::{Command, Deregister, KvCommand, MeshCommand, PreparedCommand, Register, SessionCommand};
+use crate::mesh::{Kind, Proxy};
 use crate::model::{Check, Node, PreparedQuery, Sequencer, Service, folded};
-use crate::query::Query;
+use crate::query::{MeshQuery, Query};
 use crate::store::Store;
 use crate::txn::{Txn, TxnLook, TxnOp, TxnPut, TxnRow, TxnThing};
 
@@ -75,12 +76,45 @@ impl Command {
             Self::Coordinate(placed) => of_node(&placed.node, store, may)?,
             Self::Depend { node, .. } | Self::Conditions { node, .. } => of_node(node, store, may)?,
             Self::Drain { node, service_id, .. } => of_check(node, &Check::maintenance(service_id, ""), store, may)?,
+            Self::Mesh(command) => return mesh(command, store, may),
             Self::Authority(_) | Self::FeatureLevel(_) | Self::Clock(_) | Self::Server { .. } => {
                 return Err(Denied::Leader);
             }
         }
         Ok(())
     }
+}
+
+fn mesh(command: &MeshCommand, store: &Store, may: &dyn Authorizer) -> Result<(), Denied> {
+    match command {
+        MeshCommand::Put { entry, .. } => {
+            config_entry(entry.kind(), entry.name(), store, may)?;
+            // A chain reveals the services that it leads to.
+            if matches!(entry.kind(), Kind::ServiceResolver | Kind::ServiceRouter | Kind::ServiceSplitter) {
+                entry
+                    .destinations()
+                    .into_iter()
+                    .try_for_each(|name| ask(may, Access::Read, Resource::Service, name))?;
+            }
+        }
+        MeshCommand::Delete { kind, name, .. } => config_entry(*kind, name, store, may)?,
+        // An unknown ID changes nothing.
+        MeshCommand::Intention(change) => {
+            let name = change.destination(store.config_entries());
+            name.map_or(Ok(()), |name| config_entry(Kind::ServiceIntentions, name, store, may))?;
+        }
+        MeshCommand::ConfigureCa(_) => ask(may, Access::Write, Resource::Operator, "")?,
+        MeshCommand::PruneRoots { .. } => return Err(Denied::Leader),
+    }
+    Ok(())
+}
+
+/// Rules are case-sensitive, and an entry applies to its name in any case. So a write also needs the permission for
+/// the spelling of the entry that it replaces, and for that of a registered service.
+fn config_entry(kind: Kind, name: &str, store: &Store, may: &dyn Authorizer) -> Asked {
+    let stored = store.config_entries().get(kind, name).map(|row| row.entry.name());
+    let registered = store.services.of_name(&folded(name)).next().map(|service| service.name.as_str());
+    [Some(name), stored, registered].into_iter().flatten().try_for_each(|name| kind.permit(Access::Write, name, may))
 }
 
 /// What is not said about the node counts as unchanged only for one that is left as it is.
@@ -120,6 +154,8 @@ const fn id_or_name<'a>(id: &'a str, name: &'a str) -> &'a str {
 /// An instance replaces the one that has its id.
 fn put_service(node: &str, service: &Service, store: &Store, may: &dyn Authorizer) -> Asked {
     ask(may, Access::Write, Resource::Service, &service.name)?;
+    // A proxy gets the traffic of its destination.
+    Proxy::destination_of(service).map_or(Ok(()), |name| ask(may, Access::Write, Resource::Service, &name))?;
     let old = store.service(node, id_or_name(&service.id, &service.name));
     old.map_or(Ok(()), |old| ask(may, Access::Write, Resource::Service, &old.name))
 }
@@ -284,6 +320,8 @@ impl Query {
             Self::PreparedQuery { id } => store.prepared(*id).map_or(Ok(()), |query| of_query(query))?,
             Self::Explain { name } => crate::query::resolve(store, name).map_or(Ok(()), |query| of_query(&query))?,
             Self::Acl(_) => read(Resource::Acl, "")?,
+            Self::Mesh(MeshQuery::Merged(query)) => query.permit(store, may, listed)?,
+            Self::Mesh(query) => query.permit(store, may)?,
             Self::Txn { looks } => {
                 let lacking = |(at, look): (usize, &TxnLook)| self::look(look, may).err().map(|right| (at, right));
                 let denied: Vec<_> = looks.iter().enumerate().filter_map(lacking).collect();

@@ -106,10 +106,10 @@ impl ConfigEntries {
         references.take_while(move |(name, _)| *name == service).filter_map(|(_, key)| self.rows.get(key))
     }
 
-    /// The folded destination of the intention with this ID.
+    /// The destination of the intention with this ID.
     #[must_use]
     pub fn destination_of_intention(&self, id: &str) -> Option<&str> {
-        self.intention_ids.get(id).map(|name| &**name)
+        self.get(Kind::ServiceIntentions, self.intention_ids.get(id)?).map(|row| row.entry.name())
     }
 
     pub(crate) const fn rows(&self) -> &OrdMap<RowKey, ConfigRow> {

@@ -8,7 +8,7 @@ use std::fmt;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The certificate authority of a cluster: a self-signed root and its key. It is created outside of the catalog, once.
+/// The certificate authority of a cluster: its active root and that root's key. They are created outside of the catalog.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authority {
     /// Names the cluster in every certificate: `<uuid>.consul` is its trust domain.
@@ -42,7 +42,7 @@ pub struct Signing {
     pub leaf_life: Duration,
     /// Stored and returned, but without effect: the root signs certificates directly.
     pub intermediate_life: Duration,
-    /// Stored and returned, but without effect: the root exists already.
+    /// How long a root is valid that is generated from now on.
     pub root_life: Duration,
     /// Stored and returned, but without effect.
     pub state: BTreeMap<String, String>,
@@ -54,6 +54,31 @@ impl Default for Signing {
         let (leaf_life, intermediate_life, root_life) = (hours(72), hours(8760), hours(87_600));
         Self { leaf_life, intermediate_life, root_life, state: BTreeMap::new() }
     }
+}
+
+/// What the CA has beside its active root, once it was configured at the mesh's feature level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rotation {
+    /// The settings as they were written, in JSON, without a private key.
+    pub config: String,
+    /// Whether they were written with `ForceWithoutCrossSigning`.
+    pub forced: bool,
+    /// The active root as signed by its predecessor, in DER, or nothing. Leaves carry it, so that they are accepted by
+    /// peers that have not seen the new root yet.
+    pub cross_signed: Bytes,
+    /// Earlier roots whose certificates may still be in use, the oldest first.
+    pub retired: Vec<RetiredRoot>,
+}
+
+/// A root that no longer signs, but is still trusted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetiredRoot {
+    /// Without its key.
+    pub root: Authority,
+    /// What [`Rotation::cross_signed`] was while it was active.
+    pub cross_signed: Bytes,
+    /// Unix time in ms after which the leader drops it.
+    pub until_ms: u64,
 }
 
 /// Without the key.

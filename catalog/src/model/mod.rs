@@ -20,7 +20,7 @@ pub use acl::{
     AclPolicy, AclRole, AuthMethod, BindingRule, Grants, NodeIdentity, Secret, ServiceIdentity, TemplatedPolicy, Token,
     TokenSpelling,
 };
-pub use authority::{Authority, Signing};
+pub use authority::{Authority, RetiredRoot, Rotation, Signing};
 pub use autopilot::Autopilot;
 pub use check::{Check, CheckDefinition, NODE_MAINTENANCE, SERF_HEALTH, Status, Transition};
 pub use condition::{Condition, ConditionKind};

@@ -27,6 +27,7 @@ impl Rows {
             Self::Instances(instances) => instances.sort_by_cached_key(|instance| away(&instance.node.name)),
             Self::Checks(checks) => checks.sort_by_cached_key(|check| away(&check.node)),
             Self::Services(_)
+            | Self::Mesh(_)
             | Self::Node(_)
             | Self::Dump(_)
             | Self::Standings(_)

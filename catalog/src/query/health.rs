@@ -1,5 +1,6 @@
 //! Reads of checks, and of services with their checks.
 
+use super::endpoints::with_virtual_address;
 use super::services::{rows_within, service_index};
 use super::{Instance, Wanted, may_read, may_read_instance, meta_match};
 use crate::acl::Authorizer;
@@ -20,6 +21,7 @@ pub(super) fn service(
         .filter(|(node, service)| wanted.is(node, service) && may_read_instance(may, service))
         .map(|(node, service)| instance(store, node, service))
         .filter(|instance| !only_passing || passing(instance))
+        .map(|instance| with_virtual_address(store, instance))
         .collect();
     (index, found)
 }

@@ -9,9 +9,11 @@ mod acl;
 mod coordinates;
 mod dependencies;
 mod dump;
+mod endpoints;
 mod health;
 mod journal;
 mod kv;
+mod mesh;
 mod nodes;
 pub mod order;
 mod prepared;
@@ -177,6 +179,8 @@ pub enum Query {
     },
     /// Something about access control.
     Acl(AclQuery),
+    /// Something about the service mesh.
+    Mesh(MeshQuery),
 }
 
 /// Which entries of the journal are wanted. Without `kind` and `about`, only the last write of each key is among them.
@@ -235,6 +239,8 @@ pub enum Rows {
     Txn(TxnResult),
     /// Rows of access control.
     Acl(Vec<Linked>),
+    /// Rows of the service mesh.
+    Mesh(MeshRows),
 }
 
 /// One instance of a service, its node, and the checks of both.
@@ -281,6 +287,16 @@ impl Query {
                 | Self::HealthChecks { .. }
                 | Self::HealthState { .. }
         )
+    }
+
+    /// Whether the instances among its rows come with their checks.
+    #[must_use]
+    pub fn has_checks(&self) -> bool {
+        match self {
+            Self::Mesh(MeshQuery::Endpoints(query)) => query.with_checks,
+            Self::Mesh(MeshQuery::Merged(query)) => query.has_checks(),
+            other => matches!(other, Self::HealthService { .. }),
+        }
     }
 
     /// As [`Self::run`]. A query that [lists by node](Self::lists_by_node) returns only the rows of these nodes, with the
@@ -336,6 +352,7 @@ impl Query {
             }
             Self::Txn { looks } => with(txn::run(store, looks, may), Rows::Txn),
             Self::Acl(query) => with(acl::run(store, query, may), Rows::Acl),
+            Self::Mesh(query) => query.run(store, may),
         }
     }
 
@@ -383,6 +400,7 @@ impl Query {
             Self::Execute(_) => vec![Watch::Prepared],
             Self::Authority => vec![Watch::Authority],
             Self::Acl(_) => vec![Watch::Acl],
+            Self::Mesh(query) => query.watches(),
             Self::Txn { looks } => looks.iter().map(txn::watch).collect(),
         }
     }
@@ -391,6 +409,9 @@ impl Query {
 pub use acl::{AclBy, AclQuery, HIDDEN, Linked, WantedTokens};
 pub use dependencies::Asker;
 pub use dump::NodeDump;
+pub(crate) use endpoints::watches as endpoint_watches;
+pub use endpoints::{EndpointQuery, Origin, endpoints};
+pub use mesh::{MeshQuery, MeshRows, bare_name};
 pub use prepared::{Executed, Execution, execute, resolve};
 pub use standing::{Standing, Standings};
 pub use troubles::{Cause, Trouble};

@@ -1,7 +1,7 @@
 //! Reads of prepared queries, and running them.
 
 use super::acl::without_token;
-use super::{Instance, health, order, services};
+use super::{Instance, Origin, health, order, services};
 use crate::acl::Authorizer;
 use crate::model::{Index, Node, PreparedQuery, Service, ServiceQuery, Status, Ttl, folded};
 use crate::splitmix::SplitMix64;
@@ -22,7 +22,7 @@ pub struct Execution {
     pub agent: String,
     /// The address of the client (`_ip`).
     pub source: Option<IpAddr>,
-    /// Only instances that speak the mesh's protocol, whatever the query says.
+    /// The service's proxies and native instances, whatever the query says.
     pub connect: bool,
     /// Maximum number of instances; 0 is no limit.
     pub limit: usize,
@@ -79,13 +79,14 @@ pub fn resolve(store: &Store, name: &str) -> Option<PreparedQuery> {
 #[must_use]
 pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Option<Executed> {
     let PreparedQuery { service: wanted, dns_ttl, .. } = resolve(store, &execution.name)?;
-    let connect = wanted.connect || execution.connect;
-    let mut instances: Vec<Instance> = services::rows(store, &folded(&wanted.service))
-        .filter(|(node, service)| {
-            wanted.selects(node, service)
-                && (!connect || service.connect.native)
-                && super::may_read_instance(may, service)
-        })
+    let candidates = match wanted.connect || execution.connect {
+        true => store.endpoints(&wanted.service, Origin::Mesh),
+        false => store.services.of_name(&folded(&wanted.service)).collect(),
+    };
+    let mut instances: Vec<Instance> = candidates
+        .into_iter()
+        .filter_map(|service| Some((store.node(&service.node)?, service)))
+        .filter(|(node, service)| wanted.selects(node, service) && super::may_read_instance(may, service))
         .map(|(node, service)| health::instance(store, node, service))
         .filter(|instance| is_healthy(instance, &wanted))
         .collect();

@@ -1,5 +1,6 @@
 //! Reads of services without their health.
 
+use super::endpoints::with_virtual_address;
 use super::{Instance, Wanted, may_read_instance, meta_match};
 use crate::acl::{Access, Authorizer, Resource};
 use crate::model::{Index, Node, Service, folded};
@@ -67,6 +68,7 @@ pub(super) fn instances(
     let found = rows_within(store, &folded(name), wanted.range)
         .filter(|(node, service)| wanted.is(node, service) && may_read_instance(may, service))
         .map(|(node, service)| Instance { node: Arc::clone(node), service: Arc::clone(service), checks: Vec::new() })
+        .map(|instance| with_virtual_address(store, instance))
         .collect();
     (index, found)
 }

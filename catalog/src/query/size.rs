@@ -1,6 +1,7 @@
 //! What a read will cost, known before it runs.
 
-use super::{AclQuery, Query, resolve};
+use super::{AclQuery, MeshQuery, Query, resolve};
+use crate::mesh::Side;
 use crate::model::{KvRow, Status, folded};
 use crate::store::{Scope, Store};
 use crate::txn::TxnLook;
@@ -40,7 +41,14 @@ impl Query {
             Self::Txn { looks } => looks.iter().map(|look| transaction(store, look)).fold(0, usize::saturating_add),
             Self::Acl(AclQuery::Tokens(_)) => store.acl().tokens().size_hint().0 * ROW,
             Self::Acl(AclQuery::Policies) => store.acl().policies().size_hint().0 * ROW,
+            Self::Mesh(MeshQuery::Endpoints(query)) => endpoints(store, &query.service),
+            Self::Mesh(MeshQuery::Merged(query)) => query.estimate_size(store),
+            Self::Mesh(MeshQuery::Entries(_) | MeshQuery::Intentions | MeshQuery::Matches(Side::Source, _)) => {
+                store.config_entries().rows().len() * ROW
+            }
+            Self::Mesh(MeshQuery::GatewayServices(_)) => sizes.services * SKIPPED_ROW,
             Self::Acl(_)
+            | Self::Mesh(_)
             | Self::History { .. }
             | Self::Coordinate { .. }
             | Self::Session { .. }
@@ -60,7 +68,8 @@ impl Scope {
             Self::Node(name) => node(store, name),
             Self::Prepared(name) => prepared(store, name),
             Self::Address(_) => (store.nodes.len() + store.services.len()) * SKIPPED_ROW,
-            Self::Servers => ROW,
+            Self::Connect(name) => endpoints(store, name),
+            Self::Servers | Self::Ingress(_) | Self::Virtual(_) => ROW,
         }
     }
 }
@@ -69,6 +78,11 @@ impl Scope {
 fn service(store: &Store, name: &str) -> usize {
     let rows = 2 + (store.checks.len() / store.services.len().max(1)).max(1);
     store.services.name(&folded(name)).map_or(0, |row| row.instances as usize) * rows * ROW
+}
+
+/// Gateways are few, and are not counted.
+fn endpoints(store: &Store, name: &str) -> usize {
+    store.services.in_mesh(&folded(name)).count() * 6 * ROW
 }
 
 fn prepared(store: &Store, name: &str) -> usize {

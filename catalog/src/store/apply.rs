@@ -93,6 +93,7 @@ impl Store {
             }
             Command::Depend { node, on } => self.depend(node, on, &mut change).into(),
             Command::Conditions { node, conditions } => self.set_conditions(node, conditions, &mut change).into(),
+            Command::Mesh(command) => self.apply_mesh(command, &mut change),
             Command::Drain { node, service_id, reason, min_available } => {
                 self.drain(node, Check::maintenance(service_id, reason), *min_available, &mut change).into()
             }

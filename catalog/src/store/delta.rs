@@ -52,7 +52,11 @@ impl PartHistory {
     /// Starts at `part`, which is what the authorizer sees of a part of `whole`. `None` for scopes that have no deltas.
     #[must_use]
     pub fn new(whole: &Store, part: &Store) -> Option<Self> {
-        let scope = part.scope.clone().filter(|scope| matches!(scope, Scope::Service(_) | Scope::Prepared(_)))?;
+        let scope = part.scope.clone().filter(|scope| match scope {
+            // Endpoints can change without any change on their nodes.
+            Scope::Prepared(name) => !whole.selects_endpoints(name),
+            other => matches!(other, Scope::Service(_)),
+        })?;
         let digests = part.nodes.rows().keys().filter_map(|node| Some((Arc::clone(node), digest(part, node)?)));
         Some(Self {
             nodes: whole.node_versions(),

@@ -7,8 +7,10 @@ use super::snapshot::INDEX_MAX;
 use super::tables::{insert_check, insert_coordinate, insert_service, insert_session};
 use super::{Damaged, Store};
 use crate::command::{AclRow, FEATURE_LEVEL};
+use crate::mesh::ConfigRow;
 use crate::model::{
-    AclPolicy, Authority, Autopilot, Check, Index, KvRow, Node, NodeCoordinate, PreparedQuery, Service, Session,
+    AclPolicy, Authority, Autopilot, Check, Index, KvRow, Node, NodeCoordinate, PreparedQuery, Rotation, Service,
+    Session, folded,
 };
 use std::sync::Arc;
 
@@ -49,6 +51,12 @@ pub enum ImportRow {
     Autopilot(Autopilot),
     /// The certificate authority.
     Authority(Authority),
+    /// A config entry. It is not checked against the others.
+    ConfigEntry(ConfigRow),
+    /// The virtual address of a service, as its offset from 240.0.0.0.
+    VirtualAddress(Arc<str>, u32),
+    /// The CA's earlier roots, and its settings as written.
+    Rotation(Rotation),
 }
 
 impl Import {
@@ -76,6 +84,12 @@ impl Import {
             ImportRow::AclBootstrap(index) => store.acl.bootstrapped = index,
             ImportRow::Autopilot(settings) => store.autopilot = settings,
             ImportRow::Authority(authority) => store.authority = Some(Arc::new(authority)),
+            ImportRow::ConfigEntry(row) => store.mesh.entries.insert(row),
+            ImportRow::VirtualAddress(service, offset) => {
+                store.mesh.addresses.insert(folded(&service).into(), offset);
+                store.mesh.assigned = store.mesh.assigned.max(offset.into());
+            }
+            ImportRow::Rotation(rotation) => store.mesh.rotation = Some(Arc::new(rotation)),
         }
     }
 
@@ -128,6 +142,10 @@ impl Import {
         ] {
             *table = index;
         }
+        let mesh = &mut store.mesh;
+        if !mesh.entries.rows().is_empty() || !mesh.addresses.is_empty() || mesh.rotation.is_some() {
+            mesh.entries.index = index;
+        }
         // Earlier releases would take the certificates of an imported authority for those of servers.
         store.feature_level = FEATURE_LEVEL;
         Ok(store)
@@ -142,12 +160,13 @@ impl ImportRow {
             | Self::Check(Check { modify_index, .. })
             | Self::Prepared(PreparedQuery { modify_index, .. })
             | Self::Autopilot(Autopilot { modify_index, .. })
+            | Self::ConfigEntry(ConfigRow { modify_index, .. })
             | Self::Authority(Authority { modify_index, .. }) => *modify_index,
             Self::Key(row) => row.entry().modify_index,
             Self::Tombstone(_, index) | Self::AclBootstrap(index) => *index,
             Self::Session(session) => session.create_index,
             Self::Acl(row) => row.indexes().1,
-            Self::Coordinate(_) => Index(0),
+            Self::Coordinate(_) | Self::VirtualAddress(..) | Self::Rotation(_) => Index(0),
         }
     }
 }

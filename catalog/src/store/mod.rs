@@ -18,6 +18,7 @@ mod journal;
 mod key;
 mod kv;
 mod locks;
+mod mesh;
 mod nodes;
 mod part;
 mod prepared;
@@ -55,6 +56,7 @@ use dependencies::Dependencies;
 use history::History;
 use journal::Journal;
 use kv::Kv;
+use mesh::Mesh;
 use nodes::Nodes;
 use prepared::Prepared;
 use services::Services;
@@ -88,6 +90,7 @@ pub struct Store {
     pub(crate) kv: Kv,
     pub(crate) sessions: Sessions,
     pub(crate) prepared: Prepared,
+    pub(crate) mesh: Mesh,
     authority: Option<Arc<Authority>>,
     delays: Delays,
     autopilot: Autopilot,
@@ -409,6 +412,8 @@ pub enum Refusal {
         /// The services that would have fewer, each with its number. A client gets only those that it may read.
         remaining: Vec<(ServiceName, u64)>,
     },
+    /// A change of the mesh contradicts its state; the text says how.
+    Mesh(String),
 }
 
 /// What a batch of commands changed: the keys under which waiting reads are found.
@@ -467,4 +472,10 @@ pub enum Watch {
     Prefix(Arc<str>),
     /// Any node or anything on it: what a read waits for; a write touches the [`Self::Node`].
     AnyNode,
+    /// Any config entry or virtual address.
+    ConfigEntries,
+    /// The proxies and native instances of a service, their nodes, and the checks of both.
+    Endpoints(Arc<str>),
+    /// The entry or an instance of any ingress or terminating gateway.
+    Gateways,
 }

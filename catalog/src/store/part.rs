@@ -5,8 +5,9 @@
 use super::delta::mix;
 use super::{NodeRange, Store, Watch};
 use crate::acl::Authorizer;
+use crate::command::MESH_LEVEL;
 use crate::model::{Index, NodeCoordinate, PreparedQuery, Service, folded, is_below};
-use crate::query;
+use crate::query::{self, Origin};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -24,6 +25,13 @@ pub enum Scope {
     Prepared(String),
     /// The servers: the service `consul`.
     Servers,
+    /// The proxies, native instances and terminating gateways of a service. Servers know this scope and the following
+    /// ones from the mesh's feature level on.
+    Connect(String),
+    /// The ingress gateways of a service.
+    Ingress(String),
+    /// The virtual address of a service.
+    Virtual(String),
 }
 
 impl Scope {
@@ -35,6 +43,18 @@ impl Scope {
             Self::Address(address) => Self::Address(address.to_canonical()),
             Self::Prepared(name) => Self::Prepared(folded(name).into_owned()),
             Self::Servers => Self::Service("consul".to_owned()),
+            Self::Connect(name) => Self::Connect(folded(name).into_owned()),
+            Self::Ingress(name) => Self::Ingress(folded(name).into_owned()),
+            Self::Virtual(name) => Self::Virtual(folded(name).into_owned()),
+        }
+    }
+
+    /// For a scope of the mesh, the service that it is about.
+    #[must_use]
+    pub fn mesh_service(&self) -> Option<&str> {
+        match self {
+            Self::Connect(name) | Self::Ingress(name) | Self::Virtual(name) => Some(name),
+            Self::Service(_) | Self::Node(_) | Self::Address(_) | Self::Prepared(_) | Self::Servers => None,
         }
     }
 
@@ -47,10 +67,14 @@ impl Scope {
             // Any other node may have a name below it.
             Self::Node(name) => vec![Watch::Node(name.into()), Watch::Nodes],
             Self::Prepared(name) => {
-                let query = query::resolve(store, &name);
-                let service = query.map(|query| Watch::Service(folded(&query.service.service).into()));
-                std::iter::once(Watch::Prepared).chain(service).collect()
+                let service = query::resolve(store, &name).map(|query| match query.service.connect {
+                    true => query::endpoint_watches(&query.service.service),
+                    false => vec![Watch::Service(folded(&query.service.service).into())],
+                });
+                std::iter::once(Watch::Prepared).chain(service.into_iter().flatten()).collect()
             }
+            Self::Connect(name) | Self::Ingress(name) => query::endpoint_watches(&name),
+            Self::Virtual(_) => vec![Watch::ConfigEntries],
             Self::Address(_) | Self::Servers => return None,
         };
         Some(watches)
@@ -78,6 +102,12 @@ impl Store {
             Scope::Address(address) => part.take_address(self, address),
             Scope::Prepared(name) => part.take_prepared(self, &name, ranges),
             Scope::Servers => {}
+            Scope::Connect(name) => part.take_endpoints(self, self.endpoints(&name, Origin::Mesh)),
+            Scope::Ingress(name) => part.take_endpoints(self, self.endpoints(&name, Origin::Ingress)),
+            Scope::Virtual(name) => {
+                let row = self.mesh.addresses.get_key_value(&*name);
+                part.mesh.addresses.extend(row.map(|(name, offset)| (Arc::clone(name), *offset)));
+            }
         }
         part
     }
@@ -86,9 +116,13 @@ impl Store {
     /// as running one takes no right, but without their tokens and sessions.
     #[must_use]
     pub fn seen_by(&self, may: &dyn Authorizer) -> Self {
+        if self.scope.as_ref().and_then(Scope::mesh_service).is_some_and(|name| !may.service_read(name)) {
+            return self.without_rows();
+        }
         // Most readers see all or nearly all, so the tables are shared and the hidden rows removed.
         let (nodes, services, checks) = (self.nodes.clone(), self.services.clone(), self.checks.clone());
         let mut seen = Self { nodes, services, checks, ..self.without_rows() };
+        seen.take_addresses(self);
         for (key, row) in self.nodes.rows() {
             if may.node_read(&row.node.name) {
                 seen.take_coordinate(self, key);
@@ -130,6 +164,7 @@ impl Store {
         for query in self.prepared.rows().values().filter(|query| query.modify_index > since) {
             changes.prepared.insert(Arc::clone(query));
         }
+        changes.take_addresses(self);
         changes.copy_name_indexes(self);
         changes.take_near(self);
         changes
@@ -141,6 +176,7 @@ impl Store {
         (self.nodes, self.services, self.checks) = (rows.nodes, rows.services, rows.checks);
         (self.coordinates, self.prepared) = (rows.coordinates, rows.prepared);
         self.copy_indexes(changes);
+        self.take_addresses(changes);
         changes.nodes().for_each(|node| self.take_node_row(changes, &folded(&node.name)));
         changes.services.iter().for_each(|service| drop(self.services.insert(Arc::clone(service))));
         changes.checks.iter().for_each(|check| self.checks.insert(Arc::clone(check)));
@@ -172,7 +208,8 @@ impl Store {
     #[must_use]
     pub fn fingerprint(&self) -> Option<u64> {
         self.scope.as_ref()?;
-        Some(self.changes_of_rows().fold(self.feature_level.into(), |sum, Index(index)| mix(sum, index)))
+        let addresses = self.mesh.addresses.values().map(|offset| u64::from(*offset));
+        Some(self.changes_of_rows().map(|index| index.0).chain(addresses).fold(self.feature_level.into(), mix))
     }
 
     /// This store as releases before feature level 2 read it: without the named ports of services.
@@ -191,7 +228,38 @@ impl Store {
     /// Whether this store answers for `scope` as the whole catalog would.
     #[must_use]
     pub fn covers(&self, scope: &Scope) -> bool {
-        self.scope.as_ref().is_none_or(|held| *held == scope.canonical())
+        self.scope.as_ref().is_none_or(|held| match (held, scope.mesh_service()) {
+            // Before that level, the mesh has only native instances.
+            (Scope::Service(held), Some(name)) => self.feature_level < MESH_LEVEL && *held == folded(name),
+            _ => *held == scope.canonical(),
+        })
+    }
+
+    /// Whether the server that made this part has selected its instances as endpoints already.
+    pub(crate) fn holds_only_endpoints(&self) -> bool {
+        match &self.scope {
+            Some(Scope::Connect(_) | Scope::Ingress(_)) => true,
+            Some(Scope::Prepared(name)) => self.feature_level >= MESH_LEVEL && self.selects_endpoints(name),
+            _ => false,
+        }
+    }
+
+    /// Whether the prepared query with this name is for the mesh.
+    pub(super) fn selects_endpoints(&self, query: &str) -> bool {
+        self.prepared.resolve(query).is_some_and(|query| query.service.connect)
+    }
+
+    fn take_endpoints<'a>(&mut self, whole: &Self, endpoints: impl IntoIterator<Item = &'a Arc<Service>>) {
+        for service in endpoints {
+            self.take_instance(whole, service);
+            self.take_name_index(whole, &folded(&service.name));
+        }
+    }
+
+    fn take_addresses(&mut self, part: &Self) {
+        if matches!(part.scope, Some(Scope::Virtual(_))) {
+            self.mesh.addresses = part.mesh.addresses.clone();
+        }
     }
 
     fn without_rows(&self) -> Self {
@@ -276,12 +344,16 @@ impl Store {
         if let Some(query) = query::resolve(whole, name) {
             let name = folded(&query.service.service);
             // The query's own token must not reveal the instances that the query leaves out.
-            for service in ranges.iter().flat_map(|range| whole.services.within(&name, *range)) {
-                if whole.node(&service.node).is_some_and(|node| query.service.selects(node, service)) {
-                    self.take_instance(whole, service);
-                }
+            let is_selected = |service: &&Arc<Service>| {
+                whole.node(&service.node).is_some_and(|node| query.service.selects(node, service))
+            };
+            if query.service.connect {
+                self.take_endpoints(whole, whole.endpoints(&name, Origin::Mesh).into_iter().filter(is_selected));
+            } else {
+                let instances = ranges.iter().flat_map(|range| whole.services.within(&name, *range));
+                instances.filter(is_selected).for_each(|service| self.take_instance(whole, service));
+                self.take_name_index(whole, &name);
             }
-            self.take_name_index(whole, &name);
         }
         self.take_near(whole);
     }

@@ -5,6 +5,7 @@
 
 use super::apply::Change;
 use super::nodes::NodeRow;
+use super::services::mesh_watch;
 use super::{Refusal, Store, Watch};
 use crate::command::Register;
 use crate::model::{Check, CheckId, Event, Node, SERF_HEALTH, Service, ServiceId, ServiceName, Status, Turn, folded};
@@ -131,8 +132,23 @@ impl Store {
         self.services.index = change.index;
         self.bump_service(row.name.folded(), change);
         self.bump_node(&key, change);
+        self.change_mesh_role(old.as_deref().and_then(mesh_watch), mesh_watch(&row), change);
         if old.is_some() && (relabelled || respelled) {
             self.relabel_checks(&key, &row, change);
+        }
+    }
+
+    /// An instance has come, changed or gone. Its roles in the mesh are given as the watches that they touch.
+    fn change_mesh_role(&mut self, old: Option<Watch>, new: Option<Watch>, change: &mut Change) {
+        if old != new {
+            // The wildcards of gateways stand for other services now.
+            change.touch(Watch::Services);
+        }
+        for watch in old.into_iter().chain(new) {
+            if let Watch::Endpoints(served) = &watch {
+                self.update_address(served, change);
+            }
+            change.touch(watch);
         }
     }
 
@@ -255,6 +271,7 @@ impl Store {
         self.services.list_index = change.index;
         change.touch(Watch::Services);
         self.bump_left(service.name.folded(), last, change);
+        self.change_mesh_role(mesh_watch(&service), None, change);
         Some(service)
     }
 
@@ -275,8 +292,9 @@ impl Store {
         self.bump_service(name, change);
     }
 
-    fn bump_service(&mut self, name: Arc<str>, change: &mut Change) {
+    pub(super) fn bump_service(&mut self, name: Arc<str>, change: &mut Change) {
         self.services.bump(&name, change.index);
+        self.services.mesh_watches(&name).for_each(|watch| change.touch(watch));
         change.touch(Watch::Service(name));
     }
 
@@ -286,7 +304,7 @@ impl Store {
         }
     }
 
-    fn bump_node(&mut self, key: &str, change: &mut Change) {
+    pub(super) fn bump_node(&mut self, key: &str, change: &mut Change) {
         self.nodes.bump(key, change.index);
         change.touch(Watch::Node(Arc::from(key)));
     }

@@ -1,8 +1,8 @@
 //! The table of instances, and the list of service names.
 
-use super::NodeRange;
 use super::key::{Key, Parts, at, from, under};
-use crate::model::{Index, Service, ServiceName};
+use super::{NodeRange, Watch};
+use crate::model::{Index, Service, ServiceKind, ServiceName};
 use imbl::OrdMap;
 use std::sync::Arc;
 
@@ -25,6 +25,10 @@ pub(crate) struct Services {
     /// The number of uses of each tag, by service name, the name as instances spell it, and the tag as they spell it.
     /// An instance without tags counts under the empty one.
     tags: OrdMap<Key<3>, u32>,
+    /// Proxies and native instances, by the service that they serve, node, id.
+    in_mesh: OrdMap<Key<3>, Arc<Service>>,
+    /// The number of instances by service name, and by the watch of the mesh that a change of them touches.
+    mesh_watches: OrdMap<(Arc<str>, Watch), u32>,
     /// Last change of any instance's own row.
     pub(crate) index: Index,
     /// Last time an instance came or went or changed its name or tags: the index of the list of services.
@@ -68,6 +72,23 @@ impl Services {
         rows.take_while(move |(key, _)| &*key.0[0] == name && range.reaches(&key.0[1])).map(|(_, service)| service)
     }
 
+    /// The proxies and native instances of the service with this folded name.
+    pub(crate) fn in_mesh(&self, name: &str) -> impl Iterator<Item = &Arc<Service>> + use<'_> {
+        under(&self.in_mesh, [name])
+    }
+
+    /// One proxy or native instance of each service that has any.
+    pub(crate) fn first_of_each_in_mesh(&self) -> impl Iterator<Item = &Arc<Service>> {
+        let mut last = None;
+        self.in_mesh.iter().filter(move |(key, _)| last.replace(&key.0[0]) != Some(&key.0[0])).map(|(_, row)| row)
+    }
+
+    /// What a change of the service with this folded name touches in the mesh.
+    pub(crate) fn mesh_watches(&self, name: &Arc<str>) -> impl Iterator<Item = Watch> {
+        let range = self.mesh_watches.range((Arc::clone(name), Watch::Nodes)..);
+        range.take_while(move |((of, _), _)| of == name).map(|((_, watch), _)| watch.clone())
+    }
+
     /// The folded name, a spelling of it, and a tag of instances with that spelling or the empty one; in this order.
     pub(crate) fn tags(&self) -> impl Iterator<Item = [&str; 3]> {
         self.tags.keys().map(Parts::parts)
@@ -107,6 +128,8 @@ impl Services {
             self.count_tags(&name, &service);
             old.iter().for_each(|old| self.uncount_tags(old));
         }
+        old.iter().for_each(|old| self.leave_mesh(old));
+        self.join_mesh(&service);
         let old_name = old.map(|old| old.name.folded());
         let left = match old_name {
             Some(old_name) if old_name == name => None,
@@ -126,6 +149,7 @@ impl Services {
     pub(crate) fn remove(&mut self, node: &str, id: &str) -> Option<(Arc<Service>, bool)> {
         let service = self.rows.remove(&[node, id] as &dyn Parts<2>)?;
         self.uncount_tags(&service);
+        self.leave_mesh(&service);
         let last = self.leave(&service.name.folded(), node, id);
         Some((service, last))
     }
@@ -146,6 +170,27 @@ impl Services {
     pub(crate) fn remove_unused_names(&mut self) {
         for (name, _) in self.names.clone().iter().filter(|(_, row)| row.instances == 0) {
             self.names.remove(name);
+        }
+    }
+
+    fn join_mesh(&mut self, service: &Arc<Service>) {
+        let Some(watch) = mesh_watch(service) else { return };
+        if let Watch::Endpoints(served) = &watch {
+            self.in_mesh
+                .insert(Key([Arc::clone(served), service.node.folded(), service.id.folded()]), Arc::clone(service));
+        }
+        *self.mesh_watches.entry((service.name.folded(), watch)).or_default() += 1;
+    }
+
+    fn leave_mesh(&mut self, service: &Service) {
+        let Some(watch) = mesh_watch(service) else { return };
+        if let Watch::Endpoints(served) = &watch {
+            self.in_mesh.remove(&Key([Arc::clone(served), service.node.folded(), service.id.folded()]));
+        }
+        let key = (service.name.folded(), watch);
+        match self.mesh_watches.get_mut(&key) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(self.mesh_watches.remove(&key)),
         }
     }
 
@@ -181,6 +226,14 @@ impl Services {
             self.names.remove(name);
         }
         last
+    }
+}
+
+/// What a change of this instance touches in the mesh.
+pub(super) fn mesh_watch(service: &Service) -> Option<Watch> {
+    match service.kind {
+        ServiceKind::IngressGateway | ServiceKind::TerminatingGateway => Some(Watch::Gateways),
+        _ => service.mesh_name().map(Watch::Endpoints),
     }
 }
 

@@ -286,6 +286,39 @@ pub(super) static TABLES: &[Table] = &[
         // Those of a backup are outdated, and agents report theirs again.
         on_restore: Some(|store, _| store.conditions.rows.clear()),
     },
+    Table {
+        number: 25,
+        name: "ConfigEntry",
+        format: 7,
+        header: &[field!(mesh.entries.index.0)],
+        len: |store| store.mesh.entries.rows().len(),
+        encode: |store| values(store.mesh.entries.rows()),
+        decode: |store, rows| each(rows, |row| store.mesh.entries.insert(row)),
+        on_restore: None,
+    },
+    Table {
+        number: 26,
+        name: "ServiceVirtualIP",
+        format: 7,
+        header: &[field!(mesh.assigned)],
+        len: |store| store.mesh.addresses.len(),
+        encode: |store| entries(&store.mesh.addresses, |out, name, offset| encode(out, &(name, offset))),
+        decode: |store, rows| each(rows, |(name, offset)| _ = store.mesh.addresses.insert(name, offset)),
+        on_restore: None,
+    },
+    Table {
+        number: 27,
+        name: "ConnectCAConfig",
+        format: 7,
+        header: &[],
+        len: |store| store.mesh.rotation.iter().len(),
+        encode: |store| sequence(store.mesh.rotation.clone().into_iter()),
+        decode: |store, rows| {
+            store.mesh.rotation = Some(Arc::new(one(rows)?));
+            Ok(1)
+        },
+        on_restore: None,
+    },
 ];
 
 /// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.

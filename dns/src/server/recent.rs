@@ -68,7 +68,7 @@ impl Recent {
             self.replies.get_mut(question).filter(|known| version(source, known.scope.as_ref()) == Some(known.version));
         let first = match known {
             Some(known) if known.written.len() == known.wanted => {
-                if let (Some(client), Some(Scope::Service(name))) = (asker.address, &known.scope)
+                if let (Some(client), Some(Scope::Service(name) | Scope::Connect(name))) = (asker.address, &known.scope)
                     && known.clients.len() < CLIENTS_MAX
                     && !known.clients.contains(&client)
                 {

@@ -2,10 +2,10 @@
 
 use lictor_catalog::Authorizer;
 use lictor_catalog::acl::{Access, Resource, Right};
+use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::{CheckId, ServiceId, folded};
 use lictor_core::view::LocalView;
 use lictor_local::{Change, Drain};
-use serde_json::Value;
 
 type Asked = Result<(), Right>;
 
@@ -21,13 +21,11 @@ struct Needs<'a> {
 pub fn permit_change(change: &Change, local: &LocalView, may: &dyn Authorizer) -> Asked {
     let needs = Needs { local, may };
     match change {
-        Change::RegisterService { spec, .. } => {
+        Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. } => {
             needs.service(&spec.service.name)?;
             needs.of_service(&spec.service.id)?;
             // A proxy speaks for the service behind it.
-            let proxy: Value = serde_json::from_str(&spec.service.proxy).unwrap_or_default();
-            let behind = ["DestinationServiceName", "destination_service_name"].iter().find_map(|name| proxy.get(name));
-            behind.and_then(Value::as_str).map_or(Ok(()), |name| needs.service(name))?;
+            Proxy::destination_of(&spec.service).map_or(Ok(()), |name| needs.service(&name))?;
             spec.checks.iter().try_for_each(|check| needs.of_check(&check.id))
         }
         Change::DeregisterService(id) | Change::ServiceMaintenance(id, _) => needs.of_service(id),

@@ -1,7 +1,7 @@
 //! Certificates: the root of a cluster, and what it signs for services and client agents. Private keys are
 //! generated only here, with the system's randomness; the results are plain values.
 //!
-//! Generated keys are ECDSA over P-256, the default of Consul's own authority. An imported root may have any key.
+//! Generated keys are ECDSA over P-256, as in Consul, unless the operator asks for another root (`rotation.rs`).
 
 use super::identity::{AgentIdentity, Identity, ROOT_NAME};
 use bytes::Bytes;
@@ -59,26 +59,62 @@ pub fn trust_domain(id: Uuid) -> String {
 /// # Errors
 /// When the system gives no randomness.
 pub fn found(trust_domain: Uuid, signing: Signing, unix_s: u64) -> Result<Authority, Error> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    let key = PrivateKey::generate_ec(256).ok_or(Error::RingUnspecified)?;
+    self_signed(trust_domain, &key, &signing, 1, unix_s)
+}
+
+/// Creates a root certificate for this key.
+pub(super) fn self_signed(
+    trust_domain: Uuid,
+    key: &PrivateKey,
+    signing: &Signing,
+    serial: u64,
+    unix_s: u64,
+) -> Result<Authority, Error> {
     let (not_before, not_after) = (unix_s.saturating_sub(SKEW), unix_s + signing.root_life.as_secs());
-    let serial = 1;
     let mut params = root(trust_domain)?;
     (params.not_before, params.not_after) = (date(not_before), date(not_after));
     params.serial_number = Some(serial.into());
-    let certificate = params.self_signed(&key)?;
+    if serial > 1 {
+        // Some verifiers take a cross-signed root for self-signed if it has its issuer's name.
+        params.distinguished_name.push(DnType::OrganizationalUnitName, format!("root {serial}"));
+    }
+    let certificate = Issuer::self_sign(params, key)?;
+    let issuer = Issuer::new(&certificate, key).or(Err(Error::CouldNotParseCertificate))?;
     Ok(Authority {
         trust_domain,
-        id: fingerprint(certificate.der()),
-        key_id: params.key_identifier(&key).into(),
+        id: fingerprint(&certificate),
+        key_id: Bytes::copy_from_slice(issuer.key_id().unwrap_or_default()),
         serial,
         not_before,
         not_after,
-        certificate: Bytes::copy_from_slice(certificate.der()),
-        key: key.serialized_der().to_vec().into(),
-        signing,
+        certificate: Bytes::copy_from_slice(&certificate),
+        key: Bytes::copy_from_slice(key.pkcs8()),
+        signing: signing.clone(),
         create_index: Index(0),
         modify_index: Index(0),
     })
+}
+
+/// The certificate of `new` as signed by `old`, in DER.
+pub(super) fn cross_sign(old: &Authority, new: &Authority) -> Result<Bytes, Error> {
+    let mut params = root(new.trust_domain)?;
+    (params.not_before, params.not_after) = (date(new.not_before), date(new.not_after));
+    params.serial_number = Some(SerialNumber::from_slice(&serial_of(&new.certificate)));
+    Ok(Bytes::copy_from_slice(&issuer(old)?.cross_sign(params, &issuer(new)?)?))
+}
+
+fn issuer(authority: &Authority) -> Result<Issuer, Error> {
+    let key = PrivateKey::from_pkcs8(&authority.key).or(Err(Error::CouldNotParseKeyPair))?;
+    Issuer::new(&authority.certificate, &key).or(Err(Error::CouldNotParseCertificate))
+}
+
+/// A serial number from the hash of something that is signed only once. The top bit is cleared because DER would need
+/// another byte for it.
+fn serial_of(unique: &[u8]) -> Vec<u8> {
+    let mut serial = digest::digest(&digest::SHA256, unique).as_ref()[..16].to_vec();
+    serial[0] = serial[0] & 0x7f | 0x40;
+    serial
 }
 
 /// Why a root cannot be imported.
@@ -219,17 +255,12 @@ struct Signed {
 /// Signs what `params` say of the subject, for use as server and as client.
 fn sign(authority: &Authority, mut params: CertificateParams, key: &[u8], unix_s: u64) -> Result<Signed, Error> {
     let (not_before, not_after) = (unix_s.saturating_sub(SKEW), unix_s + authority.signing.leaf_life.as_secs());
-    // Each key is used for one certificate only, so its hash can be the serial number. The top bit is cleared because
-    // DER would need another byte for it.
-    let mut serial = digest::digest(&digest::SHA256, key).as_ref()[..16].to_vec();
-    serial[0] = serial[0] & 0x7f | 0x40;
+    let serial = serial_of(key);
     (params.not_before, params.not_after) = (date(not_before), date(not_after));
     params.serial_number = Some(SerialNumber::from_slice(&serial));
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
-    let signing = PrivateKey::from_pkcs8(&authority.key).or(Err(Error::CouldNotParseKeyPair))?;
-    let issuer = Issuer::new(&authority.certificate, &signing).or(Err(Error::CouldNotParseCertificate))?;
-    let der = issuer.sign(params, &PublicKey(key))?.to_vec();
+    let der = issuer(authority)?.sign(params, &PublicKey(key))?.to_vec();
     Ok(Signed { serial, der, not_before, not_after })
 }
 

@@ -5,3 +5,4 @@ pub mod agents;
 pub mod authority;
 pub mod identity;
 pub mod pem;
+pub mod rotation;

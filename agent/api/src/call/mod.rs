@@ -244,10 +244,12 @@ pub enum Form {
     History,
     /// The root, from an agent that has it cached (`agent/connect/ca/roots`).
     Kept,
-    /// The way to a service through the mesh (`discovery-chain`).
+    /// No longer used: [`MeshQuery::Chain`](lictor_catalog::MeshQuery::Chain) has replaced it.
     Chain { service: String, datacenter: String },
     /// An empty list, whatever the rows are.
     Absent,
+    /// Whether an intention allows a connection, or else `default` (`connect/intentions/check`).
+    Decision { default: bool },
 }
 
 /// How rows are encoded. Equal queries with equal encodings have equal bytes at the same index.
@@ -347,6 +349,8 @@ pub enum WriteAnswer {
     Acl(Shown),
     /// 200 without a body.
     Empty,
+    /// `{}`.
+    EmptyObject,
 }
 
 /// How a token is shown that was just made.
@@ -427,6 +431,16 @@ pub enum Verification {
     Method(KeySource, Box<Command>),
 }
 
+/// A response that an agent makes from its own state and a read of the catalog.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Composite {
+    /// A read of [`Subject::Service`], with the central defaults merged in. If they are `required`, it fails while they
+    /// cannot be read.
+    Proxy { read: Read, required: bool },
+    /// Whether one service may connect to another.
+    Authorization { source: String, destination: String },
+}
+
 /// What a handler decides to do with a call.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Plan {
@@ -445,6 +459,9 @@ pub enum Plan {
     Leader,
     /// On the leader, which caches the keys.
     Verify(Box<Verification>),
+    /// All are authorized first. They are done in order, until one fails.
+    Acts(Vec<Act>),
+    Composite(Box<Composite>),
 }
 
 impl Plan {

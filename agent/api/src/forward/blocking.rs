@@ -7,7 +7,7 @@ use super::host::Host;
 use super::timing::{sleep, unless};
 use super::walk::{CALL_TIMEOUT, Way, pass, trusted};
 use super::{Attempt, Where, place_write, still_leads};
-use crate::call::{Blocking, Call, Consistency, Method, Read, Reply, Subject};
+use crate::call::{Blocking, Call, Consistency, Read, Reply, Subject};
 use crate::http::options;
 use crate::hub::{Found, RELEASE_INTERVAL, Unheard};
 use lictor_base::time::Instant;
@@ -38,7 +38,7 @@ pub(super) struct Wait {
 impl Wait {
     /// `None` unless the request is a blocking query.
     pub(super) fn of<H: Host>(host: &H, way: &Way<'_>) -> Option<Self> {
-        let blocking = options::blocking(host.facts(), way.call).ok()?.filter(|_| way.call.method == Method::Get)?;
+        let blocking = options::blocking(host.facts(), way.call).ok()?.filter(|_| way.route.only_reads())?;
         Some(Self { index: blocking.min_index.0, begun: way.begun, until: way.begun + blocking.wait })
     }
 

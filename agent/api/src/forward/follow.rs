@@ -12,9 +12,10 @@ use crate::http::answer::{self, Freshness};
 use crate::http::route::Permission;
 use crate::hub;
 use crate::rpc::Failed;
-use lictor_catalog::Query;
 use lictor_catalog::model::folded;
+use lictor_catalog::query::{EndpointQuery, Origin};
 use lictor_catalog::store::Scope;
+use lictor_catalog::{MeshQuery, Query};
 use lictor_config::DownPolicy;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
@@ -123,14 +124,20 @@ pub(super) fn answer<H: Host>(host: &H, way: &Way<'_>, late: bool) -> Option<Rep
         (way.route.handler)(&Context { view, local: &local, facts, now, unix_ms, speaker: &speaker }, call, &way.rest)
     };
     let Ok(Plan::Read(read)) = plan else { return None };
-    let Subject::Catalog(Query::HealthService { name, .. } | Query::ServiceNodes { name, .. }) = &read.subject else {
-        return None;
+    let (name, scope): (_, fn(String) -> Scope) = match &read.subject {
+        Subject::Catalog(Query::HealthService { name, .. } | Query::ServiceNodes { name, .. }) => {
+            (name, Scope::Service)
+        }
+        Subject::Catalog(Query::Mesh(MeshQuery::Endpoints(EndpointQuery {
+            service, origin: Origin::Mesh, ..
+        }))) => (service, Scope::Connect),
+        _ => return None,
     };
     // The part has no coordinate of another node.
     if read.encoding.near.is_some() || name.len() > NAME_MAX {
         return None;
     }
-    let scope = Scope::Service(folded(name).into_owned());
+    let scope = scope(folded(name).into_owned());
     let Some(held) = host.held(&scope, late) else {
         if asks {
             host.want(scope);

@@ -10,6 +10,7 @@ use crate::rpc::views::{Content, Update, VIEW, ViewRequest};
 use crate::rpc::{self, AskedPart, Failed, Submitted};
 use futures_util::task::AtomicWaker;
 use lictor_base::time::Instant;
+use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::{Command, NodeCoordinate, Outcome, Scope, Store};
 use lictor_config::{DnsConfig, DownPolicy};
 use lictor_core::view::OUTDATED_AFTER;
@@ -54,6 +55,8 @@ pub struct Followed {
     parts: Mutex<Parts>,
     /// The server that is subscribed to.
     server: Mutex<Option<SocketAddr>>,
+    /// Whether a view has shown the mesh's feature level.
+    has_mesh: AtomicBool,
     has_work: AtomicBool,
     subscriber: AtomicWaker,
 }
@@ -97,8 +100,18 @@ impl Followed {
     /// A view that is at most this old, if it needs no fetch.
     #[doc(hidden)]
     pub fn cached<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
+        let substitute = self.substitute(scope, host.now());
         let mut parts = self.parts();
-        parts.get(scope, host.now()).filter(|held| held.age <= max_age && is_authorized(host, &parts, held, STALE))
+        let held = parts.get(substitute.as_ref().unwrap_or(scope), host.now());
+        held.filter(|held| held.age <= max_age && held.store.covers(scope) && is_authorized(host, &parts, held, STALE))
+    }
+
+    /// The scope to use instead of one of the mesh, until the servers are known to understand that. An earlier release
+    /// would end the whole subscription.
+    fn substitute(&self, scope: &Scope, now: Instant) -> Option<Scope> {
+        let service = scope.mesh_service()?;
+        let is_known = self.has_mesh.load(Ordering::Relaxed) || self.parts().peek(scope, now).is_some();
+        (!is_known).then(|| Scope::Service(service.to_owned()))
     }
 
     /// See [`Host::held`].
@@ -107,13 +120,32 @@ impl Followed {
         if !late {
             return self.cached(host, scope, STALE);
         }
+        let substitute = self.substitute(scope, host.now());
         let mut parts = self.parts();
-        parts.last(scope, host.now()).filter(|held| is_authorized(host, &parts, held, Duration::ZERO))
+        let held = parts.last(substitute.as_ref().unwrap_or(scope), host.now());
+        held.filter(|held| held.store.covers(scope) && is_authorized(host, &parts, held, Duration::ZERO))
+    }
+
+    /// See [`Host::want`].
+    #[doc(hidden)]
+    pub fn subscribe(&self, scope: Scope, now: Instant) {
+        let scope = self.substitute(&scope, now).unwrap_or(scope);
+        self.want(|parts| parts.want(scope, now));
     }
 
     /// Fetches a view that is at most this old, and subscribes to it. Falls back to the cache.
     #[doc(hidden)]
     pub async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
+        if let Some(substitute) = self.substitute(scope, host.now()) {
+            let held = Box::pin(self.fetch_scope(host, &substitute, max_age)).await?;
+            if held.store.covers(scope) {
+                return Some(held);
+            }
+        }
+        self.fetch_scope(host, scope, max_age).await
+    }
+
+    async fn fetch_scope<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
         let mut fetched = None;
         unless(sleep(host, FETCH_TIMEOUT), self.try_servers(host, scope, max_age, &mut fetched)).await;
         let cached = self.parts().last(scope, host.now());
@@ -160,6 +192,9 @@ impl Followed {
 
     /// Passes a response for `token` to [`Parts::admit`].
     pub(crate) fn admit<H: Host>(&self, host: &H, token: &str, update: Update, mut rows: Store) -> Option<Held> {
+        if matches!(update.content, Content::Rows { .. }) {
+            self.has_mesh.store(rows.feature_level() >= MESH_LEVEL, Ordering::Relaxed);
+        }
         own_coordinate(host).into_iter().for_each(|own| rows.place(own));
         let mut parts = self.parts();
         parts.is_for(token).then(|| parts.admit(update, rows, host.now()))?

@@ -10,6 +10,7 @@
 //! that the outcome is unknown. Reads may always be retried.
 
 mod blocking;
+mod composite;
 mod doors;
 pub mod enrol;
 mod execute;
@@ -170,7 +171,13 @@ pub enum Where {
 #[must_use]
 pub fn place(plan: &Plan, view: &View) -> Where {
     match plan {
-        Plan::Answer(_) | Plan::Act(_) | Plan::Survey(_) | Plan::Stream(_) | Plan::Leaf(_) => Where::Here,
+        Plan::Answer(_)
+        | Plan::Act(_)
+        | Plan::Survey(_)
+        | Plan::Stream(_)
+        | Plan::Leaf(_)
+        | Plan::Acts(_)
+        | Plan::Composite(_) => Where::Here,
         Plan::Read(Read { subject: Subject::Events { .. } | Subject::Service { .. }, .. }) => Where::Here,
         Plan::Read(Read { consistency, .. }) => place_read(*consistency, view),
         Plan::Write(..) | Plan::Granted(..) | Plan::Certify(_) | Plan::Verify(_) | Plan::Leader => place_write(view),

@@ -5,16 +5,17 @@ use super::execute::{Grant, execute};
 use super::filtered::Filtered;
 use super::host::Host;
 use super::{Attempt, Journey, Next, Operation, Where, acted, given_up, outcome_unknown, place, still_leads};
-use super::{doors, follow, verify};
+use super::{composite, doors, follow, verify};
 use crate::acl::{self, Issuers, Speaker, Who};
-use crate::call::{Call, Consistency, Method, Plan, Read, Reply, Subject, WriteAnswer};
+use crate::call::{Act, Call, Consistency, Plan, Read, Reply, Subject, WriteAnswer};
 use crate::http::answer::{self, Freshness};
 use crate::http::route::{Body, Route, ServedBy};
 use crate::http::routes::{self, Found};
 use crate::http::{self, Context};
 use crate::rpc::{Answered, Failed, Forwarded, HOPS_MAX};
 use lictor_base::time::Instant;
-use lictor_catalog::{Command, Outcome, Query};
+use lictor_catalog::mesh::IntentionChange;
+use lictor_catalog::{Command, MeshCommand, Outcome, Query};
 use lictor_core::effect::Answer;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
@@ -72,7 +73,7 @@ impl<'a> Way<'a> {
 
     /// Whether this call may be repeated if its answer is lost.
     pub(super) fn operation(&self) -> Operation {
-        if self.call.method == Method::Get { Operation::Read } else { Operation::Write }
+        if self.route.only_reads() { Operation::Read } else { Operation::Write }
     }
 
     /// The refusal of a call about the catalog, if there are too many.
@@ -180,7 +181,9 @@ pub fn budget_ms<H: Host>(host: &H, deadline: Instant) -> u64 {
 async fn walk<H: Host>(host: &H, way: &Way<'_>) -> Result<Reply, Unserved> {
     let blocks_until = Wait::of(host, way).map(|wait| wait.until);
     let ended = repeat_blocking(host, way.hops, way.operation(), blocks_until, || attempt(host, way)).await?;
-    Ok(ended.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, way.route, || host.view().applied)))
+    let reply =
+        ended.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, way.route, || host.view().applied));
+    Ok(composite::with_default_policy(host, way, reply))
 }
 
 /// Repeats an attempt until it succeeds or is given up; `Ok(None)`: the outcome is unknown.
@@ -320,10 +323,13 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
         Plan::Write(command, how) => write(host, command, Grant::Token, how, (&speaker, way)).await,
         Plan::Granted(command, how) => write(host, command, Grant::Handler, how, (&speaker, way)).await,
         // On the heap, so that this rare case does not make every waiting query larger.
-        Plan::Act(act) => match doors::admit_act(host, &act, &speaker, way.route.permission) {
-            Ok(()) => acted(Box::pin(host.act(act, host.now() + CALL_TIMEOUT)).await, host.facts(), way.call),
-            Err(refusal) => Attempt::Done(refusal),
-        },
+        Plan::Act(one) => Box::pin(act(host, vec![one], (&speaker, way))).await,
+        Plan::Acts(acts) => Box::pin(act(host, acts, (&speaker, way))).await,
+        Plan::Composite(plan) => {
+            // A waiting query must not keep an old catalog in memory.
+            drop(view);
+            Attempt::Done(Box::pin(composite::respond(host, way, *plan)).await)
+        }
         Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, way.call, &view)).await),
         Plan::Leaf(read) => Attempt::Done(host.leaf(&read).await),
         Plan::Certify(request) => host.certify(&request, &view),
@@ -331,6 +337,21 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
         // By now this server leads, which the next attempt will see.
         Plan::Leader => Attempt::Unserved(Unserved::NoLeader),
     }
+}
+
+/// Has the agent do these things in order, until one fails.
+async fn act<H: Host>(host: &H, acts: Vec<Act>, (speaker, way): (&Speaker, &Way<'_>)) -> Attempt<Reply> {
+    if let Err(refusal) = acts.iter().try_for_each(|act| doors::admit_act(host, act, speaker, way.route.permission)) {
+        return Attempt::Done(refusal);
+    }
+    let mut result = Attempt::Done(Reply::empty(200));
+    for act in acts {
+        result = acted(host.act(act, host.now() + CALL_TIMEOUT).await, host.facts(), way.call);
+        if !matches!(&result, Attempt::Done(reply) if reply.status == 200) {
+            break;
+        }
+    }
+    result
 }
 
 /// Executes the command of a request.
@@ -346,6 +367,9 @@ pub(super) async fn write<H: Host>(
             return Attempt::Done(refusal);
         }
         acl::draw(command, || host.secret());
+    }
+    if let Command::Mesh(MeshCommand::Intention(IntentionChange::Create(intention))) = &mut command {
+        intention.id = host.secret().to_string();
     }
     let pretty = http::pretty(host.facts(), way.call);
     let seen = host.leadership();

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use lictor_base::time::Instant;
 use lictor_catalog::query::Linked;
 use lictor_catalog::store::Acl;
-use lictor_catalog::{Index, Outcome, Query, Refusal, TxnFailure, TxnFault};
+use lictor_catalog::{Index, MeshQuery, Outcome, Query, Refusal, TxnFailure, TxnFault};
 use lictor_config::facts::Facts;
 use lictor_core::order::{Prospect, Reloaded};
 use lictor_core::view::View;
@@ -153,11 +153,20 @@ pub fn refused_looks(lacking: impl IntoIterator<Item = (usize, String)>) -> Repl
 pub fn cached(reply: Reply, subject: &Subject, age: Option<Duration>) -> Reply {
     let Subject::Catalog(query) = subject else { return reply };
     match query {
-        Query::Authority if reply.headers.iter().any(|(name, _)| name == "x-cache") => reply,
+        Query::Authority | Query::Mesh(MeshQuery::Roots) if reply.headers.iter().any(|(name, _)| name == "x-cache") => {
+            reply
+        }
         Query::Services { .. }
         | Query::ServiceNodes { .. }
         | Query::HealthService { .. }
         | Query::Execute(_)
+        | Query::Mesh(
+            MeshQuery::Chain(_)
+            | MeshQuery::Endpoints(_)
+            | MeshQuery::Matches(..)
+            | MeshQuery::Merged(_)
+            | MeshQuery::Roots,
+        )
         | Query::Authority => match age {
             Some(age) => reply.with("x-cache", "HIT").with("age", decimal(age.as_secs())),
             None => reply.with("x-cache", "MISS"),
@@ -213,6 +222,7 @@ pub fn write_reply(outcome: &Outcome, answer: WriteAnswer, pretty: bool, (datace
             Reply::json(wire::acl_row(&Linked::of(acl, row.clone()), shown, pretty))
         }
         (_, WriteAnswer::Empty) => Reply::empty(200),
+        (_, WriteAnswer::EmptyObject) => Reply::json(wire::shown(&serde_json::Map::new(), pretty)),
         (Outcome::Matched(matched), WriteAnswer::Boolean) => boolean(*matched, pretty),
         (Outcome::Session(Some(session)), WriteAnswer::Id) => made(session.id, pretty),
         (Outcome::Made(id), WriteAnswer::Id) => made(*id, pretty),
@@ -286,6 +296,8 @@ pub fn local_reply(result: Result<(), Refused>) -> Reply {
                 | Refused::ScriptsDisabled
                 | Refused::RemoteScriptsDisabled
                 | Refused::NotPersisted(_)
+                | Refused::NoSidecarPort(..)
+                | Refused::SidecarPortsDisabled
                 | Refused::DrainUnconfirmed => 500,
             };
             Reply::text(status, refused.to_string())

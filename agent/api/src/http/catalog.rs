@@ -4,6 +4,7 @@ use super::openapi::body as b;
 use super::{Context, body, named, options, registration, wire};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Plan, Reply, WriteAnswer};
+use lictor_catalog::query::Origin;
 use lictor_catalog::{Command, Query};
 use std::sync::Arc;
 
@@ -30,19 +31,15 @@ pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
 
 /// The instances of a service, without their checks.
 pub fn service(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    instances(context, call, name, false)
-}
-
-/// Instances that are in a mesh without a proxy. There are no proxies here, so no other instance is in a mesh.
-pub fn native(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    instances(context, call, name, true)
-}
-
-fn instances(context: &Context<'_>, call: &Call, name: &str, native: bool) -> Result<Plan, Reply> {
     let name = named(name, "Missing service name")?;
     let (tags, meta) = (options::tags(call), options::node_meta(call));
-    let query = Query::ServiceNodes { name, native, tags, meta };
-    options::read_list(context, call, query, shape::CATALOG_SERVICE)
+    let query = Query::ServiceNodes { name, native: false, tags, meta };
+    options::read_list(context, call, options::merged(call, query), shape::CATALOG_SERVICE)
+}
+
+/// The proxies, native instances and terminating gateways of a service, without their checks.
+pub fn native(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    super::mesh::endpoints(context, call, name, Origin::Mesh, false)
 }
 
 /// A node with its services as a map.
@@ -56,7 +53,7 @@ pub fn node_services(context: &Context<'_>, call: &Call, name: &str) -> Result<P
 }
 
 fn node_as(context: &Context<'_>, call: &Call, name: &str, form: Form) -> Result<Plan, Reply> {
-    let query = Query::Node { name: named(name, "Missing node name")? };
+    let query = options::merged(call, Query::Node { name: named(name, "Missing node name")? });
     let filter = options::filter(call, shape::SERVICE)?.map(Arc::new);
     options::read_as(context, call, query, Encoding { form, filter, ..Encoding::default() })
 }

@@ -7,13 +7,19 @@
 use super::openapi::body as b;
 use super::{Context, body, options, undecodable, wire};
 use crate::ca::authority::Certificate;
-use crate::call::{Call, Certify, Encoding, Form, LeafRead, Method, Params, Plan, Reply, WriteAnswer};
+use crate::ca::{pem, rotation};
+use crate::call::{Call, Certify, Composite, Encoding, Form, LeafRead, Method, Params, Plan, Reply, WriteAnswer};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use lictor_base::json::Object;
 use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::{Command, Index, Query};
-use lictor_config::signing::{self as settings, BadSigning};
+use lictor_catalog::command::MESH_LEVEL;
+use lictor_catalog::mesh::Intention;
+use lictor_catalog::query::bare_name;
+use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
+use lictor_config::facts::Facts;
+use lictor_config::signing::{self as settings, BadSigning, CaSettings};
+use percent_encoding::percent_decode_str;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::time::Duration;
@@ -23,7 +29,7 @@ const NAME_MAX: usize = 255;
 /// Length of an uncompressed point on P-256 in bytes.
 const POINT: usize = 65;
 
-fn enabled(context: &Context<'_>) -> Result<(), Reply> {
+pub(super) fn enabled(context: &Context<'_>) -> Result<(), Reply> {
     let off = || Reply::text(500, "Connect must be enabled in order to use this endpoint");
     context.facts.config.connect.then_some(()).ok_or_else(off)
 }
@@ -46,17 +52,16 @@ fn roots_as(context: &Context<'_>, call: &Call, plain: Form) -> Result<Plan, Rep
         Some(text) if options::go_bool(text) == Some(false) => plain,
         Some(_) => return Err(Reply::text(400, "The 'pem' query parameter must be a boolean value")),
     };
-    options::read_as(context, call, Query::Authority, Encoding { form, ..Encoding::default() })
+    options::read_as(context, call, Query::Mesh(MeshQuery::Roots), Encoding { form, ..Encoding::default() })
 }
 
 pub fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     let encoding = Encoding { form: Form::Configuration, ..Encoding::default() };
-    options::read_as(context, call, Query::Authority, encoding)
+    options::read_as(context, call, Query::Mesh(MeshQuery::Roots), encoding)
 }
 
-/// Sets the settings of certificates; absent ones get their defaults. The root is the one that the cluster has made:
-/// settings that would replace it are refused.
+/// Replaces the settings of the CA, and its root if they name another one.
 pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     options::here(context, call)?;
@@ -64,19 +69,31 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
     let object = Object::of(&value).map_err(undecodable)?;
     let provider = object.string("Provider").map_err(undecodable)?;
     object.returned().map_err(undecodable)?;
-    object.boolean("ForceWithoutCrossSigning").map_err(undecodable)?;
+    let forced = object.boolean("ForceWithoutCrossSigning").map_err(undecodable)?;
     object.string_map("State").map_err(undecodable)?;
-    settings::provided_by(&provider).map_err(refused)?;
+    settings::provided_by(&provider)
+        .map_err(|error| Reply::text(500, format!("could not initialize provider: {error}")))?;
     let none = serde_json::Map::new().into();
     let config = Object::of(object.get("Config").unwrap_or(&none)).map_err(undecodable)?;
-    let signing = settings::read(&config).map_err(refused)?;
-    Ok(Plan::Write(Command::Signing(Box::new(signing)), WriteAnswer::Empty))
+    let settings = CaSettings::read(&config).map_err(refused)?;
+    let store = &context.view.store;
+    let command = match store.authority() {
+        _ if !context.view.leading => return Ok(Plan::Leader),
+        Some(active) if store.feature_level() >= MESH_LEVEL => {
+            let update = rotation::update(active, &settings, forced, context.unix_ms);
+            Command::Mesh(MeshCommand::ConfigureCa(Box::new(
+                update.map_err(|error| Reply::text(500, error.to_string()))?,
+            )))
+        }
+        _ => Command::Signing(Box::new(settings::read(&config).map_err(refused)?)),
+    };
+    Ok(Plan::Write(command, WriteAnswer::Empty))
 }
 
 fn refused(problem: BadSigning) -> Reply {
     match problem {
         BadSigning::Field(field) => undecodable(field),
-        problem => Reply::text(500, problem.to_string()),
+        problem => Reply::text(500, format!("error configuring provider: {problem}")),
     }
 }
 
@@ -113,7 +130,17 @@ pub fn signing_call(service: &str, public_key: &[u8], token: &str) -> Call {
 /// The leader's answer to it: a certificate, and how long it is valid.
 #[must_use]
 pub fn signed(certificate: &Certificate, index: Index, life: Duration) -> Reply {
-    let leaf = wire::Leaf::of(certificate, index.0);
+    signed_with(certificate, &[], index, life)
+}
+
+/// As [`signed`]. The certificate is followed by this intermediate one in DER, unless that is empty.
+#[doc(hidden)]
+#[must_use]
+pub fn signed_with(certificate: &Certificate, intermediate: &[u8], index: Index, life: Duration) -> Reply {
+    let mut leaf = wire::Leaf::of(certificate, index.0);
+    if !intermediate.is_empty() {
+        leaf.cert_pem.push_str(&pem::certificate(intermediate));
+    }
     Reply::json(wire::shown(&leaf, false)).with("cache-control", format!("max-age={}", life.as_secs()))
 }
 
@@ -140,7 +167,7 @@ fn signable(service: &str) -> Result<&str, Reply> {
     }
 }
 
-/// Whether a client may connect to a service: there are no intentions, so that the default of access control decides.
+/// Whether a client may connect to a service, by the intentions. TLS has verified its trust domain.
 pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let value = body::<b::Connection>(call)?;
     let object = Object::of(&value).map_err(undecodable)?;
@@ -150,24 +177,43 @@ pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Re
         return Err(Reply::text(400, "Target service must be specified"));
     }
     context.require(Access::Write, Resource::Service, &target)?;
-    let acl = &context.facts.config.acl;
     match Identity::of(&uri) {
         None => Err(Reply::text(400, "ClientCertURI not a valid Connect identifier")),
         Some(Identity::Other) => Err(Reply::text(400, "ClientCertURI not a valid Service identifier")),
         Some(Identity::Service) => {
-            let authorized = !acl.enabled || acl.open;
-            let verdict = Verdict { authorized, reason: "Default behavior configured by ACLs" };
-            Ok(Plan::Answer(wire::reply(context, call, &verdict)))
+            let source = percent_decode_str(bare_name(&uri)).decode_utf8_lossy().into_owned();
+            Ok(Plan::Composite(Box::new(Composite::Authorization { source, destination: target })))
         }
     }
+}
+
+/// The response to [`authorize`], given the intention that decides.
+pub(crate) fn verdict(intention: Option<&Intention>, allows_by_default: bool, facts: &Facts) -> Verdict {
+    let Some(intention) = intention else {
+        let is_set = facts.config.mesh().intentions_allow.is_some();
+        let reason = if is_set { "Default intention policy" } else { "Default behavior configured by ACLs" };
+        return Verdict { authorized: allows_by_default, reason: reason.to_owned() };
+    };
+    let Intention { source_name, destination_name, precedence, action, permissions, .. } = intention;
+    let (layer, effect) = match permissions.len() {
+        0 => ("L4", format!("Action: {}", action.to_uppercase())),
+        count => ("L7", format!("Permissions: {count}")),
+    };
+    let mut reason = format!(
+        "Matched {layer} intention: default/{source_name} => default/{destination_name} (Precedence: {precedence}, {effect})"
+    );
+    if action == "allow" && !intention.allows_connection() {
+        reason.push_str(", which requires a JWT that cannot be verified here");
+    }
+    Verdict { authorized: intention.allows_connection(), reason }
 }
 
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Authorization")]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Verdict {
+pub(crate) struct Verdict {
     authorized: bool,
-    reason: &'static str,
+    reason: String,
 }
 
 /// The kind of identity in a certificate's URI.

@@ -36,7 +36,10 @@ pub(super) fn registration(call: &Call, body: &Value) -> Result<(), TooLarge> {
         .filter(|value| !value.is_object())
         .map(|value| sum(value, |text| size_of::<String>() + text.len()));
     let inherited = call.secret().len() + sizes.sum::<usize>();
-    let checks = object.list("Checks").map_or(0, <[Value]>::len);
+    let sidecar = object.object("Connect").ok().flatten().and_then(|connect| connect.get("SidecarService"));
+    sidecar.map_or(Ok(()), |sidecar| registration(call, sidecar))?;
+    let lists = [Some(object), sidecar.and_then(|sidecar| Object::of(sidecar).ok())].into_iter().flatten();
+    let checks: usize = lists.map(|object| object.list("Checks").map_or(0, <[Value]>::len)).sum();
     if checks.saturating_mul(inherited) > INHERITED_MAX { Err(TooLarge::Checks) } else { Ok(()) }
 }
 

@@ -3,6 +3,7 @@
 use super::{Context, named, options};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Plan, Reply};
+use lictor_catalog::query::Origin;
 use lictor_catalog::{Query, Status};
 use std::sync::Arc;
 
@@ -21,21 +22,18 @@ pub fn checks(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Re
 
 /// The instances of a service with their checks.
 pub fn service(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
-    instances(context, call, rest, false)
-}
-
-/// Instances that are in a mesh without a proxy. There are no proxies here, so no other instance is in a mesh.
-pub fn native(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
-    instances(context, call, rest, true)
-}
-
-fn instances(context: &Context<'_>, call: &Call, rest: &str, native: bool) -> Result<Plan, Reply> {
     let name = named(rest, "Missing service name")?;
     if call.params.get("sg").is_some_and(|group| !group.is_empty()) {
         return Err(Reply::text(500, "sameness groups are not supported in consul CE"));
     }
     let (tags, meta, passing) = (options::tags(call), options::node_meta(call), options::passing(call)?);
-    options::read_list(context, call, Query::HealthService { name, native, tags, meta, passing }, shape::HEALTH)
+    let query = Query::HealthService { name, native: false, tags, meta, passing };
+    options::read_list(context, call, options::merged(call, query), shape::HEALTH)
+}
+
+/// The proxies, native instances and terminating gateways of a service, with their checks.
+pub fn native(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+    super::mesh::endpoints(context, call, rest, Origin::Mesh, true)
 }
 
 /// Every instance of every service, with the reason for its status. An addition to Consul's API.

@@ -8,7 +8,7 @@ use crate::call::filter::shape::Fields;
 use crate::call::{Blocking, Call, Consistency, Encoding, Form, Plan, Read, Reply, Subject};
 use lictor_base::json::Object;
 use lictor_base::time::parse_duration;
-use lictor_catalog::{Index, Query, query};
+use lictor_catalog::{Index, MeshQuery, Query, query};
 use lictor_config::facts::Facts;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +24,13 @@ pub fn read_list(context: &Context<'_>, call: &Call, query: Query, fields: Field
     // There are no peer clusters, so none has exported anything.
     let form = unless_in(call, "peer");
     read_as(context, call, query, Encoding { form, filter, near: near(context, call), ..Encoding::default() })
+}
+
+pub(super) const MERGE_CENTRAL_CONFIG: &str = "merge-central-config";
+
+/// The query with central defaults merged into its proxies, if the client asks for that.
+pub(super) fn merged(call: &Call, query: Query) -> Query {
+    if call.params.has(MERGE_CENTRAL_CONFIG) { Query::Mesh(MeshQuery::Merged(Box::new(query))) } else { query }
 }
 
 /// An empty list if this parameter has a value, as there are no rows for any value.

@@ -67,7 +67,7 @@ pub fn text(refusal: &Refusal) -> String {
             "no sequential key can be created: all 10,000,000,000 numbers have been given".to_owned()
         }
         Refusal::Acl(refusal) => of_acl(refusal),
-        Refusal::Denied { why, rule: _ } => why.clone(),
+        Refusal::Denied { why, rule: _ } | Refusal::Mesh(why) => why.clone(),
         Refusal::Unknown(TxnThing::Service(_, id)) => format!("Unknown service ID '{id}'"),
         Refusal::Unknown(TxnThing::Check(_, id)) => format!("Unknown check ID '{id}'"),
         Refusal::Unknown(thing) => format!("{} doesn't exist", self::thing(thing)),

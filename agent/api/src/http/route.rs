@@ -139,6 +139,11 @@ const SILENT: [&str; 10] = [
 ];
 
 impl Route {
+    /// Whether it changes nothing. The body of a request for a discovery chain is only its input.
+    pub(crate) fn only_reads(&self) -> bool {
+        self.method == Method::Get || self.pattern.template().starts_with("/v1/discovery-chain/")
+    }
+
     /// Whether a refusal tells the index of the catalog, as in Consul.
     pub(super) fn tells_index(&self) -> bool {
         let pattern = self.pattern.template();

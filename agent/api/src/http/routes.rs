@@ -7,15 +7,17 @@ pub use find::{Found, body, find, plan};
 use super::Handler;
 use super::agent::health::Fare;
 use super::agent::identity::{Identity, Version};
+use super::mesh::intentions;
 use super::openapi::acl as a;
 use super::openapi::body as b;
 use super::openapi::document;
+use super::openapi::mesh::{self as m, Document};
 use super::openapi::param as p;
 use super::openapi::{ARCHIVE, BYTES, Content, EVENTS, Other, PEM, TEXT, json, list, one, shape, words};
 use super::route::{Body, Entry, Permission, Route, ServedBy};
 use super::wire::{
-    AgentService, CatalogService, HealthEntry, Leaf, Listed, Metrics, NodeList, NodeMap, Overview, Told, Topology,
-    WireBinding, WireChain, WireChange, WireCheck, WireConfiguration, WireDump, WireEvent, WireExecuted, WireExpanded,
+    AgentService, Allowed, CatalogService, HealthEntry, Leaf, Listed, Metrics, NodeList, NodeMap, Overview, Told,
+    Topology, WireBinding, WireChange, WireCheck, WireConfiguration, WireDump, WireEvent, WireExecuted, WireExpanded,
     WireExplained, WireId, WireMember, WireMethod, WireNode, WirePlace, WirePolicy, WirePolicyListed, WireQuery,
     WireRole, WireRoots, WireSequencer, WireSession, WireStanding, WireTemplate, WireToken, WireTransition,
     WireTrouble, WireTxn,
@@ -100,14 +102,14 @@ pub static ROUTES: &[Route] = &[
         list::<HealthEntry<'_>>(),
     ),
     get("/v1/health/connect/{service}", ReadTersely(R::Service), Catalog, health::native).says(
-        "The instances of a service that are in a mesh without a proxy, each with its node and its checks",
+        "The proxies, native instances and terminating gateways of a service, each with its node and its checks",
         &[p::READ, p::FILTER, p::NEAR, p::META, p::TAG, p::PASSING],
         list::<HealthEntry<'_>>(),
     ),
     get("/v1/health/ingress/{service}", ReadTersely(R::Service), Catalog, mesh::ingress).says(
-        "The ingress gateways of a service: none",
-        &[p::READ],
-        NONE,
+        "The ingress gateways of a service, each with its node and its checks",
+        &[p::READ, p::FILTER, p::NEAR, p::META, p::TAG, p::PASSING],
+        list::<HealthEntry<'_>>(),
     ),
     get("/v1/health/node/{node}", Filtered, Catalog, health::node).says(
         "The checks of a node and of all that is on it",
@@ -255,27 +257,77 @@ pub static ROUTES: &[Route] = &[
         list::<CatalogService<'_>>(),
     ),
     get("/v1/catalog/connect/{service}", Filtered, Catalog, catalog::native).says(
-        "The instances of a service that are in a mesh without a proxy, each with its node",
+        "The proxies, native instances and terminating gateways of a service, each with its node",
         &[p::READ, p::FILTER, p::NEAR, p::META, p::TAG],
         list::<CatalogService<'_>>(),
     ),
     get("/v1/catalog/gateway-services/{service}", Read(R::Service), Catalog, mesh::of_gateway).says(
-        "The services behind a gateway: none",
+        "The services behind a gateway",
         &[p::READ],
-        NONE,
+        list::<Document>(),
     ),
     get("/v1/discovery-chain/{service}", Read(R::Service), Catalog, mesh::chain).says(
-        "How a service is reached: by its instances, as there are no rules",
+        "The routers, splitters and resolvers through which a service is reached",
         &[p::READ, p::CHAIN],
-        one::<WireChain<'_>>(),
+        one::<Document>(),
     ),
-    get("/v1/connect/intentions", Filtered, Catalog, mesh::none).says("All intentions: none", &[p::READ], NONE),
-    get("/v1/connect/intentions/match", Filtered, Catalog, mesh::matched)
-        .says("The intentions about services: none", &[p::HERE, p::MATCH], one::<BTreeMap<String, Vec<()>>>())
+    change(Method::Post, "/v1/discovery-chain/{service}", Read(R::Service), Body::Json, mesh::chain)
+        .says("The same, with the settings of one upstream", &[p::READ, p::CHAIN], one::<Document>())
+        .reads(json::<m::ChainOverrides>()),
+    change(Method::Put, "/v1/config", Filtered, Body::Json, mesh::entries::write)
+        .says("Creates or replaces a config entry", &[p::HERE, p::ENTRY_CAS], TRUE)
+        .reads(json::<m::ConfigEntry>())
+        .or(&[SENSELESS]),
+    get("/v1/config/{entry}", Filtered, Catalog, mesh::entries::read)
+        .says(
+            "One config entry, those of a kind, or all",
+            &[p::READ, p::FILTER],
+            &[json::<Document>(), json::<Vec<Document>>()],
+        )
+        .or(&[ABSENT, SENSELESS]),
+    change(Method::Delete, "/v1/config/{entry}", Filtered, Body::None, mesh::entries::delete)
+        .says("Deletes a config entry", &[p::HERE, p::ENTRY_CAS], &[json::<Document>(), json::<bool>()])
+        .or(&[ABSENT, SENSELESS]),
+    get("/v1/connect/intentions", Filtered, Catalog, intentions::list).says(
+        "All intentions, the highest precedence first",
+        &[p::READ, p::FILTER],
+        list::<Document>(),
+    ),
+    change(Method::Post, "/v1/connect/intentions", Filtered, Body::Json, intentions::create)
+        .says("Creates an intention with an ID", &[p::HERE], one::<WireId>())
+        .reads(json::<m::Intention>())
+        .or(&[SENSELESS]),
+    get("/v1/connect/intentions/exact", Filtered, Catalog, intentions::get)
+        .says("The intention with exactly these names", &[p::READ, p::MAY_CONNECT], one::<Document>())
+        .or(&[ABSENT, UNSET]),
+    change(Method::Put, "/v1/connect/intentions/exact", Filtered, Body::Json, intentions::put)
+        .says("Creates or replaces an intention", &[p::HERE, p::MAY_CONNECT], TRUE)
+        .reads(json::<m::Intention>())
+        .or(&[SENSELESS]),
+    change(Method::Delete, "/v1/connect/intentions/exact", Filtered, Body::None, intentions::delete)
+        .says("Deletes an intention", &[p::HERE, p::MAY_CONNECT], TRUE)
         .or(&[UNSET]),
-    get("/v1/connect/intentions/check", Filtered, Catalog, mesh::check)
-        .says("Whether a service may connect to another", &[p::HERE, p::MAY_CONNECT], one::<mesh::Allowed>())
+    get("/v1/connect/intentions/match", Filtered, Catalog, intentions::matched)
+        .says("The intentions that apply to services", &[p::READ, p::MATCH], one::<BTreeMap<String, Vec<Document>>>())
         .or(&[UNSET]),
+    get("/v1/connect/intentions/check", Filtered, Catalog, intentions::check)
+        .says("Whether a service may connect to another", &[p::READ, p::MAY_CONNECT], one::<Allowed>())
+        .or(&[UNSET]),
+    get("/v1/connect/intentions/{intention}", Filtered, Catalog, intentions::get_by_id)
+        .says("The intention with this ID", &[p::READ], one::<Document>())
+        .or(&[ABSENT]),
+    change(Method::Put, "/v1/connect/intentions/{intention}", Filtered, Body::Json, intentions::update)
+        .says("Replaces the intention with this ID", &[p::HERE], one::<WireId>())
+        .reads(json::<m::Intention>())
+        .or(&[SENSELESS]),
+    change(Method::Delete, "/v1/connect/intentions/{intention}", Filtered, Body::None, intentions::delete_by_id)
+        .says("Deletes the intention with this ID", &[p::HERE], TRUE)
+        .or(&[SENSELESS]),
+    get("/v1/internal/central-defaults/{service}", Read(R::Service), Catalog, mesh::defaults).says(
+        "What an agent merges into the proxies of a service",
+        &[p::READ, p::UPSTREAMS],
+        one::<Document>(),
+    ),
     get("/v1/peerings", Read(R::Peering), Catalog, mesh::none).says(
         "The clusters that are peers: none",
         &[p::READ],
@@ -290,17 +342,17 @@ pub static ROUTES: &[Route] = &[
         .reads(json::<b::Deregistration>())
         .or(&[SENSELESS]),
     get("/v1/connect/ca/roots", Open, Catalog, connect::roots).says(
-        "The root that signs certificates of services",
+        "The roots that sign, or have signed, certificates of services",
         &[p::READ, p::PEM],
         &[json::<WireRoots>(), PEM],
     ),
     get("/v1/connect/ca/configuration", Write(R::Operator), Catalog, connect::configuration).says(
-        "How long certificates are valid",
+        "The settings of the CA, without a private key",
         &[p::READ],
         one::<WireConfiguration>(),
     ),
     change(Method::Put, "/v1/connect/ca/configuration", Write(R::Operator), Body::Json, connect::set_configuration)
-        .says("Sets how long certificates are valid; the root stays the same", &[p::HERE], &[])
+        .says("Replaces the settings of the CA, and its root if they name another one", &[p::HERE], &[])
         .reads(json::<b::CertificateSettings>())
         .or(&[SENSELESS]),
     change(Method::Put, "/v1/internal/connect/sign", Filtered, Body::Json, connect::sign)
@@ -596,7 +648,7 @@ pub static ROUTES: &[Route] = &[
         .reads(json::<b::CheckUpdate>())
         .or(TTL),
     get("/v1/agent/connect/ca/roots", Open, Catalog, connect::kept_roots).says(
-        "The root that signs certificates of services",
+        "The roots that sign, or have signed, certificates of services",
         &[p::READ, p::PEM],
         &[json::<WireRoots>(), PEM],
     ),

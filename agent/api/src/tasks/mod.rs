@@ -19,6 +19,7 @@ pub mod conditions;
 pub mod dependencies;
 pub mod enrol;
 mod leader;
+pub mod mesh;
 pub mod registration;
 pub mod subscription;
 

@@ -70,6 +70,8 @@ pub enum SpecError {
     // The list format is that of Go's multierror.
     #[error("Validation failed: 1 error occurred:\n\t* {0}\n\n")]
     Service(crate::meta::InvalidService),
+    #[error("Invalid SidecarService: {0}")]
+    SidecarMeta(crate::meta::InvalidMeta),
 }
 
 /// What is wrong with a check.

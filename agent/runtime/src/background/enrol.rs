@@ -240,5 +240,5 @@ impl AgentCertificate for Certificate<'_> {
 
 /// On a server: trusts the agents that have a certificate of the cluster's own authority, whichever that is. Runs for ever.
 pub async fn trust(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
-    tasks::ca::trust_root(&*dispatcher, |root| tls.trust(&root.certificate)).await;
+    tasks::ca::trust_roots(&*dispatcher, |roots| tls.trust_all(roots.iter().map(|root| &*root.certificate))).await;
 }

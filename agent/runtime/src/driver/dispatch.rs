@@ -419,8 +419,11 @@ impl Host for Dispatcher {
         let Some(root) = view.store.authority() else { return Attempt::Unserved(Unserved::NotCaughtUp) };
         let (Certify { service, key }, now) = (request, clock::unix_ms() / 1000);
         let signed = authority::certify(root, &self.handle.facts.config.datacenter, service, key, now);
+        let intermediate = view.store.rotation().map_or(&[][..], |rotation| &rotation.cross_signed);
         let reply = match signed {
-            Ok(certificate) => http::connect::signed(&certificate, view.applied, root.signing.leaf_life),
+            Ok(certificate) => {
+                http::connect::signed_with(&certificate, intermediate, view.applied, root.signing.leaf_life)
+            }
             Err(error) => Reply::text(500, format!("no certificate can be signed for {service:?}: {error}")),
         };
         Attempt::Done(reply)
@@ -494,7 +497,7 @@ impl Host for Dispatcher {
     }
 
     fn want(&self, scope: Scope) {
-        self.followed.want(|parts| parts.want(scope, clock::now()));
+        self.followed.subscribe(scope, clock::now());
     }
 
     async fn fetch(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {

@@ -1,5 +1,6 @@
 //! What TLS is made of, and what is made of it for each kind of port.
 
+use super::cluster::ClusterTrust;
 use super::files::{Found, Own, TlsError, expires_soon};
 use lictor_api::ca::agents::validity;
 use lictor_api::ca::identity::Identity;
@@ -80,8 +81,8 @@ pub(super) struct Parts {
     config: TlsConfig,
     https: Found,
     rpc: Found,
-    /// The cluster's own authority, where it signs for agents.
-    pub(super) root: Option<CertificateDer<'static>>,
+    /// The roots of the cluster's own authority, where it signs for agents.
+    pub(super) roots: Vec<CertificateDer<'static>>,
     /// The certificate that servers gave to this agent.
     pub(super) given: Option<Own>,
 }
@@ -92,7 +93,7 @@ impl Parts {
             return Err(TlsError::Incomplete(lacking.clone()));
         }
         let (https, rpc) = (Found::read(&config.https)?, Found::read(&config.rpc)?);
-        Ok(Self { config: config.clone(), https, rpc, root: None, given: None })
+        Ok(Self { config: config.clone(), https, rpc, roots: Vec::new(), given: None })
     }
 
     /// The certificates that the agent shows.
@@ -155,7 +156,11 @@ impl Parts {
         let server_name = self.config.server_name.clone().and_then(|name| ServerName::try_from(name).ok());
         let https_clients = client_verifier(&self.config.https, &self.https.authorities, false)?;
         // An agent without a certificate is told so, or asks for one.
-        let rpc_clients = client_verifier(&self.config.rpc, self.rpc.authorities.iter().chain(&self.root), true)?;
+        let extended = client_verifier(&self.config.rpc, self.rpc.authorities.iter().chain(&self.roots), true)?;
+        let rpc_clients = extended.map(|extended| -> ClientVerifier {
+            let configured = Arc::new(ClientTrust { store: TrustStore::new(&self.rpc.authorities), optional: true });
+            Arc::new(ClusterTrust { configured, extended })
+        });
         Ok(Faces {
             https: self.https(https_clients.clone())?,
             rpc: self.rpc(rpc_clients.clone())?,

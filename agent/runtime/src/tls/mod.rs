@@ -2,6 +2,7 @@
 //! new connections get the new ones, open ones go on while their client is trusted.
 //! If a file cannot be used, the last good ones stay.
 
+mod cluster;
 mod faces;
 mod files;
 pub(super) mod session;
@@ -86,7 +87,7 @@ impl Tls {
         }
         self.change(|parts| {
             // These are in no file.
-            (read.root, read.given) = (parts.root.take(), parts.given.take());
+            (read.roots, read.given) = (std::mem::take(&mut parts.roots), parts.given.take());
             *parts = read;
         })
     }
@@ -96,7 +97,12 @@ impl Tls {
     /// # Errors
     /// [`TlsError`]; then nothing changes.
     pub fn trust(&self, root: &[u8]) -> Result<(), TlsError> {
-        self.change(|parts| parts.root = Some(CertificateDer::from(root.to_vec())))
+        self.trust_all([root])
+    }
+
+    /// As [`Self::trust`], for several roots.
+    pub(crate) fn trust_all<'a>(&self, roots: impl IntoIterator<Item = &'a [u8]>) -> Result<(), TlsError> {
+        self.change(|parts| parts.roots = roots.into_iter().map(|root| CertificateDer::from(root.to_vec())).collect())
     }
 
     /// Shows this certificate where the configuration names none.

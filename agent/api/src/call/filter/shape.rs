@@ -113,6 +113,32 @@ const PROXY: Shape = Record(&[
     ("Upstreams", Rows(UPSTREAM)),
 ]);
 
+/// `config/<kind>`.
+pub const CONFIG_ENTRY: Fields = &[
+    ("Kind", Text),
+    ("MeshGateway", GATEWAY),
+    ("Meta", TEXTS),
+    ("Mode", Text),
+    ("MutualTLSMode", Text),
+    ("Name", Text),
+    ("Protocol", Text),
+];
+
+/// `connect/intentions`.
+pub const INTENTION: Fields = &[
+    ("Action", Text),
+    ("Description", Text),
+    ("DestinationNS", Text),
+    ("DestinationName", Text),
+    ("ID", Text),
+    ("Meta", TEXTS),
+    ("Precedence", Number),
+    ("SourceNS", Text),
+    ("SourceName", Text),
+    ("SourcePeer", Text),
+    ("SourceType", Text),
+];
+
 /// `agent/services`, `catalog/node` and `catalog/node-services`: the services.
 pub const SERVICE: Fields = &[
     ("Address", Text),

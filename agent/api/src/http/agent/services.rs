@@ -2,12 +2,14 @@
 
 use crate::acl::May;
 use crate::call::filter::shape;
-use crate::call::{Blocking, Call, Consistency, Encoding, Plan, Read, Reply, Subject};
+use crate::call::{Act, Blocking, Call, Composite, Consistency, Encoding, Plan, Read, Reply, Subject};
 use crate::http::openapi::body::ServiceDefinition;
 use crate::http::wire::{self, AgentService};
 use crate::http::{Context, body, options};
 use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::model::ServiceKind;
 use lictor_catalog::{Authorizer as _, Index};
+use lictor_local::checks::SpecError;
 use lictor_local::{Change, ServiceSpec};
 use std::collections::BTreeMap;
 
@@ -33,27 +35,37 @@ pub fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply>
     let wait = options::wait(context.facts, call)?;
     let seen = call.params.get("hash").and_then(|text| u64::from_str_radix(text, 16).ok());
     let blocking = seen.map(|hash| Blocking { min_index: Index(hash), wait });
-    Ok(Plan::Read(Read {
+    let read = Read {
         blocking: blocking.filter(|_| context.local.services.contains_key(id)),
         subject: Subject::Service { id: id.to_owned() },
         encoding: Encoding { pretty: crate::http::pretty(context.facts, call), ..Encoding::default() },
         consistency: Consistency::Stale,
         may: May::default(),
-    }))
+    };
+    let is_proxy = context.local.services.get(id).is_some_and(|service| service.kind != ServiceKind::Typical);
+    if is_proxy && context.facts.config.mesh().central_defaults {
+        let required = call.params.has(options::MERGE_CENTRAL_CONFIG);
+        return Ok(Plan::Composite(Box::new(Composite::Proxy { read, required })));
+    }
+    Ok(Plan::Read(read))
 }
 
 pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let body = body::<ServiceDefinition>(call)?;
     crate::http::expansion::registration(call, &body)?;
-    let spec = ServiceSpec::parse(&body).map_err(|bad| Reply::text(400, bad.to_string()))?;
-    let mut spec = spec.located(context.facts.config.locality.as_ref());
+    let invalid = |bad: SpecError| Reply::text(400, bad.to_string());
+    let mut spec = ServiceSpec::parse(&body).map_err(invalid)?.located(context.facts.config.locality.as_ref());
+    let mut sidecar = spec.sidecar(&body).map_err(invalid)?;
     // The token of the request counts for all of it, whatever the body says.
-    call.secret().clone_into(&mut spec.token);
-    for check in &mut spec.checks {
-        call.secret().clone_into(&mut check.token);
+    for spec in [&mut spec].into_iter().chain(&mut sidecar) {
+        call.secret().clone_into(&mut spec.token);
+        spec.checks.iter_mut().for_each(|check| call.secret().clone_into(&mut check.token));
     }
     let replace_checks = matches!(call.params.get("replace-existing-checks"), Some("" | "true"));
-    Ok(Plan::local(Change::RegisterService { spec, replace_checks }))
+    let service = Change::RegisterService { spec, replace_checks };
+    let Some(spec) = sidecar else { return Ok(Plan::local(service)) };
+    let changes = [service, Change::RegisterSidecar { spec, replace_checks }];
+    Ok(Plan::Acts(changes.map(|change| Act::Local(Box::new(change))).into()))
 }
 
 pub fn deregister(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {

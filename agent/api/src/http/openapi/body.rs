@@ -127,6 +127,8 @@ struct AddressGiven {
 #[schemars(rename_all = "PascalCase")]
 struct ConnectGiven {
     native: Option<bool>,
+    /// A proxy that is registered with the service. It has the fields of a service, and none is required.
+    sidecar_service: Option<BTreeMap<String, Value>>,
 }
 
 #[derive(JsonSchema)]
@@ -708,7 +710,7 @@ pub struct CertificateSettings {
     config: Option<CertificateSpans>,
     /// No effect.
     state: Option<Pairs>,
-    /// No effect: the root stays the same.
+    /// A new root is not signed by the old one, so proxies refuse each other until all have it.
     force_without_cross_signing: Option<bool>,
     #[schemars(flatten)]
     returned: Returned,
@@ -728,10 +730,9 @@ struct CertificateSpans {
     intermediate: Option<Span>,
     #[schemars(rename = "RootCertTTL")]
     root: Option<Span>,
-    /// Only `ec`.
+    /// `ec` or `rsa`. Another type or size than the root's replaces it.
     #[schemars(rename = "PrivateKeyType")]
     key_type: Option<String>,
-    /// Only 256.
     #[schemars(rename = "PrivateKeyBits")]
     key_bits: Option<u64>,
 }

@@ -11,6 +11,7 @@ pub mod acl;
 pub mod body;
 pub(super) mod document;
 pub mod fields;
+pub(super) mod mesh;
 pub mod param;
 #[cfg(test)]
 mod tests;

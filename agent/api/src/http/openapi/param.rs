@@ -308,6 +308,9 @@ pub const CONFIRM: &[Param] = &[Param::new("confirm", Text, "The code that GET s
 
 pub const CHAIN: &[Param] =
     &[Param::new("compile-dc", Text, "The datacenter of the service; by default the agent's own.")];
+pub(in crate::http) const ENTRY_CAS: &[Param] =
+    &[Param::new("cas", Number, "Only if the entry's `ModifyIndex` is this one; 0 if it must not exist.").refused(500)];
+pub(in crate::http) const UPSTREAMS: &[Param] = &[Param::new("upstream", Text, "An upstream of the proxy.").many()];
 pub const MATCH: &[Param] = &[
     Param::new("by", Word(&["source", "destination"]), "Whether the names are sources or destinations.")
         .required()
@@ -387,6 +390,8 @@ const IDS: &[Param] = &[
     Param::new("id", Text, "The id that was given or returned at creation."),
     Param::new("name", Text, "The name."),
     Param::new("query", Id, "The id of a prepared query."),
+    Param::new("entry", Text, "A kind of config entry, or a kind and a name with a slash between them."),
+    Param::new("intention", Id, "The id of an intention."),
     Param::new("check", Text, "The id of a check of this agent."),
     Param::new("address", Address, "The address of a member, or its name; with a port unless that is the default one."),
 ];

@@ -1,10 +1,11 @@
 //! A service and a member as the agent shows them.
 
+use super::mesh::ProxyForm;
 use super::service::{Addresses, Proxy, WireConnect, WireLocality, WirePort, WireWeights};
 use super::{Encoded, go, is_zero};
 use crate::call::Encoding;
 use lictor_catalog::Service;
-use lictor_catalog::model::Extension;
+use lictor_catalog::model::{Extension, ServiceKind};
 use lictor_gossip::Member;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -64,7 +65,7 @@ impl<'a> AgentService<'a> {
             meta,
             weights,
             enable_tag_override,
-            proxy,
+            proxy: _,
             connect,
             extension: Extension { locality, ports },
             create_index,
@@ -87,7 +88,7 @@ impl<'a> AgentService<'a> {
             create_index: create_index.0,
             modify_index: modify_index.0,
             content_hash,
-            proxy: (!proxy.is_empty()).then_some(Proxy(proxy)),
+            proxy: (*kind != ServiceKind::Typical).then_some(Proxy(service, ProxyForm::Agent)),
             connect: connect.native.then(|| (*connect).into()),
             datacenter,
             locality: locality.as_ref().map(Into::into),

@@ -1,18 +1,40 @@
 //! Certificates, and the authority that signs them.
 
 use super::date::rfc3339;
+use super::{Encoded, go};
 use crate::ca::authority::{Certificate, trust_domain};
 use crate::ca::pem;
+use crate::call::{Encoding, Form};
 use lictor_base::time::format_duration;
 use lictor_catalog::Authority;
-use lictor_catalog::model::Signing;
-use lictor_pki::PrivateKey;
+use lictor_catalog::model::{Rotation, Signing};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 use uuid::Uuid;
+
+/// Agents have these answers cached, like Consul's, so they are always a hit.
+const KEPT_HEADERS: &[(&str, &str)] = &[("x-cache", "HIT"), ("age", "0")];
+
+/// The roots, or the settings of the CA.
+pub(super) fn encode(authority: Option<&Authority>, rotation: Option<&Rotation>, encoding: &Encoding) -> Encoded {
+    let pretty = encoding.pretty;
+    match &encoding.form {
+        Form::Pem => {
+            let text: String =
+                WireRoots::of(authority, rotation).roots.into_iter().map(|root| root.root_cert).collect();
+            Encoded { content_type: Some("application/pem-certificate-chain"), ..Encoded::json(text.into_bytes()) }
+        }
+        Form::Configuration => Encoded::json(go::to_vec(&WireConfiguration::of(authority, rotation), pretty, 256)),
+        form => {
+            let headers: &[_] = if *form == Form::Kept { KEPT_HEADERS } else { &[] };
+            Encoded { headers, ..Encoded::json(go::to_vec(&WireRoots::of(authority, rotation), pretty, 2048)) }
+        }
+    }
+}
 
 /// `agent/connect/ca/leaf`; the leader returns it without the private key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -67,12 +89,17 @@ pub(in crate::http) struct WireRoots {
 }
 
 impl WireRoots {
-    pub(super) fn of(authority: Option<&Authority>) -> Self {
-        let root = authority.map(WireRoot::from);
+    fn of(authority: Option<&Authority>, rotation: Option<&Rotation>) -> Self {
+        let cross_signed = rotation.map_or(&[][..], |rotation| &rotation.cross_signed);
+        let root = authority.map(|authority| WireRoot::of(authority, cross_signed, true));
+        let retired = rotation.into_iter().flat_map(|rotation| &rotation.retired);
         Self {
             active_root_id: root.as_ref().map(|root| root.id.clone()).unwrap_or_default(),
             trust_domain: authority.map(|authority| trust_domain(authority.trust_domain)).unwrap_or_default(),
-            roots: root.into_iter().collect(),
+            roots: root
+                .into_iter()
+                .chain(retired.map(|old| WireRoot::of(&old.root, &old.cross_signed, false)))
+                .collect(),
         }
     }
 }
@@ -92,7 +119,7 @@ struct WireRoot {
     not_after: String,
     #[serde(rename = "RootCert")]
     root_cert: String,
-    intermediate_certs: Option<[(); 0]>,
+    intermediate_certs: Option<[String; 1]>,
     active: bool,
     private_key_type: &'static str,
     private_key_bits: u32,
@@ -100,8 +127,8 @@ struct WireRoot {
     modify_index: u64,
 }
 
-impl From<&Authority> for WireRoot {
-    fn from(authority: &Authority) -> Self {
+impl WireRoot {
+    fn of(authority: &Authority, cross_signed: &[u8], active: bool) -> Self {
         let Authority {
             trust_domain,
             id,
@@ -110,23 +137,23 @@ impl From<&Authority> for WireRoot {
             not_before,
             not_after,
             certificate,
-            key,
+            key: _,
             signing: _,
             create_index,
             modify_index: _,
         } = authority;
-        let (private_key_type, private_key_bits) = PrivateKey::from_pkcs8(key).map_or(("ec", 256), |key| key.kind());
+        let (private_key_type, private_key_bits) = lictor_pki::key_kind(certificate).unwrap_or(("ec", 256));
         Self {
             id: hexadecimal(id),
-            name: "Consul CA Root Cert",
+            name: "Consul CA Primary Cert",
             serial_number: *serial,
             signing_key_id: hexadecimal(key_id),
             external_trust_domain: *trust_domain,
             not_before: rfc3339(not_before * 1000),
             not_after: rfc3339(not_after * 1000),
             root_cert: pem::certificate(certificate),
-            intermediate_certs: None,
-            active: true,
+            intermediate_certs: (!cross_signed.is_empty()).then(|| [pem::certificate(cross_signed)]),
+            active,
             private_key_type,
             private_key_bits,
             create_index: create_index.0,
@@ -141,33 +168,26 @@ impl From<&Authority> for WireRoot {
 #[serde(rename_all = "PascalCase")]
 pub(in crate::http) struct WireConfiguration {
     provider: &'static str,
-    config: Lives,
+    /// As it was written, without a private key.
+    #[schemars(with = "BTreeMap<String, Value>")]
+    config: Value,
     state: Option<BTreeMap<String, String>>,
     force_without_cross_signing: bool,
     create_index: u64,
     modify_index: u64,
 }
 
-#[derive(JsonSchema, Serialize)]
-#[schemars(rename = "CertificateLives")]
-struct Lives {
-    #[serde(rename = "IntermediateCertTTL")]
-    intermediate: String,
-    #[serde(rename = "LeafCertTTL")]
-    leaf: String,
-    #[serde(rename = "RootCertTTL")]
-    root: String,
-}
-
 impl WireConfiguration {
-    pub(super) fn of(authority: Option<&Authority>) -> Self {
+    fn of(authority: Option<&Authority>, rotation: Option<&Rotation>) -> Self {
         let Signing { leaf_life, intermediate_life, root_life, state } =
             authority.map_or_else(Signing::default, |authority| authority.signing.clone());
         Self {
             provider: "consul",
-            config: Lives { intermediate: life(intermediate_life), leaf: life(leaf_life), root: life(root_life) },
+            config: rotation.and_then(|rotation| serde_json::from_str(&rotation.config).ok()).unwrap_or_else(|| {
+                json!({"IntermediateCertTTL": life(intermediate_life), "LeafCertTTL": life(leaf_life), "RootCertTTL": life(root_life)})
+            }),
             state: Some(state).filter(|state| !state.is_empty()),
-            force_without_cross_signing: false,
+            force_without_cross_signing: rotation.is_some_and(|rotation| rotation.forced),
             create_index: authority.map_or(0, |authority| authority.create_index.0),
             modify_index: authority.map_or(0, |authority| authority.modify_index.0),
         }

@@ -25,7 +25,6 @@ macro_rules! shown_as {
 mod about;
 mod acl;
 mod agent;
-mod chain;
 mod check;
 mod connect;
 mod coordinate;
@@ -36,6 +35,7 @@ mod go;
 mod gzip;
 mod hash;
 mod kv;
+mod mesh;
 mod metrics;
 mod node;
 mod prepared;
@@ -54,7 +54,6 @@ pub(super) use acl::{
     WireToken,
 };
 pub use agent::{AgentService, WireMember, own_service};
-pub(super) use chain::WireChain;
 pub use check::WireCheck;
 pub(super) use check::WireTransition;
 pub use connect::Leaf;
@@ -67,6 +66,7 @@ pub(crate) use fragment::Fragment;
 pub use gzip::gzip;
 pub use hash::content_hash;
 pub(super) use kv::{WireKv, WireSequencer};
+pub(super) use mesh::Allowed;
 pub use metrics::{Metrics, dump, prometheus};
 pub(super) use node::WireNode;
 pub(super) use prepared::{WireExecuted, WireExplained, WireQuery};

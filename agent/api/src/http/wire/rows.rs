@@ -1,23 +1,20 @@
 //! Encodes rows.
 
 use super::acl;
-use super::chain::WireChain;
 use super::check::{WireCheck, WireTransition};
-use super::connect::{WireConfiguration, WireRoots};
 use super::coordinate::WirePlace;
 use super::kv::{WireKv, WireSequencer};
 use super::node::WireNode;
 use super::prepared::{WireExecuted, WireExplained, WireQuery};
 use super::service::{CatalogService, WireService};
 use super::session::WireSession;
-use super::{Each, Encoded, go, gzip, state, txn, ui};
-use crate::ca::pem;
+use super::{Each, Encoded, connect, go, gzip, mesh, state, txn, ui};
 use crate::call::filter::Filter;
 use crate::call::{Encoding, Form};
 use bytes::Bytes;
 use lictor_catalog::model::{Check, KvEntry, KvRow, Service, folded};
 use lictor_catalog::query::{Instance, NodeDump, meta_match};
-use lictor_catalog::{Authority, Node, PreparedQuery, Query, Rows};
+use lictor_catalog::{Node, PreparedQuery, Query, Rows};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use std::borrow::Cow;
@@ -32,9 +29,6 @@ const QUERY: &str = "Query not found";
 
 /// Headers for a raw value, so that a browser does not treat it as a page of this agent.
 const RAW_HEADERS: &[(&str, &str)] = &[("x-content-type-options", "nosniff"), ("content-security-policy", "sandbox")];
-
-/// Agents have these answers cached, like Consul's, so they are always a hit.
-const KEPT_HEADERS: &[(&str, &str)] = &[("x-cache", "HIT"), ("age", "0")];
 
 /// Encodes the rows that `query` found.
 #[must_use]
@@ -71,7 +65,7 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
             }
             _ => return ui::page(nodes, encoding, datacenter),
         },
-        Rows::Instances(instances) if matches!(query, Query::HealthService { .. }) => {
+        Rows::Instances(instances) if query.has_checks() => {
             let capacity = instances.iter().map(|instance| (2 + instance.checks.len()) * ROW).sum();
             let shown = Each(instances.iter().map(|instance| HealthEntry::of(instance, datacenter)));
             go::to_vec(&shown, pretty, capacity)
@@ -104,7 +98,8 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
             return Encoded::not_found();
         }
         Rows::Keys(keys) => go::to_vec(keys, pretty, keys.iter().map(|key| key.len() + 4).sum()),
-        Rows::Authority(found) => return authority(found.as_deref(), encoding),
+        Rows::Authority(found) => return connect::encode(found.as_deref(), None, encoding),
+        Rows::Mesh(rows) => return mesh::encode(query, rows, encoding),
         Rows::Txn(result) => return txn::transaction(result, pretty, datacenter),
         Rows::Sessions(sessions) => {
             let shown = Each(sessions.iter().map(|session| WireSession::from(&**session)));
@@ -149,25 +144,6 @@ fn key(row: Option<&KvRow>, encoding: &Encoding) -> Encoded {
     }
 }
 
-fn authority(found: Option<&Authority>, encoding: &Encoding) -> Encoded {
-    let pretty = encoding.pretty;
-    match &encoding.form {
-        Form::Pem => {
-            let text = found.map(|authority| pem::certificate(&authority.certificate)).unwrap_or_default();
-            let content_type = Some("application/pem-certificate-chain");
-            Encoded { content_type, ..Encoded::json(text.into_bytes()) }
-        }
-        Form::Chain { service, datacenter } => {
-            Encoded::json(go::to_vec(&WireChain::of(service, datacenter, found), pretty, 2 * ROW))
-        }
-        Form::Configuration => Encoded::json(go::to_vec(&WireConfiguration::of(found), pretty, 256)),
-        form => {
-            let headers: &[_] = if *form == Form::Kept { KEPT_HEADERS } else { &[] };
-            Encoded { headers, ..Encoded::json(go::to_vec(&WireRoots::of(found), pretty, 4 * ROW)) }
-        }
-    }
-}
-
 fn prepared(query: &Query, found: &[Arc<PreparedQuery>], pretty: bool) -> Encoded {
     Encoded::json(match (query, found) {
         (Query::PreparedQueries, queries) => {
@@ -185,7 +161,7 @@ fn filtered(query: &Query, mut rows: Rows, filter: &Filter, datacenter: &str) ->
     match &mut rows {
         Rows::Nodes(nodes) => nodes.retain(|node| filter.keeps(&WireNode::of(node, datacenter))),
         Rows::Node(Some((_, services))) => services.retain(|service| filter.keeps(&WireService::of(service))),
-        Rows::Instances(instances) if matches!(query, Query::HealthService { .. }) => {
+        Rows::Instances(instances) if query.has_checks() => {
             instances.retain(|instance| filter.keeps(&HealthEntry::of(instance, datacenter)));
         }
         Rows::Instances(instances) => {
@@ -194,7 +170,7 @@ fn filtered(query: &Query, mut rows: Rows, filter: &Filter, datacenter: &str) ->
         Rows::Checks(checks) => checks.retain(|check| filter.keeps(&WireCheck::from(&**check))),
         Rows::Standings(found) => found.rows.retain(|row| filter.keeps(&HealthEntry::of(&row.instance, datacenter))),
         // Filtered while the answer is built.
-        Rows::Dump(_) => {}
+        Rows::Dump(_) | Rows::Mesh(_) => {}
         Rows::Services(_)
         | Rows::Node(None)
         | Rows::Transitions(_)

@@ -2,9 +2,10 @@
 //! its node ([`CatalogService`]).
 
 use super::is_false;
+use super::mesh::{self, ProxyForm};
 use super::node::{NodeId, OrNull};
 use lictor_catalog::Node;
-use lictor_catalog::model::{Connect, Extension, Locality, Service, ServiceAddress, ServicePort, Weights};
+use lictor_catalog::model::{Connect, Extension, Locality, Service, ServiceAddress, ServiceKind, ServicePort, Weights};
 use lictor_catalog::query::Instance;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
@@ -53,8 +54,8 @@ impl Serialize for Addresses<'_> {
 
 shown_as!(Addresses<'_>, BTreeMap<String, WireAddress<'_>>);
 
-/// The settings of a proxy as given; for other services, the fields of Go's empty struct.
-pub(super) struct Proxy<'a>(pub(super) &'a str);
+/// The settings of a proxy; for other services, the fields of Go's empty struct.
+pub(super) struct Proxy<'a>(pub(super) &'a Service, pub(super) ProxyForm);
 
 shown_as!(Proxy<'_>, BTreeMap<String, serde_json::Value>);
 
@@ -70,11 +71,15 @@ impl Serialize for Proxy<'_> {
             mesh_gateway: Empty,
             expose: Empty,
         }
-        if self.0.is_empty() {
+        let Self(service, form) = *self;
+        if service.kind == ServiceKind::Typical {
             return Absent { mode: "", mesh_gateway: Empty {}, expose: Empty {} }.serialize(serializer);
         }
-        // The text was valid JSON when it was stored. If it is not, show an empty configuration instead of broken JSON.
-        match serde_json::from_str::<&RawValue>(self.0) {
+        if let Some(settings) = lictor_catalog::mesh::Proxy::of(service) {
+            return mesh::proxy(&settings, form).serialize(serializer);
+        }
+        // Values of the wrong type are shown as given. The text was valid JSON when it was stored.
+        match serde_json::from_str::<&RawValue>(&service.proxy) {
             Ok(settings) => settings.serialize(serializer),
             Err(_) => serde_json::from_str::<&RawValue>(NO_PROXY).expect("a constant").serialize(serializer),
         }
@@ -183,7 +188,7 @@ impl<'a> WireService<'a> {
             meta,
             weights,
             enable_tag_override,
-            proxy,
+            proxy: _,
             connect,
             extension: Extension { locality, ports },
             create_index,
@@ -203,7 +208,7 @@ impl<'a> WireService<'a> {
             weights: (*weights).into(),
             enable_tag_override: *enable_tag_override,
             locality: locality.as_ref().map(Into::into),
-            proxy: Proxy(proxy),
+            proxy: Proxy(service, ProxyForm::Catalog),
             connect: (*connect).into(),
             // Only services imported from another cluster have a peer, and nothing can be imported.
             peer_name: "",
@@ -268,7 +273,7 @@ impl<'a> CatalogService<'a> {
             meta,
             weights,
             enable_tag_override,
-            proxy,
+            proxy: _,
             connect,
             extension: Extension { locality, ports: _ },
             create_index,
@@ -292,7 +297,7 @@ impl<'a> CatalogService<'a> {
             service_port: *port,
             service_socket_path: socket_path,
             service_enable_tag_override: *enable_tag_override,
-            service_proxy: Proxy(proxy),
+            service_proxy: Proxy(service, ProxyForm::Catalog),
             service_connect: (*connect).into(),
             service_locality: locality.as_ref().map(Into::into),
             create_index: create_index.0,

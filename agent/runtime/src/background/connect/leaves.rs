@@ -22,6 +22,8 @@ use std::time::Duration;
 const LEAVES_MAX: usize = 1024;
 /// Pause after a failed read of the roots.
 const PAUSE: Duration = Duration::from_secs(1);
+/// How long a cached certificate is held back to see whether the roots have changed.
+const ROOTS_TIMEOUT: Duration = Duration::from_millis(250);
 
 const ROOTS: &str = "/v1/connect/ca/roots";
 
@@ -33,6 +35,7 @@ struct Kept {
     roots: u64,
     made: Instant,
     renew_at: Instant,
+    expires: Instant,
 }
 
 /// All certificates cached by an agent.
@@ -47,6 +50,11 @@ impl Leaves {
     /// The cached certificate, if it need not be replaced yet.
     fn good(&self, service: &str, now: Instant) -> Option<Arc<Kept>> {
         self.lock().get(service).filter(|kept| now < kept.renew_at).cloned()
+    }
+
+    /// The cached certificate, if it has not expired.
+    fn valid(&self, service: &str) -> Option<Arc<Kept>> {
+        self.lock().get(service).filter(|kept| clock::now() < kept.expires).cloned()
     }
 
     /// Caches a new certificate, with an index above that of the one it replaces. Of two that were requested at the
@@ -76,6 +84,13 @@ impl Leaves {
         let until = clock::now() + read.blocking.map_or(Duration::ZERO, |blocking| blocking.wait);
         let mut hit = true;
         let mut kept = self.good(&read.service, clock::now());
+        // A client that polls must notice a new root too.
+        if let Some(cached) = &kept
+            && let Ok(Ok(index)) = tokio::time::timeout(ROOTS_TIMEOUT, roots(dispatcher, None)).await
+            && index != cached.roots
+        {
+            kept = None;
+        }
         loop {
             let current = match kept {
                 Some(kept) => kept,
@@ -83,7 +98,13 @@ impl Leaves {
                     hit = false;
                     match self.renew(dispatcher, &read.service, read.token.reveal()).await {
                         Ok(kept) => kept,
-                        Err(refused) => return refused,
+                        // Without servers, a certificate that is due for renewal still serves.
+                        Err(refused) => {
+                            match self.valid(&read.service).filter(|_| refused.status >= 500 && min_index == 0) {
+                                Some(kept) => kept,
+                                None => return refused,
+                            }
+                        }
                     }
                 }
             };
@@ -113,7 +134,7 @@ impl Leaves {
         let (made, renewed_after) = (clock::now(), life / 3 * 2);
         // Renewal is up to an eighth earlier, at random, so that agents that started together do not all renew at once.
         let renew_at = made + renewed_after - dispatcher.rng().span(renewed_after / 8);
-        Ok(self.keep(Kept { leaf, roots, made, renew_at }))
+        Ok(self.keep(Kept { leaf, roots, made, renew_at, expires: made + life }))
     }
 }
 
@@ -146,7 +167,7 @@ mod tests {
 
     fn kept(service: &str, roots: u64, made: u64) -> Kept {
         let leaf = Leaf { service: service.to_owned(), create_index: 5, modify_index: 5, ..Leaf::default() };
-        Kept { leaf, roots, made: Instant(made), renew_at: Instant(made + 100) }
+        Kept { leaf, roots, made: Instant(made), renew_at: Instant(made + 100), expires: Instant(made + 150) }
     }
 
     #[test]

@@ -1,16 +1,15 @@
-//! The cluster's own certificate authority: one root, created by the leader when there is none and stored in the
+//! The cluster's own certificate authority: a root, created by the leader when there is none and stored in the
 //! catalog, and certificates for services, whose private keys never leave the agent that was asked for them.
-//!
-//! The root is created once: it is never rotated, and cannot be replaced by an external one.
 
 pub mod leaves;
 
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
-use lictor_api::ca::authority;
+use lictor_api::ca::rotation;
 use lictor_api::forward::Host as _;
 use lictor_api::tasks;
 use lictor_catalog::model::Signing;
+use lictor_config::signing::CaSettings;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -24,9 +23,15 @@ pub struct Founding {
 
 /// Creates a root whenever this server leads and there is none. Runs for ever.
 pub async fn keep(dispatcher: Arc<Dispatcher>, founding: Founding) {
+    keep_with(dispatcher, founding, None).await;
+}
+
+/// As [`keep`], with the root that `connect.ca_config` asks for.
+pub(crate) async fn keep_with(dispatcher: Arc<Dispatcher>, founding: Founding, settings: Option<CaSettings>) {
+    let plain = CaSettings { signing: founding.signing, ..CaSettings::default() };
     let generate = || {
         let trust_domain = founding.trust_domain.unwrap_or_else(|| dispatcher.rng().uuid());
-        authority::found(trust_domain, founding.signing.clone(), clock::unix_ms() / 1000)
+        rotation::root(trust_domain, settings.as_ref().unwrap_or(&plain), 1, clock::unix_ms() / 1000)
     };
-    tasks::ca::ensure_root(&*dispatcher, generate).await;
+    tasks::ca::maintain(&*dispatcher, settings.as_ref(), generate).await;
 }

@@ -1,0 +1,99 @@
+//! New roots: generated or given by the operator, and signed by the root that they replace.
+
+use super::authority::{self, ImportError};
+use bytes::Bytes;
+use lictor_catalog::command::{CaUpdate, Successor};
+use lictor_catalog::model::{Authority, Signing};
+use lictor_config::signing::CaSettings;
+use lictor_pki::{Issuer, KeyError, PrivateKey};
+use uuid::Uuid;
+
+/// Why there is no new root.
+#[derive(Debug, thiserror::Error)]
+pub enum RootError {
+    #[error("error generating CA root certificate: PrivateKey: {0}")]
+    Key(#[from] KeyError),
+    #[error("error configuring provider: RootCert cannot be imported: {0}")]
+    Import(#[from] ImportError),
+    #[error("error configuring provider: must provide a private key when providing a root cert")]
+    NoKey,
+    #[error("error configuring provider: RootCert is not a CA certificate, or is not valid now")]
+    Unusable,
+    #[error(
+        "error generating CA root certificate: lictor generates EC keys of 256, 384 or 521 bits only; make the key \
+         with `openssl genpkey`, and give it as PrivateKey"
+    )]
+    KeyKind,
+    #[error(
+        "the active root may not sign another CA, so proxies would refuse each other until they have the new root; \
+         set ForceWithoutCrossSigning to accept that"
+    )]
+    PathLength,
+    #[error("error generating CA root certificate: {0}")]
+    Signing(#[from] rcgen::Error),
+}
+
+/// The root that these settings ask for.
+///
+/// # Errors
+/// [`RootError`].
+pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64) -> Result<Authority, RootError> {
+    let CaSettings { signing, root_certificate, private_key, key_kind, .. } = settings;
+    let root = match (root_certificate.is_empty(), private_key.reveal()) {
+        (false, "") => return Err(RootError::NoKey),
+        (false, key) => authority::import(trust_domain, root_certificate, key)?,
+        (true, "") => {
+            let (_, bits) = key_kind.unwrap_or(("ec", 256));
+            let key = PrivateKey::generate_ec(bits).filter(|_| key_kind.is_none_or(|(kind, _)| kind == "ec"));
+            authority::self_signed(trust_domain, &key.ok_or(RootError::KeyKind)?, signing, serial, unix_s)?
+        }
+        (true, key) => authority::self_signed(trust_domain, &PrivateKey::from_pem(key)?, signing, serial, unix_s)?,
+    };
+    if path_length(&root).is_none() || !(root.not_before..root.not_after).contains(&unix_s) {
+        return Err(RootError::Unusable);
+    }
+    Ok(Authority { serial, signing: signing.clone(), ..root })
+}
+
+/// The update that applies these settings. The root stays unless they name another key, certificate or kind of key.
+///
+/// # Errors
+/// [`RootError`].
+pub fn update(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u64) -> Result<CaUpdate, RootError> {
+    let successor =
+        (!describes(settings, active)?).then(|| successor(active, settings, forced, unix_ms)).transpose()?;
+    Ok(CaUpdate { signing: settings.signing.clone(), config: settings.written.clone(), forced, successor })
+}
+
+/// Settings are read back without their key, and writing those again must keep the root.
+fn describes(settings: &CaSettings, root: &Authority) -> Result<bool, RootError> {
+    let certificates = lictor_pki::certificates(settings.root_certificate.as_bytes());
+    let is_same_certificate = certificates.first().is_some_and(|der| **der == *root.certificate);
+    Ok(match (settings.root_certificate.is_empty(), settings.private_key.reveal()) {
+        (false, _) => is_same_certificate,
+        (true, "") => settings.key_kind.is_none_or(|kind| Some(kind) == lictor_pki::key_kind(&root.certificate)),
+        (true, key) => Issuer::new(&root.certificate, &PrivateKey::from_pem(key)?).is_ok(),
+    })
+}
+
+fn successor(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u64) -> Result<Successor, RootError> {
+    let root = root(active.trust_domain, settings, active.serial.saturating_add(1), unix_ms / 1000)?;
+    let cross_signed = match path_length(active) {
+        _ if forced => Bytes::new(),
+        Some(0) => return Err(RootError::PathLength),
+        _ => authority::cross_sign(active, &root)?,
+    };
+    let Signing { leaf_life, .. } = &settings.signing;
+    let overlap = 2 * active.signing.leaf_life.max(*leaf_life).as_secs() * 1000;
+    Ok(Successor { predecessor: active.id.clone(), root, cross_signed, trust_predecessor_until_ms: unix_ms + overlap })
+}
+
+/// How many CAs may follow this one in a chain; `None` if it is no CA.
+fn path_length(root: &Authority) -> Option<u32> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(&root.certificate).ok()?;
+    let constraints = certificate.basic_constraints().ok()??.value;
+    constraints.ca.then(|| constraints.path_len_constraint.unwrap_or(u32::MAX))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,73 @@
+use super::*;
+use crate::ca::identity::Identity;
+use crate::ca::pem;
+use lictor_base::json::Object;
+use lictor_pki::{TrustStore, Usage};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const NOW: u64 = 1_800_000_000;
+
+fn first_root() -> Authority {
+    authority::found(Uuid::from_u128(7), Signing::default(), NOW).expect("a root")
+}
+
+fn updated(active: &Authority, config: &Value, forced: bool) -> Result<CaUpdate, RootError> {
+    let settings = CaSettings::read(&Object::of(config).expect("an object")).expect("valid");
+    update(active, &settings, forced, NOW * 1000)
+}
+
+/// Whether a peer that trusts only `root` accepts a leaf of `signer` with these intermediates.
+fn accepts(root: &Authority, signer: &Authority, intermediates: &[&[u8]]) -> bool {
+    let key = authority::generate().expect("a key").public;
+    let leaf = authority::certify(signer, "dc1", "web", &key, NOW).expect("signed").der;
+    assert_eq!(Identity::of(&leaf), Identity::Service);
+    let intermediates: Vec<_> = intermediates.iter().map(|der| CertificateDer::from(*der)).collect();
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW));
+    let trust = TrustStore::new([&CertificateDer::from(root.certificate.to_vec())]);
+    trust.verify(&leaf.into(), &intermediates, Usage::Client, now).is_ok()
+}
+
+#[test]
+fn peers_with_only_the_old_root_accept_new_leaves_through_the_cross_signed_one() {
+    let mut old = first_root();
+    for bits in [384, 521, 256] {
+        let update = updated(&old, &json!({"PrivateKeyBits": bits}), false).expect("rotated");
+        let Successor { root, cross_signed, predecessor, trust_predecessor_until_ms } = update.successor.expect("new");
+        assert_eq!((predecessor, lictor_pki::key_kind(&root.certificate)), (old.id.clone(), Some(("ec", bits))));
+        assert_eq!(trust_predecessor_until_ms, (NOW + 2 * 72 * 3600) * 1000);
+        assert!(accepts(&old, &root, &[&cross_signed]) && accepts(&root, &root, &[&cross_signed]), "{bits}");
+        assert!(!accepts(&old, &root, &[]), "{bits}");
+        old = root;
+    }
+}
+
+#[test]
+fn a_root_is_imported_once_and_its_key_is_not_in_the_settings() {
+    let (old, own) = (first_root(), first_root());
+    let (certificate, key) = (pem::certificate(&own.certificate), pem::wrapped("PRIVATE KEY", &own.key));
+    let update = updated(&old, &json!({"RootCert": certificate, "private_key": key}), true).expect("imported");
+    let Successor { root, cross_signed, .. } = update.successor.expect("new");
+    assert!(root.id == own.id && cross_signed.is_empty() && !update.config.contains("PRIVATE KEY"));
+    for same in [serde_json::from_str(&update.config).expect("JSON"), json!({"PrivateKey": key}), json!({})] {
+        assert_eq!(updated(&root, &same, false).expect("valid").successor, None, "{same}");
+    }
+}
+
+#[test]
+fn unusable_roots_are_refused() {
+    let (old, other) = (first_root(), first_root());
+    let expired = authority::found(Uuid::nil(), Signing::default(), 1_000_000).expect("a root");
+    let pair = |root: &Authority, key: &Authority| json!({"RootCert": pem::certificate(&root.certificate), "PrivateKey": pem::wrapped("PRIVATE KEY", &key.key)});
+    for (config, text) in [
+        (pair(&other, &old), "does not belong"),
+        (pair(&expired, &expired), "not valid now"),
+        (json!({"RootCert": pem::certificate(&other.certificate)}), "must provide a private key"),
+        (json!({"PrivateKey": "x"}), "no private key"),
+        (json!({"PrivateKeyType": "rsa", "PrivateKeyBits": 2048}), "EC keys"),
+    ] {
+        let error = updated(&old, &config, false).expect_err("refused").to_string();
+        assert!(error.contains(text), "{error}");
+    }
+}

@@ -1,0 +1,78 @@
+//! `/v1/config`: config entries.
+
+use super::{invalid, json};
+use crate::call::filter::{Filter, shape};
+use crate::call::{Call, Encoding, Plan, Reply, WriteAnswer};
+use crate::http::{Context, options};
+use lictor_catalog::mesh::{ConfigEntry, DecodeError, Invalid, Kind, ProxyDefaults};
+use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
+use std::sync::Arc;
+
+/// One entry (`kind/name`), those of a kind, or all.
+pub fn read(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Reply> {
+    let kind = |word| Kind::parse(word).map_err(invalid);
+    let (query, filter) = match path.split_once('/') {
+        Some((word, name)) => (MeshQuery::Entry(kind(word)?, name.to_owned()), None),
+        None => {
+            let kind = Some(path).filter(|word| !word.is_empty()).map(kind).transpose()?;
+            (MeshQuery::Entries(kind), options::filter(call, shape::CONFIG_ENTRY)?.map(Arc::new))
+        }
+    };
+    options::read_as(context, call, Query::Mesh(query), Encoding { filter, ..Encoding::default() })
+}
+
+pub fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    let undecodable = |cause: String| Reply::text(400, format!("Request decoding failed: {cause}"));
+    let mut entry = ConfigEntry::decode(&json(call).map_err(undecodable)?).map_err(|error| match error {
+        DecodeError::Kind(kind) if kind == "bound-api-gateway" => {
+            Reply::text(403, "Permission denied: only writeable by controller")
+        }
+        DecodeError::Kind(kind) if kind == "sameness-group" => {
+            invalid("sameness-groups are an enterprise-only feature")
+        }
+        error => undecodable(error.to_string()),
+    })?;
+    let cas = cas(call)?;
+    prepare(&mut entry).map_err(invalid)?;
+    Ok(Plan::Write(Command::Mesh(MeshCommand::Put { entry: Arc::new(entry), cas }), WriteAnswer::Boolean))
+}
+
+pub fn delete(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    let (word, name) =
+        path.split_once('/').ok_or_else(|| Reply::text(404, "Must provide both a kind and name to delete"))?;
+    let kind = Kind::parse(word).map_err(|error| Reply::text(400, error.to_string()))?;
+    if kind == Kind::ProxyDefaults {
+        ProxyDefaults::validate_name(name).map_err(invalid)?;
+    }
+    let cas = cas(call)?;
+    let answer = if cas.is_some() { WriteAnswer::Boolean } else { WriteAnswer::EmptyObject };
+    Ok(Plan::Write(Command::Mesh(MeshCommand::Delete { kind, name: name.to_owned(), cas }), answer))
+}
+
+/// Makes a decoded entry ready to be proposed.
+///
+/// # Errors
+/// If it is invalid by itself.
+pub fn prepare(entry: &mut ConfigEntry) -> Result<(), Invalid> {
+    if let ConfigEntry::ServiceIntentions(intentions) = entry {
+        intentions.forget_ids();
+    }
+    entry.validate()?;
+    let ConfigEntry::ServiceResolver(resolver) = entry else { return Ok(()) };
+    for (name, subset) in resolver.subsets.iter().filter(|(_, subset)| !subset.filter.is_empty()) {
+        Filter::compile(&subset.filter, shape::HEALTH)
+            .map_err(|bad| Invalid(format!("Filter for subset {name:?} is not a valid expression: {}", bad.cause())))?;
+    }
+    Ok(())
+}
+
+fn cas(call: &Call) -> Result<Option<Index>, Reply> {
+    let parse = |text: &str| {
+        options::go_u64(text)
+            .map(Index)
+            .ok_or_else(|| invalid(format!("strconv.ParseUint: parsing {text:?}: invalid syntax")))
+    };
+    call.params.get("cas").filter(|text| !text.is_empty()).map(parse).transpose()
+}

@@ -1,0 +1,140 @@
+//! `/v1/connect/intentions`: single intentions, by their names or by ID.
+
+use super::{document, invalid, read};
+use crate::call::filter::shape;
+use crate::call::{Call, Encoding, Form, Plan, Reply, WriteAnswer};
+use crate::http::connect::enabled;
+use crate::http::route::Permission;
+use crate::http::{Context, acl, options, wire};
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::mesh::{Intention, IntentionChange, Side};
+use lictor_catalog::query::bare_name;
+use lictor_catalog::{Authorizer as _, Command, MeshCommand, MeshQuery, Query};
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// Maximum number of names in one `match`.
+const NAMES_MAX: usize = 256;
+const BAD_ID: &str = "failed config entry lookup: index error: UUID must be 36 characters";
+
+pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let filter = options::filter(call, shape::INTENTION)?.map(Arc::new);
+    options::read_as(context, call, Query::Mesh(MeshQuery::Intentions), Encoding { filter, ..Encoding::default() })
+}
+
+/// The intentions that apply to each of these services.
+pub fn matched(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let side = match required(call, "by")? {
+        "source" => Side::Source,
+        "destination" => Side::Destination,
+        _ => return Err(invalid("'by' parameter must be one of 'source' or 'destination'")),
+    };
+    required(call, "name")?;
+    let names: Vec<_> = call.params.all("name").map(str::to_owned).collect();
+    if names.len() > NAMES_MAX {
+        return Err(invalid(format!("at most {NAMES_MAX} names can be matched at once; send several requests")));
+    }
+    read(context, call, MeshQuery::Matches(side, names))
+}
+
+/// Whether one service may connect to another. As in Consul, `default_intention_policy` has no part in it.
+pub fn check(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let (source, destination) = names(call)?;
+    if let Some(other) = call.params.get("source-type").filter(|name| !matches!(*name, "" | "consul")) {
+        return Err(invalid(format!("unsupported SourceType: {other:?}")));
+    }
+    let acl = &context.facts.config.acl;
+    let form = Form::Decision { default: !acl.enabled || acl.open };
+    let query = Query::Mesh(MeshQuery::Decision(source, destination));
+    options::read_as(context, call, query, Encoding { form, ..Encoding::default() })
+}
+
+pub fn get(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    let (source, destination) = names(call)?;
+    read(context, call, MeshQuery::Intention(source, destination))
+}
+
+pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let (source_name, destination_name) = names(call)?;
+    let body: Intention = document(call).map_err(crate::http::undecodable)?;
+    let intention = Intention { source_name, destination_name, ..written(body).map_err(invalid)? };
+    write(context, call, IntentionChange::Put(Box::new(intention)), WriteAnswer::Boolean)
+}
+
+pub fn delete(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let (source, destination) = names(call)?;
+    write(context, call, IntentionChange::Delete { source, destination }, WriteAnswer::Boolean)
+}
+
+/// The leader draws the ID.
+pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let body: Intention = document(call).map_err(|cause| invalid(format!("Failed to decode request body: {cause}")))?;
+    if !body.id.is_empty() {
+        return Err(invalid("ID must be empty when creating a new intention"));
+    }
+    if body.destination_name.is_empty() {
+        // As in Consul, where no rule can permit a write without a destination.
+        return Err(Reply::text(403, "Permission denied"));
+    }
+    write(context, call, IntentionChange::Create(dated(context, body, String::new())?), WriteAnswer::Id)
+}
+
+pub fn get_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    enabled(context)?;
+    read(context, call, MeshQuery::IntentionById(canonical(id).ok_or_else(|| Reply::text(400, BAD_ID))?))
+}
+
+pub fn update(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    let (id, body) = (written_id(id)?, document(call).map_err(crate::http::undecodable)?);
+    write(context, call, IntentionChange::Update(dated(context, body, id)?), WriteAnswer::Id)
+}
+
+pub fn delete_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+    write(context, call, IntentionChange::DeleteById(written_id(id)?), WriteAnswer::Boolean)
+}
+
+fn write(context: &Context<'_>, call: &Call, change: IntentionChange, answer: WriteAnswer) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    enabled(context)?;
+    // The command is authorized again, but Consul refuses these requests without a reason.
+    if let Some(destination) = change.destination(context.view.store.config_entries())
+        && let Err(right) = context.speaker.may.ask(Access::Write, Resource::Intention, destination)
+        && context.view.leading
+    {
+        return Err(acl::denied(context.speaker, &right, Permission::ReadTersely(Resource::Intention)));
+    }
+    Ok(Plan::Write(Command::Mesh(MeshCommand::Intention(change)), answer))
+}
+
+/// The fields of a body that a client can write. What would narrow the intention is refused rather than dropped.
+fn written(body: Intention) -> Result<Intention, &'static str> {
+    if body.jwt.is_some() || !body.source_peer.is_empty() {
+        return Err("JWT and SourcePeer cannot be set on a single intention; write a service-intentions config entry");
+    }
+    Ok(Intention { id: String::new(), created_at: String::new(), updated_at: String::new(), ..body })
+}
+
+/// An intention that is written by ID.
+fn dated(context: &Context<'_>, body: Intention, id: String) -> Result<Box<Intention>, Reply> {
+    body.validate_with_id().map_err(invalid)?;
+    let now = wire::rfc3339(context.unix_ms);
+    Ok(Box::new(Intention { id, created_at: now.clone(), updated_at: now, ..written(body).map_err(invalid)? }))
+}
+
+fn canonical(id: &str) -> Option<String> {
+    Uuid::try_parse(id).ok().filter(|_| id.len() == uuid::fmt::Hyphenated::LENGTH).map(|id| id.to_string())
+}
+
+fn written_id(id: &str) -> Result<String, Reply> {
+    canonical(id).ok_or_else(|| invalid(format!("Intention lookup failed: {BAD_ID}")))
+}
+
+fn names(call: &Call) -> Result<(String, String), Reply> {
+    Ok((bare_name(required(call, "source")?).to_owned(), bare_name(required(call, "destination")?).to_owned()))
+}
+
+fn required<'c>(call: &'c Call, name: &str) -> Result<&'c str, Reply> {
+    call.params.get(name).ok_or_else(|| invalid(format!("required query parameter '{name}' not set")))
+}

@@ -1,0 +1,88 @@
+//! The service mesh: config entries, intentions, discovery chains, gateways and the defaults of proxies.
+
+pub mod entries;
+pub mod intentions;
+
+pub use intentions::{check, matched};
+
+use super::{Context, named, options};
+use crate::call::filter::shape;
+use crate::call::{Call, Encoding, Form, Method, Plan, Reply};
+use lictor_catalog::mesh::{ChainOverrides, ChainRequest};
+use lictor_catalog::query::{EndpointQuery, Origin};
+use lictor_catalog::{MeshQuery, Query};
+use serde::Deserialize as _;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// How a service is reached. A POST carries overrides.
+pub fn chain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    let service = named(name, "Missing chain name")?;
+    let elsewhere = call.params.get("compile-dc").filter(|name| !name.is_empty());
+    let datacenter = elsewhere.unwrap_or(&context.facts.config.datacenter).to_owned();
+    let mut overrides = ChainOverrides::default();
+    if call.method == Method::Post {
+        overrides = document(call).map_err(|cause| Reply::text(400, format!("Request decoding failed: {cause}")))?;
+    }
+    read(context, call, MeshQuery::Chain(Box::new(ChainRequest { service, datacenter, overrides })))
+}
+
+/// Peers and what is exported to them: always none.
+pub fn none(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::read_as(context, call, Query::Authority, Encoding { form: Form::Absent, ..Encoding::default() })
+}
+
+/// The ingress gateways of a service, with their checks.
+pub fn ingress(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    endpoints(context, call, name, Origin::Ingress, true)
+}
+
+/// The instances through which a service is reached.
+pub(super) fn endpoints(
+    context: &Context<'_>,
+    call: &Call,
+    name: &str,
+    origin: Origin,
+    with_checks: bool,
+) -> Result<Plan, Reply> {
+    let service = named(name, "Missing service name")?;
+    let (tags, meta, passing) = (options::tags(call), options::node_meta(call), with_checks && options::passing(call)?);
+    let query = MeshQuery::Endpoints(EndpointQuery { service, origin, with_checks, passing, tags, meta });
+    let fields = if with_checks { shape::HEALTH } else { shape::CATALOG_SERVICE };
+    options::read_list(context, call, options::merged(call, Query::Mesh(query)), fields)
+}
+
+/// The services behind a gateway.
+pub fn of_gateway(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    read(context, call, MeshQuery::GatewayServices(named(name, "Missing gateway name")?))
+}
+
+/// What an agent merges into the registration of a proxy.
+pub fn defaults(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    let upstreams = call.params.all("upstream").map(str::to_owned).collect();
+    read(context, call, MeshQuery::Defaults(named(name, "Missing service name")?, upstreams))
+}
+
+fn read(context: &Context<'_>, call: &Call, query: MeshQuery) -> Result<Plan, Reply> {
+    options::read(context, call, Query::Mesh(query))
+}
+
+/// The body as JSON. The error is the cause, as Go's decoder words it if the body is cut short.
+fn json(call: &Call) -> Result<Value, String> {
+    if call.body.iter().all(u8::is_ascii_whitespace) {
+        return Err("EOF".to_owned());
+    }
+    lictor_base::json::check_size(&call.body).map_err(|error| error.to_string())?;
+    let value = Value::deserialize(&mut serde_json::Deserializer::from_slice(&call.body));
+    value.map_err(|error| if error.is_eof() { "unexpected EOF".to_owned() } else { error.to_string() })
+}
+
+/// The body as a document of the mesh. Unknown keys are ignored.
+fn document<T: DeserializeOwned>(call: &Call) -> Result<T, String> {
+    lictor_notation::weak::decode(&json(call)?).map(|(decoded, _)| decoded).map_err(|error| error.to_string())
+}
+
+/// Consul answers with 500 whatever is wrong with a request that it could decode.
+fn invalid(cause: impl ToString) -> Reply {
+    Reply::text(500, cause.to_string())
+}

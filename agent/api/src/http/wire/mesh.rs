@@ -1,0 +1,139 @@
+//! Encodes the rows of the mesh. Its documents serialize as Consul's JSON already.
+
+use super::{Encoded, connect, go};
+use crate::call::{Encoding, Form};
+use lictor_catalog::mesh::{ConfigRow, Intention};
+use lictor_catalog::{MeshQuery, MeshRows, Query};
+use schemars::JsonSchema;
+use serde::de::{MapAccess, Visitor};
+use serde::ser::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use std::fmt;
+
+/// `connect/intentions/check`.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "IntentionCheck")]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::http) struct Allowed {
+    allowed: bool,
+}
+
+pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding) -> Encoded {
+    let is_kept = |text: &String| encoding.filter.as_ref().is_none_or(|filter| filter.keeps(&Verbatim(text)));
+    let list =
+        |items: &mut dyn Iterator<Item = String>| format!("[{}]", items.filter(is_kept).collect::<Vec<_>>().join(","));
+    let query = if let Query::Mesh(query) = query { Some(query) } else { None };
+    let body = match (rows, query) {
+        (MeshRows::Entries(rows), Some(MeshQuery::Entry(kind, name))) => match rows.first() {
+            Some(row) => entry(row),
+            None => return Encoded::no(format!("Config entry not found for \"{kind}\" / {name:?}")),
+        },
+        (MeshRows::Entries(rows), _) => list(&mut rows.iter().map(entry)),
+        (MeshRows::Chain(Ok(chain)), _) => format!("{{\"Chain\":{}}}", text(chain)),
+        (MeshRows::Chain(Err(invalid)), _) => return Encoded { status: 500, ..Encoded::no(invalid.to_string()) },
+        (MeshRows::Intentions(all), Some(MeshQuery::Intentions)) => list(&mut all.iter().map(text)),
+        (MeshRows::Intentions(found), _) => match (&encoding.form, found.first()) {
+            (Form::Decision { default }, found) => {
+                text(&Allowed { allowed: found.map_or(*default, Intention::allows_connection) })
+            }
+            (_, Some(intention)) => text(intention),
+            (_, None) => return Encoded::no("Intention not found"),
+        },
+        (MeshRows::Matches(matches), _) => text(matches),
+        (MeshRows::Defaults(defaults), _) => text(defaults),
+        (MeshRows::GatewayServices(services), _) => text(services),
+        (MeshRows::Roots(authority, rotation), _) => {
+            return connect::encode(authority.as_deref(), rotation.as_deref(), encoding);
+        }
+    };
+    Encoded::json(go::to_vec(&Verbatim(&body), encoding.pretty, body.len()))
+}
+
+fn text<T: Serialize>(document: &T) -> String {
+    serde_json::to_string(document).expect("the keys of documents are strings")
+}
+
+fn entry(row: &ConfigRow) -> String {
+    let fields = row.entry.to_json();
+    let fields = fields.strip_suffix('}').unwrap_or_default();
+    format!("{fields},\"CreateIndex\":{},\"ModifyIndex\":{}}}", row.create_index, row.modify_index)
+}
+
+/// JSON text that is serialized again with its keys in order. Going through text compiles each of the many document
+/// types for one serializer instead of three.
+struct Verbatim<'a>(&'a str);
+
+impl Serialize for Verbatim<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0.as_bytes().first() {
+            Some(b'{') => {
+                let Members(members) = serde_json::from_str(self.0).map_err(S::Error::custom)?;
+                serializer.collect_map(members.iter().map(|(key, value)| (key, Verbatim(value.get()))))
+            }
+            Some(b'[') => {
+                let items: Vec<&RawValue> = serde_json::from_str(self.0).map_err(S::Error::custom)?;
+                serializer.collect_seq(items.iter().map(|item| Verbatim(item.get())))
+            }
+            _ => serde_json::from_str::<Value>(self.0).map_err(S::Error::custom)?.serialize(serializer),
+        }
+    }
+}
+
+/// The members of an object, in order.
+struct Members<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'de> Deserialize<'de> for Members<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Members<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut members: A) -> Result<Self, A::Error> {
+        while let Some(member) = members.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(self)
+    }
+}
+
+/// Consul's catalog and its agent omit different fields of a proxy's settings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProxyForm {
+    Agent,
+    Catalog,
+}
+
+/// The settings of a proxy with the empty fields that Consul shows.
+pub(super) fn proxy(settings: &lictor_catalog::mesh::Proxy, form: ProxyForm) -> Value {
+    fn items(list: Option<&mut Value>) -> impl Iterator<Item = &mut Value> {
+        list.and_then(Value::as_array_mut).into_iter().flatten()
+    }
+    let fill = |object: &mut Value, key: &str, empty: Value| {
+        object.as_object_mut().map(|object| _ = object.entry(key).or_insert(empty))
+    };
+    let mut shown = json!(settings);
+    if form == ProxyForm::Agent {
+        items(shown.pointer_mut("/Expose/Paths")).for_each(|path| _ = fill(path, "ParsedFromCheck", json!(false)));
+        return shown;
+    }
+    fill(&mut shown, "Mode", json!(""));
+    for upstream in items(shown.get_mut("Upstreams")) {
+        fill(upstream, "Datacenter", json!(""));
+        let Some(limits) = upstream.pointer_mut("/Config/limits") else { continue };
+        let keys = ["MaxConnections", "MaxPendingRequests", "MaxConcurrentRequests"];
+        // In this spelling, they come from `service-defaults`.
+        if keys.iter().any(|key| limits.get(key).is_some()) {
+            keys.into_iter().for_each(|key| _ = fill(limits, key, Value::Null));
+        }
+    }
+    shown
+}

@@ -1,0 +1,53 @@
+//! Writes the entries of `config_entries.bootstrap`.
+
+use super::{LOG, leader};
+use crate::forward::Host;
+use crate::forward::walk::CALL_TIMEOUT;
+use crate::http::mesh::entries::prepare;
+use crate::http::refusal;
+use lictor_catalog::command::MESH_LEVEL;
+use lictor_catalog::mesh::ConfigEntry;
+use lictor_catalog::{Command, Index, MeshCommand, Outcome};
+use lictor_core::effect::Answer;
+use std::sync::Arc;
+
+/// Writes the entries that do not exist, the first time that this server leads. They may be in any order.
+pub async fn bootstrap<H: Host>(host: &H, entries: Vec<ConfigEntry>) {
+    let report = |entry: &ConfigEntry, cause: &str| {
+        tracing::error!(target: LOG, "config_entries.bootstrap: {}/{} is not written: {cause}", entry.kind(), entry.name());
+    };
+    let prepared = |mut entry| match prepare(&mut entry) {
+        Ok(()) => Some(Arc::new(entry)),
+        Err(invalid) => {
+            report(&entry, &invalid.0);
+            None
+        }
+    };
+    let mut pending: Vec<_> = entries.into_iter().filter_map(prepared).collect();
+    while !pending.is_empty() {
+        let mut refused = Vec::new();
+        for entry in &pending {
+            refused.extend(create(host, entry).await.err().map(|cause| (Arc::clone(entry), cause)));
+        }
+        if refused.len() == pending.len() {
+            return refused.iter().for_each(|(entry, cause)| report(entry, cause));
+        }
+        pending = refused.into_iter().map(|(entry, _)| entry).collect();
+    }
+}
+
+async fn create<H: Host>(host: &H, entry: &Arc<ConfigEntry>) -> Result<(), String> {
+    loop {
+        let view = host.view();
+        let (applied, can_write) = (view.applied, view.leading && view.store.feature_level() >= MESH_LEVEL);
+        if can_write && view.store.config_entries().get(entry.kind(), entry.name()).is_some() {
+            return Ok(());
+        }
+        drop(view);
+        let command = Command::Mesh(MeshCommand::Put { entry: Arc::clone(entry), cas: Some(Index(0)) });
+        if can_write && let Answer::Applied(outcome) = host.write(command, host.now() + CALL_TIMEOUT).await {
+            return if let Outcome::Refused(cause) = outcome { Err(refusal::text(&cause)) } else { Ok(()) };
+        }
+        leader::next_batch(host, applied).await;
+    }
+}

@@ -1,0 +1,196 @@
+//! Sidecar proxies that are registered with their service (`Connect.SidecarService`): their defaults and their ports.
+
+use super::change::Refused;
+use super::record::{Record, RecordKey, RecordKind};
+use super::spec::ServiceSpec;
+use super::state::{Key, Local};
+use crate::checks::{Kind, SpecError};
+use crate::meta::InvalidService;
+use lictor_base::json::{Object, same};
+use lictor_catalog::Service;
+use lictor_catalog::mesh::Proxy;
+use lictor_catalog::model::{ServiceKind, folded};
+use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+const SUFFIX: &str = "-sidecar-proxy";
+const LISTENING: &str = "Connect Sidecar Listening";
+
+/// The ports that sidecars get unless they name one.
+#[derive(Debug)]
+pub(super) struct SidecarPorts {
+    range: RangeInclusive<u16>,
+    /// Those of stored sidecars, until they are restored.
+    pub(super) reserved: BTreeSet<u16>,
+}
+
+impl Default for SidecarPorts {
+    fn default() -> Self {
+        Self { range: 21000..=21255, reserved: BTreeSet::new() }
+    }
+}
+
+impl ServiceSpec {
+    /// The sidecar in the definition that this service was read from. Its port is 0 if one is to be assigned.
+    ///
+    /// # Errors
+    /// [`SpecError`].
+    pub fn sidecar(&self, definition: &Value) -> Result<Option<Self>, SpecError> {
+        let connect = Object::of(definition)?.object("Connect")?;
+        let Some(given) = connect.map(|connect| connect.object("SidecarService")).transpose()?.flatten() else {
+            return Ok(None);
+        };
+        if !given.string("ID")?.is_empty() {
+            return Err(SpecError::Service(InvalidService::SidecarId));
+        }
+        if given.object("Connect")?.is_some_and(|connect| connect.get("SidecarService").is_some()) {
+            return Err(SpecError::Service(InvalidService::NestedSidecar));
+        }
+        let proxy = self.sidecar_proxy(&given)?;
+        let parent = &self.service;
+        let mut fields: Map<String, Value> = given.iter().map(|(key, value)| (key.to_owned(), value.clone())).collect();
+        let mut set = |name: &str, value: Value, only_if_unset: bool| {
+            if !only_if_unset || given.get(name).is_none_or(is_unset) {
+                fields.retain(|key, _| !same(key, name));
+                fields.insert(name.to_owned(), value);
+            }
+        };
+        set("ID", json!(format!("{}{SUFFIX}", parent.id)), false);
+        set("Kind", json!(ServiceKind::ConnectProxy.as_str()), false);
+        set("Proxy", json!(proxy), false);
+        set("Name", json!(format!("{}{SUFFIX}", parent.name)), true);
+        set("Address", json!(parent.address), true);
+        set("Tags", json!(parent.tags), true);
+        set("Meta", json!(parent.meta), true);
+        set("Token", json!(self.token), true);
+        let mut sidecar = Self::parse_sidecar(&fields.into()).map_err(|error| match error {
+            SpecError::Meta(invalid) => SpecError::SidecarMeta(invalid),
+            error => error,
+        })?;
+        if sidecar.checks.is_empty() {
+            let checks = json!({"Token": sidecar.token, "Checks": [
+                {"Name": LISTENING, "TCP": listening_address(&sidecar.service), "Interval": "10s"},
+                {"Name": format!("Connect Sidecar Aliasing {}", parent.id), "AliasService": parent.id},
+            ]});
+            sidecar.checks = super::spec::inner_checks(&Object::of(&checks)?, &sidecar.service)?;
+        }
+        Ok(Some(sidecar.located(parent.extension.locality.as_ref())))
+    }
+
+    fn sidecar_proxy(&self, given: &Object<'_>) -> Result<Proxy, SpecError> {
+        let invalid = |problem| SpecError::Service(InvalidService::Proxy(problem));
+        let block = given.get("Proxy").unwrap_or(&Value::Null);
+        let mut proxy = Proxy::decode(block)
+            .map_err(|error| invalid(format!("Proxy.{}: {}", error.path.unwrap_or_default(), error.cause)))?;
+        let parent = &self.service;
+        let or = |text: &mut String, default: &str| {
+            if text.is_empty() {
+                default.clone_into(text);
+            }
+        };
+        or(&mut proxy.destination_service_name, &parent.name);
+        or(&mut proxy.destination_service_id, &parent.id);
+        if proxy.local_service_address.is_empty() && proxy.local_service_port == 0 {
+            or(&mut proxy.local_service_socket_path, &parent.socket_path);
+        }
+        if proxy.local_service_socket_path.is_empty() {
+            or(&mut proxy.local_service_address, "127.0.0.1");
+            if proxy.local_service_port == 0 {
+                proxy.local_service_port = parent.port;
+            }
+        }
+        proxy.problems(ServiceKind::ConnectProxy).into_iter().next().map_or(Ok(proxy), |problem| Err(invalid(problem)))
+    }
+
+    /// Whether it is a sidecar that has no port yet. No other proxy is valid without one.
+    pub(super) fn needs_port(&self) -> bool {
+        let Service { kind, port, socket_path, .. } = &self.service;
+        *kind == ServiceKind::ConnectProxy && *port == 0 && socket_path.is_empty()
+    }
+
+    fn set_port(&mut self, port: u16) {
+        self.service
+            .tagged_addresses
+            .values_mut()
+            .filter(|tagged| tagged.port == 0)
+            .for_each(|tagged| tagged.port = port);
+        let unassigned = listening_address(&self.service);
+        self.service.port = port;
+        for check in self.checks.iter_mut().filter(|check| check.name == LISTENING) {
+            if let Kind::Tcp(tcp) = &mut check.kind
+                && tcp.address == unassigned
+            {
+                tcp.address = listening_address(&self.service);
+            }
+        }
+    }
+}
+
+/// Go's client sends every field.
+fn is_unset(value: &Value) -> bool {
+    value == "" || value.as_array().is_some_and(Vec::is_empty) || value.as_object().is_some_and(Map::is_empty)
+}
+
+fn listening_address(sidecar: &Service) -> String {
+    match &*sidecar.address {
+        "" => format!("127.0.0.1:{}", sidecar.port),
+        host if host.contains(':') && !host.starts_with('[') => format!("[{host}]:{}", sidecar.port),
+        host => format!("{host}:{}", sidecar.port),
+    }
+}
+
+/// The key of the sidecar that the service with this key may have.
+pub(super) fn sidecar_key(service: &str) -> Key {
+    format!("{service}{SUFFIX}").into()
+}
+
+/// Whether a definition in a file is the sidecar of another one.
+pub(super) fn is_sidecar(service: &Service) -> bool {
+    Proxy::of(service).is_some_and(|proxy| *sidecar_key(&folded(&proxy.destination_service_id)) == *service.id.folded())
+}
+
+impl Local {
+    /// Sets the ports for sidecars. Those in these records are kept free, as files are applied before records.
+    pub fn set_sidecar_ports(&mut self, range: RangeInclusive<u16>, records: &[(String, Vec<u8>)]) {
+        let prefix = RecordKey::new(RecordKind::Service, "").name();
+        let candidates = records.iter().filter(|(name, _)| name.contains(&prefix) && name.contains(SUFFIX));
+        let port = |(_, content): &(String, Vec<u8>)| match Record::decode(content) {
+            Ok(Record::Service { service, .. }) => Some(service.port),
+            _ => None,
+        };
+        self.sidecar_ports = SidecarPorts { range, reserved: candidates.filter_map(port).collect() };
+    }
+
+    /// Gives a sidecar the port that it has already, or else the lowest free one.
+    pub(super) fn assign_port(&self, sidecar: &mut ServiceSpec) -> Result<(), Refused> {
+        if !sidecar.needs_port() {
+            return Ok(());
+        }
+        let SidecarPorts { range, reserved } = &self.sidecar_ports;
+        if *range.start() == 0 || range.is_empty() {
+            return Err(Refused::SidecarPortsDisabled);
+        }
+        let key = sidecar.service.id.folded();
+        let staged = self.staged.values().filter_map(|change| Some(&change.service_spec()?.service));
+        let services = self.services.values().map(|owned| &*owned.row).chain(staged);
+        let (own, others): (Vec<_>, Vec<_>) = services.partition(|service| service.id.folded() == key);
+        let taken: BTreeSet<u16> = others.iter().map(|service| service.port).chain(reserved.iter().copied()).collect();
+        let kept = own.last().map(|service| service.port).filter(|port| range.contains(port));
+        let port = kept.or_else(|| range.clone().find(|port| !taken.contains(port)));
+        sidecar.set_port(port.ok_or(Refused::NoSidecarPort(*range.start(), *range.end()))?);
+        Ok(())
+    }
+
+    pub(super) fn mark_sidecar(&mut self, key: &Key) {
+        self.services.get_mut(key).into_iter().for_each(|owned| owned.is_sidecar = true);
+    }
+
+    /// The sidecar that goes with this service, once all pending writes are on disk.
+    pub(super) fn sidecar_of(&self, service: &Key) -> Option<Key> {
+        let key = sidecar_key(service);
+        let is_staged = |change: &super::Change| matches!(change, super::Change::RegisterSidecar { spec, .. } if spec.service.id.folded() == key);
+        (self.services.get(&key).is_some_and(|owned| owned.is_sidecar) || self.staged.values().any(is_staged))
+            .then_some(key)
+    }
+}

@@ -1,0 +1,186 @@
+//! The instances through which a service is reached in the mesh, and the services of gateways.
+
+use super::{Instance, Wanted, health, may_read_instance, services};
+use crate::acl::Authorizer;
+use crate::mesh::{ConfigEntry, ConfigRow, GatewayService, Kind, Named, WILDCARD};
+use crate::model::{Index, Service, ServiceAddress, ServiceKind, Status, folded};
+use crate::store::{NodeRange, Store, Watch};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The tagged address that shows the virtual address of an instance's service.
+const VIRTUAL_TAG: &str = "consul-virtual";
+
+/// Where the clients of a service are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Origin {
+    /// In the mesh. They use the service's proxies, its native instances and its terminating gateways.
+    Mesh,
+    /// Outside. They use its ingress gateways.
+    Ingress,
+}
+
+/// A read of the instances through which a service is reached.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct EndpointQuery {
+    /// The service.
+    pub service: String,
+    /// Where its clients are.
+    pub origin: Origin,
+    /// Whether the instances come with their checks.
+    pub with_checks: bool,
+    /// Only instances all of whose checks pass.
+    pub passing: bool,
+    /// Tags that the instances must have.
+    pub tags: Vec<String>,
+    /// Metadata that the nodes must have.
+    pub meta: Vec<(String, String)>,
+}
+
+impl EndpointQuery {
+    pub(super) fn run(&self, store: &Store, may: &dyn Authorizer) -> (Index, Vec<Instance>) {
+        let rows = store.endpoints(&self.service, self.origin);
+        // No index records that an instance has stopped serving this name, so that of the whole table stands in.
+        let names = rows.iter().map(|service| services::service_index(store, &service.name, true));
+        let index = names.fold(store.services.index.max(store.config_entries().index), Index::max);
+        if !may.service_read(&self.service) {
+            return (index, Vec::new());
+        }
+        let wanted = Wanted { native: false, tags: &self.tags, meta: &self.meta, range: NodeRange::ALL };
+        let instances = rows
+            .into_iter()
+            .filter_map(|service| Some(health::instance(store, store.node(&service.node)?, service)))
+            .filter(|found| wanted.is(&found.node, &found.service) && may_read_instance(may, &found.service))
+            .filter(|found| !self.passing || found.status() == Status::Passing)
+            .map(|found| Instance { checks: if self.with_checks { found.checks } else { Vec::new() }, ..found })
+            .map(|found| with_virtual_address(store, found));
+        (index, instances.collect())
+    }
+}
+
+/// One of these is touched whenever the endpoints of a service change.
+pub(crate) fn watches(service: &str) -> Vec<Watch> {
+    let name: Arc<str> = folded(service).into();
+    vec![Watch::Service(Arc::clone(&name)), Watch::Endpoints(name), Watch::Gateways]
+}
+
+/// Adds the address when a row is read, so that agents find their rows as they wrote them.
+pub(super) fn with_virtual_address(store: &Store, mut instance: Instance) -> Instance {
+    if let Some(address) = instance.service.mesh_name().and_then(|name| store.virtual_address(&name)) {
+        let service = Arc::make_mut(&mut instance.service);
+        let address = ServiceAddress { address: address.to_string(), port: service.port };
+        service.tagged_addresses.insert(VIRTUAL_TAG.to_owned(), address);
+    }
+    instance
+}
+
+/// The instances through which a service is reached, with their checks.
+#[must_use]
+pub fn endpoints(store: &Store, service: &str, origin: Origin) -> Vec<Instance> {
+    let instance = |service: &Arc<Service>| Some(health::instance(store, store.node(&service.node)?, service));
+    store.endpoints(service, origin).into_iter().filter_map(instance).collect()
+}
+
+impl Store {
+    /// The instances through which a service is reached, by node and ID.
+    pub(crate) fn endpoints(&self, service: &str, origin: Origin) -> Vec<&Arc<Service>> {
+        if self.holds_only_endpoints() {
+            return self.services().collect();
+        }
+        let (name, entries) = (folded(service), self.config_entries());
+        let (entry_kind, kind) = match origin {
+            Origin::Mesh => (Kind::TerminatingGateway, ServiceKind::TerminatingGateway),
+            Origin::Ingress => (Kind::IngressGateway, ServiceKind::IngressGateway),
+        };
+        let is_gateway = |row: &&ConfigRow| row.entry.kind() == entry_kind;
+        let wildcards = entries.referring_to(WILDCARD).filter(is_gateway);
+        let wildcards = wildcards.filter(|_| self.matches_wildcard(entry_kind, &name));
+        let linked = entries.referring_to(&name).filter(is_gateway).chain(wildcards);
+        let gateways: BTreeSet<_> = linked.map(|row| folded(row.entry.name())).collect();
+        let instances = gateways.iter().flat_map(|gateway| self.services.of_name(gateway));
+        let mut rows: Vec<_> = instances.filter(|instance| instance.kind == kind).collect();
+        if origin == Origin::Mesh {
+            rows.extend(self.services.in_mesh(&name));
+        }
+        if !gateways.is_empty() {
+            rows.sort_by_cached_key(|row| (row.node.folded(), row.id.folded()));
+        }
+        rows
+    }
+
+    /// An ingress gateway's wildcard stands for the services in the mesh, a terminating one's for the ordinary ones.
+    fn matches_wildcard(&self, gateway: Kind, name: &str) -> bool {
+        let is_ordinary = |service: &Arc<Service>| service.kind == ServiceKind::Typical && !service.connect.native;
+        match gateway {
+            Kind::IngressGateway => self.services.in_mesh(name).next().is_some(),
+            _ => name != "consul" && self.services.of_name(name).any(is_ordinary),
+        }
+    }
+
+    /// The names that the wildcard of a gateway stands for, as they are spelled.
+    fn wildcard_names(&self, gateway: Kind) -> Vec<String> {
+        let spelled = |service: &Arc<Service>| {
+            crate::mesh::Proxy::destination_of(service).unwrap_or_else(|| service.name.to_string())
+        };
+        if gateway == Kind::IngressGateway {
+            return self.services.first_of_each_in_mesh().map(spelled).collect();
+        }
+        let names = self.services.names().keys().filter(|name| self.matches_wildcard(gateway, name));
+        names.filter_map(|name| self.services.of_name(name).next()).map(spelled).collect()
+    }
+}
+
+pub(super) fn gateway_services(store: &Store, gateway: &str, may: &dyn Authorizer) -> Vec<GatewayService> {
+    let entries = store.config_entries();
+    let row = entries.get(Kind::IngressGateway, gateway).or_else(|| entries.get(Kind::TerminatingGateway, gateway));
+    let Some(row) = row else { return Vec::new() };
+    let (wildcards, mut links): (Vec<_>, Vec<_>) =
+        links(row).into_iter().partition(|link| link.service.name == WILDCARD);
+    let explicit: BTreeSet<_> = links.iter().map(|link| (folded(&link.service.name).into_owned(), link.port)).collect();
+    let names = if wildcards.is_empty() { Vec::new() } else { store.wildcard_names(row.entry.kind()) };
+    for wildcard in wildcards {
+        let names = names.iter().filter(|name| !explicit.contains(&(folded(name).into_owned(), wildcard.port)));
+        links.extend(names.map(|name| GatewayService {
+            service: Named { name: name.clone() },
+            from_wildcard: true,
+            service_kind: "service".to_owned(),
+            ..wildcard.clone()
+        }));
+    }
+    links.retain(|link| may.service_read(&link.service.name));
+    links.sort_by(|a, b| (&a.service.name, a.port).cmp(&(&b.service.name, b.port)));
+    links
+}
+
+/// The services of a gateway as its entry lists them.
+fn links(row: &ConfigRow) -> Vec<GatewayService> {
+    let link = |service: &str| GatewayService {
+        gateway: Named { name: row.entry.name().to_owned() },
+        service: Named { name: service.to_owned() },
+        gateway_kind: row.entry.kind().to_string(),
+        create_index: row.create_index.0,
+        modify_index: row.modify_index.0,
+        ..GatewayService::default()
+    };
+    match &*row.entry {
+        ConfigEntry::IngressGateway(gateway) => {
+            Vec::from_iter(gateway.services().map(|(listener, service)| GatewayService {
+                port: listener.port,
+                protocol: listener.protocol.clone(),
+                hosts: service.hosts.clone(),
+                ..link(&service.name)
+            }))
+        }
+        ConfigEntry::TerminatingGateway(gateway) => {
+            Vec::from_iter(gateway.services.iter().map(|service| GatewayService {
+                ca_file: service.ca_file.clone(),
+                cert_file: service.cert_file.clone(),
+                key_file: service.key_file.clone(),
+                sni: service.sni.clone(),
+                auto_host_rewrite: !service.disable_auto_host_rewrite,
+                ..link(&service.name)
+            }))
+        }
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,201 @@
+//! Reads of the service mesh.
+
+use super::endpoints::{self, EndpointQuery};
+use super::{Instance, Query, Rows, with};
+use crate::acl::{Access, Authorizer, Resource, Right};
+use crate::mesh::{
+    CentralDefaults, Chain, ChainRequest, ConfigEntries, ConfigRow, GatewayService, Intention, Invalid, Kind, Proxy,
+    Side,
+};
+use crate::model::{Authority, Index, Rotation, Service};
+use crate::store::{Store, Watch};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A read of the service mesh.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum MeshQuery {
+    /// One config entry.
+    Entry(Kind, String),
+    /// The config entries of a kind, or all.
+    Entries(Option<Kind>),
+    /// A discovery chain.
+    Chain(Box<ChainRequest>),
+    /// Every intention.
+    Intentions,
+    /// The intention with exactly this source and this destination.
+    Intention(String, String),
+    /// The intention with this ID.
+    IntentionById(String),
+    /// The intentions that apply to each of these services.
+    Matches(Side, Vec<String>),
+    /// The intention that decides about connections from this source to this destination.
+    Decision(String, String),
+    /// The defaults for a proxy of this service with these upstreams.
+    Defaults(String, Vec<String>),
+    /// The instances through which a service is reached.
+    Endpoints(EndpointQuery),
+    /// The services of the gateway with this name.
+    GatewayServices(String),
+    /// Another query, with the central defaults merged into the proxies among its rows.
+    Merged(Box<Query>),
+    /// The CA with its earlier roots.
+    Roots,
+}
+
+/// What a [`MeshQuery`] found, unless that is instances.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MeshRows {
+    /// Config entries, by kind and name.
+    Entries(Vec<ConfigRow>),
+    /// A chain. Only imported entries can fail to compile.
+    Chain(Result<Box<Chain>, Invalid>),
+    /// Intentions, the highest precedence first.
+    Intentions(Vec<Intention>),
+    /// Intentions by the name that was asked for.
+    Matches(BTreeMap<String, Vec<Intention>>),
+    /// The defaults of a proxy.
+    Defaults(Box<CentralDefaults>),
+    /// The services of a gateway, by name and port.
+    GatewayServices(Vec<GatewayService>),
+    /// The active root, and the earlier ones.
+    Roots(Option<Arc<Authority>>, Option<Arc<Rotation>>),
+}
+
+/// A name may follow a namespace and a partition, which are ignored: there are only the default ones.
+#[must_use]
+pub fn bare_name(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or(name)
+}
+
+impl MeshQuery {
+    pub(super) fn run(&self, store: &Store, may: &dyn Authorizer) -> (Index, Rows) {
+        let entries = store.config_entries();
+        let rows = match self {
+            Self::Entry(kind, name) => {
+                let row = entries.get(*kind, name);
+                let index = row.map_or(entries.index, |row| row.modify_index);
+                return (index, Rows::Mesh(MeshRows::Entries(row.into_iter().cloned().collect())));
+            }
+            Self::Entries(kind) => {
+                let kinds = kind.as_ref().map_or(Kind::ALL, std::slice::from_ref);
+                let rows = kinds.iter().flat_map(|kind| entries.of_kind(*kind));
+                let is_shown = |row: &&ConfigRow| {
+                    let needed = row.entry.kind().resource(Access::Read, row.entry.name());
+                    needed.is_none_or(|(resource, name)| may.shows(resource, name))
+                };
+                MeshRows::Entries(rows.filter(is_shown).cloned().collect())
+            }
+            Self::Chain(request) => return with(chain(store, request), Rows::Mesh),
+            Self::Intentions => {
+                let is_shown =
+                    |one: &Intention| reads_source(one, may) || may.shows(Resource::Intention, &one.destination_name);
+                MeshRows::Intentions(entries.intentions().into_iter().filter(is_shown).collect())
+            }
+            Self::Intention(source, destination) => {
+                MeshRows::Intentions(Vec::from_iter(entries.intention(source, destination)))
+            }
+            Self::IntentionById(id) => MeshRows::Intentions(Vec::from_iter(entries.intention_by_id(id))),
+            Self::Matches(side, names) => {
+                let matches = |name: &String| (name.clone(), entries.matching_intentions(*side, bare_name(name)));
+                MeshRows::Matches(names.iter().map(matches).collect())
+            }
+            Self::Decision(source, destination) => {
+                let mut candidates = entries.matching_intentions(Side::Destination, destination).into_iter();
+                MeshRows::Intentions(Vec::from_iter(candidates.find(|one| one.matches_source(source))))
+            }
+            Self::Defaults(service, upstreams) => {
+                MeshRows::Defaults(Box::new(entries.central_defaults(service, upstreams.iter().map(String::as_str))))
+            }
+            Self::Endpoints(query) => return with(query.run(store, may), Rows::Instances),
+            Self::GatewayServices(gateway) => {
+                let rows = MeshRows::GatewayServices(endpoints::gateway_services(store, gateway, may));
+                return (entries.index.max(store.services.index), Rows::Mesh(rows));
+            }
+            Self::Merged(query) => {
+                let (index, rows) = query.run(store, may);
+                return (index.max(entries.index), merged(rows, entries));
+            }
+            Self::Roots => {
+                let index = store.authority().map_or(Index(0), |authority| authority.modify_index);
+                return (index, Rows::Mesh(MeshRows::Roots(store.authority().cloned(), store.rotation().cloned())));
+            }
+        };
+        (entries.index, Rows::Mesh(rows))
+    }
+
+    pub(super) fn watches(&self) -> Vec<Watch> {
+        match self {
+            Self::Entry(..)
+            | Self::Entries(_)
+            | Self::Intentions
+            | Self::Intention(..)
+            | Self::IntentionById(_)
+            | Self::Matches(..)
+            | Self::Decision(..)
+            | Self::Defaults(..) => vec![Watch::ConfigEntries],
+            Self::Chain(_) => vec![Watch::ConfigEntries, Watch::Authority],
+            Self::Endpoints(query) => endpoints::watches(&query.service),
+            Self::GatewayServices(_) => vec![Watch::ConfigEntries, Watch::Services],
+            Self::Merged(query) => query.watches().into_iter().chain([Watch::ConfigEntries]).collect(),
+            Self::Roots => vec![Watch::Authority],
+        }
+    }
+
+    /// The permission to ask it at all. That of a [`Self::Merged`] query is its inner one's.
+    pub(crate) fn permit(&self, store: &Store, may: &dyn Authorizer) -> Result<(), Right> {
+        let entries = store.config_entries();
+        let read = |resource, name: &str| may.ask(Access::Read, resource, name);
+        let either_side = |one: &Intention| match reads_source(one, may) {
+            true => Ok(()),
+            false => read(Resource::Intention, &one.destination_name),
+        };
+        match self {
+            Self::Entry(kind, name) => {
+                kind.permit(Access::Read, name, may)?;
+                entries.get(*kind, name).map_or(Ok(()), |row| kind.permit(Access::Read, row.entry.name(), may))
+            }
+            Self::Intention(source, destination) => {
+                entries.intention(source, destination).as_ref().map_or(Ok(()), either_side)
+            }
+            Self::IntentionById(id) => entries.intention_by_id(id).as_ref().map_or(Ok(()), either_side),
+            Self::Matches(side, names) => names.iter().map(|name| bare_name(name)).try_for_each(|name| {
+                read(Resource::Intention, name)?;
+                let stored = entries.service_intentions(name).filter(|_| *side == Side::Destination);
+                stored.map_or(Ok(()), |entry| read(Resource::Intention, &entry.name))
+            }),
+            Self::Chain(request) => read(Resource::Service, &request.service),
+            Self::Decision(_, service) | Self::Defaults(service, _) | Self::GatewayServices(service) => {
+                read(Resource::Service, service)
+            }
+            Self::Entries(_) | Self::Intentions | Self::Endpoints(_) | Self::Merged(_) | Self::Roots => Ok(()),
+        }
+    }
+}
+
+fn reads_source(intention: &Intention, may: &dyn Authorizer) -> bool {
+    intention.source_peer.is_empty() && may.allows(Access::Read, Resource::Intention, &intention.source_name)
+}
+
+fn chain(store: &Store, request: &ChainRequest) -> (Index, MeshRows) {
+    let (entries, authority) = (store.config_entries(), store.authority());
+    let trust_domain = format!("{}.consul", authority.map(|authority| authority.trust_domain).unwrap_or_default());
+    let auto_virtual_ips = store.virtual_address(&request.service).iter().map(ToString::to_string).collect();
+    let chain = entries.compile(request, &trust_domain).map(|chain| Box::new(Chain { auto_virtual_ips, ..chain }));
+    (entries.index.max(authority.map_or(Index(0), |authority| authority.create_index)), MeshRows::Chain(chain))
+}
+
+fn merged(mut rows: Rows, entries: &ConfigEntries) -> Rows {
+    let merge = |service: &mut Arc<Service>| {
+        let Some(mut proxy) = Proxy::of(service) else { return };
+        let defaults = entries.central_defaults(proxy.subject(&service.name), proxy.upstream_services());
+        proxy.merge(&defaults);
+        Arc::make_mut(service).proxy = proxy.to_json();
+    };
+    match &mut rows {
+        Rows::Instances(instances) => instances.iter_mut().for_each(|Instance { service, .. }| merge(service)),
+        Rows::Node(Some((_, services))) => services.iter_mut().for_each(merge),
+        _ => {}
+    }
+    rows
+}

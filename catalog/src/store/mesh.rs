@@ -1,0 +1,227 @@
+//! The tables of the service mesh, and the commands that change them.
+
+use super::apply::Change;
+use super::{Outcome, Refusal, Store, Watch};
+use crate::command::{CaUpdate, MESH_LEVEL, MeshCommand};
+use crate::mesh::{ConfigEntries, ConfigEntry, ConfigRow, IntentionChange, Invalid, Kind, Proxy, WILDCARD};
+use crate::model::{Authority, Index, RetiredRoot, Rotation, Service, ServiceKind, folded};
+use imbl::OrdMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+/// Virtual addresses are offsets from here.
+const NETWORK: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
+/// The number of offsets, without the first and the last address of 240.0.0.0/4.
+const OFFSETS: u64 = (1 << 28) - 2;
+/// Maximum number of retired roots. Every proxy is sent all of them.
+const RETIRED_MAX: usize = 16;
+
+/// An entry of one of these kinds gives its service a virtual address.
+const ADDRESSED_KINDS: [Kind; 5] =
+    [Kind::ServiceDefaults, Kind::ServiceIntentions, Kind::ServiceResolver, Kind::ServiceRouter, Kind::ServiceSplitter];
+
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Mesh {
+    /// Its index also rises with the other fields.
+    pub(crate) entries: ConfigEntries,
+    /// The offsets of virtual addresses, by folded service name.
+    pub(crate) addresses: OrdMap<Arc<str>, u32>,
+    /// How many addresses were assigned so far. Freed ones are not reused, as clients may have cached them.
+    pub(crate) assigned: u64,
+    /// `None` until the CA is configured at the mesh's feature level.
+    pub(crate) rotation: Option<Arc<Rotation>>,
+}
+
+impl Mesh {
+    /// Judged by the header of a snapshot alone.
+    pub(super) const fn is_used(&self) -> bool {
+        self.entries.index.0 > 0
+    }
+
+    fn next_offset(&mut self) -> u32 {
+        loop {
+            let offset = u32::try_from(self.assigned % OFFSETS + 1).expect("below 2^28");
+            self.assigned += 1;
+            if self.assigned <= OFFSETS || self.addresses.values().all(|used| *used != offset) {
+                return offset;
+            }
+        }
+    }
+}
+
+impl Service {
+    /// The folded name of the service that this instance serves in the mesh, as its proxy or natively.
+    pub(crate) fn mesh_name(&self) -> Option<Arc<str>> {
+        match self.kind {
+            ServiceKind::Typical => self.connect.native.then(|| self.name.folded()),
+            _ => Proxy::destination_of(self).map(|name| folded(&name).into()),
+        }
+    }
+}
+
+impl Store {
+    /// The config entries.
+    #[must_use]
+    pub const fn config_entries(&self) -> &ConfigEntries {
+        &self.mesh.entries
+    }
+
+    /// The virtual address of a service of the mesh.
+    #[must_use]
+    pub fn virtual_address(&self, service: &str) -> Option<Ipv4Addr> {
+        self.mesh.addresses.get(&*folded(service)).map(|offset| Ipv4Addr::from_bits(NETWORK.to_bits() | offset))
+    }
+
+    /// The CA's earlier roots, and its settings as they were written.
+    #[must_use]
+    pub const fn rotation(&self) -> Option<&Arc<Rotation>> {
+        self.mesh.rotation.as_ref()
+    }
+
+    pub(super) fn apply_mesh(&mut self, command: &MeshCommand, change: &mut Change) -> Outcome {
+        let result = match command {
+            MeshCommand::Put { entry, cas } => {
+                let current =
+                    self.mesh.entries.get(entry.kind(), entry.name()).map_or(Index(0), |row| row.modify_index);
+                if cas.is_some_and(|index| index != current) {
+                    return Outcome::Matched(false);
+                }
+                self.replace_entry(entry.kind(), entry.name(), Some(Arc::clone(entry)), change)
+            }
+            MeshCommand::Delete { kind, name, cas } => {
+                let current = self.mesh.entries.get(*kind, name).map(|row| row.modify_index);
+                if cas.zip(current).is_some_and(|(index, current)| index != current) {
+                    return Outcome::Matched(false);
+                }
+                self.replace_entry(*kind, name, None, change)
+            }
+            MeshCommand::Intention(write) => match (self.write_intention(write, change), write) {
+                (Ok(()), IntentionChange::Create(intention) | IntentionChange::Update(intention)) => {
+                    return intention.id.parse().map_or(Outcome::Done, Outcome::Made);
+                }
+                (result, _) => result,
+            },
+            MeshCommand::ConfigureCa(update) => return self.configure_ca(update, change).into(),
+            MeshCommand::PruneRoots { now_ms } => {
+                self.prune_roots(*now_ms, change);
+                Ok(())
+            }
+        };
+        result.map_err(|invalid| Refusal::Mesh(invalid.0)).into()
+    }
+
+    fn write_intention(&mut self, write: &IntentionChange, change: &mut Change) -> Result<(), Invalid> {
+        let entry = write.apply(&self.mesh.entries)?;
+        let name = entry.name.clone();
+        let entry = (!entry.sources.is_empty()).then(|| Arc::new(ConfigEntry::ServiceIntentions(Box::new(entry))));
+        self.replace_entry(Kind::ServiceIntentions, &name, entry, change)
+    }
+
+    /// Writes or deletes an entry, unless that changes nothing or contradicts the others.
+    fn replace_entry(
+        &mut self,
+        kind: Kind,
+        name: &str,
+        entry: Option<Arc<ConfigEntry>>,
+        change: &mut Change,
+    ) -> Result<(), Invalid> {
+        let old = self.mesh.entries.get(kind, name);
+        if old.map(|row| &row.entry) == entry.as_ref() {
+            return Ok(());
+        }
+        let mut entries = self.mesh.entries.clone();
+        match entry {
+            Some(entry) => {
+                let create_index = old.map_or(change.index, |row| row.create_index);
+                entries.insert(ConfigRow { entry, create_index, modify_index: change.index });
+            }
+            None => entries.remove(kind, name),
+        }
+        entries.check_change(&self.mesh.entries, kind, name)?;
+        self.mesh.entries = entries;
+        self.entries_changed(change);
+        if matches!(kind, Kind::IngressGateway | Kind::TerminatingGateway) {
+            change.touch(Watch::Gateways);
+        }
+        if ADDRESSED_KINDS.contains(&kind) {
+            self.update_address(&folded(name).into(), change);
+        }
+        Ok(())
+    }
+
+    fn entries_changed(&mut self, change: &mut Change) {
+        self.mesh.entries.index = change.index;
+        change.touch(Watch::ConfigEntries);
+    }
+
+    /// Assigns or frees the virtual address of a service, after a change of its entries or its instances.
+    pub(super) fn update_address(&mut self, name: &Arc<str>, change: &mut Change) {
+        if self.feature_level < MESH_LEVEL || &**name == WILDCARD {
+            return;
+        }
+        let has_entry = ADDRESSED_KINDS.iter().any(|kind| self.mesh.entries.get(*kind, name).is_some());
+        let is_needed = has_entry || self.services.in_mesh(name).next().is_some();
+        if is_needed == self.mesh.addresses.contains_key(name) {
+            return;
+        }
+        if is_needed {
+            let offset = self.mesh.next_offset();
+            self.mesh.addresses.insert(Arc::clone(name), offset);
+            // Instances show it, and may be older than the feature level.
+            for service in self.services.in_mesh(name).cloned().collect::<Vec<_>>() {
+                self.bump_service(service.name.folded(), change);
+                self.bump_node(&service.node.folded(), change);
+            }
+        } else {
+            self.mesh.addresses.remove(name);
+        }
+        self.entries_changed(change);
+    }
+
+    fn configure_ca(&mut self, update: &CaUpdate, change: &mut Change) -> Result<(), Refusal> {
+        let CaUpdate { signing, config, forced, successor } = update;
+        let old = self.authority.clone().ok_or(Refusal::NoAuthority)?;
+        let mut authority = Authority { signing: signing.clone(), ..(*old).clone() };
+        let earlier = self.mesh.rotation.as_deref().cloned().unwrap_or_default();
+        let mut rotation = Rotation { config: config.clone(), forced: *forced, ..earlier };
+        if let Some(successor) = successor {
+            let refuse = |why: &str| Err(Refusal::Mesh(format!("the root was not replaced: {why}")));
+            if successor.predecessor != old.id {
+                return refuse("another change of the root came first; read the configuration and try again");
+            }
+            rotation.retired.retain(|retired| retired.root.id != successor.root.id);
+            if rotation.retired.len() >= RETIRED_MAX {
+                return refuse("too many earlier roots are still trusted; wait for twice the leaf certificate TTL");
+            }
+            rotation.retired.push(RetiredRoot {
+                root: Authority { key: bytes::Bytes::new(), ..(*old).clone() },
+                cross_signed: std::mem::replace(&mut rotation.cross_signed, successor.cross_signed.clone()),
+                until_ms: successor.trust_predecessor_until_ms,
+            });
+            authority = Authority { signing: authority.signing, create_index: change.index, ..successor.root.clone() };
+        }
+        if authority != *old || self.mesh.rotation.as_deref() != Some(&rotation) {
+            self.set_ca(authority, rotation, change);
+        }
+        Ok(())
+    }
+
+    fn prune_roots(&mut self, now_ms: u64, change: &mut Change) {
+        let (Some(authority), Some(old)) = (self.authority.as_deref(), self.rotation()) else { return };
+        let mut rotation = (**old).clone();
+        rotation.retired.retain(|retired| retired.until_ms > now_ms);
+        if rotation.retired.is_empty() {
+            rotation.cross_signed.clear();
+        }
+        if rotation != **old {
+            self.set_ca(authority.clone(), rotation, change);
+        }
+    }
+
+    fn set_ca(&mut self, authority: Authority, rotation: Rotation, change: &mut Change) {
+        self.authority = Some(Arc::new(Authority { modify_index: change.index, ..authority }));
+        self.mesh.rotation = Some(Arc::new(rotation));
+        self.entries_changed(change);
+        change.touch(Watch::Authority);
+    }
+}
