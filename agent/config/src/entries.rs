@@ -45,7 +45,7 @@ impl MeshBootstrap {
 }
 
 /// The values of `config_entries.bootstrap`.
-pub(crate) fn listed(raw: &Raw) -> &[Value] {
+fn listed(raw: &Raw) -> &[Value] {
     raw.get("config_entries.bootstrap").map_or(&[], |leaf| match &leaf.value {
         Value::Array(list) => list,
         one => std::slice::from_ref(one),

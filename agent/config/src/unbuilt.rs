@@ -43,29 +43,6 @@ fn is_missed(path: &str, value: &Value) -> bool {
     }
 }
 
-/// The kinds of configuration entries.
-const ENTRIES: [&str; 19] = [
-    "api-gateway",
-    "bound-api-gateway",
-    "control-plane-request-limit",
-    "exported-services",
-    "file-system-certificate",
-    "http-route",
-    "ingress-gateway",
-    "inline-certificate",
-    "jwt-provider",
-    "mesh",
-    "proxy-defaults",
-    "sameness-group",
-    "service-defaults",
-    "service-intentions",
-    "service-resolver",
-    "service-router",
-    "service-splitter",
-    "tcp-route",
-    "terminating-gateway",
-];
-
 /// Checks the values of unsupported settings, so that mistakes are found before the settings take effect.
 pub(crate) fn check(settings: &Settings<'_>) -> Result<(), ConfigError> {
     rules::networks(settings, "serf_wan_allowed_cidrs")?;
@@ -82,13 +59,6 @@ pub(crate) fn check(settings: &Settings<'_>) -> Result<(), ConfigError> {
     let path = "cache.entry_fetch_rate";
     if settings.0.get(path).and_then(|leaf| leaf.value.as_f64()).is_some_and(|rate| rate <= 0.0) {
         return settings.refuse(path, "must be strictly positive");
-    }
-    let path = "config_entries.bootstrap";
-    for entry in super::entries::listed(settings.0) {
-        let kind = entry.get("kind").or_else(|| entry.get("Kind")).and_then(Value::as_str).unwrap_or_default();
-        if !ENTRIES.contains(&kind) {
-            return settings.refuse(path, format!("invalid config entry kind: {kind:?}"));
-        }
     }
     Ok(())
 }

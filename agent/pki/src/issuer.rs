@@ -36,6 +36,16 @@ pub struct Issuer {
     key: PrivateKey,
 }
 
+/// The subject key identifier of a certificate in DER.
+#[must_use]
+pub fn subject_key_id(certificate: &[u8]) -> Option<Vec<u8>> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    parsed.iter_extensions().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
+        _ => None,
+    })
+}
+
 impl Issuer {
     /// `certificate` is in DER.
     ///
@@ -46,17 +56,8 @@ impl Issuer {
         if !key.has_public_key(parsed.public_key().raw) {
             return Err(IssueError::KeyMismatch);
         }
-        let key_id = parsed.iter_extensions().find_map(|extension| match extension.parsed_extension() {
-            ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
-            _ => None,
-        });
+        let key_id = subject_key_id(certificate);
         Ok(Self { name: parsed.subject().as_raw().to_vec(), key_id, key: key.clone() })
-    }
-
-    /// The CA's subject key identifier.
-    #[must_use]
-    pub fn key_id(&self) -> Option<&[u8]> {
-        self.key_id.as_deref()
     }
 
     /// Signs a certificate for the key `subject`. Its issuer is the CA's subject byte for byte, and its authority key

@@ -19,7 +19,7 @@ mod trust;
 mod verifier;
 
 pub use error::{describe, explain, tls_error};
-pub use issuer::{IssueError, Issuer};
+pub use issuer::{IssueError, Issuer, subject_key_id};
 pub use key::{KeyError, PrivateKey, key_kind};
 pub use provider::{install_provider, provider};
 pub use trust::{TrustStore, Usage, verify_name};

@@ -4,7 +4,7 @@ use super::verb::{Failure, Output, World};
 use super::{host, watches};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_config::flags::switch;
-use lictor_config::{self as config, AgentArgs, Format, Host};
+use lictor_config::{self as config, AgentArgs, Format, Host, Sources};
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -37,6 +37,11 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
 
 fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, Failure> {
     let stderr = warnings(args, here)?.iter().map(|warning| format!("Warning: {warning}\n")).collect();
+    // An agent starts without such an entry, which is not what the author of the file wants.
+    let sources = [&Host::any(), here].into_iter().find_map(|host| Sources::load(args.clone(), host).ok());
+    if let Some(problem) = sources.as_ref().and_then(|(sources, _)| sources.mesh_bootstrap().problems.first()) {
+        return Err(Failure::Refused(format!("Config validation failed: {problem}")));
+    }
     let output = if quiet { Output::default() } else { Output::line("Configuration is valid!") };
     Ok(Output { stderr, ..output })
 }

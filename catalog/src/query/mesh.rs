@@ -1,15 +1,15 @@
 //! Reads of the service mesh.
 
 use super::endpoints::{self, EndpointQuery};
-use super::{Instance, Query, Rows, with};
+use super::{Instance, Query, Rows, Summary, SummaryQuery, with};
 use crate::acl::{Access, Authorizer, Resource, Right};
 use crate::mesh::{
     CentralDefaults, Chain, ChainRequest, ConfigEntries, ConfigRow, GatewayService, Intention, Invalid, Kind, Proxy,
-    Side,
+    Side, WILDCARD,
 };
-use crate::model::{Authority, Index, Rotation, Service};
+use crate::model::{Authority, Index, Rotation, Service, folded};
 use crate::store::{Store, Watch};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A read of the service mesh.
@@ -37,6 +37,10 @@ pub enum MeshQuery {
     Endpoints(EndpointQuery),
     /// The services of the gateway with this name.
     GatewayServices(String),
+    /// The intentions about the services of the gateway with this name.
+    GatewayIntentions(String),
+    /// Everything that summaries of services need.
+    Summary(SummaryQuery),
     /// Another query, with the central defaults merged into the proxies among its rows.
     Merged(Box<Query>),
     /// The CA with its earlier roots.
@@ -58,6 +62,8 @@ pub enum MeshRows {
     Defaults(Box<CentralDefaults>),
     /// The services of a gateway, by name and port.
     GatewayServices(Vec<GatewayService>),
+    /// The catalog and its gateways.
+    Summary(Box<Summary>),
     /// The active root, and the earlier ones.
     Roots(Option<Arc<Authority>>, Option<Arc<Rotation>>),
 }
@@ -71,6 +77,8 @@ pub fn bare_name(name: &str) -> &str {
 impl MeshQuery {
     pub(super) fn run(&self, store: &Store, may: &dyn Authorizer) -> (Index, Rows) {
         let entries = store.config_entries();
+        let is_shown =
+            |one: &Intention| reads_source(one, may) || may.shows(Resource::Intention, &one.destination_name);
         let rows = match self {
             Self::Entry(kind, name) => {
                 let row = entries.get(*kind, name);
@@ -80,18 +88,14 @@ impl MeshQuery {
             Self::Entries(kind) => {
                 let kinds = kind.as_ref().map_or(Kind::ALL, std::slice::from_ref);
                 let rows = kinds.iter().flat_map(|kind| entries.of_kind(*kind));
-                let is_shown = |row: &&ConfigRow| {
+                let is_readable = |row: &&ConfigRow| {
                     let needed = row.entry.kind().resource(Access::Read, row.entry.name());
                     needed.is_none_or(|(resource, name)| may.shows(resource, name))
                 };
-                MeshRows::Entries(rows.filter(is_shown).cloned().collect())
+                MeshRows::Entries(rows.filter(is_readable).cloned().collect())
             }
             Self::Chain(request) => return with(chain(store, request), Rows::Mesh),
-            Self::Intentions => {
-                let is_shown =
-                    |one: &Intention| reads_source(one, may) || may.shows(Resource::Intention, &one.destination_name);
-                MeshRows::Intentions(entries.intentions().into_iter().filter(is_shown).collect())
-            }
+            Self::Intentions => MeshRows::Intentions(entries.intentions().into_iter().filter(is_shown).collect()),
             Self::Intention(source, destination) => {
                 MeshRows::Intentions(Vec::from_iter(entries.intention(source, destination)))
             }
@@ -111,6 +115,19 @@ impl MeshQuery {
             Self::GatewayServices(gateway) => {
                 let rows = MeshRows::GatewayServices(endpoints::gateway_services(store, gateway, may));
                 return (entries.index.max(store.services.index), Rows::Mesh(rows));
+            }
+            Self::GatewayIntentions(gateway) => {
+                let links = endpoints::gateway_services(store, gateway, may);
+                let names: BTreeSet<_> = links.iter().map(|link| folded(&link.service.name)).collect();
+                let is_about = |one: &Intention| {
+                    !names.is_empty() && one.destination_name == WILDCARD
+                        || names.contains(&folded(&one.destination_name))
+                };
+                let found = entries.intentions().into_iter().filter(is_about).filter(is_shown).collect();
+                return (entries.index.max(store.services.index), Rows::Mesh(MeshRows::Intentions(found)));
+            }
+            Self::Summary(query) => {
+                return with(query.run(store, may), |summary| Rows::Mesh(MeshRows::Summary(Box::new(summary))));
             }
             Self::Merged(query) => {
                 let (index, rows) = query.run(store, may);
@@ -136,7 +153,8 @@ impl MeshQuery {
             | Self::Defaults(..) => vec![Watch::ConfigEntries],
             Self::Chain(_) => vec![Watch::ConfigEntries, Watch::Authority],
             Self::Endpoints(query) => endpoints::watches(&query.service),
-            Self::GatewayServices(_) => vec![Watch::ConfigEntries, Watch::Services],
+            Self::GatewayServices(_) | Self::GatewayIntentions(_) => vec![Watch::ConfigEntries, Watch::Services],
+            Self::Summary(_) => vec![Watch::ConfigEntries, Watch::AnyNode, Watch::Dependencies],
             Self::Merged(query) => query.watches().into_iter().chain([Watch::ConfigEntries]).collect(),
             Self::Roots => vec![Watch::Authority],
         }
@@ -165,9 +183,11 @@ impl MeshQuery {
                 stored.map_or(Ok(()), |entry| read(Resource::Intention, &entry.name))
             }),
             Self::Chain(request) => read(Resource::Service, &request.service),
-            Self::Decision(_, service) | Self::Defaults(service, _) | Self::GatewayServices(service) => {
-                read(Resource::Service, service)
-            }
+            Self::Decision(_, service)
+            | Self::Defaults(service, _)
+            | Self::GatewayServices(service)
+            | Self::GatewayIntentions(service) => read(Resource::Service, service),
+            Self::Summary(query) => query.subject.iter().try_for_each(|name| read(Resource::Service, name)),
             Self::Entries(_) | Self::Intentions | Self::Endpoints(_) | Self::Merged(_) | Self::Roots => Ok(()),
         }
     }

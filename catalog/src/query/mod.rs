@@ -21,6 +21,7 @@ mod services;
 mod sessions;
 mod size;
 mod standing;
+mod summary;
 mod troubles;
 mod txn;
 
@@ -414,6 +415,7 @@ pub use endpoints::{EndpointQuery, Origin, endpoints};
 pub use mesh::{MeshQuery, MeshRows, bare_name};
 pub use prepared::{Executed, Execution, execute, resolve};
 pub use standing::{Standing, Standings};
+pub use summary::{Summary, SummaryQuery};
 pub use troubles::{Cause, Trouble};
 
 /// The index of the last change of a service: of its instances, their nodes, or the checks of both.

@@ -23,7 +23,9 @@ impl Query {
             Self::Nodes { .. } | Self::Coordinates => sizes.nodes * ROW,
             Self::Services { .. } => sizes.instances * SKIPPED_ROW,
             Self::Node { name } | Self::HealthNode { name } | Self::Dump { node: Some(name) } => node(store, name),
-            Self::Dump { node: None } | Self::Standings { .. } => (sizes.nodes + sizes.instances + sizes.checks) * ROW,
+            Self::Dump { node: None } | Self::Standings { .. } | Self::Mesh(MeshQuery::Summary(_)) => {
+                (sizes.nodes + sizes.instances + sizes.checks) * ROW
+            }
             Self::ServiceNodes { name, .. }
             | Self::HealthService { name, .. }
             | Self::HealthChecks { service: name, .. } => service(store, name),
@@ -43,9 +45,12 @@ impl Query {
             Self::Acl(AclQuery::Policies) => store.acl().policies().size_hint().0 * ROW,
             Self::Mesh(MeshQuery::Endpoints(query)) => endpoints(store, &query.service),
             Self::Mesh(MeshQuery::Merged(query)) => query.estimate_size(store),
-            Self::Mesh(MeshQuery::Entries(_) | MeshQuery::Intentions | MeshQuery::Matches(Side::Source, _)) => {
-                store.config_entries().rows().len() * ROW
-            }
+            Self::Mesh(
+                MeshQuery::Entries(_)
+                | MeshQuery::Intentions
+                | MeshQuery::GatewayIntentions(_)
+                | MeshQuery::Matches(Side::Source, _),
+            ) => store.config_entries().rows().len() * ROW,
             Self::Mesh(MeshQuery::GatewayServices(_)) => sizes.services * SKIPPED_ROW,
             Self::Acl(_)
             | Self::Mesh(_)

@@ -80,11 +80,10 @@ pub(super) fn self_signed(
         params.distinguished_name.push(DnType::OrganizationalUnitName, format!("root {serial}"));
     }
     let certificate = Issuer::self_sign(params, key)?;
-    let issuer = Issuer::new(&certificate, key).or(Err(Error::CouldNotParseCertificate))?;
     Ok(Authority {
         trust_domain,
         id: fingerprint(&certificate),
-        key_id: Bytes::copy_from_slice(issuer.key_id().unwrap_or_default()),
+        key_id: lictor_pki::subject_key_id(&certificate).unwrap_or_default().into(),
         serial,
         not_before,
         not_after,
@@ -131,20 +130,27 @@ pub enum ImportError {
 /// # Errors
 /// [`ImportError`].
 pub fn import(trust_domain: Uuid, certificate: &str, key: &str) -> Result<Authority, ImportError> {
-    let certificates = lictor_pki::certificates(certificate.as_bytes());
-    let (certificate, key) = (certificates.first().ok_or(IssueError::Certificate)?, PrivateKey::from_pem(key)?);
-    let issuer = Issuer::new(certificate, &key)?;
-    let (not_before, not_after) = super::agents::validity(certificate).unwrap_or_default();
-    Ok(Authority {
-        trust_domain,
-        id: fingerprint(certificate),
-        key_id: Bytes::copy_from_slice(issuer.key_id().unwrap_or_default()),
-        not_before,
-        not_after,
-        certificate: Bytes::copy_from_slice(certificate),
-        key: Bytes::copy_from_slice(key.pkcs8()),
-        ..Authority::default()
-    })
+    let (root, key) =
+        (without_key(trust_domain, certificate).ok_or(IssueError::Certificate)?, PrivateKey::from_pem(key)?);
+    Issuer::new(&root.certificate, &key)?;
+    Ok(Authority { key: Bytes::copy_from_slice(key.pkcs8()), ..root })
+}
+
+/// As [`import`], for a root that only verifies. `None` if the text holds no certificate.
+#[doc(hidden)]
+#[must_use]
+pub fn without_key(trust_domain: Uuid, certificate: &str) -> Option<Authority> {
+    let certificate = der(certificate);
+    let (not_before, not_after) = super::agents::validity(&certificate)?;
+    let (id, key_id) = (fingerprint(&certificate), lictor_pki::subject_key_id(&certificate).unwrap_or_default().into());
+    Some(Authority { trust_domain, id, key_id, not_before, not_after, certificate, ..Authority::default() })
+}
+
+/// The first certificate of a text in PEM, or nothing.
+#[doc(hidden)]
+#[must_use]
+pub fn der(pem: &str) -> Bytes {
+    lictor_pki::certificates(pem.as_bytes()).first().map(|der| Bytes::copy_from_slice(der)).unwrap_or_default()
 }
 
 fn fingerprint(certificate: &[u8]) -> Bytes {

@@ -67,10 +67,8 @@ pub fn update(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: 
 
 /// Settings are read back without their key, and writing those again must keep the root.
 fn describes(settings: &CaSettings, root: &Authority) -> Result<bool, RootError> {
-    let certificates = lictor_pki::certificates(settings.root_certificate.as_bytes());
-    let is_same_certificate = certificates.first().is_some_and(|der| **der == *root.certificate);
     Ok(match (settings.root_certificate.is_empty(), settings.private_key.reveal()) {
-        (false, _) => is_same_certificate,
+        (false, _) => authority::der(&settings.root_certificate) == root.certificate,
         (true, "") => settings.key_kind.is_none_or(|kind| Some(kind) == lictor_pki::key_kind(&root.certificate)),
         (true, key) => Issuer::new(&root.certificate, &PrivateKey::from_pem(key)?).is_ok(),
     })

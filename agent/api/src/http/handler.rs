@@ -67,14 +67,19 @@ pub(super) fn body<T: JsonSchema>(call: &Call) -> Result<Value, Reply> {
 
 /// As [`body`], with another prefix for errors.
 pub(super) fn value<T: JsonSchema>(call: &Call, refuse: impl Fn(&dyn Display) -> Reply) -> Result<Value, Reply> {
-    if call.body.iter().all(u8::is_ascii_whitespace) {
-        return Err(refuse(&"EOF"));
-    }
-    lictor_base::json::check_size(&call.body).map_err(|cause| refuse(&cause))?;
-    let parsed = Value::deserialize(&mut serde_json::Deserializer::from_slice(&call.body));
-    let parsed = parsed.map_err(|cause| refuse(&cause))?;
+    let parsed = json(call).map_err(|cause| refuse(&cause))?;
     super::openapi::fields::check::<T>(&parsed).map_err(|unknown| refuse(&unknown))?;
     Ok(parsed)
+}
+
+/// The body as JSON. The error is the cause, as Go's decoder words it if the body is cut short.
+pub(super) fn json(call: &Call) -> Result<Value, String> {
+    if call.body.iter().all(u8::is_ascii_whitespace) {
+        return Err("EOF".to_owned());
+    }
+    lictor_base::json::check_size(&call.body).map_err(|error| error.to_string())?;
+    let value = Value::deserialize(&mut serde_json::Deserializer::from_slice(&call.body));
+    value.map_err(|error| if error.is_eof() { "unexpected EOF".to_owned() } else { error.to_string() })
 }
 
 pub(super) fn undecodable(cause: impl Display) -> Reply {

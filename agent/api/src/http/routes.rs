@@ -382,14 +382,14 @@ pub static ROUTES: &[Route] = &[
         one::<Topology<'_>>(),
     ),
     get("/v1/internal/ui/gateway-services-nodes/{service}", Read(R::Service), Catalog, ui::of_gateway).says(
-        "The services behind a gateway: none",
+        "The services behind a gateway, with their health",
         &[p::READ],
-        NONE,
+        list::<Listed<'_>>(),
     ),
-    get("/v1/internal/ui/gateway-intentions/{service}", Read(R::Service), Catalog, ui::of_gateway).says(
-        "The intentions about the services behind a gateway: none",
+    get("/v1/internal/ui/gateway-intentions/{service}", Read(R::Service), Catalog, ui::gateway_intentions).says(
+        "The intentions about the services behind a gateway",
         &[p::READ],
-        NONE,
+        list::<Document>(),
     ),
     get("/v1/internal/ui/exported-services", Filtered, Catalog, ui::exported).says(
         "The services that other clusters may see: none",

@@ -1,11 +1,10 @@
 //! `/v1/internal/ui/...`: the data of Consul's web page, for the page and for tools that read the same endpoints.
-//!
-//! There are no config entries, intentions or other clusters here: lists that depend on them are empty.
 
 use super::{Context, named, options};
 use crate::call::filter::shape::{self, Fields};
 use crate::call::{Call, Consistency, Encoding, Form, Plan, Read, Reply};
-use lictor_catalog::Query;
+use lictor_catalog::query::SummaryQuery;
+use lictor_catalog::{MeshQuery, Query};
 use std::sync::Arc;
 
 /// All nodes, each with its services and checks.
@@ -21,7 +20,8 @@ pub fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Repl
 
 /// A summary of the instances of each service.
 pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    everything(context, call, Form::Services, Some(shape::HEALTH))
+    let filter = options::filter(call, shape::HEALTH)?.map(Arc::new);
+    summary(context, call, None, Encoding { form: Form::Services, filter, ..Encoding::default() })
 }
 
 /// The number of nodes, instances and checks in each state.
@@ -38,13 +38,20 @@ pub fn topology(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, 
         "ingress-gateway" | "api-gateway" => true,
         other => return Err(Reply::text(400, format!("Unsupported service kind {other:?}"))),
     };
-    everything(context, call, Form::Topology { service, gateway }, None)
+    let form = Form::Topology { service: service.clone(), gateway };
+    summary(context, call, Some(service), Encoding { form, ..Encoding::default() })
 }
 
-/// The services behind a gateway, or the intentions about them: always none, as there are no config entries.
+/// A summary of each service behind a gateway.
 pub fn of_gateway(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
-    named(name, "Missing gateway name")?;
-    everything(context, call, Form::Absent, None)
+    let gateway = named(name, "Missing gateway name")?;
+    summary(context, call, Some(gateway), Encoding { form: Form::Services, ..Encoding::default() })
+}
+
+/// The intentions about the services behind a gateway.
+pub(super) fn gateway_intentions(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    let query = MeshQuery::GatewayIntentions(named(name, "Missing gateway name")?);
+    read(context, call, Query::Mesh(query), Encoding::default())
 }
 
 /// The services that another cluster may see: there is no other cluster.
@@ -55,6 +62,12 @@ pub fn exported(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
 /// The proxy to a metrics server: none can be configured.
 pub fn metrics_proxy(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
     Err(Reply::text(404, "Metrics proxy is not enabled"))
+}
+
+fn summary(context: &Context<'_>, call: &Call, subject: Option<String>, encoding: Encoding) -> Result<Plan, Reply> {
+    let config = &context.facts.config;
+    let allows_by_default = config.mesh().intentions_allow.unwrap_or(!config.acl.enabled || config.acl.open);
+    read(context, call, Query::Mesh(MeshQuery::Summary(SummaryQuery { subject, allows_by_default })), encoding)
 }
 
 fn everything(context: &Context<'_>, call: &Call, form: Form, fields: Option<Fields>) -> Result<Plan, Reply> {

@@ -2,16 +2,16 @@
 
 use super::state::{BadRow, State, indexes, uuid};
 use crate::report::Reason;
-use lictor_api::ca::authority::{self, ImportError};
+use lictor_api::ca::authority::{self, ImportError, der};
+use lictor_api::http::wire::read_rfc3339;
 use lictor_base::json::Object;
-use lictor_catalog::model::{Secret, Signing};
+use lictor_catalog::model::{RetiredRoot, Rotation, Secret, Signing};
 use lictor_catalog::store::ImportRow;
 use lictor_catalog::{Authority, Index};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-const OLD_ROOTS: Reason = Reason::skipped("inactive CA roots", "certificates that they signed are no longer trusted");
 const ACTIVE_ROOT: Reason =
     Reason::skipped("active CA roots", "lictor generates its own root; certificates of the old one are not trusted");
 
@@ -19,6 +19,7 @@ const ACTIVE_ROOT: Reason =
 #[derive(Debug, Default)]
 pub(super) struct Authorities {
     active: Option<Root>,
+    inactive: Vec<Root>,
     /// Private keys by the certificate of their root. The IDs of these records differ between releases.
     keys: BTreeMap<String, Secret>,
     config: Option<Config>,
@@ -27,7 +28,11 @@ pub(super) struct Authorities {
 #[derive(Debug)]
 struct Root {
     certificate: String,
+    /// This root as signed by its predecessor, in PEM, or empty.
+    cross_signed: String,
     serial: u64,
+    /// Unix time in ms at which it was replaced.
+    replaced_ms: u64,
     create_index: Index,
 }
 
@@ -52,13 +57,17 @@ enum Unusable {
 impl Authorities {
     pub(super) fn root(state: &mut State, record: &Value) -> Result<(), BadRow> {
         let row = Object::of(record)?;
-        if !row.boolean("Active")? {
-            state.report.add(OLD_ROOTS, row.string("ID")?);
-            return Ok(());
+        let root = Root {
+            certificate: certificate(&row)?,
+            cross_signed: record["IntermediateCerts"][0].as_str().unwrap_or_default().to_owned(),
+            serial: row.number("SerialNumber", u64::MAX)?.unwrap_or_default(),
+            replaced_ms: read_rfc3339(&row.string("RotatedOutAt")?).unwrap_or_default(),
+            create_index: indexes(&row)?.0,
+        };
+        match row.boolean("Active")? {
+            true => state.authorities.active = Some(root),
+            false => state.authorities.inactive.push(root),
         }
-        let serial = row.number("SerialNumber", u64::MAX)?.unwrap_or_default();
-        state.authorities.active =
-            Some(Root { certificate: certificate(&row)?, serial, create_index: indexes(&row)?.0 });
         Ok(())
     }
 
@@ -84,13 +93,35 @@ impl Authorities {
         Ok(())
     }
 
-    /// Imports the active root, once all records were read.
+    /// Imports the roots, once all records were read.
     pub(super) fn finish(state: &mut State) {
-        let Self { active: Some(root), keys, config } = std::mem::take(&mut state.authorities) else { return };
-        match assemble(&root, &keys, config) {
-            Ok(authority) => state.import.insert(ImportRow::Authority(authority)),
-            Err(cause) => state.report.add(ACTIVE_ROOT, cause),
+        let Self { active: Some(root), mut inactive, keys, config } = std::mem::take(&mut state.authorities) else {
+            return;
+        };
+        let authority = match assemble(&root, &keys, config) {
+            Ok(authority) => authority,
+            Err(cause) => return state.report.add(ACTIVE_ROOT, cause),
+        };
+        inactive.sort_by_key(|old| old.replaced_ms);
+        let retired: Vec<_> = inactive.iter().filter_map(|old| old.retired(&authority)).collect();
+        if !retired.is_empty() {
+            let (config, cross_signed) = (String::new(), der(&root.cross_signed));
+            state.import.insert(ImportRow::Rotation(Rotation { config, forced: false, cross_signed, retired }));
         }
+        state.import.insert(ImportRow::Authority(authority));
+    }
+}
+
+impl Root {
+    /// It is trusted for as long as Consul would have kept it.
+    fn retired(&self, active: &Authority) -> Option<RetiredRoot> {
+        let Self { serial, create_index, .. } = *self;
+        let root = authority::without_key(active.trust_domain, &self.certificate)?;
+        Some(RetiredRoot {
+            root: Authority { serial, create_index, modify_index: create_index, ..root },
+            cross_signed: der(&self.cross_signed),
+            until_ms: self.replaced_ms.saturating_add(active.signing.leaf_life.as_secs().saturating_mul(2000)),
+        })
     }
 }
 

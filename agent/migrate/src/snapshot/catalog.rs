@@ -71,7 +71,7 @@ fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), B
 }
 
 /// The fields that a client may have set: a snapshot has the others too. `Config` is stored as the client wrote it.
-fn without_zeros(value: &Value) -> Option<Value> {
+pub(super) fn without_zeros(value: &Value) -> Option<Value> {
     let pruned = match value {
         Value::Array(items) => items.iter().map(|item| without_zeros(item).unwrap_or_default()).collect(),
         Value::Object(fields) => {

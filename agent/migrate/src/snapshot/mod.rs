@@ -3,6 +3,7 @@
 mod acl;
 mod authority;
 mod catalog;
+mod mesh;
 mod record;
 mod state;
 #[cfg(test)]

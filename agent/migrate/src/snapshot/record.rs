@@ -15,7 +15,8 @@ const VALUES_MAX: usize = 1 << 18;
 /// Seconds from the year 1 to 1970.
 const UNIX_EPOCH_S: i64 = 62_135_596_800;
 /// The fields that hold a time and are imported.
-const TIMES: [&str; 2] = ["CreateTime", "ExpirationTime"];
+const TIMES: [&str; 7] =
+    ["CreateTime", "ExpirationTime", "CreatedAt", "UpdatedAt", "LegacyCreateTime", "LegacyUpdateTime", "RotatedOutAt"];
 
 pub(super) type DecodeError = rmp_serde::decode::Error;
 

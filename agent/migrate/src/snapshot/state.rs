@@ -1,6 +1,7 @@
 //! Consul's `state.bin`: a header, then records until the end, each one byte for its type and one msgpack value.
 
 use super::authority::Authorities;
+use super::mesh::{self, LegacyIntentions};
 use super::record::{self, DecodeError, Raw};
 use super::{Count, Target, acl, catalog};
 use crate::repair::{cause, repair};
@@ -18,10 +19,6 @@ use std::io::{self, BufReader, Read};
 /// Maximum size of a record in bytes. A larger row would not pass through the log.
 const RECORD_MAX: u64 = 64 << 20;
 
-const NO_MESH: &str = "lictor has no service mesh, and does not enforce intentions";
-const CONFIG_ENTRIES: Reason = Reason::skipped("config entries", NO_MESH);
-const INTENTIONS: Reason = Reason::skipped("intentions", NO_MESH);
-const VIRTUAL_IPS: Reason = Reason::skipped("virtual IP addresses", NO_MESH);
 const PEERINGS: Reason = Reason::skipped("peerings", "lictor has no cluster peering");
 const REPAIRED: Reason =
     Reason::changed("rows with values out of range", "those values are unset; a check without a status is critical");
@@ -42,7 +39,9 @@ pub enum StateError {
          permissions. Move the keys with kv export"
     )]
     Tenant(&'static str, String),
-    #[error("{0} cannot be imported: {1}. Without it, tokens could gain access; correct it in Consul and save again")]
+    #[error(
+        "{0} cannot be imported: {1}. Without it, tokens or services could gain access; correct it in Consul and save again"
+    )]
     Acl(String, String),
     #[error("the snapshot cannot be read: {0}")]
     Io(#[from] io::Error),
@@ -61,8 +60,14 @@ pub(super) enum BadRow {
     Rules(#[from] lictor_api::acl::rules::BadRules),
     #[error("{0}")]
     Template(lictor_catalog::model::BadTemplate),
+    #[error(transparent)]
+    Encoding(#[from] DecodeError),
+    #[error(transparent)]
+    Entry(#[from] lictor_catalog::mesh::DecodeError),
     #[error("{0} is not valid")]
     Invalid(&'static str),
+    #[error("lictor does not support {0}")]
+    Unsupported(String),
 }
 
 /// What is done with the records of a type.
@@ -75,6 +80,7 @@ enum Handling {
     Key,
     Tombstone,
     ConfigEntry,
+    VirtualAddress,
     Skip(Reason),
     /// Consul's own bookkeeping.
     Ignore,
@@ -89,7 +95,7 @@ const TYPES: &[(u8, &str, Handling)] = &[
     (6, "CoordinateBatchUpdate", Handling::Row(catalog::coordinates)),
     (7, "PreparedQuery", Handling::Row(catalog::prepared_query)),
     (9, "Autopilot", Handling::Row(catalog::autopilot)),
-    (12, "Intention", Handling::Skip(INTENTIONS)),
+    (12, "Intention", Handling::Guard(LegacyIntentions::add)),
     (13, "ConnectCA", Handling::Row(Authorities::root)),
     (14, "ConnectCAProviderState", Handling::Row(Authorities::provider_state)),
     (15, "ConnectCAConfig", Handling::Row(Authorities::config)),
@@ -103,7 +109,7 @@ const TYPES: &[(u8, &str, Handling)] = &[
     (29, "ChunkingState", Handling::Ignore),
     (30, "FederationState", Handling::Ignore),
     (31, "SystemMetadata", Handling::Ignore),
-    (32, "ServiceVirtualIP", Handling::Skip(VIRTUAL_IPS)),
+    (32, "ServiceVirtualIP", Handling::VirtualAddress),
     (33, "FreeVirtualIP", Handling::Ignore),
     (35, "Peering", Handling::Skip(PEERINGS)),
     (38, "PeeringTrustBundle", Handling::Ignore),
@@ -119,6 +125,7 @@ pub struct State {
     /// They wait for their auth methods, which may come later.
     pub(super) binding_rules: Vec<BindingRule>,
     pub(super) authorities: Authorities,
+    pub(super) intentions: LegacyIntentions,
     /// The name of the datacenter that wrote the snapshot.
     pub(super) datacenter: String,
     target_datacenter: Option<String>,
@@ -218,12 +225,8 @@ impl State {
                 let KeyRecord { key, modify_index, .. } = record::typed(input).map_err(undecoded)?;
                 self.import.insert(ImportRow::Tombstone(key.lossy().into(), Index(modify_index)));
             }
-            Handling::ConfigEntry => {
-                // The bytes hold the kind, and then the entry.
-                let entry: Raw = record::typed(input).map_err(undecoded)?;
-                let kind: Raw = record::typed(&mut entry.0.as_slice()).unwrap_or_default();
-                self.report.add(CONFIG_ENTRIES, kind.lossy());
-            }
+            Handling::ConfigEntry => mesh::config_entry(self, &record::typed::<Raw>(input).map_err(undecoded)?.0)?,
+            Handling::VirtualAddress => mesh::virtual_address(self, &record::typed(input).map_err(undecoded)?),
             Handling::Skip(reason) => {
                 record::typed::<IgnoredAny>(input).map_err(undecoded)?;
                 self.report.add(reason, "");
@@ -243,16 +246,17 @@ impl State {
     /// The store at `index` or later, and what it lacks.
     ///
     /// # Errors
-    /// [`StateError::Damaged`].
+    /// [`StateError::Damaged`] or [`StateError::Acl`].
     pub fn finish(mut self, index: Index) -> Result<(Store, Report), StateError> {
         Authorities::finish(&mut self);
+        LegacyIntentions::finish(&mut self)?;
         let target = self.target_datacenter.take();
         acl::finish(&mut self, target.as_deref());
         Ok((self.import.finish(index.max(self.last_index))?, self.report))
     }
 }
 
-fn check_tenant(namespace: Option<&str>, partition: Option<&str>) -> Result<(), StateError> {
+pub(super) fn check_tenant(namespace: Option<&str>, partition: Option<&str>) -> Result<(), StateError> {
     for (kind, name) in [("namespace", namespace), ("partition", partition)] {
         if let Some(name) = name.filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case("default")) {
             return Err(StateError::Tenant(kind, name.to_owned()));

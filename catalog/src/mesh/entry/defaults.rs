@@ -136,7 +136,7 @@ impl UpstreamConfiguration {
         };
         let overrides = self.overrides.iter().filter_map(|upstream| {
             let invalid = named(upstream).err()?;
-            Some(format!("error in upstream override for {}:{}: {invalid}", upstream.peer, upstream.name))
+            Some(format!("error in upstream override for {}:{}: {invalid}", upstream.name, upstream.peer))
         });
         let defaults = self.defaults.iter().filter_map(|upstream| unnamed(upstream).err());
         overrides.chain(defaults.map(|invalid| format!("error in upstream defaults: {invalid}"))).collect()

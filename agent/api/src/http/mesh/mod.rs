@@ -5,15 +5,14 @@ pub mod intentions;
 
 pub use intentions::{check, matched};
 
+use super::handler::json;
 use super::{Context, named, options};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Method, Plan, Reply};
 use lictor_catalog::mesh::{ChainOverrides, ChainRequest};
 use lictor_catalog::query::{EndpointQuery, Origin};
 use lictor_catalog::{MeshQuery, Query};
-use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 /// How a service is reached. A POST carries overrides.
 pub fn chain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
@@ -65,16 +64,6 @@ pub fn defaults(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, 
 
 fn read(context: &Context<'_>, call: &Call, query: MeshQuery) -> Result<Plan, Reply> {
     options::read(context, call, Query::Mesh(query))
-}
-
-/// The body as JSON. The error is the cause, as Go's decoder words it if the body is cut short.
-fn json(call: &Call) -> Result<Value, String> {
-    if call.body.iter().all(u8::is_ascii_whitespace) {
-        return Err("EOF".to_owned());
-    }
-    lictor_base::json::check_size(&call.body).map_err(|error| error.to_string())?;
-    let value = Value::deserialize(&mut serde_json::Deserializer::from_slice(&call.body));
-    value.map_err(|error| if error.is_eof() { "unexpected EOF".to_owned() } else { error.to_string() })
 }
 
 /// The body as a document of the mesh. Unknown keys are ignored.

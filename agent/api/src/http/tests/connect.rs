@@ -192,9 +192,5 @@ fn everybody_may_connect() {
     check(&ask("", web), world, "400 Target service must be specified");
     check(&ask("db", "nobody"), world, "400 ClientCertURI not a valid Connect identifier");
     check(&ask("db", "spiffe://x.consul"), world, "400 ClientCertURI not a valid Service identifier");
-    check(
-        "POST /v1/agent/connect/authorize\n{",
-        world,
-        "400 Request decode failed: EOF while parsing an object at line 1 column 1",
-    );
+    check("POST /v1/agent/connect/authorize\n{", world, "400 Request decode failed: unexpected EOF");
 }

@@ -111,7 +111,7 @@ fn what_makes_no_session_is_refused_in_consuls_words() {
     let world = &mut World::small();
     let range = "must be between [10s=24h0m0s]";
     for (body, refusal) in [
-        ("{", "400 Request decode failed: EOF while parsing an object at line 1 column 1"),
+        ("{", "400 Request decode failed: unexpected EOF"),
         ("[]", "400 Request decode failed: expected a JSON object, got a list"),
         (r#"{"Node":7}"#, "400 Request decode failed: Node: expected a string, got a number"),
         (r#"{"LockDelay":"x"}"#, "400 Request decode failed: LockDelay: time: invalid duration \"x\""),

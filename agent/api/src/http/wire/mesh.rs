@@ -1,6 +1,6 @@
 //! Encodes the rows of the mesh. Its documents serialize as Consul's JSON already.
 
-use super::{Encoded, connect, go};
+use super::{Encoded, connect, go, ui};
 use crate::call::{Encoding, Form};
 use lictor_catalog::mesh::{ConfigRow, Intention};
 use lictor_catalog::{MeshQuery, MeshRows, Query};
@@ -20,7 +20,7 @@ pub(in crate::http) struct Allowed {
     allowed: bool,
 }
 
-pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding) -> Encoded {
+pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datacenter: &str) -> Encoded {
     let is_kept = |text: &String| encoding.filter.as_ref().is_none_or(|filter| filter.keeps(&Verbatim(text)));
     let list =
         |items: &mut dyn Iterator<Item = String>| format!("[{}]", items.filter(is_kept).collect::<Vec<_>>().join(","));
@@ -33,7 +33,9 @@ pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding) -> Enc
         (MeshRows::Entries(rows), _) => list(&mut rows.iter().map(entry)),
         (MeshRows::Chain(Ok(chain)), _) => format!("{{\"Chain\":{}}}", text(chain)),
         (MeshRows::Chain(Err(invalid)), _) => return Encoded { status: 500, ..Encoded::no(invalid.to_string()) },
-        (MeshRows::Intentions(all), Some(MeshQuery::Intentions)) => list(&mut all.iter().map(text)),
+        (MeshRows::Intentions(all), Some(MeshQuery::Intentions | MeshQuery::GatewayIntentions(_))) => {
+            list(&mut all.iter().map(text))
+        }
         (MeshRows::Intentions(found), _) => match (&encoding.form, found.first()) {
             (Form::Decision { default }, found) => {
                 text(&Allowed { allowed: found.map_or(*default, Intention::allows_connection) })
@@ -44,6 +46,10 @@ pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding) -> Enc
         (MeshRows::Matches(matches), _) => text(matches),
         (MeshRows::Defaults(defaults), _) => text(defaults),
         (MeshRows::GatewayServices(services), _) => text(services),
+        (MeshRows::Summary(summary), query) => {
+            let subject = if let Some(MeshQuery::Summary(query)) = query { query.subject.as_deref() } else { None };
+            return ui::summary(summary, subject, encoding, datacenter);
+        }
         (MeshRows::Roots(authority, rotation), _) => {
             return connect::encode(authority.as_deref(), rotation.as_deref(), encoding);
         }

@@ -63,7 +63,7 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
                 let names = names(nodes, meta, encoding.filter.as_deref(), datacenter);
                 go::to_vec(&names, pretty, names.len() * 64 + 2)
             }
-            _ => return ui::page(nodes, encoding, datacenter),
+            _ => return ui::page(nodes, encoding),
         },
         Rows::Instances(instances) if query.has_checks() => {
             let capacity = instances.iter().map(|instance| (2 + instance.checks.len()) * ROW).sum();
@@ -99,7 +99,7 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
         }
         Rows::Keys(keys) => go::to_vec(keys, pretty, keys.iter().map(|key| key.len() + 4).sum()),
         Rows::Authority(found) => return connect::encode(found.as_deref(), None, encoding),
-        Rows::Mesh(rows) => return mesh::encode(query, rows, encoding),
+        Rows::Mesh(rows) => return mesh::encode(query, rows, encoding, datacenter),
         Rows::Txn(result) => return txn::transaction(result, pretty, datacenter),
         Rows::Sessions(sessions) => {
             let shown = Each(sessions.iter().map(|session| WireSession::from(&**session)));

@@ -9,7 +9,7 @@ use super::{Each, Encoded, go};
 use crate::call::filter::Filter;
 use crate::call::{Encoding, Form};
 use lictor_catalog::model::{Check, Node, Service, Status};
-use lictor_catalog::query::{Instance, NodeDump};
+use lictor_catalog::query::{Instance, NodeDump, Summary};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -22,26 +22,28 @@ const NODE: usize = 2048;
 const SUMMARY: usize = 512;
 
 /// All nodes, in the form that the endpoint needs.
-pub(super) fn page(nodes: &[NodeDump], encoding: &Encoding, datacenter: &str) -> Encoded {
+pub(super) fn page(nodes: &[NodeDump], encoding: &Encoding) -> Encoded {
     let (pretty, filter) = (encoding.pretty, encoding.filter.as_deref());
     Encoded::json(match &encoding.form {
-        Form::Services => {
-            let instances = instances(nodes, filter, datacenter);
-            let sums = Sums::of(&instances, datacenter);
-            let listed = sums.listed();
-            go::to_vec(&listed, pretty, listed.len() * SUMMARY + 2)
-        }
         Form::Overview => go::to_vec(&Overview::of(nodes), pretty, SUMMARY),
-        Form::Topology { service, gateway } => {
-            let instances = instances(nodes, None, datacenter);
-            let mut sums = Sums::of(&instances, datacenter);
-            sums.ask(nodes.iter().flat_map(|dump| &dump.asks));
-            go::to_vec(&sums.topology(service, *gateway), pretty, 2 * SUMMARY)
-        }
         _ => {
             let shown = nodes.iter().map(WireDump::of).filter(|dump| filter.is_none_or(|filter| filter.keeps(dump)));
             go::to_vec(&Each(shown), pretty, nodes.len() * NODE + 2)
         }
+    })
+}
+
+/// The connections of the subject, or the summaries of services: of those behind the subject, if there is one.
+pub(super) fn summary(summary: &Summary, subject: Option<&str>, encoding: &Encoding, datacenter: &str) -> Encoded {
+    let instances = instances(&summary.nodes, encoding.filter.as_deref(), datacenter);
+    let mut sums = Sums::of(&instances, datacenter);
+    sums.link(&summary.links);
+    Encoded::json(if let Form::Topology { service, gateway } = &encoding.form {
+        sums.ask(summary.nodes.iter().flat_map(|dump| &dump.asks));
+        go::to_vec(&sums.topology(service, *gateway, summary), encoding.pretty, 2 * SUMMARY)
+    } else {
+        let listed = sums.listed(subject);
+        go::to_vec(&listed, encoding.pretty, listed.len() * SUMMARY + 2)
     })
 }
 

@@ -1,13 +1,11 @@
-//! Summaries of services, together with their proxies. Only this much of a mesh is known: the service that a proxy
-//! represents, and the services that the proxy was registered as a client of.
+//! Summaries of services, together with their proxies and gateways.
 
 use super::super::service::Empty;
-use lictor_base::json::Object;
-use lictor_catalog::model::{Service, ServiceKind, ServiceName, Status, folded};
-use lictor_catalog::query::Instance;
+use lictor_catalog::mesh::{GatewayService, Kind, Proxy, WILDCARD};
+use lictor_catalog::model::{ServiceKind, ServiceName, Status, folded};
+use lictor_catalog::query::{self, Instance};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -32,7 +30,9 @@ struct Sum<'a> {
     checks: BTreeMap<(&'a str, &'a str), Status>,
     /// Whether all of its proxies are transparent; `None` if it has no proxy.
     proxied: Option<bool>,
-    /// The services that its proxies are clients of, by folded name.
+    /// The gateways that it is behind, by folded name.
+    gateways: BTreeSet<String>,
+    /// The services that it or its proxies are configured as clients of, by folded name.
     upstreams: BTreeSet<String>,
     /// The services that it was seen to ask for, by folded name.
     asks: BTreeSet<&'a str>,
@@ -53,16 +53,26 @@ impl<'a> Sums<'a> {
             sum.nodes.insert(&node.name);
             sum.sources.extend(service.meta.get("external-source").map(String::as_str).filter(|name| !name.is_empty()));
             sum.checks.extend(checked.clone());
-            let Some(proxy) = Proxy::of(service) else { continue };
-            let before = sums.entry(folded(&proxy.destination).into_owned()).or_default();
-            if before.name.is_empty() {
-                before.name = proxy.destination;
-            }
+            let proxy = Some(service).filter(|service| service.kind == ServiceKind::ConnectProxy);
+            let proxy = proxy.and_then(|service| Proxy::of(service));
+            let Some(proxy) = proxy.filter(|proxy| !proxy.destination_service_name.is_empty()) else { continue };
+            let before = named(&mut sums, &proxy.destination_service_name);
             before.checks.extend(checked);
-            before.proxied = Some(proxy.transparent && before.proxied != Some(false));
-            before.upstreams.extend(proxy.upstreams);
+            before.proxied = Some(proxy.mode == "transparent" && before.proxied != Some(false));
+            before.upstreams.extend(proxy.upstream_services().map(|name| folded(name).into_owned()));
         }
         Self(sums)
+    }
+
+    /// Adds which services are behind which gateways.
+    pub(super) fn link(&mut self, links: &[GatewayService]) {
+        for GatewayService { gateway, service, gateway_kind, .. } in links {
+            let gateway = folded(&gateway.name).into_owned();
+            if let Some(sum) = self.0.get_mut(&gateway).filter(|_| gateway_kind == Kind::IngressGateway.as_str()) {
+                sum.upstreams.insert(folded(&service.name).into_owned());
+            }
+            named(&mut self.0, &service.name).gateways.insert(gateway);
+        }
     }
 
     /// Adds which services ask for which.
@@ -74,26 +84,35 @@ impl<'a> Sums<'a> {
         }
     }
 
-    /// `internal/ui/services`.
-    pub(super) fn listed(&self) -> Vec<impl Serialize> {
-        let mut all: Vec<_> = self.0.values().map(Listed::of).collect();
+    /// The services behind a gateway, or else all that have an instance or a proxy.
+    pub(super) fn listed(&self, gateway: Option<&str>) -> Vec<impl Serialize> {
+        let is_wanted = |sum: &&Sum<'_>| match gateway {
+            Some(name) => sum.gateways.contains(&*folded(name)),
+            None => sum.instances > 0 || sum.proxied.is_some(),
+        };
+        let mut all: Vec<_> = self.0.values().filter(is_wanted).map(Listed::of).collect();
         all.sort_by(|a, b| a.summary.name.cmp(b.summary.name));
         all
     }
 
-    /// `internal/ui/service-topology`. Without intentions every connection is allowed. A service is a client of those in the
-    /// registration of its proxies, and of those that it asks for.
-    pub(super) fn topology(&self, service: &str, gateway: bool) -> impl Serialize {
+    /// `internal/ui/service-topology`. A service is a client of those in the registration of its proxies, and of those
+    /// that it asks for.
+    pub(super) fn topology<'s>(&'s self, service: &str, gateway: bool, mesh: &'s query::Summary) -> Topology<'s> {
         let key = &*folded(service);
         let own = self.0.get(key);
         let is_client = |sum: &Sum<'_>, of: &str| match sum.upstreams.contains(of) {
             true => Some(REGISTERED),
             false => sum.asks.contains(of).then_some(ASKED),
         };
-        let upstreams = self.0.iter().filter_map(|(name, sum)| Neighbour::of(sum, is_client(own?, name)?));
-        let downstreams = self.0.values().filter_map(|sum| Neighbour::of(sum, is_client(sum, key)?));
+        let upstreams = self.0.iter().filter_map(|(name, sum)| {
+            Neighbour::of(sum, is_client(own?, name)?, Intention::between(service, &sum.name, mesh))
+        });
+        let downstreams = self
+            .0
+            .values()
+            .filter_map(|sum| Neighbour::of(sum, is_client(sum, key)?, Intention::between(&sum.name, service, mesh)));
         Topology {
-            protocol: if gateway { "" } else { "tcp" },
+            protocol: if gateway { "" } else { &mesh.protocol },
             transparent_proxy: own.and_then(|own| own.proxied).unwrap_or(false),
             upstreams: upstreams.collect(),
             downstreams: downstreams.collect(),
@@ -102,35 +121,8 @@ impl<'a> Sums<'a> {
     }
 }
 
-/// The settings of a proxy that are needed here.
-struct Proxy {
-    destination: String,
-    transparent: bool,
-    upstreams: Vec<String>,
-}
-
-impl Proxy {
-    /// `None` if the service is not a proxy, or does not name its destination.
-    fn of(service: &Service) -> Option<Self> {
-        if service.kind != ServiceKind::ConnectProxy {
-            return None;
-        }
-        let settings: Value = serde_json::from_str(&service.proxy).ok()?;
-        let settings = Object::of(&settings).ok()?;
-        let destination = settings.string("DestinationServiceName").ok().filter(|name| !name.is_empty())?;
-        let upstreams = settings.get("Upstreams").and_then(Value::as_array);
-        let service_of = |upstream: &Value| {
-            let upstream = Object::of(upstream).ok()?;
-            let is_service = upstream.string("DestinationType").is_ok_and(|kind| kind != "prepared_query");
-            let name = upstream.string("DestinationName").ok().filter(|name| is_service && !name.is_empty())?;
-            Some(folded(&name).into_owned())
-        };
-        Some(Self {
-            destination,
-            transparent: settings.string("Mode").is_ok_and(|mode| mode == "transparent"),
-            upstreams: upstreams.into_iter().flatten().filter_map(service_of).collect(),
-        })
-    }
+fn named<'a, 'm>(sums: &'m mut BTreeMap<String, Sum<'a>>, name: &str) -> &'m mut Sum<'a> {
+    sums.entry(folded(name).into_owned()).or_insert_with(|| Sum { name: name.to_owned(), ..Sum::default() })
 }
 
 #[derive(JsonSchema, Serialize)]
@@ -177,6 +169,7 @@ impl<'s> Summary<'s> {
             sources,
             checks,
             proxied,
+            gateways: _,
             upstreams: _,
             asks: _,
         } = sum;
@@ -210,8 +203,7 @@ pub(in crate::http) struct Listed<'s> {
 
 impl<'s> Listed<'s> {
     fn of(sum: &'s Sum<'_>) -> Self {
-        // Only a config entry could put the service behind a gateway.
-        let (connected_with_proxy, connected_with_gateway) = (sum.proxied.is_some(), false);
+        let (connected_with_proxy, connected_with_gateway) = (sum.proxied.is_some(), !sum.gateways.is_empty());
         Self { summary: Summary::of(sum), connected_with_proxy, connected_with_gateway }
     }
 }
@@ -219,7 +211,7 @@ impl<'s> Listed<'s> {
 #[derive(JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(in crate::http) struct Topology<'s> {
-    protocol: &'static str,
+    protocol: &'s str,
     transparent_proxy: bool,
     upstreams: Vec<Neighbour<'s>>,
     downstreams: Vec<Neighbour<'s>>,
@@ -234,30 +226,36 @@ struct Neighbour<'s> {
     #[serde(flatten)]
     summary: Summary<'s>,
     source: &'static str,
-    intention: Intention,
+    intention: Intention<'s>,
 }
 
 #[derive(JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Intention {
+struct Intention<'s> {
     default_allow: bool,
     allowed: bool,
     has_permissions: bool,
-    external_source: &'static str,
+    external_source: &'s str,
     has_exact: bool,
+}
+
+impl<'s> Intention<'s> {
+    fn between(source: &str, destination: &str, mesh: &'s query::Summary) -> Self {
+        let deciding = mesh.deciding(source, destination);
+        Self {
+            default_allow: mesh.allows_by_default,
+            allowed: deciding.map_or(mesh.allows_by_default, |one| one.allows_connection()),
+            has_permissions: deciding.is_some_and(|one| !one.permissions.is_empty()),
+            external_source: deciding.and_then(|one| one.meta.get("external-source")).map_or("", String::as_str),
+            has_exact: deciding.is_some_and(|one| one.source_name != WILDCARD && one.destination_name != WILDCARD),
+        }
+    }
 }
 
 impl<'s> Neighbour<'s> {
     /// `None` for proxies and gateways between services.
-    fn of(sum: &'s Sum<'_>, source: &'static str) -> Option<Self> {
+    fn of(sum: &'s Sum<'_>, source: &'static str, intention: Intention<'s>) -> Option<Self> {
         let end = matches!(sum.kind, ServiceKind::Typical | ServiceKind::IngressGateway | ServiceKind::ApiGateway);
-        let intention = Intention {
-            default_allow: true,
-            allowed: true,
-            has_permissions: false,
-            external_source: "",
-            has_exact: false,
-        };
         end.then(|| Self { summary: Summary::of(sum), source, intention })
     }
 }

@@ -1,0 +1,159 @@
+//! Config entries, the intentions of releases before 1.9, and virtual addresses.
+
+use super::record::{self, Raw};
+use super::state::{BadRow, State, StateError, check_tenant, indexes};
+use crate::report::Reason;
+use lictor_base::json::Object;
+use lictor_catalog::Index;
+use lictor_catalog::mesh::{ConfigEntry, ConfigRow, Kind};
+use lictor_catalog::store::ImportRow;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+const UNKNOWN_KINDS: Reason = Reason::skipped("config entries", "lictor does not have their kind");
+const UNREADABLE: Reason = Reason::skipped("config entries", "lictor cannot read them; write them again");
+const UNKNOWN_SETTINGS: Reason = Reason::changed("config entries", "lictor does not have these settings");
+const MANUAL_ADDRESSES: Reason =
+    Reason::changed("virtual IP addresses", "those that were assigned by hand are dropped");
+
+/// What Consul stores with an entry, but is not part of it.
+const BOOKKEEPING: [&str; 5] = ["Kind", "Hash", "CreateIndex", "ModifyIndex", "Status"];
+
+/// The sources of each destination, from intentions that are rows of their own.
+#[derive(Debug, Default)]
+pub(super) struct LegacyIntentions(BTreeMap<String, Destination>);
+
+#[derive(Debug)]
+struct Destination {
+    sources: Vec<Value>,
+    create_index: Index,
+    modify_index: Index,
+}
+
+/// A service's virtual address. Unlike other records it is not decoded into JSON, since the address is bytes.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct AddressRecord {
+    service: PeeredName,
+    /// The offset from 240.0.0.0, as an IP address.
+    #[serde(rename = "IP")]
+    ip: Raw,
+    #[serde(rename = "ManualIPs")]
+    manual_ips: Option<Vec<Raw>>,
+}
+
+/// Before 1.13 the name was not nested.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct PeeredName {
+    name: Raw,
+    service_name: Option<Box<Self>>,
+    peer: Raw,
+}
+
+pub(super) fn virtual_address(state: &mut State, record: &AddressRecord) {
+    let AddressRecord { service, ip, manual_ips } = record;
+    let name = service.service_name.as_ref().map_or(&service.name, |nested| &nested.name).lossy();
+    let Some(offset) = ip.0.last_chunk().filter(|_| service.peer.0.is_empty()) else { return };
+    if manual_ips.as_ref().is_some_and(|addresses| !addresses.is_empty()) {
+        state.report.add(MANUAL_ADDRESSES, &name);
+    }
+    state.import.insert(ImportRow::VirtualAddress(name.into(), u32::from_be_bytes(*offset)));
+}
+
+/// The bytes hold the kind, and then the request that wrote the entry.
+pub(super) fn config_entry(state: &mut State, mut bytes: &[u8]) -> Result<(), StateError> {
+    let word = record::typed::<Raw>(&mut bytes).unwrap_or_default().lossy();
+    let Ok(kind) = Kind::parse(&word) else {
+        // Consul derives this kind from the others.
+        if word != "bound-api-gateway" {
+            state.report.add(UNKNOWN_KINDS, word);
+        }
+        return Ok(());
+    };
+    let entry = entry_json(kind, bytes);
+    if let Ok(entry) = &entry {
+        check_tenant(entry["Namespace"].as_str(), entry["Partition"].as_str())?;
+    }
+    let name = entry.as_ref().ok().and_then(|entry| entry["Name"].as_str()).unwrap_or_default();
+    let subject = format!("{kind} {name:?}");
+    match entry.and_then(|entry| insert(state, &entry)) {
+        Err(cause) if kind == Kind::ServiceIntentions => return Err(StateError::Acl(subject, cause.to_string())),
+        Err(cause) => state.report.add(UNREADABLE, format_args!("{subject}: {cause}")),
+        Ok(()) => {}
+    }
+    Ok(())
+}
+
+fn entry_json(kind: Kind, mut request: &[u8]) -> Result<Value, BadRow> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Encoded {
+        entry: Raw,
+    }
+    let mut entry = match kind {
+        Kind::ProxyDefaults => record::json(&mut record::typed::<Encoded>(&mut request)?.entry.0.as_slice())?,
+        _ => record::json(&mut request)?.get_mut("Entry").map(Value::take).unwrap_or_default(),
+    };
+    entry.as_object_mut().ok_or(BadRow::Invalid("Entry"))?.insert("Kind".to_owned(), kind.as_str().into());
+    Ok(entry)
+}
+
+fn insert(state: &mut State, value: &Value) -> Result<(), BadRow> {
+    let (entry, unknown) = ConfigEntry::decode_known(value)?;
+    let is_default = |value: &Value| value == "default" || super::catalog::without_zeros(value).is_none();
+    for setting in unknown.iter().filter(|key| !BOOKKEEPING.contains(&&*key.path) && !is_default(key.value)) {
+        // Without the setting, a source could match more clients.
+        if entry.kind() == Kind::ServiceIntentions {
+            return Err(BadRow::Unsupported(setting.path.clone()));
+        }
+        state.report.add(UNKNOWN_SETTINGS, format_args!("{entry:?}: {}", setting.path));
+    }
+    let (create_index, modify_index) = indexes(&Object::of(value)?)?;
+    state.import.insert(ImportRow::ConfigEntry(ConfigRow { entry: Arc::new(entry), create_index, modify_index }));
+    Ok(())
+}
+
+impl LegacyIntentions {
+    pub(super) fn add(state: &mut State, record: &Value) -> Result<(), BadRow> {
+        let row = Object::of(record)?;
+        for namespace in ["SourceNS", "DestinationNS"] {
+            if !matches!(row.string(namespace)?.as_str(), "" | "default" | "*") {
+                return Err(BadRow::Unsupported(namespace.to_owned()));
+            }
+        }
+        let (create_index, modify_index) = indexes(&row)?;
+        let new = Destination { sources: Vec::new(), create_index, modify_index };
+        let destination = state.intentions.0.entry(row.string("DestinationName")?).or_insert(new);
+        destination.create_index = destination.create_index.min(create_index);
+        destination.modify_index = destination.modify_index.max(modify_index);
+        destination.sources.push(json!({
+            "Name": record["SourceName"],
+            "Action": record["Action"],
+            "Description": record["Description"],
+            "LegacyID": record["ID"],
+            "LegacyMeta": record["Meta"],
+            "LegacyCreateTime": record["CreatedAt"],
+            "LegacyUpdateTime": record["UpdatedAt"],
+        }));
+        Ok(())
+    }
+
+    /// Imports one `service-intentions` entry for each destination, once all records were read.
+    pub(super) fn finish(state: &mut State) -> Result<(), StateError> {
+        for (name, Destination { sources, create_index, modify_index }) in std::mem::take(&mut state.intentions).0 {
+            let entry = json!({
+                "Kind": Kind::ServiceIntentions,
+                "Name": name,
+                "Sources": sources,
+                "CreateIndex": create_index.0,
+                "ModifyIndex": modify_index.0,
+            });
+            insert(state, &entry)
+                .map_err(|cause| StateError::Acl(format!("the intentions of {name:?}"), cause.to_string()))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,61 @@
+//! The whole catalog with what the mesh adds to it, for summaries of services.
+
+use super::{NodeDump, dump, endpoints};
+use crate::acl::Authorizer;
+use crate::mesh::{GatewayService, Intention, Kind, Side, WILDCARD};
+use crate::model::{Index, folded};
+use crate::store::Store;
+
+/// A read of a [`Summary`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct SummaryQuery {
+    /// The service whose connections are of interest.
+    pub subject: Option<String>,
+    /// Whether connections that no intention matches are allowed.
+    pub allows_by_default: bool,
+}
+
+/// All nodes, the links of all gateways, and the settings of one service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// By name.
+    pub nodes: Vec<NodeDump>,
+    /// The services of each gateway.
+    pub links: Vec<GatewayService>,
+    /// That of the subject.
+    pub protocol: String,
+    /// Those with the subject as their source or destination.
+    intentions: Vec<Intention>,
+    /// As in the query.
+    pub allows_by_default: bool,
+}
+
+impl SummaryQuery {
+    pub(super) fn run(&self, store: &Store, may: &dyn Authorizer) -> (Index, Summary) {
+        let ((index, nodes), entries) = (dump::all(store, may), store.config_entries());
+        let gateways = entries.of_kind(Kind::IngressGateway).chain(entries.of_kind(Kind::TerminatingGateway));
+        let gateways = gateways.map(|row| row.entry.name()).filter(|name| may.service_read(name));
+        let subject = self.subject.as_deref();
+        let sides = subject.into_iter().flat_map(|name| [(Side::Source, name), (Side::Destination, name)]);
+        let summary = Summary {
+            nodes,
+            links: gateways.flat_map(|name| endpoints::gateway_services(store, name, may)).collect(),
+            protocol: subject.map(|name| entries.protocol(name)).unwrap_or_default(),
+            intentions: sides.flat_map(|(side, name)| entries.matching_intentions(side, name)).collect(),
+            allows_by_default: self.allows_by_default,
+        };
+        (index.max(entries.index), summary)
+    }
+}
+
+impl Summary {
+    /// The intention that decides about a connection to or from the subject.
+    #[must_use]
+    pub fn deciding(&self, source: &str, destination: &str) -> Option<&Intention> {
+        let matches = |one: &&Intention| {
+            one.matches_source(source)
+                && (one.destination_name == WILDCARD || folded(&one.destination_name) == folded(destination))
+        };
+        self.intentions.iter().filter(matches).max_by_key(|one| one.precedence)
+    }
+}
