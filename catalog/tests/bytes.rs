@@ -6,6 +6,8 @@ use lictor_catalog::command::{
     AclCommand, AclKey, AclRow, Command, Deregister, Entry, KvCommand, PreparedCommand, Register, RestoreCommand,
     SessionCommand, Unreadable,
 };
+use lictor_catalog::command::{CaUpdate, MeshCommand, Successor};
+use lictor_catalog::mesh::{ConfigEntry, Intention, IntentionChange, Kind};
 use lictor_catalog::model::{
     AclPolicy, AclRole, AuthMethod, Behavior, BindingRule, Dependency, Extension, Failover, FailoverTarget, Grants,
     Node, NodeIdentity, Secret, Sequencer, ServerState, Service, ServiceCheck, ServiceIdentity, ServicePort,
@@ -439,6 +441,62 @@ fn feature_level_8_is_pinned() {
     assert!(stored[8] == 6 && restore(&stored, 7).expect("sound") == store);
 }
 
+/// What feature level 9 adds: each command of the mesh.
+fn sample_9() -> Vec<Entry> {
+    let put = |text: &str, cas| {
+        let entry = ConfigEntry::decode(&serde_json::from_str(text).expect("JSON")).expect("an entry");
+        MeshCommand::Put { entry: Arc::new(entry), cas }
+    };
+    let intention = |id: u128, source: &str| {
+        Box::new(Intention {
+            id: Uuid::from_u128(id).to_string(),
+            source_name: source.to_owned(),
+            destination_name: "db".to_owned(),
+            action: "deny".to_owned(),
+            ..Intention::default()
+        })
+    };
+    let root = |id| Authority { id: Bytes::from_static(id), key: Bytes::from_static(b"key"), ..Authority::default() };
+    let successor = Successor {
+        predecessor: Bytes::from_static(b"old"),
+        root: root(b"new"),
+        cross_signed: Bytes::from_static(b"cross"),
+        trust_predecessor_until_ms: 9,
+    };
+    let update =
+        CaUpdate { signing: Signing::default(), config: "{}".to_owned(), forced: true, successor: Some(successor) };
+    let mesh = [
+        put(r#"{"Kind": "service-defaults", "Name": "Web", "Protocol": "http"}"#, Some(Index(0))),
+        put(r#"{"Kind": "service-resolver", "Name": "gone"}"#, None),
+        MeshCommand::Delete { kind: Kind::ServiceResolver, name: "gone".to_owned(), cas: Some(Index(4)) },
+        MeshCommand::Intention(IntentionChange::Create(intention(1, "a"))),
+        MeshCommand::Intention(IntentionChange::Update(intention(1, "b"))),
+        MeshCommand::Intention(IntentionChange::DeleteById(Uuid::from_u128(1).to_string())),
+        MeshCommand::Intention(IntentionChange::Put(intention(0, "c"))),
+        MeshCommand::Intention(IntentionChange::Delete { source: "a".to_owned(), destination: "db".to_owned() }),
+        MeshCommand::ConfigureCa(Box::new(update)),
+        MeshCommand::PruneRoots { now_ms: 8 },
+    ];
+    let first = [Command::FeatureLevel(9), Command::Authority(Box::new(root(b"old")))];
+    first.into_iter().chain(mesh.map(Command::Mesh)).map(|command| Entry { time_ms: 2000, id: 7, command }).collect()
+}
+
+#[test]
+fn feature_level_9_is_pinned() {
+    let stored: Vec<_> = include_str!("entries.9.hex").lines().map(unhex).collect();
+    let read: Vec<_> = stored.iter().map(|bytes| Entry::decode(bytes).expect("stored earlier")).collect();
+    assert_eq!(read, sample_9());
+    assert!(read[2..].iter().all(|entry| entry.command.level() == 9));
+    let (stored, store) = (unhex(include_str!("snapshot.7.hex")), store_of(&read));
+    assert_eq!(hex(&encoded(&store)), hex(&stored));
+    assert!(stored[8] == 7 && restore(&stored, 7).expect("sound") == store);
+    assert_eq!(
+        (store.config_entries().intentions().len(), store.rotation().expect("configured").retired.len()),
+        (1, 1)
+    );
+    assert!(encoded(&store_of(&read[..2]))[8] < 7, "a cluster without a mesh can go back to an earlier release");
+}
+
 #[test]
 fn a_part_for_an_older_agent_is_in_format_1() {
     let store = store_of(&sample_4());
@@ -573,7 +631,7 @@ proptest! {
 
     /// Rows of any bytes under sound checksums: what a broken release might write.
     #[test]
-    fn restore_survives_any_rows(kinds in prop::collection::vec((0u8..24, prop::collection::vec(any::<u8>(), 0..80)), 0..6)) {
+    fn restore_survives_any_rows(kinds in prop::collection::vec((0u8..28, prop::collection::vec(any::<u8>(), 0..80)), 0..6)) {
         let mut bytes = encoded(&Store::default());
         // Keep the prologue and the header's frame, then follow with made-up frames.
         let header = 12 + 12 + u32::from_le_bytes(bytes[12..16].try_into().expect("four")) as usize;

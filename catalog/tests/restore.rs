@@ -126,8 +126,8 @@ fn time_and_level_are_those_of_this_log() {
     server.apply(Command::FeatureLevel(1));
     assert_eq!(server.take_over(1, &old.store), Outcome::Done);
     assert_eq!((server.store.time_ms(), server.store.feature_level()), (5_004, 1));
-    old.apply(Command::FeatureLevel(9));
-    let refused = Refusal::Level { needed: 9, cluster: 1 };
+    old.apply(Command::FeatureLevel(99));
+    let refused = Refusal::Level { needed: 99, cluster: 1 };
     assert_eq!(server.take_over(2, &old.store), Outcome::Refused(refused));
     assert_eq!(server.read("a").1.as_deref(), Some("1"));
 }

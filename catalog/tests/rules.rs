@@ -371,6 +371,7 @@ fn the_authorizer_is_asked_for_each_row() {
         Rows::Standings(found) => found.rows.len(),
         Rows::Troubles(rows) => rows.len(),
         Rows::Journal(rows) => rows.len(),
+        Rows::Mesh(_) => unreachable!("they have tests of their own"),
     };
     let nodes = |name: &str| Query::ServiceNodes { name: name.to_owned(), native: false, tags: vec![], meta: vec![] };
     let checks = |name: &str| Query::HealthChecks { service: name.to_owned(), meta: vec![] };

@@ -323,7 +323,7 @@ mod tests {
             ("web.connect.consul.", "connect web"),
             ("web.ingress.dc2.consul.", "ingress web in dc2"),
             ("web.virtual.consul.", "virtual web"),
-            ("web.virtual.peer1.consul.", "bad"),
+            ("web.virtual.peer1.consul.", "virtual web in peer1"),
             ("geo.web.query.consul.", "query geo.web"),
             ("_geo._tcp.query.consul.", "query geo"),
             ("_geo.web._tcp.query.consul.", "query geo.web"),

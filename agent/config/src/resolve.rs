@@ -44,7 +44,12 @@ impl Settings<'_> {
     /// The trust domain, if it is given, and the parameters of signing.
     fn authority(&self) -> Result<(Option<Uuid>, Signing), ConfigError> {
         if let Some(provider) = self.text("connect.ca_provider") {
-            provided_by(provider).or_else(|problem| self.refuse("connect.ca_provider", problem.to_string()))?;
+            provided_by(provider).or_else(|problem| {
+                self.refuse(
+                    "connect.ca_provider",
+                    format!("{problem}: lictor has its own only, which is called \"consul\""),
+                )
+            })?;
         }
         let path = "connect.ca_config";
         let Some(leaf) = self.0.get(path) else { return Ok((None, Signing::default())) };

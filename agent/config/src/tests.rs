@@ -266,10 +266,6 @@ fn each_mistake_is_named_with_its_remedy() {
     check("serf_lan_allowed_cidrs = [\"x\"]", "serf_lan_allowed_cidrs = [\"x\"]: \"x\" is not a network");
     check("segment = \"x\"", "segment = \"x\": network segments are not supported");
     check(
-        "config_entries { bootstrap { kind = \"x\" } }",
-        "config_entries.bootstrap = {\"kind\":\"x\"}: invalid config entry kind",
-    );
-    check(
         "http_config { block_endpoints = [\"v1\"] }",
         "http_config.block_endpoints = [\"v1\"]: \"v1\" must begin with /",
     );

@@ -82,6 +82,7 @@ impl ServiceSpec {
         let invalid = |problem| SpecError::Service(InvalidService::Proxy(problem));
         let block = given.get("Proxy").unwrap_or(&Value::Null);
         let mut proxy = Proxy::decode(block)
+            .map(Proxy::with_upstream_types)
             .map_err(|error| invalid(format!("Proxy.{}: {}", error.path.unwrap_or_default(), error.cause)))?;
         let parent = &self.service;
         let or = |text: &mut String, default: &str| {

@@ -76,7 +76,10 @@ impl ServiceSpec {
             ..Service::default()
         };
         validate(&service, &object)?;
-        let service = with_default_tagged_addresses(service);
+        let mut service = with_default_tagged_addresses(service);
+        if let Some(proxy) = Proxy::of(&service).filter(|proxy| !proxy.upstreams.is_empty()) {
+            service.proxy = proxy.with_upstream_types().to_json();
+        }
         let checks = inner_checks(&object, &service)?;
         let mut warnings = name_warnings(&service);
         if kind.as_str() != word {

@@ -10,7 +10,9 @@ use lictor_api::forward::port::{Caller, Peer};
 use lictor_api::forward::{Host as _, NotEnrolled, enrol};
 use lictor_api::rpc::{self, AskedCertificate, Failed, Hello, VERSION};
 use lictor_api::tasks::enrol::AgentCertificate;
+use lictor_catalog::command::{CaUpdate, Successor};
 use lictor_catalog::model::Authority;
+use lictor_catalog::{Command, MeshCommand};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::task::{Poll, Waker};
@@ -69,6 +71,30 @@ impl AgentCertificate for Desk {
 }
 
 impl World {
+    /// Has a server propose a new root, as a request to configure the CA would.
+    #[doc(hidden)]
+    pub fn rotate_root(&mut self, server: usize) {
+        self.spawn_own(server, async |desk| {
+            let Some(active) = desk.view().store.authority().cloned() else { return };
+            let successor = Successor {
+                predecessor: active.id.clone(),
+                root: Authority { trust_domain: active.trust_domain, ..root(desk.secret()) },
+                cross_signed: Bytes::new(),
+                trust_predecessor_until_ms: desk.unix_ms() + 2 * LIFE_MS,
+            };
+            let (signing, successor) = (active.signing.clone(), Some(successor));
+            let update = CaUpdate { signing, config: String::new(), forced: false, successor };
+            let command = Command::Mesh(MeshCommand::ConfigureCa(Box::new(update)));
+            desk.write(command, desk.now() + Duration::from_nanos(CONNECT_TIMEOUT)).await;
+        });
+    }
+
+    /// The ids of the roots that a running server trusts, the active one first.
+    #[doc(hidden)]
+    pub fn trusted_roots(&self, server: usize) -> Vec<Bytes> {
+        self.process(server).map(|process| lock(&process.desk.tls).trusted.clone()).unwrap_or_default()
+    }
+
     /// An agent as the server port sees it. Every other client agent counts as having a shared certificate.
     pub(super) fn caller(&self, agent: usize) -> Caller {
         let process = self.process(agent);
@@ -88,7 +114,8 @@ impl World {
     }
 
     /// Whether a server would accept the certificate of an agent.
-    pub(super) fn trusts(&self, server: usize, agent: usize) -> bool {
+    #[doc(hidden)]
+    pub fn trusts(&self, server: usize, agent: usize) -> bool {
         let (Some(server), Some(agent)) = (self.process(server), self.process(agent)) else { return true };
         if !agent.facts.config.tls.auto_encrypt.take {
             return true;

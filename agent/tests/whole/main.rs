@@ -43,6 +43,7 @@ mod limits;
 mod lock_command;
 mod locks;
 mod login;
+mod mesh;
 mod migrate;
 mod narrow_tokens;
 mod neighbours;

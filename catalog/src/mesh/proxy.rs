@@ -88,16 +88,21 @@ document! {
 }
 
 impl Proxy {
-    /// Decodes the block in any spelling, and fills in defaults. Unknown keys are ignored.
+    /// Decodes the block in any spelling. Unknown keys are ignored.
     ///
     /// # Errors
     /// The first value that has a wrong type.
     pub fn decode(value: &Value) -> Result<Self, weak::Error> {
-        let (mut proxy, _): (Self, _) = weak::decode(value)?;
-        for upstream in proxy.upstreams.iter_mut().filter(|upstream| upstream.destination_type.is_empty()) {
+        weak::decode(value).map(|(proxy, _)| proxy)
+    }
+
+    /// Gives upstreams without a type the usual one, as an agent does and the catalog does not.
+    #[must_use]
+    pub fn with_upstream_types(mut self) -> Self {
+        for upstream in self.upstreams.iter_mut().filter(|upstream| upstream.destination_type.is_empty()) {
             Upstream::SERVICE.clone_into(&mut upstream.destination_type);
         }
-        Ok(proxy)
+        self
     }
 
     /// The settings of a proxy or a gateway. `None` for other services, and if the text does not decode: earlier

@@ -199,7 +199,7 @@ fn reads_source(intention: &Intention, may: &dyn Authorizer) -> bool {
 
 fn chain(store: &Store, request: &ChainRequest) -> (Index, MeshRows) {
     let (entries, authority) = (store.config_entries(), store.authority());
-    let trust_domain = format!("{}.consul", authority.map(|authority| authority.trust_domain).unwrap_or_default());
+    let trust_domain = authority.map(|authority| format!("{}.consul", authority.trust_domain)).unwrap_or_default();
     let auto_virtual_ips = store.virtual_address(&request.service).iter().map(ToString::to_string).collect();
     let chain = entries.compile(request, &trust_domain).map(|chain| Box::new(Chain { auto_virtual_ips, ..chain }));
     (entries.index.max(authority.map_or(Index(0), |authority| authority.create_index)), MeshRows::Chain(chain))

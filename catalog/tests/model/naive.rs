@@ -89,6 +89,7 @@ impl Naive {
                 }
                 Outcome::Done
             }
+            Command::Mesh(_) => unreachable!("it has tests of its own"),
             Command::Signing(signing) => {
                 let Some(authority) = &mut self.authority else { return Outcome::Refused(Refusal::NoAuthority) };
                 if authority.signing != **signing {
@@ -574,7 +575,7 @@ impl Naive {
             Query::Explain { name } => Rows::PreparedQueries(self.resolve(name).into_iter().map(Arc::new).collect()),
             Query::Execute(execution) => Rows::Executed(self.execute(&execution.name)),
             Query::Authority => Rows::Authority(self.authority.clone().map(Arc::new)),
-            Query::Acl(_) | Query::Standings { .. } | Query::Troubles | Query::Journal(_) => {
+            Query::Acl(_) | Query::Mesh(_) | Query::Standings { .. } | Query::Troubles | Query::Journal(_) => {
                 unreachable!("these have tests of their own")
             }
             Query::Txn { looks } => Rows::Txn(self.looks(looks)),

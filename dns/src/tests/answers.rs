@@ -311,7 +311,8 @@ fn what_we_do_not_do() {
     check(ONE, "example.com. A", &["REFUSED"]);
     check(ONE, "example.com. SOA", &["REFUSED"]);
     check(ONE, "consul. AXFR", &["NOTIMP"]);
-    for name in ["web.connect", "web.ingress", "web.virtual", "web.query", "web", "a.service.b.c.d"] {
+    check(ONE, "web.virtual.consul. A", &["NOERROR aa"]);
+    for name in ["web.connect", "web.ingress", "web.query", "web", "a.service.b.c.d"] {
         check(ONE, &format!("{name}.consul. A"), &["NXDOMAIN aa", "ns $SOA"]);
     }
 }

@@ -1,6 +1,7 @@
 //! The table of all routes. Dispatch, 404, 405, OPTIONS, `/v1/openapi.json` and what a client must be allowed come from it.
 
 mod find;
+mod responses;
 
 pub use find::{Found, body, find, plan};
 
@@ -13,7 +14,7 @@ use super::openapi::body as b;
 use super::openapi::document;
 use super::openapi::mesh::{self as m, Document};
 use super::openapi::param as p;
-use super::openapi::{ARCHIVE, BYTES, Content, EVENTS, Other, PEM, TEXT, json, list, one, shape, words};
+use super::openapi::{ARCHIVE, BYTES, EVENTS, PEM, TEXT, json, list, one, shape, words};
 use super::route::{Body, Entry, Permission, Route, ServedBy};
 use super::wire::{
     AgentService, Allowed, CatalogService, HealthEntry, Leaf, Listed, Metrics, NodeList, NodeMap, Overview, Told,
@@ -29,6 +30,10 @@ use super::{
 use crate::call::Method;
 use lictor_catalog::acl::Resource;
 use lictor_core::order::{Prospect, Reloaded};
+use responses::{
+    ABSENT, DRAIN_CONFLICT, DRAIN_FAILED, NONE, NOT_A_DRAIN, NOT_REKEYED, OFF, SENSELESS, STALE_SEQUENCER, TRUE, TTL,
+    UNDONE, UNRUNNABLE, UNSET, UNWELL, UNWELL_SEVERAL,
+};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -56,42 +61,9 @@ const fn change_key(method: Method) -> Entry {
     Entry { method, pattern, permission, body: Body::Json, served_by: Agent, handler: keyring::change }
 }
 
-const NOT_REKEYED: Other = words(500, "Some members did not do it; the text names them.");
-const OFF: Other = words(401, "There is no access control.");
-
 use Permission::{Filtered, Open, Own, Read, ReadTersely, Write};
 use Resource as R;
 use ServedBy::{Agent, Catalog};
-
-/// The answer to most writes.
-const TRUE: &[Content] = one::<bool>();
-const NONE: &[Content] = list::<()>();
-const ABSENT: Other = words(404, "Not found.");
-/// For commands that are invalid, or conflict with the state. Consul answers with 500, and clients expect it.
-const SENSELESS: Other = words(500, "The request is invalid, or conflicts with the catalog; the text says why.");
-const UNSET: Other = words(500, "A parameter is missing or unknown; the text names it.");
-const UNWELL: &[Other] = &[
-    shape::<Fare<'_>>(429, "A check warns."),
-    shape::<Fare<'_>>(503, "A check is critical, or the service is in maintenance."),
-    shape::<Fare<'_>>(404, "There is no such service."),
-];
-const UNWELL_SEVERAL: &[Other] = &[
-    shape::<Vec<Fare<'_>>>(429, "A check warns."),
-    shape::<Vec<Fare<'_>>>(503, "A check is critical, or a service is in maintenance."),
-    shape::<Vec<Fare<'_>>>(404, "There is no such service."),
-];
-const UNRUNNABLE: Other = words(500, "Scripts are disabled, or the definition cannot be stored.");
-const TTL: &[Other] = &[ABSENT, words(500, "It is not a TTL check.")];
-const DRAIN_CONFLICT: Other = words(409, "Too few instances would remain, or `for` would end other maintenance.");
-const DRAIN_FAILED: Other = words(500, "The servers could not decide `min-available`, or the drain cannot be stored.");
-const NOT_A_DRAIN: Other = words(409, "It is in maintenance that no drain began.");
-const STALE_SEQUENCER: Other = words(409, "The lock of the sequencer is no longer held; the text names the holder.");
-
-const UNDONE: Other = Other {
-    status: 409,
-    text: "Nothing was changed: the operations that failed, or a text if the lock of the sequencer is no longer held.",
-    answers: &[json::<WireTxn<'_>>(), TEXT],
-};
 
 /// All endpoints. Methods of one pattern are next to each other, in the order in which `Allow` lists them.
 pub static ROUTES: &[Route] = &[

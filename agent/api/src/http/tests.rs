@@ -201,6 +201,8 @@ impl World {
                 answer::write_reply(&outcome, answer, super::pretty(&self.facts, &call), ("dc1", self.view.store.acl()))
             }
             Plan::Act(act) => Reply::text(200, format!("{act:?}")),
+            Plan::Acts(acts) => Reply::text(200, format!("{acts:?}")),
+            Plan::Composite(composite) => Reply::text(200, format!("{composite:?}")),
             Plan::Survey(Survey::Servers(report)) => {
                 let now = Instant(5_000_000_000);
                 let context = Context {
@@ -781,6 +783,8 @@ proptest! {
             }
             Plan::Answer(_)
             | Plan::Act(_)
+            | Plan::Acts(_)
+            | Plan::Composite(_)
             | Plan::Survey(_)
             | Plan::Stream(_)
             | Plan::Leaf(_)

@@ -170,8 +170,8 @@ fn a_root_whose_key_is_elsewhere_is_skipped() {
     let config = json!({"Provider": "vault", "ClusterID": id(1), "Config": {"Token": "secret"}});
     let (store, report) = read(&encode(&[root(false), root(true), (15, config)])).unwrap();
     assert!(store.authority().is_none());
-    assert_eq!(notes(&report), [("inactive CA roots", 1), ("active CA roots", 1)]);
-    assert_eq!(report.notes[1].examples, ["its key is held by the provider \"vault\""]);
+    assert_eq!(notes(&report), [("active CA roots", 1)]);
+    assert_eq!(report.notes[0].examples, ["its key is held by the provider \"vault\""]);
 }
 
 #[test]
@@ -186,6 +186,39 @@ fn what_could_mix_or_lose_permissions_is_refused() {
     );
     assert!(refused((2, json!({"Key": "a", "ModifyIndex": u64::MAX}))).contains("index is beyond"));
     assert!(read(&encode(&[(2, json!({"Key": "a", "Namespace": "default"}))])).is_ok());
+}
+
+/// A snapshot with one config entry.
+fn with_entry(kind: &str, entry: &Value) -> Vec<u8> {
+    let request = [rmp_serde::to_vec(kind).unwrap(), rmp_serde::to_vec(&json!({"Entry": entry})).unwrap()].concat();
+    [&encode(&[])[..], &[22, 0xda], &(request.len() as u16).to_be_bytes(), &request].concat()
+}
+
+#[test]
+fn an_unknown_setting_is_reported_but_refused_in_an_intention() {
+    let resolver = json!({"Name": "db", "ConnectTimeout": 7_000_000_000u64, "Novel": 1, "Unset": "", "Hash": 5});
+    let (store, report) = read(&with_entry("service-resolver", &resolver)).unwrap();
+    assert_eq!(store.config_entries().resolver("db").unwrap().connect_timeout.0, 7_000_000_000);
+    assert_eq!(report.notes[0].examples, ["service-resolver/db: Novel"]);
+
+    let source =
+        |group: &str| json!({"Name": "db", "Sources": [{"Name": "a", "Action": "allow", "SamenessGroup": group}]});
+    assert_eq!(read(&with_entry("service-intentions", &source(""))).unwrap().0.config_entries().intentions().len(), 1);
+    let refused = read(&with_entry("service-intentions", &source("eu"))).unwrap_err().to_string();
+    assert!(refused.starts_with("service-intentions \"db\" cannot be imported"), "{refused}");
+}
+
+#[test]
+fn intentions_of_old_releases_become_entries_and_keep_their_ids() {
+    let intention = |number: u64, source: &str, action: &str| {
+        let id = id(number.into());
+        (12, json!({"ID": id, "SourceName": source, "DestinationName": "db", "Action": action, "ModifyIndex": number}))
+    };
+    let (store, _) = read(&encode(&[intention(4, "*", "deny"), intention(9, "web", "allow")])).unwrap();
+    let all = store.config_entries().intentions();
+    let shown: Vec<_> = all.iter().map(|one| (&*one.source_name, &*one.action, one.modify_index)).collect();
+    assert_eq!(shown, [("web", "allow", 9), ("*", "deny", 9)]);
+    assert_eq!(store.config_entries().intention_by_id(&id(4).to_string()).unwrap().source_name, "*");
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod invariants;
 mod large;
 mod leave;
 mod locks;
+mod mesh;
 mod one_server;
 mod partial;
 mod plain;

@@ -20,7 +20,7 @@ pub(in crate::http) struct ConfigEntry {
 
 /// Whether one service may connect to another.
 #[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
+#[schemars(rename = "IntentionDefinition", rename_all = "PascalCase")]
 #[schemars(example = json!({"SourceName": "web", "DestinationName": "db", "Action": "allow"}))]
 pub(in crate::http) struct Intention {
     /// Ignored if the request has the parameter `source`.

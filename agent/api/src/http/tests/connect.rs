@@ -32,7 +32,7 @@ fn roots_are_shown_once_there_is_one() {
     world.apply(authority(8));
     let id = "00000000-0000-0000-0000-000000000007";
     let root = format!(
-        r#"{{"ID":"0a:ff","Name":"Consul CA Root Cert","SerialNumber":1,"SigningKeyID":"01","ExternalTrustDomain":"{id}","NotBefore":"1970-01-01T00:00:00Z","NotAfter":"2027-01-15T08:00:00Z","RootCert":"{PEM}","IntermediateCerts":null,"Active":true,"PrivateKeyType":"ec","PrivateKeyBits":256,"CreateIndex":11,"ModifyIndex":11}}"#
+        r#"{{"ID":"0a:ff","Name":"Consul CA Primary Cert","SerialNumber":1,"SigningKeyID":"01","ExternalTrustDomain":"{id}","NotBefore":"1970-01-01T00:00:00Z","NotAfter":"2027-01-15T08:00:00Z","RootCert":"{PEM}","IntermediateCerts":null,"Active":true,"PrivateKeyType":"ec","PrivateKeyBits":256,"CreateIndex":11,"ModifyIndex":11}}"#
     );
     let roots = format!(r#"200 {{"ActiveRootID":"0a:ff","TrustDomain":"{id}.consul","Roots":[{root}]}}"#);
     for path in ["/v1/connect/ca/roots", "/v1/agent/connect/ca/roots", "/v1/connect/ca/roots?pem=0"] {
@@ -78,34 +78,37 @@ fn certificates_are_made_by_what_was_set_last() {
     let config = |config: &str| set(&format!(r#"{{"Provider":"consul","Config":{config}}}"#));
     for (request, refusal) in [
         (set(""), "400 Request decode failed: EOF"),
-        (set("{}"), r#"500 unknown CA provider "": lictor has its own only, which is called "consul""#),
-        (
-            set(r#"{"Provider":"vault"}"#),
-            r#"500 unknown CA provider "vault": lictor has its own only, which is called "consul""#,
-        ),
+        (set("{}"), r#"500 could not initialize provider: unknown CA provider """#),
+        (set(r#"{"Provider":"vault"}"#), r#"500 could not initialize provider: unknown CA provider "vault""#),
         (config("7"), "400 Request decode failed: expected a JSON object, got a number"),
         (
             config(r#"{"LeafCertTTL":"soon"}"#),
             r#"400 Request decode failed: LeafCertTTL: time: invalid duration "soon""#,
         ),
-        (config(r#"{"LeafCertTTL":"59m"}"#), "500 leaf cert TTL must be greater or equal than 1h0m0s"),
-        (config(r#"{"LeafCertTTL":"8761h"}"#), "500 leaf cert TTL must be less than 8760h0m0s"),
+        (
+            config(r#"{"LeafCertTTL":"59m"}"#),
+            "500 error configuring provider: leaf cert TTL must be greater or equal than 1h0m0s",
+        ),
+        (
+            config(r#"{"LeafCertTTL":"8761h"}"#),
+            "500 error configuring provider: leaf cert TTL must be less than 8760h0m0s",
+        ),
         (
             config(r#"{"IntermediateCertTTL":"215h"}"#),
-            "500 Intermediate Cert TTL must be greater or equal than 3 * LeafCertTTL (>=216h0m0s).",
+            "500 error configuring provider: Intermediate Cert TTL must be greater or equal than 3 * LeafCertTTL (>=216h0m0s).",
         ),
         (
             config(r#"{"RootCertTTL":"8759h"}"#),
-            "500 root cert TTL is set and is not greater than intermediate cert ttl. root cert ttl: 8759h0m0s, intermediate cert ttl: 8760h0m0s",
+            "500 error configuring provider: root cert TTL is set and is not greater than intermediate cert ttl. root cert ttl: 8759h0m0s, intermediate cert ttl: 8760h0m0s",
         ),
         (
             config(r#"{"PrivateKeyType":"rsa","PrivateKeyBits":2048}"#),
-            "500 private key type must be 'ec' with 256 bits: lictor generates no other root. Remove the setting; a \
+            "500 error configuring provider: private key type must be 'ec' with 256 bits: lictor generates no other root. Remove the setting; a \
              root from Consul's snapshot keeps its key",
         ),
         (
             config(r#"{"RootCert":"x"}"#),
-            "500 RootCert cannot be set: the cluster generates its root, or gets it from Consul's snapshot; remove the setting",
+            "500 error configuring provider: RootCert cannot be set: the cluster generates its root, or gets it from Consul's snapshot; remove the setting",
         ),
     ] {
         let reply = super::shown(&world.ask(&request));
@@ -181,14 +184,14 @@ fn access_control_lists_are_off() {
 }
 
 #[test]
-fn everybody_may_connect() {
+fn a_client_is_named_by_its_certificate() {
     let world = &mut World::small();
     let ask = |target: &str, uri: &str| {
         format!("POST /v1/agent/connect/authorize\n{{\"Target\":\"{target}\",\"ClientCertURI\":\"{uri}\"}}")
     };
     let web = "spiffe://x.consul/ns/default/dc/dc1/svc/web";
-    let allowed = r#"200 {"Authorized":true,"Reason":"Default behavior configured by ACLs"}"#;
-    check(&ask("db", web), world, allowed);
+    let planned = r#"200 Authorization { source: "web", destination: "db" }"#;
+    check(&ask("db", web), world, planned);
     check(&ask("", web), world, "400 Target service must be specified");
     check(&ask("db", "nobody"), world, "400 ClientCertURI not a valid Connect identifier");
     check(&ask("db", "spiffe://x.consul"), world, "400 ClientCertURI not a valid Service identifier");

@@ -167,7 +167,7 @@ fn a_page_is_drawn_without_a_leader_too() {
 #[test]
 fn a_mesh_without_rules_leads_straight_to_the_service() {
     let world = &mut World::small();
-    let chain = r#"200 {"Chain":{"ServiceName":"web","Namespace":"default","Partition":"default","Datacenter":"dc1","Default":true,"Protocol":"tcp","StartNode":"resolver:web.default.default.dc1","Nodes":{"resolver:web.default.default.dc1":{"Type":"resolver","Name":"web.default.default.dc1","Resolver":{"ConnectTimeout":"5s","Default":true,"Target":"web.default.default.dc1"}}},"Targets":{"web.default.default.dc1":{"ConnectTimeout":"5s","ID":"web.default.default.dc1","Service":"web","Namespace":"default","Partition":"default","Datacenter":"dc1","MeshGateway":{},"Subset":{},"TransparentProxy":{},"SNI":"web.default.dc1.internal.","Name":"web.default.dc1.internal."}},"AutoVirtualIPs":null,"ManualVirtualIPs":null}}"#;
+    let chain = r#"200 {"Chain":{"ServiceName":"web","Namespace":"default","Partition":"default","Datacenter":"dc1","Default":true,"Protocol":"tcp","StartNode":"resolver:web.default.default.dc1","Nodes":{"resolver:web.default.default.dc1":{"Type":"resolver","Name":"web.default.default.dc1","Resolver":{"ConnectTimeout":"5s","Default":true,"Target":"web.default.default.dc1"}}},"Targets":{"web.default.default.dc1":{"ConnectTimeout":"5s","ID":"web.default.default.dc1","Service":"web","Namespace":"default","Partition":"default","Datacenter":"dc1","MeshGateway":{},"Subset":{},"TransparentProxy":{},"SNI":"web.default.dc1.internal.","Name":"web.default.dc1.internal."}},"AutoVirtualIPs":[],"ManualVirtualIPs":[]}}"#;
     check("GET /v1/discovery-chain/web", world, chain);
     check("GET /v1/discovery-chain/web?compile-dc=dc2", world, &chain.replace("dc1", "dc2"));
     for (path, answer) in [
@@ -182,4 +182,34 @@ fn a_mesh_without_rules_leads_straight_to_the_service() {
     ] {
         check(&format!("GET /v1/{path}"), world, answer);
     }
+}
+
+#[test]
+fn a_topology_shows_what_the_intentions_allow() {
+    let world = &mut World::small();
+    let proxy = r#"{"Service":"web-proxy","Kind":"connect-proxy","Port":1,"Proxy":{"DestinationServiceName":"web",
+        "Upstreams":[{"DestinationName":"db","LocalBindPort":2},{"DestinationName":"api","LocalBindPort":3}]}}"#;
+    for service in [proxy, r#"{"Service":"db"}"#, r#"{"Service":"api"}"#] {
+        let request = format!(r#"{{"Node":"n1","SkipNodeUpdate":true,"Service":{service}}}"#);
+        check(&format!("PUT /v1/catalog/register\n{request}"), world, "200 true");
+    }
+    for entry in [
+        r#"{"Kind":"service-intentions","Name":"*","Sources":[{"Name":"*","Action":"deny"}]}"#,
+        r#"{"Kind":"service-intentions","Name":"api","Sources":[{"Name":"web","Action":"allow"}]}"#,
+        r#"{"Kind":"terminating-gateway","Name":"exit","Services":[{"Name":"db"},{"Name":"absent"}]}"#,
+    ] {
+        check(&format!("PUT /v1/config\n{entry}"), world, "200 true");
+    }
+    let mut column = |path: &str, list: &str, field: &str| {
+        let body: serde_json::Value =
+            serde_json::from_slice(&world.ask(&format!("GET /v1/internal/ui/{path}")).body).unwrap();
+        let rows = body.pointer(list).unwrap().as_array().unwrap();
+        rows.iter().map(|row| row.pointer(field).unwrap().to_string()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(column("service-topology/web?kind=", "/Upstreams", "/Name"), r#""api" "db""#);
+    assert_eq!(column("service-topology/web?kind=", "/Upstreams", "/Intention/Allowed"), "true false");
+    assert_eq!(column("service-topology/db?kind=", "/Downstreams", "/Intention/Allowed"), "false");
+    assert_eq!(column("gateway-services-nodes/exit", "", "/Name"), r#""absent" "db""#);
+    assert_eq!(column("gateway-intentions/exit", "", "/DestinationName"), r#""*""#);
+    assert_eq!(column("services", "", "/ConnectedWithGateway"), "false true false false");
 }

@@ -169,12 +169,26 @@ impl WireRoot {
 pub(in crate::http) struct WireConfiguration {
     provider: &'static str,
     /// As it was written, without a private key.
-    #[schemars(with = "BTreeMap<String, Value>")]
+    #[schemars(with = "Lives")]
     config: Value,
     state: Option<BTreeMap<String, String>>,
     force_without_cross_signing: bool,
     create_index: u64,
     modify_index: u64,
+}
+
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "CertificateLives")]
+struct Lives {
+    #[serde(rename = "IntermediateCertTTL")]
+    #[schemars(with = "Option<Value>")]
+    intermediate: String,
+    #[serde(rename = "LeafCertTTL")]
+    #[schemars(with = "Option<Value>")]
+    leaf: String,
+    #[serde(rename = "RootCertTTL")]
+    #[schemars(with = "Option<Value>")]
+    root: String,
 }
 
 impl WireConfiguration {
@@ -184,7 +198,7 @@ impl WireConfiguration {
         Self {
             provider: "consul",
             config: rotation.and_then(|rotation| serde_json::from_str(&rotation.config).ok()).unwrap_or_else(|| {
-                json!({"IntermediateCertTTL": life(intermediate_life), "LeafCertTTL": life(leaf_life), "RootCertTTL": life(root_life)})
+                json!(Lives { intermediate: life(intermediate_life), leaf: life(leaf_life), root: life(root_life) })
             }),
             state: Some(state).filter(|state| !state.is_empty()),
             force_without_cross_signing: rotation.is_some_and(|rotation| rotation.forced),
