@@ -1,8 +1,7 @@
 //! Commands of Consul that lictor does not have, and what to do instead.
 
-const ABSENT: [(&str, &str); 11] = [
+const ABSENT: [(&str, &str); 10] = [
     ("config", "configuration entries are not here yet"),
-    ("connect", "proxies are not here yet; a service's certificate is at /v1/agent/connect/ca/leaf/<service>"),
     (
         "exec",
         "remote execution is not here, and Consul has it off; let agents run \"lictor watch -type=event\", and fire with \"lictor event\"",

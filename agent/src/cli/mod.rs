@@ -13,6 +13,7 @@ mod catalog;
 mod check;
 mod child;
 mod client;
+mod connect;
 mod data;
 mod debug;
 mod doctor;
@@ -102,6 +103,7 @@ const VERBS: &[Verb] = &[
             Verb::Leaf("run", "Runs a check of the agent now", check::run_arguments, check::run),
         ],
     ),
+    Verb::Group("connect", "Runs the service mesh's proxies, and configures its CA", connect::VERBS),
     Verb::Leaf("debug", "Records for a while what the agent does, into an archive", debug::arguments, debug::run),
     Verb::Leaf("doctor", "Finds out why this agent or a service does not work", doctor::arguments, doctor::run),
     Verb::Leaf(
