@@ -1,12 +1,10 @@
 //! Commands of Consul that lictor does not have, and what to do instead.
 
-const ABSENT: [(&str, &str); 10] = [
-    ("config", "configuration entries are not here yet"),
+const ABSENT: [(&str, &str); 8] = [
     (
         "exec",
         "remote execution is not here, and Consul has it off; let agents run \"lictor watch -type=event\", and fire with \"lictor event\"",
     ),
-    ("intention", "intentions are not here yet: control with a firewall which services may connect"),
     ("license", "no license is needed"),
     ("namespace", "namespaces are of Consul Enterprise only"),
     ("partition", "partitions are of Consul Enterprise only"),
@@ -18,7 +16,7 @@ const ABSENT: [(&str, &str); 10] = [
     ),
     (
         "troubleshoot",
-        "proxies are not here yet, and so nor is what troubleshoots them; \"lictor debug\" records what an agent does",
+        "\"lictor intention check\" shows whether a connection is allowed, and \"lictor doctor\" why a service does not work",
     ),
 ];
 

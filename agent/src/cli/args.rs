@@ -29,3 +29,8 @@ pub(crate) fn is_on(matches: &ArgMatches, name: &str) -> bool {
 pub(crate) fn required(matches: &ArgMatches, name: &str) -> Result<String, Failure> {
     word(matches, name).ok_or_else(|| Failure::Usage(format!("Missing required '-{name}' flag")))
 }
+
+/// The arguments after the flags. Commands check their number themselves, to refuse in Consul's words.
+pub(crate) fn operands(value: &'static str, help: &'static str) -> Arg {
+    Arg::new("operands").value_name(value).help(help).action(ArgAction::Append)
+}

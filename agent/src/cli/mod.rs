@@ -13,6 +13,7 @@ mod catalog;
 mod check;
 mod child;
 mod client;
+mod config;
 mod connect;
 mod data;
 mod debug;
@@ -24,6 +25,7 @@ mod force_leave;
 mod format;
 mod host;
 mod info;
+mod intention;
 mod join;
 mod json_log;
 mod keygen;
@@ -103,6 +105,7 @@ const VERBS: &[Verb] = &[
             Verb::Leaf("run", "Runs a check of the agent now", check::run_arguments, check::run),
         ],
     ),
+    Verb::Group("config", "Reads and writes the config entries of the service mesh", config::VERBS),
     Verb::Group("connect", "Runs the service mesh's proxies, and configures its CA", connect::VERBS),
     Verb::Leaf("debug", "Records for a while what the agent does, into an archive", debug::arguments, debug::run),
     Verb::Leaf("doctor", "Finds out why this agent or a service does not work", doctor::arguments, doctor::run),
@@ -115,6 +118,7 @@ const VERBS: &[Verb] = &[
     Verb::Leaf("event", "Fires a user event at every agent", event::arguments, event::run),
     Verb::Leaf("force-leave", "Forces a failed member into the left state", force_leave::arguments, force_leave::run),
     Verb::Leaf("info", "Shows what the agent tells about itself", info::arguments, info::run),
+    Verb::Group("intention", "Controls which services of the mesh may connect", intention::VERBS),
     Verb::Leaf("join", "Makes the agent join the members at these addresses", join::arguments, join::run),
     Verb::Leaf("keygen", "Makes a key for the encryption of gossip", keygen::arguments, keygen::run),
     Verb::Leaf("keyring", "Shows and changes the keys of gossip on all agents", keyring::arguments, keyring::run),

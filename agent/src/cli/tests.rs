@@ -65,6 +65,12 @@ fn help_unknown_commands_and_wrong_flags() {
 fn arguments_are_checked_before_anybody_is_asked() {
     check("force-leave", 1, "", "A single node name must be specified to force leave.");
     check("force-leave a b", 1, "", "A single node name must be specified to force leave.");
+    check("config read -kind=mesh", 1, "", "Must specify the -name parameter");
+    check("config delete -kind=a -filename=b", 1, "", "filename can't be used with kind or name");
+    check("config delete -kind=a -name=b -cas", 1, "", "Must specify a -modify-index greater than 0 with -cas");
+    check("intention check web", 2, "", "exactly two arguments");
+    check("intention create a/b/c/d e", 1, "", "Invalid intention source: input can contain at most two '/'");
+    check("connect ca set-config", 1, "", "The -config-file flag is required");
     check("event", 1, "", "Event name must be specified");
     check("event -name=x -tag=v1", 1, "", "Cannot provide tag filter without service filter.");
     check("event -name=x a b", 1, "", "Too many command line arguments.");

@@ -1,0 +1,186 @@
+//! `config`: writes, reads, lists and deletes the config entries of the service mesh.
+
+use super::args::{is_on, operands, text, word, words};
+use super::verb::{Failure, Output, World};
+use super::{Verb, client, data, format, table};
+use clap::{Arg, ArgMatches, Command, value_parser};
+use lictor_config::flags::switch;
+use reqwest::Method;
+use serde::Deserialize;
+use serde::de::{Deserializer, MapAccess, Visitor};
+use serde_json::Value;
+use serde_json::value::RawValue;
+use std::fmt;
+
+pub(super) const VERBS: &[Verb] = &[
+    Verb::Leaf("delete", "Removes a config entry", delete_arguments, delete),
+    Verb::Leaf("list", "Lists the config entries of a kind", list_arguments, list),
+    Verb::Leaf("read", "Shows a config entry as JSON", read_arguments, read),
+    Verb::Leaf("write", "Creates or replaces a config entry", write_arguments, write),
+];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct EntryId {
+    kind: String,
+    /// The only entry of the kind `mesh` has no such field.
+    #[serde(default = "mesh_name")]
+    name: String,
+}
+
+fn mesh_name() -> String {
+    "mesh".to_owned()
+}
+
+impl EntryId {
+    fn from_flags(matches: &ArgMatches) -> Result<Self, Failure> {
+        Ok(Self { kind: required(matches, "kind")?, name: required(matches, "name")? })
+    }
+
+    fn path(&self) -> String {
+        format!("/v1/config/{}/{}", client::escape(&self.kind), client::escape(&self.name))
+    }
+}
+
+impl fmt::Display for EntryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.kind, self.name)
+    }
+}
+
+fn required(matches: &ArgMatches, flag: &str) -> Result<String, Failure> {
+    word(matches, flag).ok_or_else(|| Failure::Usage(format!("Must specify the -{flag} parameter")))
+}
+
+fn kind_flag() -> Arg {
+    text("kind", "KIND", "Kind of the entry, such as service-defaults")
+}
+
+fn name_flag() -> Arg {
+    text("name", "NAME", "Name of the entry")
+}
+
+fn cas_flags(help: &'static str) -> [Arg; 2] {
+    [
+        switch("cas", help),
+        text("modify-index", "N", "The index that -cas compares with").value_parser(value_parser!(u64)),
+    ]
+}
+
+fn modify_index(matches: &ArgMatches) -> u64 {
+    matches.get_one("modify-index").copied().unwrap_or_default()
+}
+
+fn cas_query(matches: &ArgMatches) -> Vec<(&'static str, String)> {
+    is_on(matches, "cas").then(|| ("cas", modify_index(matches).to_string())).into_iter().collect()
+}
+
+/// The entry in a file, as JSON.
+fn load(path: &str) -> Result<(EntryId, Vec<u8>), Failure> {
+    let text = data::text_in_file(path).map_err(|error| Failure::Usage(format!("Failed to load data: {error}")))?;
+    let invalid = |error: &dyn fmt::Display| Failure::Usage(format!("Failed to decode config entry input: {error}"));
+    let entry = lictor_config::entries::parse(&text).map_err(|error| invalid(&error))?;
+    let json = serde_json::to_vec(&entry).map_err(|error| invalid(&error))?;
+    Ok((serde_json::from_slice(&json).map_err(|error| invalid(&error))?, json))
+}
+
+fn write_arguments(command: Command) -> Command {
+    let file = operands("FILE", "The entry in HCL or JSON; - for standard input");
+    client::server_options(command.args(cas_flags("Write only if the entry is still at -modify-index")).arg(file))
+}
+
+fn write(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let [path] = &words(matches, "operands")[..] else {
+        let usage = "Must provide exactly one positional argument to specify the config entry to write";
+        return Err(Failure::Usage(usage.to_owned()));
+    };
+    let (id, json) = load(path)?;
+    let client = world.client(matches)?;
+    let response = client.expect(Method::PUT, "/v1/config", &cas_query(matches), json);
+    let doing = Failure::doing(format!("Error writing config entry {id}"));
+    if response.and_then(|body| client.parse(&body)).map_err(doing)? {
+        Ok(Output::line(format_args!("Config entry written: {id}")))
+    } else {
+        Err(Failure::Refused(format!("Config entry not updated: {id}")))
+    }
+}
+
+fn read_arguments(command: Command) -> Command {
+    client::server_options(command.args([kind_flag(), name_flag()]))
+}
+
+fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let id = EntryId::from_flags(matches)?;
+    let doing = Failure::doing(format!("Error reading config entry {id}"));
+    let Fields(fields) = world.client(matches)?.get(&id.path(), &[]).map_err(doing)?;
+    let shown = fields.iter().filter(|(key, _)| key != "Hash");
+    let shown: Vec<String> = shown.map(|(key, value)| format!("{}:{value}", Value::from(key.as_str()))).collect();
+    Ok(Output::line(format::indented(&format!("{{{}}}", shown.join(",")), "    ")))
+}
+
+/// The fields of a JSON object, in their order.
+struct Fields(Vec<(String, Box<RawValue>)>);
+
+impl<'de> Deserialize<'de> for Fields {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Fields {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a config entry")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(field) = map.next_entry()? {
+            self.0.push(field);
+        }
+        Ok(self)
+    }
+}
+
+fn list_arguments(command: Command) -> Command {
+    client::server_options(command.args([kind_flag(), text("filter", "EXPRESSION", "Only entries that match it")]))
+}
+
+fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let kind = required(matches, "kind")?;
+    let query: Vec<_> = word(matches, "filter").map(|filter| ("filter", filter)).into_iter().collect();
+    let doing = Failure::doing(format!("Error listing config entries for kind {kind:?}"));
+    let path = format!("/v1/config/{}", client::escape(&kind));
+    let entries: Vec<EntryId> = world.client(matches)?.get(&path, &query).map_err(doing)?;
+    Ok(Output::text(entries.iter().map(|entry| table::printable(&entry.name) + "\n").collect::<String>()))
+}
+
+fn delete_arguments(command: Command) -> Command {
+    let file = text("filename", "FILE", "Remove the entry that this file describes");
+    let cas = cas_flags("Remove only if the entry is still at -modify-index");
+    client::server_options(command.args([kind_flag(), name_flag(), file]).args(cas))
+}
+
+fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
+    let is_named = word(matches, "kind").or_else(|| word(matches, "name")).is_some();
+    let id = match (word(matches, "filename"), is_named) {
+        (Some(_), true) => return usage("filename can't be used with kind or name"),
+        (None, false) => return usage("Must specify the -kind or -filename parameter"),
+        (Some(path), false) => load(&path)?.0,
+        (None, true) => EntryId::from_flags(matches)?,
+    };
+    match (is_on(matches, "cas"), modify_index(matches)) {
+        (true, 0) => return usage("Must specify a -modify-index greater than 0 with -cas"),
+        (false, 1..) => return usage("Cannot specify -modify-index without -cas"),
+        _ => {}
+    }
+    let client = world.client(matches)?;
+    let response = client.expect(Method::DELETE, &id.path(), &cas_query(matches), Vec::new());
+    let doing = Failure::doing(format!("Error deleting config entry {id}"));
+    // Without -cas, the response is an empty object.
+    if response.and_then(|body| client.parse::<Value>(&body)).map_err(doing)? == false {
+        return Err(Failure::Refused(format!("Config entry not deleted: {id}")));
+    }
+    Ok(Output::line(format_args!("Config entry deleted: {id}")))
+}

@@ -1,0 +1,132 @@
+//! `intention check`, `get`, `list` and `match`.
+
+use super::{EXACT_PATH, Intention, PATH, find, id_path, pair_query};
+use crate::cli::args::{is_on, operands, words};
+use crate::cli::verb::{Failure, Output, World};
+use crate::cli::{client, format, table};
+use clap::{ArgMatches, Command};
+use lictor_config::flags::switch;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+pub(super) fn check_arguments(command: Command) -> Command {
+    client::server_options(command.arg(operands("SOURCE DESTINATION", "The two services")))
+}
+
+/// The exit code is 1 for a denial, and so 2 for errors.
+pub(super) fn check(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    Ok(match is_allowed(matches, world) {
+        Ok(true) => Output::line("Allowed"),
+        Ok(false) => Output { code: 1, ..Output::line("Denied") },
+        Err(failure) => Output::complaint(failure, 2),
+    })
+}
+
+fn is_allowed(matches: &ArgMatches, world: &World) -> Result<bool, Failure> {
+    #[derive(Deserialize)]
+    struct Decision {
+        #[serde(rename = "Allowed")]
+        allowed: bool,
+    }
+    let [source, destination] = &words(matches, "operands")[..] else {
+        return Err(Failure::Usage("Error: command requires exactly two arguments: src and dst".to_owned()));
+    };
+    let decision = world.client(matches)?.get::<Decision>(&format!("{PATH}/check"), &pair_query(source, destination));
+    Ok(decision.map_err(Failure::doing("Error checking the connection"))?.allowed)
+}
+
+pub(super) fn get(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let (path, query, selection) = match &words(matches, "operands")[..] {
+        [id] => (id_path(id), Vec::new(), format!("ID {id:?}")),
+        [source, destination] => (
+            EXACT_PATH.to_owned(),
+            pair_query(source, destination).into(),
+            format!("source {source:?} and destination {destination:?}"),
+        ),
+        _ => return Err(Failure::Usage("command requires exactly 1 or 2 arguments".to_owned())),
+    };
+    let found = find(&world.client(matches)?, &path, &query).map_err(Failure::doing("Error reading the intention"))?;
+    let intention = found.ok_or_else(|| Failure::Refused(format!("Intention not found with {selection}")))?;
+    Ok(Output::text(details(intention)))
+}
+
+fn details(intention: Intention) -> String {
+    let Intention { id, source_name, destination_name, action, permissions, description, meta, created_at, .. } =
+        intention;
+    let fields = [
+        ("Source", source_name),
+        ("Destination", destination_name),
+        ("Action", action),
+        ("ID", id),
+        ("Description", description),
+    ];
+    let given = fields.into_iter().filter(|(_, value)| !value.is_empty());
+    let mut rows: Vec<_> = given.map(|(name, value)| vec![format!("{name}:"), value]).collect();
+    rows.extend(meta.into_iter().flatten().map(|(key, value)| vec![format!("Meta[{key}]:"), value]));
+    rows.push(vec!["Created At:".to_owned(), rfc850(&created_at).unwrap_or(created_at)]);
+    let mut text = table::render(&[], &rows, false);
+    if let Some(permissions) = permissions.filter(|permissions| !permissions.is_empty()) {
+        let list: Vec<&str> = permissions.iter().map(|permission| permission.get()).collect();
+        text += &format!("Permissions:\n{}\n", format::indented(&format!("[{}]", list.join(",")), "  "));
+    }
+    text
+}
+
+fn rfc850(rfc3339: &str) -> Option<String> {
+    let at = OffsetDateTime::parse(rfc3339, &Rfc3339).ok()?.checked_to_offset(time::UtcOffset::UTC)?;
+    let (month, (hour, minute, second)) = (at.month().to_string(), at.to_hms());
+    let (weekday, day, year) = (at.weekday(), at.day(), at.year() % 100);
+    Some(format!("{weekday}, {day:02}-{month:.3}-{year:02} {hour:02}:{minute:02}:{second:02} UTC"))
+}
+
+pub(super) fn list(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let doing = Failure::doing("Failed to retrieve the intentions list");
+    let intentions: Vec<Intention> = world.client(matches)?.get(PATH, &[]).map_err(doing)?;
+    if intentions.is_empty() {
+        return Ok(Output::complaint("There are no intentions.", 2));
+    }
+    let row =
+        |one: Intention| vec![one.id, one.source_name, one.action, one.destination_name, one.precedence.to_string()];
+    let rows: Vec<_> = intentions.into_iter().map(row).collect();
+    Ok(Output::table(table::render(&["ID", "Source", "Action", "Destination", "Precedence"], &rows, world.bold)))
+}
+
+pub(super) fn match_arguments(command: Command) -> Command {
+    client::server_options(command.args([
+        switch("source", "The service is the source"),
+        switch("destination", "The service is the destination (the default)"),
+        operands("SERVICE", "The service"),
+    ]))
+}
+
+pub(super) fn matching(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
+    let [name] = &words(matches, "operands")[..] else {
+        return usage("Error: command requires exactly one argument: src or dst");
+    };
+    let by = match (is_on(matches, "source"), is_on(matches, "destination")) {
+        (true, true) => return usage("Error: only one of -source or -destination may be specified"),
+        (true, false) => "source",
+        (false, _) => "destination",
+    };
+    let query = [("by", by.to_owned()), ("name", name.clone())];
+    let doing = Failure::doing("Error matching the connection");
+    let found: BTreeMap<String, Option<Vec<Intention>>> =
+        world.client(matches)?.get(&format!("{PATH}/match"), &query).map_err(doing)?;
+    let lines = found.into_values().flatten().flatten().map(|one| table::printable(&one.to_string()) + "\n");
+    Ok(Output::text(lines.collect::<String>()))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn details_have_the_given_fields_and_the_permissions() {
+        let json = r#"{"SourceName": "web", "DestinationName": "db", "Meta": {"k": "v"},
+            "Permissions": [{"Action": "deny"}], "CreatedAt": "2026-12-17T21:33:28.5+01:00"}"#;
+        let expected = "Source:       web\nDestination:  db\nMeta[k]:      v\n\
+            Created At:   Thursday, 17-Dec-26 20:33:28 UTC\nPermissions:\n[\n  {\n    \"Action\": \"deny\"\n  }\n]\n";
+        assert_eq!(super::details(serde_json::from_str(json).unwrap()), expected);
+    }
+}

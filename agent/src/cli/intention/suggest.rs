@@ -1,0 +1,176 @@
+//! `intention suggest`: `service-intentions` entries that allow the dependencies that the agents have observed.
+
+use super::find;
+use crate::cli::args::{operands, text, word, words};
+use crate::cli::client::{self, Client, ClientError};
+use crate::cli::verb::{Failure, Output, World};
+use clap::{ArgMatches, Command};
+use lictor_base::cause::cause;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+const KIND: &str = "service-intentions";
+const WILDCARD: &str = "*";
+/// The origins of a dependency that show use. Others are derived from intentions.
+const EVIDENCE: [&str; 2] = ["asked-for", "proxy-registration"];
+/// Fields of a source that the servers set.
+const COMPUTED: [&str; 5] = ["Precedence", "LegacyID", "LegacyMeta", "LegacyCreateTime", "LegacyUpdateTime"];
+const FILE_NAME: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+const EXAMPLE: &str = "Nothing is written to the cluster. To apply a suggestion:\n  \
+    lictor intention suggest db | lictor config write -";
+
+pub(super) fn arguments(command: Command) -> Command {
+    let directory = text("dir", "DIRECTORY", "Write each entry to NAME.json there, instead of printing it");
+    let services = operands("SERVICE", "The destinations [default: all services]");
+    client::server_options(command.args([directory, services])).after_help(EXAMPLE)
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Topology {
+    downstreams: Option<Vec<Dependent>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Dependent {
+    name: String,
+    source: String,
+}
+
+/// The fields of an entry that are written.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Entry {
+    kind: String,
+    name: String,
+    sources: Vec<Map<String, Value>>,
+    #[serde(rename = "JWT", skip_serializing_if = "Option::is_none")]
+    jwt: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    meta: Option<Value>,
+}
+
+impl Entry {
+    fn load(client: &Client, name: &str) -> Result<Self, ClientError> {
+        let stored = find(client, &format!("/v1/config/{KIND}/{}", client::escape(name)), &[])?;
+        Ok(stored.unwrap_or_else(|| Self { kind: KIND.to_owned(), name: name.to_owned(), ..Self::default() }))
+    }
+
+    fn source(&self, name: &str) -> Option<&Map<String, Value>> {
+        let is_local = |source: &Map<_, _>| source.get("Peer").is_none_or(|peer: &Value| peer == "");
+        self.sources.iter().find(|source| is_local(source) && source.get("Name").is_some_and(|other| other == name))
+    }
+
+    /// Allows the dependents that only a default decides about. `* => *` counts as a default: any other intention names
+    /// one of the two services. Returns the dependents that such an intention denies.
+    fn allow(&mut self, dependents: &[String], wildcard: &Self) -> Vec<String> {
+        let mut denied = Vec::new();
+        for name in dependents {
+            match self.source(name).or_else(|| self.source(WILDCARD)).or_else(|| wildcard.source(name)) {
+                Some(source) if source.get("Action").is_some_and(|action| action == "deny") => {
+                    denied.push(name.clone())
+                }
+                Some(_) => {}
+                None => self.sources.extend(json!({"Name": name, "Action": "allow"}).as_object().cloned()),
+            }
+        }
+        self.sources.iter_mut().for_each(|source| source.retain(|key, _| !COMPUTED.contains(&key.as_str())));
+        denied
+    }
+}
+
+fn dependents(client: &Client, service: &str) -> Result<Vec<String>, ClientError> {
+    let path = format!("/v1/internal/ui/service-topology/{}", client::escape(service));
+    let all = client.get::<Topology>(&path, &[("kind", String::new())])?.downstreams.into_iter().flatten();
+    Ok(all.filter(|dependent| EVIDENCE.contains(&dependent.source.as_str())).map(|dependent| dependent.name).collect())
+}
+
+/// The entries that gain sources, and notes for the user.
+fn suggestions(client: &Client, mut services: Vec<String>) -> Result<(Vec<Entry>, String), ClientError> {
+    if services.is_empty() {
+        services = client.get::<BTreeMap<String, IgnoredAny>>("/v1/catalog/services", &[])?.into_keys().collect();
+        services.retain(|name| name != "consul");
+    }
+    let wildcard = Entry::load(client, WILDCARD)?;
+    let (mut entries, mut notes) = (Vec::new(), String::new());
+    for service in services {
+        let dependents = dependents(client, &service)?;
+        if dependents.is_empty() {
+            continue;
+        }
+        let mut entry = Entry::load(client, &service)?;
+        let before = entry.sources.len();
+        for source in entry.allow(&dependents, &wildcard) {
+            notes += &format!("{source:?} uses {service:?}, which an intention denies; that is left as it is.\n");
+        }
+        entries.extend((entry.sources.len() > before).then_some(entry));
+    }
+    Ok((entries, notes))
+}
+
+pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let found = suggestions(&world.client(matches)?, words(matches, "operands"));
+    let (entries, mut notes) = found.map_err(Failure::doing("Error reading dependencies and intentions"))?;
+    if entries.is_empty() {
+        notes += "No observed dependency lacks an intention.\n";
+    }
+    let mut stdout = Vec::new();
+    for entry in entries {
+        let json = crate::cli::format::json(&entry).stdout;
+        let Some(directory) = word(matches, "dir") else {
+            stdout.extend(json);
+            continue;
+        };
+        let path = Path::new(&directory).join(format!("{}.json", utf8_percent_encode(&entry.name, FILE_NAME)));
+        std::fs::create_dir_all(&directory)
+            .and_then(|()| std::fs::write(&path, json))
+            .map_err(|error| Failure::Refused(format!("Error writing {}: {}", path.display(), cause(&error))))?;
+        stdout.extend(format!("{}\n", path.display()).bytes());
+    }
+    Ok(Output { stdout, stderr: notes, ..Output::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(sources: Value) -> Entry {
+        serde_json::from_value(json!({"Kind": KIND, "Name": "db", "Sources": sources, "ModifyIndex": 7})).unwrap()
+    }
+
+    fn names(names: &[&str]) -> Vec<String> {
+        names.iter().map(|name| (*name).to_owned()).collect()
+    }
+
+    #[test]
+    fn existing_sources_stay_and_no_denial_is_overridden() {
+        let mut db = entry(json!([
+            {"Name": "old", "Action": "allow", "Precedence": 9, "LegacyID": "1"},
+            {"Name": "bad", "Action": "deny"},
+        ]));
+        let wildcard = entry(json!([{"Name": "*", "Action": "deny"}, {"Name": "banned", "Action": "deny"}]));
+        assert_eq!(db.allow(&names(&["bad", "banned", "old", "web"]), &wildcard), ["bad", "banned"]);
+        let sources = json!([
+            {"Name": "old", "Action": "allow"},
+            {"Name": "bad", "Action": "deny"},
+            {"Name": "web", "Action": "allow"},
+        ]);
+        assert_eq!(json!(db), json!({"Kind": KIND, "Name": "db", "Sources": sources}));
+    }
+
+    #[test]
+    fn a_rule_for_all_sources_of_the_destination_is_not_overridden() {
+        for (rule, denied) in
+            [(json!({"Name": "*", "Action": "deny"}), 1), (json!({"Name": "*", "Permissions": [{}]}), 0)]
+        {
+            let mut db = entry(json!([rule]));
+            assert_eq!(db.allow(&names(&["web"]), &Entry::default()).len(), denied);
+            assert_eq!(db.sources.len(), 1);
+        }
+    }
+}
