@@ -19,6 +19,7 @@ fn main() {
         "api",
         "migrate",
         "cloud",
+        "mesh",
         "runtime",
         "sidecar",
         "../catalog",

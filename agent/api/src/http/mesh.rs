@@ -48,7 +48,10 @@ pub fn matched(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Repl
     required(call, "name")?;
     call.params.all("name").try_for_each(|name| context.require(Access::Read, Resource::Intention, name))?;
     let none: BTreeMap<&str, [(); 0]> = call.params.all("name").map(|name| (name, [])).collect();
-    Ok(Plan::Answer(wire::reply(context, call, &none)))
+    // Proxies need the default, and their tokens may not read the agent's configuration.
+    let acl = &context.facts.config.acl;
+    let policy = if !acl.enabled || acl.open { "allow" } else { "deny" };
+    Ok(Plan::Answer(wire::reply(context, call, &none).with("x-lictor-default-intention-policy", policy)))
 }
 
 #[derive(JsonSchema, Serialize)]

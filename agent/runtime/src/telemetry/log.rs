@@ -84,7 +84,7 @@ fn module(target: &str) -> String {
     let mut parts = target.split("::");
     let first = parts.next().unwrap_or_default();
     match (first.strip_prefix("lictor_").unwrap_or(first), parts.next()) {
-        (name @ ("gossip" | "consensus" | "local" | "config" | "runtime"), _)
+        (name @ ("gossip" | "consensus" | "local" | "config" | "runtime" | "mesh" | "xds"), _)
         | ("base" | "core" | "api", Some(name)) => {
             format!("agent.{name}")
         }

@@ -1,0 +1,307 @@
+//! Builds a snapshot from the data that has arrived, and records which resources it needs.
+
+use crate::data::{Data, Instances, Leaf, Registration, Roots};
+use crate::resource::Resource;
+use crate::snapshot::{Inbound, Ingress, Linked, Outbound, Role, Sidecar, Snapshot};
+use lictor_catalog::mesh::{
+    Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension, GatewayService,
+    SignedDuration, Upstream, UpstreamConfig,
+};
+use lictor_catalog::model::ServiceKind;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+const CONNECT_TIMEOUT_MS: i64 = 5000;
+
+/// Where a proxy's registration comes from.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// The service of the agent with this ID.
+    Id(String),
+    /// A proxy that is not registered. Central defaults are not merged into it.
+    Value(Arc<Registration>),
+}
+
+/// Why there is no snapshot. It comes once the cause is gone.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Incomplete {
+    #[error("{0} does not exist on this agent")]
+    Missing(Resource),
+    #[error("{resource} cannot be read: {reason}")]
+    Refused { resource: Resource, reason: Arc<str> },
+    #[error("service {id:?} has the kind {kind:?}; use a connect-proxy, an ingress-gateway or a terminating-gateway")]
+    Kind { id: String, kind: String },
+}
+
+/// `None` while data is on its way.
+pub(crate) type Failure = Option<Incomplete>;
+
+/// The value of a resource, which must have this variant of [`Data`].
+macro_rules! read {
+    ($assembly:expr, $resource:expr, $variant:ident) => {
+        $assembly.read($resource, |data| match data {
+            Data::$variant(value) => Some(Arc::clone(value)),
+            _ => None,
+        })
+    };
+}
+
+/// One attempt to build a snapshot. It reads all that it can before it fails, so that watches start together.
+pub(crate) struct Assembly<'a> {
+    data: &'a HashMap<Resource, Data>,
+    pub(crate) needs: HashSet<Resource>,
+    warnings: Vec<String>,
+}
+
+/// What all upstreams of a proxy depend on.
+struct Origin<'a> {
+    roots: &'a Roots,
+    datacenter: &'a str,
+    is_denied: bool,
+}
+
+impl<'a> Assembly<'a> {
+    pub(crate) fn new(data: &'a HashMap<Resource, Data>) -> Self {
+        Self { data, needs: HashSet::new(), warnings: Vec::new() }
+    }
+
+    fn read<T>(&mut self, resource: Resource, value: impl FnOnce(&Data) -> Option<T>) -> Result<T, Failure> {
+        let result = match self.data.get(&resource) {
+            None => Err(None),
+            Some(Data::Refused(reason)) => {
+                Err(Some(Incomplete::Refused { resource: resource.clone(), reason: Arc::clone(reason) }))
+            }
+            Some(data) => value(data).ok_or_else(|| Some(Incomplete::Missing(resource.clone()))),
+        };
+        self.needs.insert(resource);
+        result
+    }
+
+    /// Turns a refusal into a warning, for what the rest of the proxy works without.
+    fn tolerate<T>(&mut self, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+        match result {
+            Err(Some(incomplete)) => {
+                self.warnings.push(format!("{incomplete}; the traffic that depends on it is refused"));
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
+    pub(crate) fn snapshot(&mut self, source: &Source, previous: Option<&Snapshot>) -> Result<Snapshot, Failure> {
+        let registration = match source {
+            Source::Id(id) => read!(self, Resource::Registration(id.clone()), Registration)?,
+            Source::Value(registration) => Arc::clone(registration),
+        };
+        let roots = read!(self, Resource::Roots, Roots);
+        let mesh = or_default(read!(self, Resource::MeshEntry, MeshEntry));
+        let is_denied = self.is_denied_by(&registration.proxy.envoy_extensions);
+        let previous = previous.map(|snapshot| &snapshot.role);
+        let role = match ServiceKind::parse(&registration.kind) {
+            Some(ServiceKind::ConnectProxy) => Role::Sidecar(self.sidecar(&registration, is_denied, previous)?),
+            Some(ServiceKind::IngressGateway) => Role::Ingress(self.ingress(&registration.service, is_denied)?),
+            Some(ServiceKind::TerminatingGateway) => {
+                Role::Terminating(self.terminating(&registration.service, is_denied, previous)?)
+            }
+            _ => return Err(Some(Incomplete::Kind { id: registration.id.clone(), kind: registration.kind.clone() })),
+        };
+        let warnings = std::mem::take(&mut self.warnings).into();
+        Ok(Snapshot { registration, roots: roots?, mesh: mesh?, role, warnings })
+    }
+
+    fn is_denied_by(&mut self, extensions: &[EnvoyExtension]) -> bool {
+        for EnvoyExtension { name, required, .. } in extensions {
+            let effect = if *required { "is required, so all traffic is denied; remove it" } else { "is ignored" };
+            self.warnings.push(format!("Envoy extensions are not supported, and {name:?} {effect}"));
+        }
+        extensions.iter().any(|extension| extension.required)
+    }
+
+    fn inbound(&mut self, service: &str, is_denied: bool) -> Result<Inbound, Failure> {
+        let leaf = read!(self, Resource::Leaf(service.to_owned()), Leaf);
+        let intentions = read!(self, Resource::Intentions(service.to_owned()), Intentions);
+        let (leaf, intentions) = (leaf?, intentions?);
+        if intentions.requires_jwt {
+            self.warnings.push(format!("JWTs are not verified, so the intentions of {service:?} that need one deny"));
+        }
+        Ok(Inbound { leaf, intentions: if is_denied { Arc::default() } else { intentions } })
+    }
+
+    fn sidecar(&mut self, own: &Registration, is_denied: bool, previous: Option<&Role>) -> Result<Sidecar, Failure> {
+        let inbound = self.inbound(own.identity(), is_denied)?;
+        let roots = read!(self, Resource::Roots, Roots)?;
+        if own.proxy.mode == "transparent" {
+            self.warnings.push("transparent proxying is not supported; list the upstreams of the proxy".to_owned());
+        }
+        let origin = Origin { roots: &roots, datacenter: inbound.leaf.datacenter(), is_denied };
+        let upstreams: Vec<_> = own.proxy.upstreams.iter().map(|upstream| self.upstream(upstream, &origin)).collect();
+        let upstreams = match (upstreams.into_iter().collect(), previous) {
+            (Ok(upstreams), _) => upstreams,
+            // New intentions and certificates must not wait for an upstream.
+            (Err(_), Some(Role::Sidecar(previous))) => Arc::clone(&previous.upstreams),
+            (Err(failure), _) => return Err(failure),
+        };
+        Ok(Sidecar { inbound, upstreams })
+    }
+
+    fn upstream(
+        &mut self,
+        upstream: &Upstream,
+        origin: &Origin<'_>,
+    ) -> Result<(Upstream, UpstreamConfig, Outbound), Failure> {
+        let Upstream { destination_name: name, destination_peer: peer, datacenter, .. } = upstream;
+        let (settings, problem) = match upstream.settings() {
+            Err(error) => (UpstreamConfig::default(), Some(format!("its Config is invalid: {}", error.cause))),
+            Ok(settings) if !peer.is_empty() => (settings, Some("peering is not supported".to_owned())),
+            Ok(settings) if !datacenter.is_empty() && datacenter != origin.datacenter => {
+                (settings, Some("other datacenters are not supported".to_owned()))
+            }
+            Ok(settings) => (settings, None),
+        };
+        let domain = &origin.roots.trust_domain;
+        let found = if let Some(problem) = problem {
+            self.warnings.push(format!("the upstream {name:?} gets no traffic: {problem}"));
+            None
+        } else if upstream.is_service() {
+            let connect_timeout = SignedDuration(settings.connect_timeout_ms.max(0).saturating_mul(1_000_000));
+            let protocol = settings.protocol.to_lowercase();
+            self.outbound(name, ChainOverrides { protocol, connect_timeout, ..ChainOverrides::default() }, origin)?
+        } else {
+            let result = self.read(Resource::Query(name.clone()), |data| match data {
+                Data::Query { service, instances } => Some((service.clone(), Arc::clone(instances))),
+                _ => None,
+            });
+            self.tolerate(result)?.filter(|_| !origin.is_denied).map(|(service, instances)| {
+                let cluster = format!("{name}.{DEFAULT}.{}.query.{domain}", origin.datacenter);
+                direct(&service, cluster, &settings, instances, origin)
+            })
+        };
+        let outbound = found.unwrap_or_else(|| {
+            let cluster = format!("{name}.{DEFAULT}.{}.unreachable.{domain}", origin.datacenter);
+            direct(name, cluster, &settings, Instances::default(), origin)
+        });
+        Ok((upstream.clone(), settings, outbound))
+    }
+
+    /// `None` if the chain may not be read.
+    fn outbound(
+        &mut self,
+        service: &str,
+        overrides: ChainOverrides,
+        origin: &Origin<'_>,
+    ) -> Result<Option<Outbound>, Failure> {
+        let chain = read!(self, Resource::Chain { service: service.to_owned(), overrides }, Chain);
+        let Some(chain) = self.tolerate(chain)? else { return Ok(None) };
+        let instances = chain.targets.iter().map(|(id, target)| {
+            let is_local = target.peer.is_empty() && target.datacenter == origin.datacenter;
+            if !is_local {
+                self.warnings.push(format!("the target {id:?} gets no traffic: it is in another datacenter or a peer"));
+            }
+            let instances = match is_local && !origin.is_denied {
+                true => self.instances(&target.service, &target.subset.filter, true)?,
+                false => Instances::default(),
+            };
+            Ok((id.clone(), instances))
+        });
+        let instances = all(instances)?;
+        Ok(Some(Outbound { chain, instances }))
+    }
+
+    fn instances(&mut self, service: &str, filter: &str, connect: bool) -> Result<Instances, Failure> {
+        let resource = Resource::Instances { service: service.to_owned(), filter: filter.to_owned(), connect };
+        let instances = read!(self, resource, Instances);
+        Ok(self.tolerate(instances)?.unwrap_or_default())
+    }
+
+    fn ingress(&mut self, gateway: &str, is_denied: bool) -> Result<Ingress, Failure> {
+        let leaf: Result<Arc<Leaf>, _> = read!(self, Resource::Leaf(gateway.to_owned()), Leaf);
+        let entry = or_default(read!(self, Resource::IngressEntry(gateway.to_owned()), IngressEntry));
+        let links = read!(self, Resource::GatewayServices(gateway.to_owned()), GatewayServices);
+        let (roots, leaf, entry, links) = (read!(self, Resource::Roots, Roots)?, leaf?, entry?, links?);
+        let origin = Origin { roots: &roots, datacenter: leaf.datacenter(), is_denied };
+        let services =
+            links.iter().filter(|link| link.gateway_kind == ServiceKind::IngressGateway.as_str()).map(|link| {
+                let outbound = self.outbound(&link.service.name, ChainOverrides::default(), &origin)?;
+                Ok(outbound.map(|outbound| (link.clone(), outbound)))
+            });
+        let services: Vec<_> = all(services)?;
+        Ok(Ingress { services: services.into_iter().flatten().collect(), leaf, entry })
+    }
+
+    fn terminating(
+        &mut self,
+        gateway: &str,
+        is_denied: bool,
+        previous: Option<&Role>,
+    ) -> Result<Arc<[Linked]>, Failure> {
+        let links = read!(self, Resource::GatewayServices(gateway.to_owned()), GatewayServices)?;
+        let links = links.iter().filter(|link| link.gateway_kind == ServiceKind::TerminatingGateway.as_str());
+        let services = links.map(|link| match (self.linked(link, is_denied), previous) {
+            // The other services must not wait for this one.
+            (Err(None), Some(Role::Terminating(previous))) => {
+                Ok(previous.iter().find(|known| known.link.service == link.service).cloned())
+            }
+            (linked, _) => self.tolerate(linked),
+        });
+        Ok(all::<_, Vec<_>>(services)?.into_iter().flatten().collect())
+    }
+
+    fn linked(&mut self, link: &GatewayService, is_denied: bool) -> Result<Linked, Failure> {
+        let service = &link.service.name;
+        let overrides = ChainOverrides::default();
+        let chain = read!(self, Resource::Chain { service: service.clone(), overrides }, Chain);
+        let resolver = or_default(read!(self, Resource::ResolverEntry(service.clone()), ResolverEntry));
+        let is_denied = chain.as_ref().is_ok_and(|chain| self.is_denied_by(&chain.envoy_extensions)) || is_denied;
+        let inbound = self.inbound(service, is_denied);
+        let resolver = resolver?;
+        let subsets = resolver.subsets.iter().map(|(name, subset)| (name.as_str(), subset.filter.as_str()));
+        let instances = subsets
+            .chain([("", "")])
+            .map(|(name, filter)| self.instances(service, filter, false).map(|instances| (name.to_owned(), instances)));
+        let instances = all(instances)?;
+        Ok(Linked { link: link.clone(), inbound: inbound?, protocol: chain?.protocol.clone(), resolver, instances })
+    }
+}
+
+/// Collects results without stopping at the first failure.
+fn all<T, C: FromIterator<T>>(results: impl Iterator<Item = Result<T, Failure>>) -> Result<C, Failure> {
+    results.collect::<Vec<_>>().into_iter().collect()
+}
+
+fn or_default<T: Default>(result: Result<T, Failure>) -> Result<T, Failure> {
+    if let Err(Some(Incomplete::Missing(_))) = result { Ok(T::default()) } else { result }
+}
+
+/// A chain that leads straight to these instances.
+fn direct(
+    service: &str,
+    name: String,
+    settings: &UpstreamConfig,
+    instances: Instances,
+    origin: &Origin<'_>,
+) -> Outbound {
+    let timeout_ms = if settings.connect_timeout_ms > 0 { settings.connect_timeout_ms } else { CONNECT_TIMEOUT_MS };
+    let connect_timeout = SignedDuration(timeout_ms.saturating_mul(1_000_000));
+    let (service, datacenter) = (service.to_owned(), origin.datacenter.to_owned());
+    let resolver = ChainResolver { connect_timeout, target: name.clone(), ..ChainResolver::default() };
+    let node = ChainNode { node_type: "resolver".to_owned(), resolver: Some(resolver), ..ChainNode::default() };
+    let target = ChainTarget {
+        connect_timeout,
+        id: name.clone(),
+        service: service.clone(),
+        datacenter: datacenter.clone(),
+        sni: name.clone(),
+        name: name.clone(),
+        ..ChainTarget::default()
+    };
+    let chain = Chain {
+        service_name: service,
+        datacenter,
+        protocol: if settings.protocol.is_empty() { "tcp".to_owned() } else { settings.protocol.to_lowercase() },
+        start_node: name.clone(),
+        nodes: BTreeMap::from([(name.clone(), node)]),
+        targets: BTreeMap::from([(name.clone(), target)]),
+        ..Chain::default()
+    };
+    Outbound { chain: Arc::new(chain), instances: BTreeMap::from([(name, instances)]) }
+}

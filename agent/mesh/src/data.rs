@@ -1,0 +1,208 @@
+//! The decoded values of resources.
+
+use crate::agent::escape;
+use crate::intentions::Intentions;
+use lictor_catalog::mesh::{Chain, GatewayService, IngressGateway, MeshSettings, Proxy, ServiceResolver};
+use lictor_catalog::model::Secret;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The value of a [`Resource`](crate::Resource). It is cheap to clone.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Data {
+    /// The resource does not exist.
+    Missing,
+    /// The agent has refused every request so far, for this reason.
+    Refused(Arc<str>),
+    Registration(Arc<Registration>),
+    Roots(Arc<Roots>),
+    Leaf(Arc<Leaf>),
+    Intentions(Arc<Intentions>),
+    Chain(Arc<Chain>),
+    Instances(Instances),
+    Query {
+        service: String,
+        instances: Instances,
+    },
+    MeshEntry(Arc<MeshSettings>),
+    IngressEntry(Arc<IngressGateway>),
+    ResolverEntry(Arc<ServiceResolver>),
+    GatewayServices(Arc<[GatewayService]>),
+}
+
+/// A proxy or a gateway as its agent shows it, with the central defaults merged in.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Registration {
+    /// `connect-proxy`, `ingress-gateway` or `terminating-gateway`.
+    pub kind: String,
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub service: String,
+    pub address: String,
+    pub port: u16,
+    pub tagged_addresses: BTreeMap<String, TaggedAddress>,
+    pub proxy: Proxy,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct TaggedAddress {
+    pub address: String,
+    pub port: u16,
+}
+
+impl Registration {
+    /// The service that it acts as: a proxy's destination, or a gateway's own name.
+    pub fn identity(&self) -> &str {
+        self.proxy.subject(&self.service)
+    }
+}
+
+/// The certificate authorities of the mesh. There are several during a rotation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Roots {
+    #[serde(rename = "TrustDomain")]
+    pub trust_domain: String,
+    #[serde(rename = "Roots")]
+    pub(crate) certificates: Vec<Root>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+pub(crate) struct Root {
+    #[serde(rename = "RootCert")]
+    pem: String,
+}
+
+impl Roots {
+    /// All of them.
+    pub fn pem(&self) -> String {
+        self.certificates.iter().flat_map(|root| [root.pem.trim_end(), "\n"]).collect()
+    }
+
+    /// The URI in the certificates of a service.
+    pub fn spiffe_id(&self, datacenter: &str, service: &str) -> String {
+        format!("spiffe://{}/ns/default/dc/{datacenter}/svc/{}", self.trust_domain, escape(service))
+    }
+}
+
+/// The certificate of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct Leaf {
+    /// Followed by its intermediates.
+    #[serde(rename = "CertPEM")]
+    pub certificate_pem: String,
+    #[serde(rename = "PrivateKeyPEM")]
+    pub private_key_pem: Secret,
+    #[serde(rename = "ServiceURI")]
+    pub uri: String,
+}
+
+impl Leaf {
+    pub fn datacenter(&self) -> &str {
+        self.uri.split_once("/dc/").and_then(|(_, rest)| rest.split('/').next()).unwrap_or_default()
+    }
+}
+
+/// Sorted by address.
+pub type Instances = Arc<[Instance]>;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Instance {
+    /// An IP address without brackets, or a host name.
+    pub host: String,
+    pub port: u16,
+    pub health: Health,
+    /// The weight for its health.
+    pub weight: u16,
+    pub zone: String,
+    pub meta: BTreeMap<String, String>,
+}
+
+/// The worst status of an instance's checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    Passing,
+    Warning,
+    Critical,
+    Maintenance,
+}
+
+impl Instance {
+    /// Whether it gets traffic. `only_passing` is that of the target's subset.
+    pub fn is_usable(&self, only_passing: bool) -> bool {
+        self.weight > 0 && self.health <= if only_passing { Health::Passing } else { Health::Warning }
+    }
+}
+
+/// An element of the response of `health/service`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct HealthEntry {
+    node: Node,
+    service: Service,
+    checks: Option<Vec<Check>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Node {
+    address: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Service {
+    address: String,
+    port: u16,
+    weights: Option<Weights>,
+    meta: Option<BTreeMap<String, String>>,
+    locality: Option<Locality>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Weights {
+    passing: u16,
+    warning: u16,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Locality {
+    zone: String,
+}
+
+#[derive(Deserialize)]
+struct Check {
+    #[serde(rename = "CheckID")]
+    id: lictor_catalog::model::CheckId,
+    #[serde(rename = "Status")]
+    status: String,
+}
+
+impl HealthEntry {
+    /// `None` if it has no port.
+    pub(crate) fn into_instance(self) -> Option<Instance> {
+        let Self { node, service, checks } = self;
+        let health = checks.iter().flatten().map(|check| match &*check.status {
+            "passing" => Health::Passing,
+            "warning" => Health::Warning,
+            _ if check.id.is_maintenance() => Health::Maintenance,
+            _ => Health::Critical,
+        });
+        let health = health.max().unwrap_or(Health::Passing);
+        let weight = |weights: Weights| if health == Health::Warning { weights.warning } else { weights.passing };
+        let host = if service.address.is_empty() { node.address } else { service.address };
+        (service.port != 0).then(|| Instance {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: service.port,
+            health,
+            weight: service.weights.map_or(1, weight),
+            zone: service.locality.unwrap_or_default().zone,
+            meta: service.meta.unwrap_or_default(),
+        })
+    }
+}

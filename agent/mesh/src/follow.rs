@@ -1,0 +1,80 @@
+//! Runs the watches of one proxy.
+
+use crate::assembly::{Assembly, Incomplete, Source};
+use crate::data::Data;
+use crate::resource::Resource;
+use crate::snapshot::Snapshot;
+use futures_util::stream::{self, Stream};
+use std::collections::HashMap;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+/// The snapshots of a proxy, each different from the one before. An error says why there is none for now; the previous
+/// snapshot stays valid. The stream never ends.
+///
+/// `open` starts a [`watch`](crate::watch) of a resource, or subscribes to a shared one. It is dropped when the proxy
+/// no longer needs the resource.
+pub fn follow<W: Stream<Item = Data>>(
+    source: Source,
+    open: impl FnMut(&Resource) -> W,
+) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
+    let (watches, data) = Default::default();
+    let mut follower = Follower { source, open, watches, data, snapshot: None, incomplete: None, is_stale: true };
+    stream::poll_fn(move |context| follower.poll(context).map(Some))
+}
+
+struct Follower<F, W> {
+    source: Source,
+    open: F,
+    watches: HashMap<Resource, Pin<Box<stream::Fuse<W>>>>,
+    data: HashMap<Resource, Data>,
+    /// The last snapshot and the last error that were reported.
+    snapshot: Option<Snapshot>,
+    incomplete: Option<Incomplete>,
+    /// Whether data has changed since the last assembly.
+    is_stale: bool,
+}
+
+impl<F: FnMut(&Resource) -> W, W: Stream<Item = Data>> Follower<F, W> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Snapshot, Incomplete>> {
+        loop {
+            for (resource, watch) in &mut self.watches {
+                while let Poll::Ready(Some(data)) = watch.as_mut().poll_next(context) {
+                    self.data.insert(resource.clone(), data);
+                    self.is_stale = true;
+                }
+            }
+            if !std::mem::take(&mut self.is_stale) {
+                return Poll::Pending;
+            }
+            if let Some(change) = self.assemble() {
+                return Poll::Ready(change);
+            }
+        }
+    }
+
+    fn assemble(&mut self) -> Option<Result<Snapshot, Incomplete>> {
+        let mut assembly = Assembly::new(&self.data);
+        let result = assembly.snapshot(&self.source, self.snapshot.as_ref());
+        let needs = assembly.needs;
+        // An attempt that waits for data has not seen everything that it will need.
+        if !matches!(result, Err(None)) {
+            self.watches.retain(|resource, _| needs.contains(resource));
+            self.data.retain(|resource, _| needs.contains(resource));
+        }
+        for resource in needs {
+            let open = |resource: &Resource| Box::pin(stream::StreamExt::fuse((self.open)(resource)));
+            self.watches.entry(resource).or_insert_with_key(open);
+        }
+        match result {
+            Ok(snapshot) => {
+                self.incomplete = None;
+                (self.snapshot.as_ref() != Some(&snapshot)).then(|| Ok(self.snapshot.insert(snapshot).clone()))
+            }
+            Err(failure) => {
+                let new = failure.filter(|incomplete| self.incomplete.as_ref() != Some(incomplete))?;
+                Some(Err(self.incomplete.insert(new).clone()))
+            }
+        }
+    }
+}

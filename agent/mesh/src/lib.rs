@@ -1,0 +1,31 @@
+//! The client side of the service mesh: everything that one proxy needs from the HTTP API, kept current.
+//!
+//! [`watch`] follows one [`Resource`] with blocking queries through an [`Agent`]. [`follow`] opens the watches that a
+//! proxy needs at each moment, and combines their [`Data`] into a stream of [`Snapshot`]s:
+//!
+//! ```text
+//! follow(Source::Id(id), |resource| watch(&agent, resource.clone(), rng.split()))
+//! ```
+//!
+//! A watch keeps its last good value through every error, so a proxy works on without its agent or the servers. The
+//! crate has no I/O and needs no particular runtime.
+
+mod agent;
+mod assembly;
+mod data;
+mod follow;
+mod intentions;
+mod resource;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+mod watch;
+
+pub use agent::{Agent, DEFAULT_POLICY_HEADER, Request, Response};
+pub use assembly::{Incomplete, Source};
+pub use data::{Data, Health, Instance, Instances, Leaf, Registration, Roots, TaggedAddress};
+pub use follow::follow;
+pub use intentions::Intentions;
+pub use resource::Resource;
+pub use snapshot::{Inbound, Ingress, Linked, Outbound, Role, Sidecar, Snapshot};
+pub use watch::watch;

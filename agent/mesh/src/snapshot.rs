@@ -1,0 +1,74 @@
+//! Everything that one proxy needs at one moment.
+
+use crate::data::{Instances, Leaf, Registration, Roots};
+use crate::intentions::Intentions;
+use lictor_catalog::mesh::{
+    Chain, GatewayService, IngressGateway, MeshSettings, ServiceResolver, Upstream, UpstreamConfig,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The complete configuration of a proxy. It is cheap to clone.
+///
+/// A setting that restricts traffic and that no proxy enforces has been turned into a denial: intentions that deny,
+/// and upstreams without instances.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Snapshot {
+    pub registration: Arc<Registration>,
+    pub roots: Arc<Roots>,
+    /// The `mesh` entry, or its defaults.
+    pub mesh: Arc<MeshSettings>,
+    pub role: Role,
+    /// What is denied or ignored, and why. The user of the snapshot logs the new ones.
+    pub warnings: Arc<[String]>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Role {
+    Sidecar(Sidecar),
+    Ingress(Ingress),
+    Terminating(Arc<[Linked]>),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Sidecar {
+    pub inbound: Inbound,
+    /// In the order of the registration. After a change, the previous ones stay until the new ones are complete.
+    pub upstreams: Arc<[(Upstream, UpstreamConfig, Outbound)]>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Ingress {
+    pub leaf: Arc<Leaf>,
+    pub entry: Arc<IngressGateway>,
+    /// One for each listener and service, with wildcards expanded.
+    pub services: Arc<[(GatewayService, Outbound)]>,
+}
+
+/// What is needed to accept connections for a service.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Inbound {
+    pub leaf: Arc<Leaf>,
+    pub intentions: Arc<Intentions>,
+}
+
+/// What is needed to reach a service. A prepared query, or an upstream that cannot be reached, has a chain of one
+/// resolver.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Outbound {
+    pub chain: Arc<Chain>,
+    /// For each target of the chain, by ID. Unhealthy instances are included.
+    pub instances: BTreeMap<String, Instances>,
+}
+
+/// A service behind a terminating gateway.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Linked {
+    pub link: GatewayService,
+    pub inbound: Inbound,
+    pub protocol: String,
+    /// Its entry, or the defaults.
+    pub resolver: Arc<ServiceResolver>,
+    /// By subset. The empty name has all instances.
+    pub instances: BTreeMap<String, Instances>,
+}

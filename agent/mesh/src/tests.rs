@@ -1,0 +1,189 @@
+use super::*;
+use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
+use lictor_base::rng::Rng;
+use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Duration;
+
+/// Gives one response after the other, and then blocks. A status of 0 is an unreachable agent.
+#[derive(Default)]
+struct Script {
+    responses: RefCell<VecDeque<(u16, u64, Value)>>,
+    indexes: RefCell<Vec<Option<String>>>,
+}
+
+impl Agent for Script {
+    async fn send(&self, request: Request) -> Result<Response, String> {
+        let index = request.query.into_iter().find(|(key, _)| *key == "index");
+        self.indexes.borrow_mut().push(index.map(|(_, index)| index));
+        let Some((status, index, body)) = self.responses.borrow_mut().pop_front() else {
+            return std::future::pending().await;
+        };
+        let index = index.to_string();
+        let response = Response::new(status, body.to_string(), |name| (name == "x-consul-index").then_some(&*index));
+        if status == 0 { Err("unreachable".to_owned()) } else { Ok(response) }
+    }
+
+    async fn sleep(&self, _: Duration) {}
+}
+
+fn ready<T>(stream: &mut (impl Stream<Item = T> + Unpin)) -> Vec<T> {
+    std::iter::from_fn(|| stream.next().now_or_never()?).collect()
+}
+
+fn health(ports: &[u16]) -> Value {
+    ports.iter().map(|port| json!({"Node": {"Address": "10.0.0.1"}, "Service": {"Port": port}, "Checks": []})).collect()
+}
+
+/// The sizes of the lists that a watch yields (`None` for a refusal), and the indexes that it blocks on.
+fn watched(responses: &[(u16, u64, &[u16])]) -> (Vec<Option<usize>>, Vec<Option<String>>) {
+    let script = Script::default();
+    script
+        .responses
+        .borrow_mut()
+        .extend(responses.iter().map(|(status, index, ports)| (*status, *index, health(ports))));
+    let resource = Resource::Instances { service: "api".to_owned(), filter: String::new(), connect: true };
+    let values = ready(&mut pin!(watch(&script, resource, Rng::new(1))));
+    let size = |data| if let Data::Instances(instances) = data { Some(instances.len()) } else { None };
+    (values.into_iter().map(size).collect(), script.indexes.take())
+}
+
+#[test]
+fn a_watch_keeps_its_value_through_errors_and_then_does_not_block() {
+    let (sizes, indexes) = watched(&[(200, 5, &[1]), (0, 0, &[]), (500, 0, &[]), (403, 0, &[]), (200, 3, &[1, 2])]);
+    assert_eq!(sizes, [Some(1), Some(2)]);
+    assert_eq!(indexes, [None, Some("5".to_owned()), None, None, None, Some("3".to_owned())]);
+    assert_eq!(watched(&[(403, 0, &[]), (200, 3, &[1]), (200, 4, &[1])]).0, [None, Some(1)]);
+}
+
+#[test]
+fn an_empty_list_is_believed_late_after_an_outage_or_a_restore() {
+    assert_eq!(watched(&[(200, 5, &[1]), (200, 6, &[])]).0, [Some(1), Some(0)]);
+    assert_eq!(watched(&[(200, 5, &[1]), (0, 0, &[]), (200, 6, &[]), (200, 7, &[1])]).0, [Some(1)]);
+    assert_eq!(watched(&[(200, 5, &[1]), (200, 2, &[]), (200, 3, &[1])]).0, [Some(1)]);
+    let mut long: Vec<(u16, u64, &[u16])> = vec![(200, 5, &[1]), (0, 0, &[])];
+    long.resize(30, (200, 6, &[]));
+    assert_eq!(watched(&long).0, [Some(1), Some(0)]);
+}
+
+fn intention(source: &str, precedence: i64, rest: Value) -> Value {
+    let mut intention = json!({"SourceName": source, "Precedence": precedence});
+    intention.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
+    intention
+}
+
+#[test]
+fn the_highest_precedence_decides_and_a_jwt_denies() {
+    let (allow, deny) = (json!({"Action": "allow"}), json!({"Action": "deny"}));
+    let jwt = json!({"Providers": [{"Name": "okta"}]});
+    let list = json!([
+        intention("hidden", 6, allow.clone()),
+        intention("*", 8, deny),
+        intention("web", 9, allow),
+        intention("peered", 9, json!({"Action": "allow", "SourcePeer": "p"})),
+        intention("signed", 9, json!({"Action": "allow", "JWT": jwt})),
+        intention("paths", 9, json!({"Permissions": [{"Action": "allow", "JWT": jwt}]})),
+    ]);
+    let intentions = Intentions::new(serde_json::from_value(list).unwrap(), true);
+    let sources = ["web", "hidden", "peered", "signed", "paths", "other"];
+    assert_eq!(sources.map(|source| intentions.allows_connection(source)), [true, false, false, false, false, false]);
+    assert_eq!(intentions.of("paths").unwrap().permissions[0].action, "deny");
+    assert!(intentions.requires_jwt && Intentions::new(Vec::new(), true).allows_connection("web"));
+}
+
+/// Responses by path. A path without one blocks.
+#[derive(Default)]
+struct Api(RefCell<BTreeMap<String, (u16, Value)>>);
+
+impl Api {
+    /// The proxy of `web`, with the upstream `api`.
+    fn new() -> Self {
+        let api = Self::default();
+        api.register(json!({"Upstreams": [{"DestinationName": "api", "LocalBindPort": 1}]}));
+        api.set("agent/connect/ca/roots", json!({"TrustDomain": "t.consul", "Roots": [{"RootCert": "root"}]}));
+        let uri = "spiffe://t.consul/ns/default/dc/dc1/svc/web";
+        api.set("agent/connect/ca/leaf/web", json!({"CertPEM": "c", "PrivateKeyPEM": "k", "ServiceURI": uri}));
+        api.set("connect/intentions/match", json!({"web": [intention("db", 9, json!({"Action": "allow"}))]}));
+        api.0.borrow_mut().insert("/v1/config/mesh/mesh".to_owned(), (404, Value::Null));
+        api.resolve("api");
+        api
+    }
+
+    fn set(&self, path: &str, body: Value) {
+        self.0.borrow_mut().insert(format!("/v1/{path}"), (200, body));
+    }
+
+    fn register(&self, mut proxy: Value) {
+        proxy["DestinationServiceName"] = "web".into();
+        self.set("agent/service/p", json!({"Kind": "connect-proxy", "ID": "p", "Service": "p", "Proxy": proxy}));
+    }
+
+    fn resolve(&self, service: &str) {
+        self.set(
+            "discovery-chain/api",
+            json!({"Chain": {"Targets": {"t": {"Service": service, "Datacenter": "dc1"}}}}),
+        );
+    }
+
+    fn follow(&self) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
+        follow(Source::Id("p".to_owned()), move |resource| {
+            let (resource, mut last) = (resource.clone(), None);
+            stream::poll_fn(move |_| {
+                let current = self.0.borrow().get(&resource.request().escaped_path()).cloned();
+                if std::mem::replace(&mut last, current.clone()) == current {
+                    return Poll::Pending;
+                }
+                Poll::Ready(current.map(|(status, body)| match status {
+                    200 => resource.decode(&Response::new(200, body.to_string(), |_| None)).unwrap(),
+                    404 => Data::Missing,
+                    _ => Data::Refused("denied".into()),
+                }))
+            })
+        })
+    }
+}
+
+/// Whether `db` may connect, and the ports of the first upstream.
+fn summary(snapshot: Result<Snapshot, Incomplete>) -> (bool, Vec<u16>) {
+    let Role::Sidecar(Sidecar { inbound, upstreams }) = snapshot.unwrap().role else { panic!("no sidecar") };
+    let ports = upstreams[0].2.instances.values().flat_map(|instances| instances.iter().map(|one| one.port));
+    (inbound.intentions.allows_connection("db"), ports.collect())
+}
+
+#[test]
+fn a_snapshot_waits_for_instances_but_a_new_intention_does_not() {
+    let api = Api::new();
+    let mut snapshots = pin!(api.follow().map(summary));
+    assert_eq!(ready(&mut snapshots), []);
+    api.set("health/connect/api", health(&[2, 1]));
+    assert_eq!(ready(&mut snapshots), [(true, vec![1, 2])]);
+    api.resolve("beta");
+    api.set("connect/intentions/match", json!({"web": []}));
+    assert_eq!(ready(&mut snapshots), [(false, vec![1, 2])]);
+    api.set("health/connect/beta", health(&[3]));
+    assert_eq!(ready(&mut snapshots), [(false, vec![3])]);
+}
+
+#[test]
+fn a_required_extension_denies_both_directions() {
+    let api = Api::new();
+    api.set("health/connect/api", health(&[1]));
+    let upstreams = json!([{"DestinationName": "api", "LocalBindPort": 1}]);
+    api.register(json!({"Upstreams": upstreams, "EnvoyExtensions": [{"Name": "builtin/lua", "Required": true}]}));
+    let snapshot = ready(&mut pin!(api.follow())).remove(0);
+    assert!(snapshot.as_ref().unwrap().warnings[0].contains("builtin/lua"));
+    assert_eq!(summary(snapshot), (false, vec![]));
+}
+
+#[test]
+fn a_refused_upstream_is_left_empty_and_a_refused_certificate_is_reported() {
+    let api = Api::new();
+    api.0.borrow_mut().insert("/v1/discovery-chain/api".to_owned(), (403, Value::Null));
+    assert_eq!(ready(&mut pin!(api.follow().map(summary))), [(true, vec![])]);
+    api.0.borrow_mut().insert("/v1/agent/connect/ca/leaf/web".to_owned(), (403, Value::Null));
+    let refused = Incomplete::Refused { resource: Resource::Leaf("web".to_owned()), reason: "denied".into() };
+    assert_eq!(ready(&mut pin!(api.follow())), [Err(refused)]);
+}
