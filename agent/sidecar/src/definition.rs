@@ -1,5 +1,6 @@
 //! The service definition that a sidecar registers: the user's, with defaults and the sidecar's own check.
 
+use crate::settings::UpstreamSpec;
 use lictor_base::json::same;
 use lictor_base::time::format_duration;
 use lictor_local::ServiceSpec;
@@ -31,6 +32,15 @@ pub struct ServiceOptions {
     pub checks: Vec<String>,
     pub check_interval: Duration,
     pub slow_start: Duration,
+    pub connect: Option<ConnectOptions>,
+}
+
+/// Fields of the service's proxy in the mesh.
+#[derive(Debug, Default)]
+pub struct ConnectOptions {
+    /// The agent chooses one if neither this nor the file does.
+    pub port: Option<u16>,
+    pub upstreams: Vec<UpstreamSpec>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -75,6 +85,9 @@ impl Definition {
         if host.contains(':') && host.parse::<Ipv6Addr>().is_err() {
             return Err(DefinitionError::Address(service.address));
         }
+        // In the mesh, the program should not listen where others could bypass its proxy.
+        let host = if options.connect.is_some() { "127.0.0.1" } else { host };
+        options.connect.iter().for_each(|connect| fields.add_proxy(connect, &id));
         for url in options.checks.iter().filter(|url| *url != "none") {
             fields.push("Checks", check(url, options.check_interval)?);
         }
@@ -95,6 +108,12 @@ impl Definition {
             heartbeat,
             body: fields.0.into(),
         })
+    }
+
+    /// The id that the agent gives to the service's proxy.
+    #[must_use]
+    pub fn proxy_id(&self) -> String {
+        format!("{}-sidecar-proxy", self.id)
     }
 }
 
@@ -171,6 +190,25 @@ impl Fields {
             meta.insert(SLOW_START_KEY.to_owned(), format_duration(options.slow_start).into());
         }
         self.set("Meta", meta);
+    }
+
+    fn add_proxy(&mut self, options: &ConnectOptions, id: &str) {
+        let mut connect = Self::of(self.take("Connect"));
+        let mut sidecar = Self::of(connect.take("SidecarService"));
+        let mut proxy = Self::of(sidecar.take("Proxy"));
+        for UpstreamSpec { service, listen, .. } in &options.upstreams {
+            let (address, port) = (listen.ip().to_string(), listen.port());
+            proxy.push(
+                "Upstreams",
+                json!({"DestinationName": service, "LocalBindAddress": address, "LocalBindPort": port}),
+            );
+        }
+        sidecar.set("Proxy", proxy.0);
+        options.port.iter().for_each(|port| sidecar.set("Port", *port));
+        // It replaces the default TCP check, which takes 10 s to pass. The heartbeat covers the listener.
+        sidecar.push("Checks", json!({"Name": format!("Connect Sidecar Aliasing {id}"), "AliasService": id}));
+        connect.set("SidecarService", sidecar.0);
+        self.set("Connect", connect.0);
     }
 
     fn add_heartbeat(&mut self, id: &str) -> Result<(), SpecError> {

@@ -3,6 +3,7 @@
 use crate::agent::{Agent, AgentError, Request, Retry, knows_leader};
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
+use crate::proxy::Proxy;
 use crate::settings::{Settings, UpstreamSpec};
 use crate::upstream::Upstream;
 use http::Method;
@@ -14,7 +15,6 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -203,15 +203,15 @@ pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
 }
 
 /// Finds the sidecar's zone, and tells the upstreams.
-pub(crate) async fn apply_zone(agent: &impl Agent, settings: &Settings, upstreams: &[Arc<Upstream>]) {
-    if upstreams.is_empty() {
+pub(crate) async fn apply_zone(agent: &impl Agent, settings: &Settings, proxy: &Proxy) {
+    if settings.upstreams.is_empty() && settings.mesh.is_none() {
         return;
     }
     loop {
         // Asked first, since an agent without a leader denies valid tokens too.
         let is_final = settings.zone.is_none() && settings.service.is_none() && knows_leader(agent).await;
         match zone(agent, settings).await {
-            Ok(zone) => return upstreams.iter().for_each(|upstream| upstream.set_zone(&zone)),
+            Ok(zone) => return proxy.set_zone(zone),
             // A plain balancer needs `agent:read` for this, and works without it.
             Err(AgentError::Denied { .. }) if is_final => return,
             Err(_) => sleep(Duration::from_secs(1)).await,

@@ -23,6 +23,10 @@ pub enum Error {
     Registration { service: String, source: AgentError },
     #[error("the upstream {upstream:?} cannot be looked up: {source}")]
     Discovery { upstream: String, source: AgentError },
+    #[error("the proxy cannot be configured: {0}")]
+    Mesh(#[from] lictor_mesh::Incomplete),
+    #[error("{0:?} is a gateway, which this proxy cannot be; run it with lictor connect envoy")]
+    Gateway(String),
     #[error("the embedded agent has stopped: {0}")]
     AgentStopped(String),
     #[error("cannot {action}: {}", cause(.source))]

@@ -5,13 +5,15 @@
 //! call [`Sidecar::run`] on the main thread, with an [`Agent`] that sends its requests.
 //!
 //! The calling thread supervises the program, maintains the registration, and follows the instances of each upstream.
-//! The proxy has its own threads. All decisions about traffic are made in `balancer`, which has no I/O and no clock.
+//! The proxy has its own threads. Instances are chosen in `balancer`, which has no I/O and no clock. With
+//! [`Settings::mesh`], `mesh` adds mutual TLS, intentions and routes.
 
 mod agent;
 mod balancer;
 mod definition;
 mod discovery;
 mod error;
+mod mesh;
 mod metrics;
 mod program;
 mod proxy;
@@ -22,15 +24,17 @@ mod supervisor;
 mod upstream;
 
 pub use agent::{Agent, AgentError, Request, Response};
-pub use definition::{Definition, DefinitionError, ServiceOptions};
+pub use definition::{ConnectOptions, Definition, DefinitionError, ServiceOptions};
 pub use error::Error;
-pub use settings::{Protocol, Settings, UpstreamError, UpstreamSpec};
+pub use settings::{MeshProxy, Protocol, Settings, UpstreamError, UpstreamSpec};
 
 use futures_util::future::{join, join_all};
 use lictor_runtime::os::limits::OpenFiles;
+use mesh::Mesh;
 use program::Program;
 use proxy::Proxy;
 use registration::{Phase, Registration};
+use std::cell::Cell;
 use std::pin::pin;
 use supervisor::{Events, Supervisor};
 use tokio::sync::watch;
@@ -61,11 +65,17 @@ impl Sidecar {
     ///
     /// # Errors
     /// When the agent refuses the token or the service, the program cannot be started, or `agent_exit` has resolved.
-    pub async fn run(&self, agent: &impl Agent, agent_exit: impl Future<Output = String>) -> Result<u8, Error> {
+    pub async fn run<A: Agent + lictor_mesh::Agent>(
+        &self,
+        agent: &A,
+        agent_exit: impl Future<Output = String>,
+    ) -> Result<u8, Error> {
         let agent_exit = pin!(agent_exit);
         let mut events = Events::new(agent_exit)?;
         let (settings, upstreams) = (&self.settings, self.proxy.upstreams());
-        let mut registration = settings.service.as_ref().map(|service| Registration::new(agent, service));
+        let is_reachable = Cell::new(settings.mesh.is_none());
+        let mut registration =
+            settings.service.as_ref().map(|service| Registration::new(agent, service, &is_reachable));
         let interrupted = tokio::select! {
             checked = startup::check(agent, settings, upstreams, registration.as_mut()) => checked.map(|()| false)?,
             () = events.stop() => true,
@@ -77,8 +87,15 @@ impl Sidecar {
                 return Ok(0);
             }
             self.proxy.start();
-            let supervisor = Supervisor { settings, upstreams, events: &mut events, phase: &phase };
-            let code = supervisor.run(self.program.as_ref()).await;
+            let supervisor =
+                Supervisor { settings, upstreams: &self.proxy.registry, events: &mut events, phase: &phase };
+            let code = match &settings.mesh {
+                Some(source) => {
+                    let mesh = Mesh::new(agent, source, settings, &self.proxy, &is_reachable);
+                    self.supervise_in_mesh(agent, supervisor, mesh).await
+                }
+                None => supervisor.run(self.program.as_ref()).await,
+            };
             phase.send_replace(Phase::Stopped);
             code
         };
@@ -89,7 +106,7 @@ impl Sidecar {
         };
         let watches = join_all(upstreams.iter().map(|upstream| discovery::follow(agent, upstream)));
         let discovery = async {
-            join(watches, discovery::apply_zone(agent, settings, upstreams)).await;
+            join(watches, discovery::apply_zone(agent, settings, &self.proxy)).await;
             std::future::pending().await
         };
         let (code, ()) = tokio::select! {
@@ -97,5 +114,22 @@ impl Sidecar {
             never = discovery => never,
         };
         events.agent_failure().map_or(code, |reason| Err(Error::AgentStopped(reason)))
+    }
+
+    /// The program starts once its upstreams' ports are open.
+    async fn supervise_in_mesh(
+        &self,
+        agent: &impl Agent,
+        supervisor: Supervisor<'_, '_>,
+        mut mesh: Mesh<'_>,
+    ) -> Result<u8, Error> {
+        tokio::select! {
+            started = mesh.start(agent) => started?,
+            () = supervisor.events.stop() => return Ok(0),
+        }
+        tokio::select! {
+            code = supervisor.run(self.program.as_ref()) => code,
+            never = mesh.maintain() => match never {},
+        }
     }
 }

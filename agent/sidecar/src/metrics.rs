@@ -14,6 +14,7 @@ const PREFIX: &str = "lictor_sidecar_upstream";
 pub(crate) struct Counters {
     pub(crate) active: u64,
     pub(crate) connections: u64,
+    pub(crate) denied: u64,
     pub(crate) errors: u64,
     pub(crate) retries: u64,
     pub(crate) retries_denied: u64,
@@ -60,6 +61,7 @@ const SCALARS: &[Scalar] = &[
     ("discovery_up", "1 if the last lookup succeeded.", |report| report.is_current.into()),
     ("active", "Requests or TCP connections in progress.", |report| report.counters.active),
     ("connections_total", "Accepted connections.", |report| report.counters.connections),
+    ("denied_total", "Incoming connections or requests that were refused.", |report| report.counters.denied),
     ("errors_total", "Requests or connections that no instance served.", |report| report.counters.errors),
     ("failures_total", "Failed attempts at an instance.", |report| report.counters.failures),
     ("retries_total", "Attempts after a failed one.", |report| report.counters.retries),

@@ -6,6 +6,7 @@ use http::Method;
 use lictor_catalog::model::CheckId;
 use serde::Deserialize;
 use serde_json::json;
+use std::cell::Cell;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -33,6 +34,8 @@ pub(crate) enum Phase {
 pub(crate) struct Registration<'a, A> {
     agent: &'a A,
     pub(crate) service: &'a Definition,
+    /// False while the service's proxy in the mesh does not listen.
+    is_reachable: &'a Cell<bool>,
     /// The agent has the registration of the current run of the program.
     is_current: bool,
     /// A registration was sent, whether or not its response arrived.
@@ -72,8 +75,8 @@ impl LocalCheck {
 }
 
 impl<'a, A: Agent> Registration<'a, A> {
-    pub(crate) const fn new(agent: &'a A, service: &'a Definition) -> Self {
-        Self { agent, service, is_current: false, was_sent: false, is_healthy: None }
+    pub(crate) const fn new(agent: &'a A, service: &'a Definition, is_reachable: &'a Cell<bool>) -> Self {
+        Self { agent, service, is_reachable, is_current: false, was_sent: false, is_healthy: None }
     }
 
     /// Follows the phases, and returns after the last.
@@ -192,7 +195,11 @@ impl<'a, A: Agent> Registration<'a, A> {
     /// Returns whether the agent has the check.
     async fn heartbeat(&self) -> Result<bool, AgentError> {
         let request = Request::new(Method::PUT, "/v1/agent/check/update/", &self.service.heartbeat);
-        let response = self.agent.send(request.json(&json!({"Status": "passing"}))).await?;
+        let update = match self.is_reachable.get() {
+            true => json!({"Status": "passing"}),
+            false => json!({"Status": "critical", "Output": "The proxy does not accept connections; see its log."}),
+        };
+        let response = self.agent.send(request.json(&update)).await?;
         Ok(response.found()?.is_some())
     }
 

@@ -17,6 +17,8 @@ pub struct Settings {
     /// Time between signalling the program and killing it.
     pub grace: Duration,
     pub upstreams: Vec<UpstreamSpec>,
+    /// With this, the proxy's configuration names the upstreams; `upstreams` only says which of them carry HTTP.
+    pub mesh: Option<MeshProxy>,
     /// Instances in this zone are preferred. If `None`, the agent is asked.
     pub zone: Option<String>,
     /// Ramp-up time of new upstream instances that publish none.
@@ -29,7 +31,15 @@ pub struct Settings {
     pub embedded_agent: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The proxy of the mesh that the sidecar acts as.
+#[derive(Debug)]
+pub enum MeshProxy {
+    /// The agent's service with this id.
+    Registered(String),
+    Unregistered(Box<lictor_mesh::Registration>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Protocol {
     /// Each connection is balanced.
     Tcp,
@@ -38,7 +48,7 @@ pub enum Protocol {
 }
 
 /// A service that the program uses, and the local port that leads to it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct UpstreamSpec {
     pub service: String,
     pub tag: Option<String>,

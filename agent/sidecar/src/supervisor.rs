@@ -2,9 +2,9 @@
 
 use crate::error::Error;
 use crate::program::{Child, Program};
+use crate::proxy::Registry;
 use crate::registration::Phase;
 use crate::settings::Settings;
-use crate::upstream::Upstream;
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
 use lictor_base::time::{Instant, format_duration};
@@ -12,7 +12,6 @@ use lictor_runtime::os::clock;
 use lictor_runtime::os::signals::{self, Signals};
 use nix::sys::signal::Signal::{self, SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -71,7 +70,7 @@ enum Shutdown {
 
 pub(crate) struct Supervisor<'a, 'e> {
     pub(crate) settings: &'a Settings,
-    pub(crate) upstreams: &'a [Arc<Upstream>],
+    pub(crate) upstreams: &'a Registry,
     pub(crate) events: &'a mut Events<'e>,
     pub(crate) phase: &'a watch::Sender<Phase>,
 }
@@ -177,11 +176,11 @@ impl Supervisor<'_, '_> {
 }
 
 /// Waits until no request or connection is in progress.
-async fn idle(upstreams: &[Arc<Upstream>]) {
+async fn idle(upstreams: &Registry) {
     loop {
         // First, since a finished response may not be written to its client yet.
         sleep(IDLE_POLL_INTERVAL).await;
-        if upstreams.iter().all(|upstream| upstream.report().counters.active == 0) {
+        if upstreams.load().iter().all(|upstream| upstream.report().counters.active == 0) {
             return;
         }
     }

@@ -1,10 +1,10 @@
 //! The state of one upstream, shared by the proxy's threads, the discovery and the metrics.
 
 use crate::agent::AgentError;
-use crate::balancer::{Balancer, MemberId, Outcome, RetryBudget};
+use crate::balancer::{Address, Balancer, MemberId, Outcome, RetryBudget};
 use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
-use crate::proxy::Endpoint;
+use crate::proxy::{Connector, Endpoint};
 use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -20,6 +20,9 @@ pub(crate) struct Upstream {
     pub(crate) spec: UpstreamSpec,
     /// Zero for no limit.
     pub(crate) response_timeout: Duration,
+    connector: Connector,
+    /// Maximum number of requests or connections in progress.
+    active_max: u64,
     state: Mutex<State>,
     warnings: Seldom,
 }
@@ -45,8 +48,12 @@ pub(crate) enum Delivery {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("no healthy instance: {0}")]
-pub(crate) struct NoInstance(String);
+pub(crate) enum NoInstance {
+    #[error("no healthy instance: {0}")]
+    Absent(String),
+    #[error("{0} requests or connections are in progress, which is the upstream's limit")]
+    Limit(u64),
+}
 
 impl Upstream {
     pub(crate) fn new(spec: UpstreamSpec, slow_start: Duration, response_timeout: Duration) -> Self {
@@ -59,7 +66,16 @@ impl Upstream {
             is_current: false,
             absence: "the agent has not responded yet".to_owned(),
         };
-        Self { spec, response_timeout, state: Mutex::new(state), warnings: Seldom::new() }
+        let (connector, active_max) = (Connector::default(), u64::MAX);
+        Self { spec, response_timeout, connector, active_max, state: Mutex::new(state), warnings: Seldom::new() }
+    }
+
+    pub(crate) fn with_connector(self, connector: Connector) -> Self {
+        Self { connector, ..self }
+    }
+
+    pub(crate) fn with_limit(self, active_max: u64) -> Self {
+        Self { active_max, ..self }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -83,7 +99,8 @@ impl Upstream {
         let mut state = self.state();
         let before = (state.index != 0).then(|| state.balancer.values().len());
         (state.index, state.is_current, state.absence) = (listing.index, true, listing.absence());
-        state.balancer.update(clock::now(), listing.instances, |address| Arc::new(Endpoint::new(address.clone())));
+        let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), self.connector.clone()));
+        state.balancer.update(clock::now(), listing.instances, create);
         let count = state.balancer.values().len();
         drop(state);
         if before != Some(count) {
@@ -102,8 +119,11 @@ impl Upstream {
     /// Chooses the instance for a first attempt.
     pub(crate) fn pick(self: &Arc<Self>) -> Result<Lease, NoInstance> {
         let (now, mut state) = (clock::now(), self.state());
+        if state.counters.active >= self.active_max {
+            return Err(NoInstance::Limit(self.active_max));
+        }
         state.budget.deposit(now);
-        self.lease(&mut state, now, &[]).ok_or_else(|| NoInstance(state.absence.clone()))
+        self.lease(&mut state, now, &[]).ok_or_else(|| NoInstance::Absent(state.absence.clone()))
     }
 
     /// Chooses the instance for another attempt, if one is allowed.

@@ -1,6 +1,6 @@
 //! The command line, with Consul's commands, flags, texts and exit codes. A command is a file with `arguments` for clap
 //! and a `run` that returns what to print. Only `verb.rs` prints, and `agent`, `debug`, `lock`, `monitor` and `watch`,
-//! which keep running. All of them print through `terminal.rs`. `sidecar` and `snapshot agent` only log.
+//! which keep running. All of them print through `terminal.rs`. `sidecar`, `connect proxy` and `snapshot agent` only log.
 //!
 //! Client commands talk to an agent over HTTP, like any other client, and use none of its internals.
 

@@ -338,6 +338,7 @@ mod tests {
 
     fn answer(status: u16, index: u64, body: &str) -> Answer {
         Answer {
+            headers: http::HeaderMap::new(),
             status,
             body: body.as_bytes().to_vec(),
             index: Some(index),

@@ -43,8 +43,21 @@ impl Body {
         Ok(body)
     }
 
+    /// Also tries to read a body of unknown length, as that of gRPC, so that it can be repeated.
+    pub(super) async fn receive_eagerly(incoming: Incoming) -> hyper::Result<Self> {
+        if incoming.size_hint().exact().is_some() {
+            return Self::receive(incoming).await;
+        }
+        let mut body = Self { rest: Some(incoming), ..Self::default() };
+        tokio::time::timeout(BUFFER_TIMEOUT, body.read_rest()).await.unwrap_or(Ok(()))?;
+        Ok(body)
+    }
+
     async fn read_rest(&mut self) -> hyper::Result<()> {
         while let Some(rest) = self.rest.as_mut().filter(|rest| !rest.is_end_stream()) {
+            if self.data.len() as u64 > BUFFER_MAX {
+                return Ok(());
+            }
             let frame = std::future::poll_fn(|context| Pin::new(&mut *rest).poll_frame(context)).await;
             let Some(frame) = frame.transpose()? else { break };
             match frame.into_data() {

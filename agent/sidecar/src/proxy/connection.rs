@@ -1,4 +1,4 @@
-//! Serves one HTTP connection of the program.
+//! Serves one HTTP connection of a client.
 //!
 //! hyper keeps at least 16 KiB of buffers for an HTTP/1 connection. So that thousands of idle connections cost little,
 //! only a limited number stays with hyper. Any other socket is taken back after each response, and handed over again
@@ -6,8 +6,9 @@
 
 use super::body::Body;
 use super::forward::{RefusedStream, forward};
+use super::router::Router;
+use super::stream::Stream;
 use super::{CLIENT_STREAMS_MAX, CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
-use crate::upstream::Upstream;
 use bytes::{Buf as _, Bytes};
 use http::StatusCode;
 use hyper::body::{Frame, SizeHint};
@@ -24,7 +25,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 /// How the preface of HTTP/2 begins. No HTTP/1 request has this method.
@@ -32,7 +32,7 @@ const HTTP2_START: &[u8] = b"PRI ";
 const READ_SIZE: usize = 8 << 10;
 
 /// `buffers` has a permit for each connection that may stay with hyper.
-pub(super) async fn serve(stream: TcpStream, upstream: Arc<Upstream>, buffers: Arc<Semaphore>) {
+pub(crate) async fn serve(stream: Stream, router: Arc<dyn Router>, buffers: Arc<Semaphore>) {
     let mut client = Client { stream, unread: Bytes::new(), activity: Arc::default() };
     while client.unread.len() < HTTP2_START.len() {
         if !client.receive().await {
@@ -41,9 +41,9 @@ pub(super) async fn serve(stream: TcpStream, upstream: Arc<Upstream>, buffers: A
     }
     // Both are boxed, so that an idle connection does not keep their memory.
     if client.unread.starts_with(HTTP2_START) {
-        return Box::pin(serve_http2(client, upstream)).await;
+        return Box::pin(serve_http2(client, router)).await;
     }
-    while let Some(idle) = Box::pin(serve_http1(client, &upstream, &buffers)).await {
+    while let Some(idle) = Box::pin(serve_http1(client, &*router, &buffers)).await {
         client = idle;
         if client.unread.is_empty() && !client.receive().await {
             return;
@@ -51,11 +51,11 @@ pub(super) async fn serve(stream: TcpStream, upstream: Arc<Upstream>, buffers: A
     }
 }
 
-async fn serve_http2(client: Client, upstream: Arc<Upstream>) {
+async fn serve_http2(client: Client, router: Arc<dyn Router>) {
     let service = service_fn(|request| {
-        let upstream = Arc::clone(&upstream);
+        let router = Arc::clone(&router);
         async move {
-            let (response, _) = forward(&upstream, request).await;
+            let (response, _) = forward(&*router, request).await;
             match response.extensions().get() {
                 Some(RefusedStream) => Err(h2::Error::from(h2::Reason::REFUSED_STREAM)),
                 None => Ok(response),
@@ -70,14 +70,14 @@ async fn serve_http2(client: Client, upstream: Arc<Upstream>) {
 }
 
 /// Returns the connection once it is idle without a permit, or `None` if it has ended or become a tunnel.
-async fn serve_http1(client: Client, upstream: &Arc<Upstream>, buffers: &Semaphore) -> Option<Client> {
+async fn serve_http1(client: Client, router: &dyn Router, buffers: &Semaphore) -> Option<Client> {
     let permit = buffers.try_acquire().ok();
     let activity = Arc::clone(&client.activity);
     activity.is_reusable.store(false, Relaxed);
     let service = service_fn(|request| {
         let pending = PendingResponse::new(&activity);
         async move {
-            let (response, was_received) = forward(upstream, request).await;
+            let (response, was_received) = forward(router, request).await;
             let is_reusable = was_received && response.status() != StatusCode::SWITCHING_PROTOCOLS;
             pending.0.is_reusable.store(is_reusable, Relaxed);
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _pending: pending }))
@@ -160,7 +160,7 @@ impl hyper::body::Body for ResponseBody {
 
 /// The socket, preceded by the bytes that were read from it already.
 struct Client {
-    stream: TcpStream,
+    stream: Stream,
     unread: Bytes,
     activity: Arc<Activity>,
 }
@@ -215,7 +215,9 @@ impl AsyncWrite for Client {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        let result = Pin::new(&mut self.stream).poll_flush(context);
+        self.activity.is_blocked.store(result.is_pending(), Relaxed);
+        result
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

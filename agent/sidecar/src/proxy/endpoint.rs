@@ -1,6 +1,8 @@
 //! The connections to one instance. They close when the instance has left the list and its last request has ended.
 
 use super::body::Body;
+use super::stream::Stream;
+use super::tls::Peer;
 use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
 use crate::balancer::Address;
 use http::{Request, Response, Version};
@@ -22,9 +24,11 @@ use tokio::time::timeout;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request fails if it meets the server's closing of an idle connection, which many servers do after 5 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Proxies keep idle connections much longer, and a new one costs a handshake.
+const TLS_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const IDLE_MAX: usize = 1024;
 /// Detects machines that vanish without closing their connections.
-const KEEPALIVE: TcpKeepalive =
+pub(crate) const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(5));
 /// Keepalive does not probe while data is unacknowledged. Only for HTTP/2, where a slow reader does not stall the socket.
 #[cfg(target_os = "linux")]
@@ -32,8 +36,23 @@ const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Streams per HTTP/2 connection. RFC 9113 recommends that servers allow at least this many.
 const STREAMS_MAX: usize = 100;
 
+/// How connections to the instances of an upstream are opened.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    /// Includes the TLS handshake.
+    pub(crate) timeout: Duration,
+    pub(crate) tls: Option<Arc<Peer>>,
+}
+
+impl Default for Connector {
+    fn default() -> Self {
+        Self { timeout: CONNECT_TIMEOUT, tls: None }
+    }
+}
+
 pub(crate) struct Endpoint {
     pub(crate) address: Address,
+    connector: Connector,
     pool: Mutex<Pool>,
     /// Held while an HTTP/2 connection is opened, so that concurrent requests share it.
     opening: tokio::sync::Mutex<()>,
@@ -72,12 +91,12 @@ impl Sender {
 }
 
 impl Endpoint {
-    pub(crate) fn new(address: Address) -> Self {
-        Self { address, pool: Mutex::default(), opening: tokio::sync::Mutex::default() }
+    pub(crate) fn new(address: Address, connector: Connector) -> Self {
+        Self { address, connector, pool: Mutex::default(), opening: tokio::sync::Mutex::default() }
     }
 
-    pub(super) async fn connect(&self) -> Result<TcpStream, ConnectError> {
-        self.with_timeout(self.open_tcp()).await
+    pub(super) async fn connect(&self) -> Result<Stream, ConnectError> {
+        self.with_timeout(self.open_stream()).await
     }
 
     /// An open connection that can take a request now.
@@ -120,7 +139,8 @@ impl Endpoint {
     /// One HTTP/2 connection stays open.
     pub(super) fn close_idle(&self) {
         let (now, mut pool) = (clock::now(), self.pool());
-        pool.idle.retain(|(sender, since)| !sender.is_closed() && now.since(*since) < IDLE_TIMEOUT);
+        let limit = if self.connector.tls.is_some() { TLS_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
+        pool.idle.retain(|(sender, since)| !sender.is_closed() && now.since(*since) < limit);
         let mut is_first = true;
         pool.multiplexed
             .retain(|sender| !sender.is_closed() && (std::mem::take(&mut is_first) || Arc::strong_count(sender) > 1));
@@ -131,19 +151,23 @@ impl Endpoint {
     }
 
     async fn with_timeout<T>(&self, open: impl Future<Output = io::Result<T>>) -> Result<T, ConnectError> {
-        let result = timeout(CONNECT_TIMEOUT, open).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        let result =
+            timeout(self.connector.timeout, open).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         result.map_err(|source| ConnectError { address: self.address.clone(), source })
     }
 
-    async fn open_tcp(&self) -> io::Result<TcpStream> {
+    async fn open_stream(&self) -> io::Result<Stream> {
         let stream = TcpStream::connect((self.address.host.as_str(), self.address.port)).await?;
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
-        Ok(stream)
+        match &self.connector.tls {
+            Some(peer) => Box::pin(peer.connect(stream)).await,
+            None => Ok(Stream::Plain(stream)),
+        }
     }
 
     async fn open_http1(&self) -> io::Result<http1::SendRequest<Body>> {
-        let stream = TokioIo::new(self.open_tcp().await?);
+        let stream = TokioIo::new(self.open_stream().await?);
         let (sender, connection) =
             http1::Builder::new().max_headers(HEADERS_MAX).handshake(stream).await.map_err(io::Error::other)?;
         tokio::spawn(connection.with_upgrades());
@@ -155,9 +179,9 @@ impl Endpoint {
         if let Some(sender) = self.reuse(Version::HTTP_2) {
             return Ok(sender);
         }
-        let stream = self.open_tcp().await?;
+        let stream = self.open_stream().await?;
         #[cfg(target_os = "linux")]
-        SockRef::from(&stream).set_tcp_user_timeout(Some(ACKNOWLEDGEMENT_TIMEOUT))?;
+        SockRef::from(stream.socket()).set_tcp_user_timeout(Some(ACKNOWLEDGEMENT_TIMEOUT))?;
         let handshake = http2::Builder::new(TokioExecutor::new())
             .max_header_list_size(HEADER_BYTES_MAX)
             .initial_stream_window_size(STREAM_WINDOW)

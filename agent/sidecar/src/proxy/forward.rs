@@ -3,20 +3,26 @@
 use super::body::Body;
 use super::endpoint::{ConnectError, Sender};
 use super::relay::relay;
+use super::router::{Handling, Plan, Rejection, Router};
 use super::{headers, text};
 use crate::balancer::Address;
 use crate::upstream::{ATTEMPTS_MAX, Delivery, Lease, NoInstance, Upstream};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use lictor_base::time::format_duration;
+use lictor_base::time::{Instant, format_duration};
+use lictor_runtime::os::clock;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// Maximum number of times that one request is sent.
 const SENDS_MAX: usize = 3;
+static PLAIN: Handling = Handling::DEFAULT;
+const GRPC_PERMISSION_DENIED: &str = "7";
+const GRPC_INTERNAL: &str = "13";
 const GRPC_UNAVAILABLE: &str = "14";
 const GRPC_ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
@@ -30,12 +36,25 @@ enum Failure {
     Broken { address: Address, source: hyper::Error },
     #[error("{0} has refused the request without processing it")]
     Refused(Address),
-    #[error("{address} did not respond within -response-timeout={}", format_duration(*.limit))]
-    Timeout { address: Address, limit: Duration },
+    #[error("{address} did not respond within {}={}", .limit.setting(), format_duration(.limit.length))]
+    Timeout { address: Address, limit: TimeLimit },
     #[error("the request's body is incomplete: {0}")]
     RequestBody(hyper::Error),
     #[error("CONNECT is not supported; use -upstream for TCP")]
     Tunnel,
+}
+
+impl Failure {
+    fn rejection(&self, upstream: &Upstream) -> Rejection {
+        let status = match self {
+            Self::NoInstance(_) | Self::Connect(_) | Self::Refused(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Broken { .. } => StatusCode::BAD_GATEWAY,
+            Self::Timeout { .. } => StatusCode::GATEWAY_TIMEOUT,
+            Self::RequestBody(_) => StatusCode::BAD_REQUEST,
+            Self::Tunnel => StatusCode::NOT_IMPLEMENTED,
+        };
+        Rejection::new(status, format!("upstream {:?}: {self}", upstream.spec.to_string()))
+    }
 }
 
 /// hyper's own texts are general, such as "connection error".
@@ -48,6 +67,42 @@ fn innermost(error: &hyper::Error) -> String {
 #[derive(Clone, Copy)]
 pub(super) struct RefusedStream;
 
+/// How long a response's header may take.
+#[derive(Clone, Copy, Debug)]
+struct TimeLimit {
+    /// Zero for no limit.
+    length: Duration,
+    /// A route's limit covers all attempts, from this time. The upstream's applies to each.
+    since: Option<Instant>,
+}
+
+impl TimeLimit {
+    const fn setting(self) -> &'static str {
+        if self.since.is_some() { "RequestTimeout" } else { "-response-timeout" }
+    }
+
+    /// Resolves when the time is up. An upload or a stream may take any time, so only a route's limit applies to it, and
+    /// only from its end.
+    fn expiry(self, body: &mut Body) -> impl Future<Output = ()> + use<> {
+        let is_limited = !self.length.is_zero() && (body.is_complete() || self.since.is_some());
+        let upload = (is_limited && !body.is_complete()).then(|| {
+            let (guard, upload) = oneshot::channel::<()>();
+            body.hold(guard);
+            upload
+        });
+        let spent = self.since.map_or(Duration::ZERO, |since| clock::now().since(since));
+        async move {
+            if !is_limited {
+                return std::future::pending().await;
+            }
+            if let Some(upload) = upload {
+                let _ = upload.await;
+            }
+            tokio::time::sleep(self.length.saturating_sub(spent)).await;
+        }
+    }
+}
+
 /// The result of sending a request to one instance.
 struct Attempt {
     result: Result<Response<Body>, Failure>,
@@ -58,49 +113,71 @@ struct Attempt {
 }
 
 /// Also returns whether the request was received completely before it was forwarded.
-pub(super) async fn forward(upstream: &Arc<Upstream>, request: Request<Incoming>) -> (Response<Body>, bool) {
+pub(super) async fn forward(router: &dyn Router, request: Request<Incoming>) -> (Response<Body>, bool) {
     let (mut head, body) = request.into_parts();
     let content_type = head.headers.get(header::CONTENT_TYPE).filter(|_| head.version == Version::HTTP_2);
     let is_grpc = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
-    let upgrade = headers::prepare_request(&mut head, &upstream.spec.service);
-    let body = Body::receive(body).await;
+    let upgrade = headers::prepare_request(&mut head, router.service());
+    let Plan { upstream, handling } = match router.route(&mut head) {
+        Ok(plan) => plan,
+        Err(rejection) => return (error_response(rejection, is_grpc), body.is_end_stream()),
+    };
+    let (upstream, handling) = (&upstream, handling.as_deref().unwrap_or(&PLAIN));
+    if let Some(version) = handling.version {
+        headers::convert_request(&mut head, version, router.service());
+    }
+    let body = match handling.retries {
+        Some(_) => Box::pin(Body::receive_eagerly(body)).await,
+        None => Body::receive(body).await,
+    };
     let is_complete = body.as_ref().is_ok_and(Body::is_complete);
     let result = match body {
         _ if head.method == Method::CONNECT => Err(Failure::Tunnel),
-        Ok(body) => balance(upstream, Request::from_parts(head, body), upgrade).await,
+        Ok(body) => balance(upstream, handling, Request::from_parts(head, body), upgrade).await,
         Err(error) => Err(Failure::RequestBody(error)),
     };
-    let response = result.unwrap_or_else(|failure| {
+    let mut response = result.unwrap_or_else(|failure| {
         upstream.failed(&failure);
-        let mut response = error_response(upstream, &failure, is_grpc);
+        let mut response = error_response(failure.rejection(upstream), is_grpc);
         if matches!(failure, Failure::Refused(_)) {
             response.extensions_mut().insert(RefusedStream);
         }
         response
     });
+    handling.response_headers.iter().for_each(|changes| changes.apply(response.headers_mut()));
     upstream.count(|counters| counters.record_response(response.status()));
     (response, is_complete)
 }
 
 async fn balance(
     upstream: &Arc<Upstream>,
+    handling: &Handling,
     mut request: Request<Body>,
     mut upgrade: Option<OnUpgrade>,
 ) -> Result<Response<Body>, Failure> {
     let mut lease = upstream.pick()?;
     let (mut tried, mut attempts, mut sends) = (Vec::new(), 0, 0);
+    let limit = match handling.timeout {
+        Some(length) => TimeLimit { length, since: Some(clock::now()) },
+        None => TimeLimit { length: upstream.response_timeout, since: None },
+    };
+    let retries = handling.retries.as_ref();
+    let sends_max = retries.map_or(SENDS_MAX, |retries| retries.count.saturating_add(1));
     loop {
-        let (id, copy) = (lease.id, repeatable_copy(&request));
-        let Attempt { result, unsent, reused } = attempt(lease, request, &mut upgrade, upstream.response_timeout).await;
-        let is_transient = match &result {
-            Ok(response) => matches!(response.status().as_u16(), 502..=504),
-            Err(failure) => matches!(failure, Failure::Broken { .. } | Failure::Refused(_)),
+        let is_repeatable = retries.is_some() || request.method().is_idempotent();
+        let (id, copy) = (lease.id, is_repeatable.then(|| copy_of(&request)).flatten());
+        let Attempt { result, unsent, reused } = attempt(lease, request, &mut upgrade, limit).await;
+        let is_transient = match (&result, retries) {
+            (Ok(response), Some(retries)) => retries.covers(response.status(), response.headers()),
+            (Ok(response), None) => matches!(response.status().as_u16(), 502..=504),
+            (Err(Failure::Broken { .. }), _) => retries.is_none_or(|retries| retries.on_reset),
+            (Err(failure), _) => matches!(failure, Failure::Refused(_)),
         };
         let delivery = if unsent.is_some() { Delivery::NotSent } else { Delivery::Sent };
         sends += usize::from(delivery == Delivery::Sent);
         request = match (unsent, copy) {
             (Some(request), _) => request,
-            (None, Some(copy)) if is_transient && sends < SENDS_MAX => copy,
+            (None, Some(copy)) if is_transient && sends < sends_max => copy,
             _ => return result,
         };
         attempts += 1;
@@ -114,14 +191,18 @@ async fn balance(
         if !may_reconnect {
             tried.push(id);
         }
+        // A route's retries also apply where there is no other instance.
+        if retries.is_some() && delivery == Delivery::Sent && tried.len() >= upstream.size() {
+            tried.clear();
+        }
         let Some(next) = upstream.retry(&tried, delivery) else { return result };
         lease = next;
     }
 }
 
-/// A copy of a request that may be sent twice.
-fn repeatable_copy(request: &Request<Body>) -> Option<Request<Body>> {
-    let mut copy = Request::new(request.body().try_clone().filter(|_| request.method().is_idempotent())?);
+/// `None` if the body is streamed.
+fn copy_of(request: &Request<Body>) -> Option<Request<Body>> {
+    let mut copy = Request::new(request.body().try_clone()?);
     *copy.method_mut() = request.method().clone();
     *copy.uri_mut() = request.uri().clone();
     *copy.version_mut() = request.version();
@@ -131,9 +212,9 @@ fn repeatable_copy(request: &Request<Body>) -> Option<Request<Body>> {
 
 async fn attempt(
     mut lease: Lease,
-    request: Request<Body>,
+    mut request: Request<Body>,
     upgrade: &mut Option<OnUpgrade>,
-    limit: Duration,
+    limit: TimeLimit,
 ) -> Attempt {
     let idle = lease.endpoint.reuse(request.version());
     let reused = idle.is_some();
@@ -148,18 +229,22 @@ async fn attempt(
             }
         },
     };
-    // An upload or a stream may take any time before its response begins.
-    let limit = if request.body().is_complete() && !limit.is_zero() { limit } else { Duration::MAX };
-    let (error, unsent) = match tokio::time::timeout(limit, sender.send(request)).await {
-        Ok(Ok(response)) => {
+    let expiry = limit.expiry(request.body_mut());
+    let sent = tokio::select! {
+        biased;
+        result = sender.send(request) => Some(result),
+        () = expiry => None,
+    };
+    let (error, unsent) = match sent {
+        Some(Ok(response)) => {
             let exchange = Exchange { lease, sender: Some(sender) };
             return Attempt { result: exchange.finish(response, upgrade).await, unsent: None, reused };
         }
-        Ok(Err(mut error)) => {
+        Some(Err(mut error)) => {
             let unsent = error.take_message();
             (error.into_error(), unsent)
         }
-        Err(_elapsed) => {
+        None => {
             lease.failed();
             let failure = Failure::Timeout { address: lease.endpoint.address.clone(), limit };
             return Attempt { result: Err(failure), unsent: None, reused };
@@ -232,22 +317,23 @@ impl Drop for Exchange {
     }
 }
 
-fn error_response(upstream: &Upstream, failure: &Failure, is_grpc: bool) -> Response<Body> {
-    let message = format!("lictor sidecar: upstream {:?}: {failure}", upstream.spec.to_string());
+fn error_response(rejection: Rejection, is_grpc: bool) -> Response<Body> {
+    let Rejection { status, reason, location } = rejection;
+    let message = format!("lictor sidecar: {reason}");
     if is_grpc {
+        let code = match status {
+            StatusCode::FORBIDDEN => GRPC_PERMISSION_DENIED,
+            _ if status.is_server_error() => GRPC_UNAVAILABLE,
+            _ => GRPC_INTERNAL,
+        };
         // gRPC clients show only these headers. The status has to be 200, and the body empty.
         let mut response = text(StatusCode::OK, "application/grpc", String::new());
         let message = HeaderValue::try_from(utf8_percent_encode(&message, GRPC_ESCAPED).to_string());
-        response.headers_mut().insert("grpc-status", HeaderValue::from_static(GRPC_UNAVAILABLE));
+        response.headers_mut().insert("grpc-status", HeaderValue::from_static(code));
         response.headers_mut().extend(message.map(|message| (http::HeaderName::from_static("grpc-message"), message)));
         return response;
     }
-    let status = match failure {
-        Failure::NoInstance(_) | Failure::Connect(_) | Failure::Refused(_) => StatusCode::SERVICE_UNAVAILABLE,
-        Failure::Broken { .. } => StatusCode::BAD_GATEWAY,
-        Failure::Timeout { .. } => StatusCode::GATEWAY_TIMEOUT,
-        Failure::RequestBody(_) => StatusCode::BAD_REQUEST,
-        Failure::Tunnel => StatusCode::NOT_IMPLEMENTED,
-    };
-    text(status, "text/plain; charset=utf-8", message + "\n")
+    let mut response = text(status, "text/plain; charset=utf-8", message + "\n");
+    response.headers_mut().extend(location.map(|location| (header::LOCATION, location)));
+    response
 }

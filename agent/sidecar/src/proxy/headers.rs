@@ -1,7 +1,8 @@
-//! Removes the headers that concern only one connection (RFC 9110, section 7.6.1).
+//! Removes the headers that concern only one connection (RFC 9110, section 7.6.1), and converts between HTTP's versions.
 
-use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, GetAll, HOST, TE, TRANSFER_ENCODING, UPGRADE};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version, request, response};
+use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, GetAll, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::uri::{Authority, PathAndQuery, Scheme};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, Version, request, response};
 use hyper::upgrade::OnUpgrade;
 
 /// Returns the client's side of the tunnel, if the request asks for another protocol. `host` is for requests without one.
@@ -26,6 +27,39 @@ pub(super) fn prepare_request(head: &mut request::Parts, host: &str) -> Option<O
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
     upgrade
+}
+
+/// Converts a prepared request. `host` is for requests without a valid one.
+pub(super) fn convert_request(head: &mut request::Parts, version: Version, host: &str) {
+    if std::mem::replace(&mut head.version, version) == version {
+        return;
+    }
+    let (headers, mut uri) = (&mut head.headers, std::mem::take(&mut head.uri).into_parts());
+    uri.path_and_query.get_or_insert_with(|| PathAndQuery::from_static("/"));
+    if version == Version::HTTP_2 {
+        let given = headers.remove(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+        uri.authority = uri.authority.or(given).or_else(|| host.parse().ok());
+        uri.scheme = uri.authority.as_ref().map(|_| Scheme::HTTP);
+        headers.remove(TRANSFER_ENCODING);
+        strip(headers, false);
+        // gRPC servers require it, and HTTP/2 always delivers them.
+        headers.insert(TE, HeaderValue::from_static("trailers"));
+    } else {
+        let authority = uri.authority.take();
+        let given = authority.as_ref().map(Authority::as_str).or_else(|| (!headers.contains_key(HOST)).then_some(host));
+        if let Some(host) = given.and_then(|host| HeaderValue::from_str(host).ok()) {
+            headers.insert(HOST, host);
+        }
+        uri.scheme = None;
+        // Only HTTP/2 allows several (RFC 9113, section 8.2.3).
+        let cookies: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
+        if cookies.len() > 1
+            && let Ok(joined) = HeaderValue::from_bytes(&cookies.join(&b"; "[..]))
+        {
+            headers.insert(COOKIE, joined);
+        }
+    }
+    head.uri = Uri::from_parts(uri).unwrap_or_default();
 }
 
 pub(super) fn prepare_response(head: &mut response::Parts) {

@@ -6,16 +6,25 @@ mod endpoint;
 mod forward;
 mod headers;
 mod relay;
+mod router;
+mod stream;
 mod tcp;
 #[cfg(test)]
 mod tests;
+mod tls;
 
-pub(crate) use endpoint::Endpoint;
+pub(crate) use connection::serve as serve_http;
+pub(crate) use endpoint::{Connector, Endpoint, KEEPALIVE};
+pub(crate) use router::{Handling, HeaderChanges, Plan, Rejection, Retries, Router};
+pub(crate) use stream::Stream;
+pub(crate) use tcp::serve as serve_tcp;
+pub(crate) use tls::{Credentials, Identity, Material, Parameters, Peer};
 
 use crate::error::Error;
 use crate::metrics;
 use crate::settings::{Protocol, Settings};
 use crate::upstream::Upstream;
+use arc_swap::ArcSwap;
 use body::Body;
 use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -23,19 +32,20 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_runtime::net::listener::next_client;
+use router::Direct;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, oneshot};
 
 const BACKLOG: u32 = 4096;
-/// HTTP/1 connections per upstream that keep their buffers while they are idle.
-const BUFFERED_MAX: usize = 256;
+/// HTTP/1 connections per listener that keep their buffers while they are idle.
+pub(crate) const BUFFERED_MAX: usize = 256;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 // The settings of HTTP/2.
@@ -45,12 +55,18 @@ const STREAM_WINDOW: u32 = 256 << 10;
 /// Room for all streams, so that those which are not read cannot stall the others.
 const CONNECTION_WINDOW: u32 = STREAM_WINDOW * CLIENT_STREAMS_MAX;
 
+/// All current upstreams. In the mesh they change with the configuration.
+pub(crate) type Registry = ArcSwap<Vec<Arc<Upstream>>>;
+
 pub(crate) struct Proxy {
+    /// Those outside the mesh.
     upstreams: Vec<Arc<Upstream>>,
+    pub(crate) registry: Arc<Registry>,
+    zone: OnceLock<String>,
     /// One for each upstream.
     listeners: Vec<Arc<TcpListener>>,
     metrics: Option<Arc<TcpListener>>,
-    runtime: Handle,
+    pub(crate) runtime: Handle,
     /// Dropping it stops the runtime.
     _stop: oneshot::Sender<()>,
 }
@@ -59,33 +75,38 @@ impl Proxy {
     /// Opens the ports. Connections wait in the backlog until [`Self::start`].
     pub(crate) fn bind(settings: &Settings) -> Result<Self, Error> {
         let (runtime, stop) = spawn_runtime(settings.threads).map_err(Error::system("start the proxy's threads"))?;
-        let open = |purpose: String, address| {
-            let _context = runtime.enter();
-            listen(address).map(Arc::new).map_err(|source| Error::Listen { purpose, address, source })
-        };
         let (mut upstreams, mut listeners) = (Vec::new(), Vec::new());
-        for spec in &settings.upstreams {
-            listeners.push(open(format!("the upstream {:?}", spec.to_string()), spec.listen)?);
+        for spec in settings.upstreams.iter().filter(|_| settings.mesh.is_none()) {
+            listeners.push(open(&runtime, format!("the upstream {:?}", spec.to_string()), spec.listen)?);
             upstreams.push(Arc::new(Upstream::new(spec.clone(), settings.slow_start, settings.response_timeout)));
         }
-        let metrics = settings.metrics.map(|address| open("-metrics".to_owned(), address)).transpose()?;
-        Ok(Self { upstreams, listeners, metrics, runtime, _stop: stop })
+        let metrics = settings.metrics.map(|address| open(&runtime, "-metrics".to_owned(), address)).transpose()?;
+        let registry = Arc::new(Registry::from_pointee(upstreams.clone()));
+        Ok(Self { upstreams, registry, zone: OnceLock::new(), listeners, metrics, runtime, _stop: stop })
     }
 
     pub(crate) fn upstreams(&self) -> &[Arc<Upstream>] {
         &self.upstreams
     }
 
+    /// Empty until it is known.
+    pub(crate) fn zone(&self) -> &str {
+        self.zone.get().map_or("", String::as_str)
+    }
+
+    pub(crate) fn set_zone(&self, zone: String) {
+        let zone = self.zone.get_or_init(|| zone);
+        self.registry.load().iter().for_each(|upstream| upstream.set_zone(zone));
+    }
+
     pub(crate) fn start(&self) {
         let runtime = &self.runtime;
         for (upstream, listener) in self.upstreams.iter().zip(&self.listeners) {
             runtime.spawn(serve_upstream(Arc::clone(listener), Arc::clone(upstream), BUFFERED_MAX));
-            if upstream.spec.protocol == Protocol::Http {
-                runtime.spawn(sweep(Arc::clone(upstream)));
-            }
         }
+        runtime.spawn(sweep(Arc::clone(&self.registry)));
         if let Some(listener) = &self.metrics {
-            runtime.spawn(serve_metrics(Arc::clone(listener), self.upstreams.as_slice().into()));
+            runtime.spawn(serve_metrics(Arc::clone(listener), Arc::clone(&self.registry)));
         }
     }
 }
@@ -101,6 +122,12 @@ fn spawn_runtime(threads: NonZeroUsize) -> io::Result<(Handle, oneshot::Sender<(
     Ok((handle, stop))
 }
 
+/// Opens a port for the proxy's threads.
+pub(crate) fn open(runtime: &Handle, purpose: String, address: SocketAddr) -> Result<Arc<TcpListener>, Error> {
+    let _context = runtime.enter();
+    listen(address).map(Arc::new).map_err(|source| Error::Listen { purpose, address, source })
+}
+
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
@@ -112,30 +139,32 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 
 async fn serve_upstream(listener: Arc<TcpListener>, upstream: Arc<Upstream>, buffered_max: usize) {
     let buffers = Arc::new(Semaphore::new(buffered_max));
+    let router: Arc<dyn Router> = Arc::new(Direct(Arc::clone(&upstream)));
     loop {
         let (client, _) = next_client(|| listener.accept()).await;
         upstream.count(|counters| counters.connections += 1);
+        let client = Stream::Plain(client);
         match upstream.spec.protocol {
             Protocol::Tcp => tokio::spawn(tcp::serve(client, Arc::clone(&upstream))),
-            Protocol::Http => tokio::spawn(connection::serve(client, Arc::clone(&upstream), Arc::clone(&buffers))),
+            Protocol::Http => tokio::spawn(connection::serve(client, Arc::clone(&router), Arc::clone(&buffers))),
         };
     }
 }
 
-async fn sweep(upstream: Arc<Upstream>) {
+async fn sweep(registry: Arc<Registry>) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
-        upstream.endpoints().iter().for_each(|endpoint| endpoint.close_idle());
+        registry.load().iter().flat_map(|upstream| upstream.endpoints()).for_each(|endpoint| endpoint.close_idle());
     }
 }
 
-async fn serve_metrics(listener: Arc<TcpListener>, upstreams: Arc<[Arc<Upstream>]>) {
+async fn serve_metrics(listener: Arc<TcpListener>, registry: Arc<Registry>) {
     loop {
         let (client, _) = next_client(|| listener.accept()).await;
-        let upstreams = Arc::clone(&upstreams);
+        let registry = Arc::clone(&registry);
         let service = service_fn(move |request: Request<Incoming>| {
             std::future::ready(Ok::<_, Infallible>(match request.uri().path() {
-                "/metrics" => text(StatusCode::OK, "text/plain; version=0.0.4", metrics::render(&upstreams)),
+                "/metrics" => text(StatusCode::OK, "text/plain; version=0.0.4", metrics::render(&registry.load())),
                 _ => text(StatusCode::NOT_FOUND, "text/plain", "the metrics are at /metrics\n".to_owned()),
             }))
         });

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 const CHUNK_SIZE: usize = 32 << 10;
 
-/// Runs until both directions have ended, or a stream cannot be read. The streams must not buffer writes.
+/// Runs until both directions have ended, or a stream cannot be read.
 pub(super) async fn relay<S: AsyncRead + AsyncWrite + Unpin>(mut a: S, mut b: S) {
     let (mut forward, mut backward) = (Direction::default(), Direction::default());
     std::future::poll_fn(|context| {
@@ -27,6 +27,8 @@ pub(super) async fn relay<S: AsyncRead + AsyncWrite + Unpin>(mut a: S, mut b: S)
 struct Direction {
     /// What the destination has not accepted yet.
     unsent: bytes::Bytes,
+    /// TLS may have accepted bytes that the socket has not.
+    needs_flush: bool,
     source_ended: bool,
     /// The destination may still have a response to read, so this does not end the other direction. Input is discarded
     /// meanwhile, since its sender may not read before it has written everything.
@@ -51,7 +53,11 @@ impl Direction {
             }
             let mut storage = [MaybeUninit::uninit(); CHUNK_SIZE];
             let mut chunk = ReadBuf::uninit(&mut storage);
-            ready!(Pin::new(&mut *source).poll_read(context, &mut chunk))?;
+            if Pin::new(&mut *source).poll_read(context, &mut chunk)?.is_pending() {
+                // An error shows at the next write.
+                self.needs_flush = self.needs_flush && Pin::new(destination).poll_flush(context).is_pending();
+                return Poll::Pending;
+            }
             let chunk = chunk.filled();
             self.source_ended = chunk.is_empty();
             let written = self.write(context, destination, chunk);
@@ -74,7 +80,7 @@ impl Direction {
         while written < bytes.len() && !self.destination_closed {
             match Pin::new(&mut *destination).poll_write(context, &bytes[written..]) {
                 Poll::Ready(Ok(0) | Err(_)) => self.destination_closed = true,
-                Poll::Ready(Ok(count)) => written += count,
+                Poll::Ready(Ok(count)) => (written, self.needs_flush) = (written + count, true),
                 Poll::Pending => return written,
             }
         }

@@ -1,19 +1,19 @@
 //! Balances TCP connections.
 
 use super::relay::relay;
+use super::stream::Stream;
 use crate::upstream::{Delivery, Lease, Upstream};
 use std::sync::Arc;
-use tokio::net::TcpStream;
 
 /// Without an instance, the connection is closed.
-pub(super) async fn serve(client: TcpStream, upstream: Arc<Upstream>) {
+pub(crate) async fn serve(client: Stream, upstream: Arc<Upstream>) {
     // Boxed, so that an established connection does not keep the memory for connecting.
     if let Some((instance, _lease)) = Box::pin(connect(&upstream)).await {
         relay(client, instance).await;
     }
 }
 
-async fn connect(upstream: &Arc<Upstream>) -> Option<(TcpStream, Lease)> {
+async fn connect(upstream: &Arc<Upstream>) -> Option<(Stream, Lease)> {
     let mut lease = upstream.pick().inspect_err(|error| upstream.failed(error)).ok()?;
     let mut tried = Vec::new();
     loop {

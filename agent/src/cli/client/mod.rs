@@ -53,6 +53,7 @@ pub(crate) struct Answer {
     pub(crate) filtered: bool,
     /// `X-Lictor-Conditions`.
     pub(crate) has_conditions: bool,
+    pub(crate) headers: http::HeaderMap,
 }
 
 /// How a followed answer ended.
@@ -148,7 +149,8 @@ impl Client {
             }
             body.extend_from_slice(&chunk);
         }
-        Ok(Answer { status, body, index, missing_rule, filtered, has_conditions })
+        let headers = std::mem::take(response.headers_mut());
+        Ok(Answer { status, body, index, missing_rule, filtered, has_conditions, headers })
     }
 
     /// Sends a GET whose answer is read piece by piece, without a timeout.

@@ -1,7 +1,11 @@
 //! `connect`: the service mesh's proxies and its certificate authority.
 
 mod ca;
+mod proxy;
 
 use super::Verb;
 
-pub(super) const VERBS: &[Verb] = &[Verb::Group("ca", "The certificate authority of the mesh", ca::VERBS)];
+pub(super) const VERBS: &[Verb] = &[
+    Verb::Group("ca", "The certificate authority of the mesh", ca::VERBS),
+    Verb::Leaf("proxy", "Runs the built-in proxy for a service", proxy::arguments, proxy::run),
+];

@@ -4,10 +4,12 @@ use super::embedded;
 use crate::cli::args::{is_on, text, texts, word, words};
 use crate::cli::verb::Failure;
 use crate::cli::{client, services};
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::time::{NOTATION, parse_duration};
+use lictor_config::flags::switch;
 use lictor_config::{LogConfig, LogLevel, Rotation};
-use lictor_sidecar::{Definition, Protocol, ServiceOptions, Settings, UpstreamSpec};
+use lictor_sidecar::{ConnectOptions, Definition, MeshProxy, Protocol, ServiceOptions, Settings, UpstreamSpec};
 use serde_json::{Map, Value};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::{NonZeroU16, NonZeroUsize};
@@ -16,10 +18,11 @@ use std::time::Duration;
 const VARIABLE_PREFIX: &str = "LICTOR_SIDECAR_";
 const THREADS_MAX: usize = 256;
 /// Flags that describe the service, and so need its name.
-const SERVICE_FLAGS: &[&str] = &["id", "address", "port", "tag", "meta", "weight", "check", "check-interval"];
+const SERVICE_FLAGS: &[&str] =
+    &["id", "address", "port", "tag", "meta", "weight", "check", "check-interval", "connect-port"];
 const EXAMPLE: &str = "Example:\n  lictor sidecar -name web -port 8080 -check http://127.0.0.1:8080/health \
     -upstream db:5432 -http-upstream api:9000 -- ./web\n\n\
-    The flags under Service, Program and Balancing, and -join and -invitation, can also be set by variables such as \
+    The flags under Service, Program, Balancing and Mesh, and -join and -invitation, can also be set by variables such as \
     LICTOR_SIDECAR_NAME. Separate the values \
     of a repeatable flag by commas.";
 
@@ -57,15 +60,27 @@ fn own_arguments(command: Command) -> Command {
             text("upstream-bind", "IP", "Address of the local ports [default: 127.0.0.1]"),
             text("zone", "ZONE", "Zone of this instance, and of the instances to prefer [default: the agent's]"),
             text("slow-start", "DURATION", "Ramp-up time of this instance, and of new upstream instances without one"),
-            text("response-timeout", "DURATION", "Time limit for the header of a response; 0 for none [default: 60s]"),
-            text("threads", "N", "Threads of the proxy [default: 1]"),
-            text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics"),
+        ])
+        .args(proxy_flags())
+        .next_help_heading("Mesh")
+        .args([
+            switch("connect", "Be the service's proxy in the mesh: mutual TLS, intentions and routes"),
+            text("connect-port", "PORT", "Port for connections from other proxies [default: chosen by the agent]"),
         ])
 }
 
-pub(super) struct Flags<'a> {
-    pub(super) matches: &'a ArgMatches,
-    pub(super) env: fn(&str) -> Option<String>,
+/// The flags that `connect proxy` has too.
+pub(crate) fn proxy_flags() -> [Arg; 3] {
+    [
+        text("response-timeout", "DURATION", "Time limit for the header of a response; 0 for none [default: 60s]"),
+        text("threads", "N", "Threads of the proxy [default: 1]"),
+        text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics"),
+    ]
+}
+
+pub(crate) struct Flags<'a> {
+    pub(crate) matches: &'a ArgMatches,
+    pub(crate) env: fn(&str) -> Option<String>,
 }
 
 #[derive(Default)]
@@ -122,6 +137,29 @@ impl Flags<'_> {
         self.parsed(flag, "write a number from 1 to 65535", |text| text.parse().ok().map(NonZeroU16::get))
     }
 
+    fn is_in_mesh(&self) -> Result<bool, Failure> {
+        if self.matches.value_source("connect") == Some(ValueSource::CommandLine) {
+            return Ok(is_on(self.matches, "connect"));
+        }
+        match self.variable("connect").as_deref() {
+            None | Some("" | "0" | "false") => Ok(false),
+            Some("1" | "true") => Ok(true),
+            Some(other) => Err(usage("connect", other, "write true or false")),
+        }
+    }
+
+    fn connect(&self, upstreams: &[UpstreamSpec]) -> Result<Option<ConnectOptions>, Failure> {
+        let port = self.positive("connect-port")?;
+        if !self.is_in_mesh()? {
+            return port.map_or(Ok(None), |port| Err(usage("connect-port", &port.to_string(), "also give -connect")));
+        }
+        if let Some(tagged) = upstreams.iter().find(|upstream| upstream.tag.is_some()) {
+            let remedy = "the mesh has no tags; select instances with the subsets of a service-resolver";
+            return Err(Failure::Usage(format!("the upstream {:?}: {remedy}", tagged.to_string())));
+        }
+        Ok(Some(ConnectOptions { port, upstreams: upstreams.to_vec() }))
+    }
+
     pub(super) fn service_file(&self) -> Result<ServiceFile, Failure> {
         let Some(path) = self.one("service") else { return Ok(ServiceFile::default()) };
         let (definitions, warnings) = services::read(&[path.as_str().into()])?;
@@ -134,7 +172,15 @@ impl Flags<'_> {
     }
 
     pub(super) fn settings(&self, file: Option<Map<String, Value>>) -> Result<Settings, Failure> {
-        let (service, upstreams, command) = (self.service(file)?, self.upstreams()?, words(self.matches, "program"));
+        let (upstreams, command) = (self.upstreams()?, words(self.matches, "program"));
+        let service = self.service(file, self.connect(&upstreams)?)?;
+        let mesh = match (&service, self.is_in_mesh()?) {
+            (Some(service), true) => Some(MeshProxy::Registered(service.proxy_id())),
+            (None, true) => {
+                return Err(Failure::Usage("-connect needs an identity: also give -name or -service".to_owned()));
+            }
+            (_, false) => None,
+        };
         if service.is_none() && upstreams.is_empty() {
             let remedy = "Nothing to do: give -name or -service, -upstream or -http-upstream; see lictor sidecar -h";
             return Err(Failure::Usage(remedy.to_owned()));
@@ -147,6 +193,23 @@ impl Flags<'_> {
         if restart == Some(true) && command.is_empty() {
             return Err(usage("restart", "on-failure", "there is no program to restart; name it after --"));
         }
+        Ok(Settings {
+            command,
+            restart_on_failure: restart.unwrap_or_default(),
+            service,
+            drain: self.duration("drain", 5)?,
+            grace: self.duration("grace", 20)?,
+            upstreams,
+            mesh,
+            zone: self.one("zone"),
+            slow_start: self.duration("slow-start", 0)?,
+            embedded_agent: embedded::is_requested(self),
+            ..self.proxy_settings()?
+        })
+    }
+
+    /// Settings with nothing to do, apart from those of [`proxy_flags`].
+    pub(crate) fn proxy_settings(&self) -> Result<Settings, Failure> {
         let threads = self.parsed("threads", &format!("write a number from 1 to {THREADS_MAX}"), |text| {
             text.parse::<NonZeroUsize>().ok().filter(|threads| threads.get() <= THREADS_MAX)
         })?;
@@ -155,22 +218,27 @@ impl Flags<'_> {
             text.parse().map(on_loopback).or_else(|_| text.parse()).ok().filter(|address| address.port() != 0)
         })?;
         Ok(Settings {
-            command,
-            restart_on_failure: restart.unwrap_or_default(),
-            service,
-            drain: self.duration("drain", 5)?,
-            grace: self.duration("grace", 20)?,
-            upstreams,
-            zone: self.one("zone"),
-            slow_start: self.duration("slow-start", 0)?,
+            command: Vec::new(),
+            restart_on_failure: false,
+            service: None,
+            drain: Duration::ZERO,
+            grace: Duration::ZERO,
+            upstreams: Vec::new(),
+            mesh: None,
+            zone: None,
+            slow_start: Duration::ZERO,
             response_timeout: self.duration("response-timeout", 60)?,
             threads: threads.unwrap_or(NonZeroUsize::MIN),
             metrics,
-            embedded_agent: embedded::is_requested(self),
+            embedded_agent: false,
         })
     }
 
-    fn service(&self, file: Option<Map<String, Value>>) -> Result<Option<Definition>, Failure> {
+    fn service(
+        &self,
+        file: Option<Map<String, Value>>,
+        connect: Option<ConnectOptions>,
+    ) -> Result<Option<Definition>, Failure> {
         if file.is_none() && self.one("name").is_none() {
             return match SERVICE_FLAGS.iter().find(|flag| self.one(flag).is_some()) {
                 Some(flag) => Err(Failure::Usage(format!("-{flag} describes a service: also give -name or -service"))),
@@ -193,6 +261,7 @@ impl Flags<'_> {
             checks: self.many("check"),
             check_interval: self.duration("check-interval", 2)?,
             slow_start: self.duration("slow-start", 0)?,
+            connect,
         };
         let hostname = nix::unistd::gethostname().unwrap_or_default();
         let definition = Definition::new(file.unwrap_or_default(), &options, &hostname.to_string_lossy());
@@ -212,7 +281,7 @@ impl Flags<'_> {
     }
 
     /// The log of a sidecar without an embedded agent.
-    pub(super) fn log(&self) -> Result<LogConfig, Failure> {
+    pub(crate) fn log(&self) -> Result<LogConfig, Failure> {
         let named = |name: String| {
             LogLevel::named(&name).ok_or_else(|| usage("log-level", &name, "write trace, debug, info, warn or error"))
         };

@@ -3,16 +3,17 @@
 mod embedded;
 mod flags;
 
-pub(crate) use flags::arguments;
+pub(crate) use flags::{Flags, arguments, proxy_flags};
 
 use super::client::{self, Client};
 use super::verb::{Failure, Output, World};
 use clap::ArgMatches;
 use embedded::AgentConfig;
-use flags::Flags;
 use lictor_runtime::embedded::EmbeddedAgent;
 use lictor_runtime::telemetry::log;
 use lictor_sidecar::{Agent, AgentError, Request, Response, Sidecar};
+use reqwest::Method;
+use std::time::Duration;
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let flags = Flags { matches, env: world.env };
@@ -39,6 +40,12 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     Ok(Output { code, ..Output::default() })
 }
 
+/// Runs a sidecar that has an external agent.
+pub(super) fn run_with(sidecar: &Sidecar, client: &Client) -> Result<Output, Failure> {
+    let agent = AgentClient { client, embedded: None };
+    Ok(Output { code: client.block_on(sidecar.run(&agent, agent.exit()))?, ..Output::default() })
+}
+
 struct AgentClient<'a> {
     client: &'a Client,
     embedded: Option<&'a EmbeddedAgent>,
@@ -51,16 +58,19 @@ impl AgentClient<'_> {
             None => std::future::pending().await,
         }
     }
+
+    /// Unless the embedded agent has its port, another agent might respond there.
+    async fn check_running(&self) -> Result<(), String> {
+        match self.embedded {
+            Some(agent) if !agent.is_running().await => Err("the embedded agent does not run".to_owned()),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Agent for AgentClient<'_> {
     async fn send(&self, request: Request<'_>) -> Result<Response, AgentError> {
-        // Unless the embedded agent has its port, another agent might respond there.
-        if let Some(agent) = self.embedded
-            && !agent.is_running().await
-        {
-            return Err(AgentError::Unavailable("the embedded agent does not run".to_owned()));
-        }
+        self.check_running().await.map_err(AgentError::Unavailable)?;
         let Request { method, path, name, query, body } = request;
         let path = format!("{path}{}", client::escape(name));
         match self.client.send(method, &path, &query, body).await {
@@ -70,5 +80,19 @@ impl Agent for AgentClient<'_> {
             Err(error) if error.is_temporary() => Err(AgentError::Unavailable(error.to_string())),
             Err(error) => Err(AgentError::Invalid(error.to_string())),
         }
+    }
+}
+
+impl lictor_mesh::Agent for AgentClient<'_> {
+    async fn send(&self, request: lictor_mesh::Request) -> Result<lictor_mesh::Response, String> {
+        self.check_running().await?;
+        let method = Method::from_bytes(request.method().as_bytes()).map_err(|error| error.to_string())?;
+        let sent = self.client.send(method, &request.escaped_path(), &request.query, request.body).await;
+        let client::Answer { status, body, headers, .. } = sent.map_err(|error| error.to_string())?;
+        Ok(lictor_mesh::Response::new(status, body, |name| headers.get(name)?.to_str().ok()))
+    }
+
+    async fn sleep(&self, span: Duration) {
+        tokio::time::sleep(span).await;
     }
 }

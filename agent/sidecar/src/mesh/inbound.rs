@@ -1,0 +1,246 @@
+//! The public listener: mutual TLS, intentions, and then the local service.
+
+use super::intentions::{Denial, Policy};
+use super::path::{EscapedSlashes, Normalization, Normalized, replace_path};
+use crate::proxy::{self, Credentials, Handling, Identity, Plan, Rejection, Router, Stream};
+use crate::upstream::Upstream;
+use arc_swap::ArcSwap;
+use http::header::HOST;
+use http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version, request};
+use lictor_catalog::mesh::MeshSettings;
+use lictor_runtime::os::lack::Seldom;
+use socket2::SockRef;
+use std::borrow::Cow;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Underscores {
+    #[default]
+    Allow,
+    Reject,
+    Drop,
+}
+
+/// What the `mesh` entry says about incoming requests.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct HttpRules {
+    paths: Normalization,
+    underscores: Underscores,
+    removes_client_cert: bool,
+}
+
+impl HttpRules {
+    pub(super) fn new(mesh: &MeshSettings) -> Self {
+        let given = mesh.request_normalization().cloned().unwrap_or_default();
+        let escaped_slashes = match &*given.path_with_escaped_slashes_action {
+            "" | "IMPLEMENTATION_SPECIFIC_DEFAULT" | "KEEP_UNCHANGED" => EscapedSlashes::Keep,
+            "UNESCAPE_AND_REDIRECT" => EscapedSlashes::Redirect,
+            "UNESCAPE_AND_FORWARD" => EscapedSlashes::Unescape,
+            _ => EscapedSlashes::Reject,
+        };
+        let is_disabled = given.insecure_disable_path_normalization;
+        Self {
+            paths: Normalization { is_disabled, merges_slashes: given.merge_slashes, escaped_slashes },
+            underscores: match &*given.headers_with_underscores_action {
+                "" | "ALLOW" => Underscores::Allow,
+                "DROP_HEADER" => Underscores::Drop,
+                _ => Underscores::Reject,
+            },
+            removes_client_cert: mesh.http.as_ref().is_some_and(|http| http.sanitize_x_forwarded_client_cert),
+        }
+    }
+
+    /// Leaves the request with one host and a normalized path, so that intentions see what the service will.
+    fn normalize(self, head: &mut request::Parts) -> Result<(), Rejection> {
+        let invalid = |reason: &str| Rejection::new(StatusCode::BAD_REQUEST, reason);
+        if head.headers.get_all(HOST).iter().nth(1).is_some() {
+            return Err(invalid("the request has several hosts"));
+        }
+        if let Some(authority) = head.uri.authority() {
+            head.headers.remove(HOST);
+            if head.version != Version::HTTP_2 {
+                head.headers.extend(HeaderValue::from_str(authority.as_str()).map(|host| (HOST, host)));
+                head.uri = head.uri.path_and_query().cloned().map_or_else(Uri::default, Uri::from);
+            }
+        }
+        if self.underscores != Underscores::Allow {
+            let names: Vec<_> = head.headers.keys().filter(|name| name.as_str().contains('_')).cloned().collect();
+            for name in names {
+                if self.underscores == Underscores::Reject {
+                    return Err(invalid("the name of a header has an underscore"));
+                }
+                head.headers.remove(name);
+            }
+        }
+        let (path, bad_path) = (head.uri.path(), || invalid("the request's path is not acceptable"));
+        if !(path.starts_with('/') || (path == "*" && head.method == Method::OPTIONS)) {
+            return Err(bad_path());
+        }
+        match self.paths.apply(path) {
+            Normalized::Forward(Cow::Borrowed(_)) => {}
+            Normalized::Forward(Cow::Owned(path)) => head.uri = replace_path(&head.uri, &path).ok_or_else(bad_path)?,
+            Normalized::Reject => return Err(bad_path()),
+            Normalized::Redirect(path) => {
+                let uri = replace_path(&head.uri, &path).ok_or_else(bad_path)?;
+                let location = uri.path_and_query().and_then(|target| target.as_str().try_into().ok());
+                return Err(Rejection {
+                    location,
+                    ..Rejection::new(StatusCode::TEMPORARY_REDIRECT, "the path has escaped slashes")
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct InboundConfig {
+    /// The service behind the proxy.
+    pub(super) local: Arc<Upstream>,
+    /// `None` for TCP.
+    pub(super) http: Option<Arc<Handling>>,
+    pub(super) rules: HttpRules,
+    pub(super) policy: Arc<Policy>,
+    pub(super) connections_max: u64,
+}
+
+pub(super) struct Inbound {
+    pub(super) service: String,
+    credentials: Arc<Credentials>,
+    pub(super) config: ArcSwap<InboundConfig>,
+    connections: AtomicU64,
+    /// Separate, so that failed handshakes do not hide denials.
+    refusals: Seldom,
+    denials: Seldom,
+}
+
+impl Inbound {
+    pub(super) fn new(service: String, credentials: Arc<Credentials>, config: InboundConfig) -> Self {
+        let config = ArcSwap::from_pointee(config);
+        Self { service, credentials, config, connections: 0.into(), refusals: Seldom::new(), denials: Seldom::new() }
+    }
+
+    pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, address: SocketAddr, buffers: Arc<Semaphore>) {
+        let others = self.connections.fetch_add(1, Ordering::Relaxed);
+        // Boxed, so that an established connection does not keep the memory for the handshake.
+        match Box::pin(self.accept(socket, others)).await {
+            Ok((stream, identity, true)) => {
+                let client_cert = HeaderValue::try_from(format!("URI={}", identity.uri)).ok();
+                let client = Client { inbound: Arc::clone(&self), source: identity.service, client_cert };
+                proxy::serve_http(stream, Arc::new(client), buffers).await;
+            }
+            Ok((stream, identity, false)) => {
+                if let Some(local) = self.admit(&identity.service) {
+                    proxy::serve_tcp(stream, local).await;
+                }
+            }
+            // As a TCP health check does.
+            Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {}
+            Err(error) => {
+                self.config.load().local.count(|counters| counters.denied += 1);
+                if self.refusals.lets() {
+                    tracing::warn!("refused a connection from {address}: {}", lictor_pki::explain(&error));
+                }
+            }
+        }
+        self.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Also returns whether the connection carries HTTP.
+    async fn accept(&self, socket: TcpStream, others: u64) -> io::Result<(Stream, Identity, bool)> {
+        let config = self.config.load_full();
+        if others >= config.connections_max {
+            return Err(io::Error::other(format!("max_inbound_connections is {}", config.connections_max)));
+        }
+        SockRef::from(&socket).set_tcp_keepalive(&proxy::KEEPALIVE)?;
+        let (stream, identity) =
+            timeout(HANDSHAKE_TIMEOUT, self.credentials.accept(socket, config.http.is_some())).await??;
+        config.local.count(|counters| counters.connections += 1);
+        Ok((stream, identity, config.http.is_some()))
+    }
+
+    fn admit(&self, source: &str) -> Option<Arc<Upstream>> {
+        let config = self.config.load();
+        let decision = config.policy.authorize_connection(source);
+        decision.inspect_err(|denial| self.denied(&config, "connection", source, denial)).ok()?;
+        Some(Arc::clone(&config.local))
+    }
+
+    fn denied(&self, config: &InboundConfig, what: &str, source: &str, denial: &Denial) {
+        config.local.count(|counters| counters.denied += 1);
+        if self.denials.lets() {
+            tracing::warn!("denied a {what} from {source:?} to {:?}: {denial}", self.service);
+        }
+    }
+}
+
+/// An authenticated HTTP connection. Each of its requests is authorized by the current intentions.
+struct Client {
+    inbound: Arc<Inbound>,
+    source: String,
+    client_cert: Option<HeaderValue>,
+}
+
+impl Router for Client {
+    fn service(&self) -> &str {
+        &self.inbound.service
+    }
+
+    fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection> {
+        let config = self.inbound.config.load();
+        config.rules.normalize(head)?;
+        // Replaced and not extended, so that a client cannot claim another identity.
+        match self.client_cert.as_ref().filter(|_| !config.rules.removes_client_cert) {
+            Some(value) => head.headers.insert(CLIENT_CERT, value.clone()),
+            None => head.headers.remove(CLIENT_CERT),
+        };
+        if let Err(denial) = config.policy.authorize_request(&self.source, head) {
+            self.inbound.denied(&config, "request", &self.source, &denial);
+            let reason = format!("{:?} denies this request from {:?}", self.inbound.service, self.source);
+            return Err(Rejection::new(StatusCode::FORBIDDEN, reason));
+        }
+        Ok(Plan { upstream: Arc::clone(&config.local), handling: config.http.clone() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mesh::fixtures::{document, head};
+    use serde_json::{Value, json};
+
+    fn normalize(settings: Value, request: &str) -> Result<request::Parts, Rejection> {
+        let rules = HttpRules::new(&document(json!({"HTTP": {"Incoming": {"RequestNormalization": settings}}})));
+        let mut head = head(request);
+        rules.normalize(&mut head).map(|()| head)
+    }
+
+    #[test]
+    fn a_request_is_left_with_one_host_and_a_path() {
+        let request = normalize(json!({}), "GET http://a/x/../y?z/.. host:b").unwrap();
+        assert_eq!((request.uri.to_string().as_str(), request.headers), ("/y?z/..", head("GET / host:a").headers));
+        for request in ["GET / host:a host:b", "GET *", "GET /%00"] {
+            assert_eq!(normalize(json!({}), request).unwrap_err().status, 400, "{request}");
+        }
+    }
+
+    #[test]
+    fn the_mesh_entry_decides_about_underscores_and_escaped_slashes() {
+        let underscores = |action| normalize(json!({"HeadersWithUnderscoresAction": action}), "GET / a_b:1");
+        assert_eq!(underscores("ALLOW").unwrap().headers.len(), 1);
+        assert_eq!(underscores("DROP_HEADER").unwrap().headers.len(), 0);
+        assert_eq!(underscores("REJECT_REQUEST").unwrap_err().status, 400);
+        let redirect = normalize(json!({"PathWithEscapedSlashesAction": "UNESCAPE_AND_REDIRECT"}), "GET /a%2Fb?c");
+        assert_eq!(redirect.unwrap_err().location.unwrap(), "/a/b?c");
+    }
+}

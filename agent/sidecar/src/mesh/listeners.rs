@@ -1,0 +1,341 @@
+//! Turns a snapshot into listeners. A listener whose address and service stay keeps its port and its connections.
+
+use super::inbound::{HttpRules, Inbound, InboundConfig};
+use super::intentions::Policy;
+use super::outbound::{Outbound, OutboundConfig};
+use super::routes::{RouteTable, http_version};
+use super::targets::{Target, Targets, listing, local_listing};
+use crate::balancer::Address;
+use crate::error::Error;
+use crate::proxy::{self, Credentials, Handling, Proxy};
+use crate::settings::{Protocol, Settings, UpstreamSpec};
+use arc_swap::ArcSwap;
+use lictor_catalog::mesh::{Upstream, UpstreamConfig, is_http};
+use lictor_mesh::{Intentions, Registration, Sidecar, Snapshot};
+use lictor_notation::weak;
+use lictor_runtime::net::listener::next_client;
+use lictor_runtime::os::clock;
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tokio::task::AbortHandle;
+
+/// The name of the service behind the proxy in messages and metrics, as in Envoy's.
+const LOCAL_NAME: &str = "local_app";
+
+/// The keys of `Proxy.Config` that concern the public listener.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PublicSettings {
+    protocol: String,
+    bind_address: String,
+    bind_port: u16,
+    local_connect_timeout_ms: u64,
+    local_request_timeout_ms: Option<u64>,
+    max_inbound_connections: u64,
+    envoy_public_listener_json: String,
+    envoy_local_cluster_json: String,
+}
+
+#[derive(Clone)]
+enum Handler {
+    Inbound(Arc<Inbound>),
+    Outbound(Arc<Outbound>),
+}
+
+struct Listener {
+    handler: Handler,
+    /// `None` until its port is open.
+    task: Option<AbortHandle>,
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        self.task.iter().for_each(AbortHandle::abort);
+    }
+}
+
+pub(super) struct Listeners<'a> {
+    settings: &'a Settings,
+    proxy: &'a Proxy,
+    credentials: Arc<Credentials>,
+    targets: Targets<'a>,
+    listeners: BTreeMap<SocketAddr, Listener>,
+    /// It outlives a listener, so that open connections get new intentions even if the port has changed.
+    inbound: Option<Arc<Inbound>>,
+    /// The intentions as they were compiled, since that takes long if there are many.
+    policy: Option<(Arc<Intentions>, Arc<Policy>)>,
+}
+
+impl<'a> Listeners<'a> {
+    pub(super) fn new(settings: &'a Settings, proxy: &'a Proxy, credentials: Arc<Credentials>) -> Self {
+        let targets = Targets::new(settings, proxy, Arc::clone(&credentials));
+        Self { settings, proxy, credentials, targets, listeners: BTreeMap::new(), inbound: None, policy: None }
+    }
+
+    /// Applies at once to open listeners. New ones wait for [`Self::open`].
+    pub(super) fn configure(&mut self, snapshot: &Snapshot, sidecar: &Sidecar, warnings: &mut Vec<String>) {
+        let mut handlers = BTreeMap::new();
+        for (upstream, settings, outbound) in &*sidecar.upstreams {
+            let name = &upstream.destination_name;
+            match upstream_address(upstream, settings) {
+                Ok(address) => {
+                    let config = self.outbound_config(address, settings, outbound, warnings);
+                    handlers.insert(address, self.outbound_handler(address, name, config));
+                }
+                Err(problem) => warnings.push(format!("the upstream {name:?} is not served: {problem}")),
+            }
+        }
+        let registration = &*snapshot.registration;
+        if registration.proxy.expose.checks || !registration.proxy.expose.paths.is_empty() {
+            warnings.push("this proxy does not expose paths or checks; use Envoy for Expose".to_owned());
+        }
+        match public_settings(registration) {
+            Ok((address, _)) if address.port() == 0 => self.deny_inbound(),
+            Ok((address, settings)) => {
+                let config = self.inbound_config(snapshot, &sidecar.inbound.intentions, address, &settings);
+                warnings.extend(config.policy.problems());
+                handlers.insert(address, self.inbound_handler(registration.identity(), config));
+            }
+            Err(problem) => {
+                self.deny_inbound();
+                warnings.push(format!("no incoming connection is accepted: {problem}"));
+            }
+        }
+        self.targets.publish();
+        self.listeners.retain(|address, listener| match (handlers.get(address), &listener.handler) {
+            (Some(Handler::Inbound(new)), Handler::Inbound(old)) => Arc::ptr_eq(new, old),
+            (Some(Handler::Outbound(new)), Handler::Outbound(old)) => Arc::ptr_eq(new, old),
+            _ => false,
+        });
+        for (address, handler) in handlers {
+            self.listeners.entry(address).or_insert_with(|| Listener { handler, task: None });
+        }
+    }
+
+    /// Tries every closed port, and returns the first error.
+    pub(super) fn open(&mut self) -> Result<(), Error> {
+        let mut result = Ok(());
+        for (address, listener) in self.listeners.iter_mut().filter(|(_, listener)| listener.task.is_none()) {
+            let purpose = match &listener.handler {
+                Handler::Inbound(_) => "the public listener".to_owned(),
+                Handler::Outbound(outbound) => format!("the upstream {:?}", outbound.service),
+            };
+            match proxy::open(&self.proxy.runtime, purpose.clone(), *address) {
+                Ok(socket) => {
+                    listener.task =
+                        Some(self.proxy.runtime.spawn(accept(socket, listener.handler.clone())).abort_handle());
+                    tracing::info!("{purpose} is at {address}");
+                }
+                Err(error) => result = result.and(Err(error)),
+            }
+        }
+        result
+    }
+
+    pub(super) fn has_closed_port(&self) -> bool {
+        self.listeners.values().any(|listener| listener.task.is_none())
+    }
+
+    pub(super) fn is_reachable(&self) -> bool {
+        self.listeners
+            .values()
+            .any(|listener| listener.task.is_some() && matches!(listener.handler, Handler::Inbound(_)))
+    }
+
+    fn outbound_handler(&self, address: SocketAddr, service: &str, config: OutboundConfig) -> Handler {
+        match self.listeners.get(&address).map(|listener| &listener.handler) {
+            Some(Handler::Outbound(outbound)) if outbound.service == service => {
+                outbound.config.store(Arc::new(config));
+                Handler::Outbound(Arc::clone(outbound))
+            }
+            _ => Handler::Outbound(Arc::new(Outbound {
+                service: service.to_owned(),
+                config: ArcSwap::from_pointee(config),
+            })),
+        }
+    }
+
+    fn outbound_config(
+        &mut self,
+        listen: SocketAddr,
+        settings: &UpstreamConfig,
+        outbound: &lictor_mesh::Outbound,
+        warnings: &mut Vec<String>,
+    ) -> OutboundConfig {
+        let chain = &*outbound.chain;
+        let is_forced = |spec: &UpstreamSpec| spec.listen == listen && spec.protocol == Protocol::Http;
+        let is_http = is_http(&chain.protocol) || self.settings.upstreams.iter().any(is_forced);
+        let protocol = if is_http { Protocol::Http } else { Protocol::Tcp };
+        let targets = chain.targets.iter().map(|(id, target)| {
+            let tag = Some(target.service_subset.clone()).filter(|subset| !subset.is_empty());
+            let key = Target {
+                spec: UpstreamSpec { service: target.service.clone(), tag, listen, protocol },
+                tls: Some((target.sni.clone(), target.datacenter.clone())),
+                connect_timeout: positive(target.connect_timeout.0).map(Duration::from_nanos),
+                active_max: active_max(settings, &chain.protocol),
+            };
+            let instances = outbound.instances.get(id).map_or(&[][..], |instances| instances);
+            self.targets.update(key, listing(instances, target.subset.only_passing))
+        });
+        let targets = targets.collect();
+        let table = RouteTable::new(chain, lictor_base::rng::Rng::new(clock::now().0).number() as u32);
+        warnings.extend(table.problem.iter().map(|problem| format!("{problem}; requests that reach it fail")));
+        if chain.nodes.values().filter_map(|node| node.load_balancer.as_ref()).any(|balancer| balancer.is_hash_based())
+        {
+            warnings.push(format!(
+                "this proxy does not hash requests, so those for {:?} go to any instance",
+                chain.service_name
+            ));
+        }
+        OutboundConfig { is_http, table, targets }
+    }
+
+    fn inbound_handler(&mut self, service: &str, config: InboundConfig) -> Handler {
+        if let Some(inbound) = self.inbound.as_ref().filter(|inbound| inbound.service == service) {
+            inbound.config.store(Arc::new(config));
+            return Handler::Inbound(Arc::clone(inbound));
+        }
+        self.deny_inbound();
+        let inbound = Inbound::new(service.to_owned(), Arc::clone(&self.credentials), config);
+        Handler::Inbound(Arc::clone(self.inbound.insert(Arc::new(inbound))))
+    }
+
+    /// Ends the access of the HTTP connections that a closed public listener leaves behind.
+    fn deny_inbound(&self) {
+        if let Some(inbound) = &self.inbound {
+            let policy = Arc::new(Policy::new(&Intentions::default()));
+            inbound.config.store(Arc::new(InboundConfig { policy, ..InboundConfig::clone(&inbound.config.load()) }));
+        }
+    }
+
+    fn inbound_config(
+        &mut self,
+        snapshot: &Snapshot,
+        intentions: &Arc<Intentions>,
+        listen: SocketAddr,
+        settings: &PublicSettings,
+    ) -> InboundConfig {
+        let compiled = self.policy.take().filter(|(compiled, _)| compiled == intentions);
+        let (_, policy) =
+            self.policy.insert(compiled.unwrap_or_else(|| (Arc::clone(intentions), Arc::new(Policy::new(intentions)))));
+        let version = http_version(&settings.protocol.to_ascii_lowercase());
+        let timeout = settings.local_request_timeout_ms.map(Duration::from_millis);
+        let protocol = if version.is_some() { Protocol::Http } else { Protocol::Tcp };
+        let target = Target {
+            spec: UpstreamSpec { service: LOCAL_NAME.to_owned(), tag: None, listen, protocol },
+            tls: None,
+            connect_timeout: positive(settings.local_connect_timeout_ms).map(Duration::from_millis),
+            active_max: u64::MAX,
+        };
+        let proxy = &snapshot.registration.proxy;
+        let host = Some(proxy.local_service_address.trim_matches(['[', ']'])).filter(|host| !host.is_empty());
+        let address = Address { host: host.unwrap_or("127.0.0.1").to_owned(), port: proxy.local_service_port };
+        InboundConfig {
+            local: self.targets.update(target, local_listing(address)),
+            http: version.map(|_| Arc::new(Handling { version, timeout, ..Handling::DEFAULT })),
+            rules: HttpRules::new(&snapshot.mesh),
+            policy: Arc::clone(policy),
+            connections_max: positive(settings.max_inbound_connections).unwrap_or(u64::MAX),
+        }
+    }
+}
+
+async fn accept(listener: Arc<TcpListener>, handler: Handler) {
+    let buffers = Arc::new(Semaphore::new(proxy::BUFFERED_MAX));
+    loop {
+        let (socket, address) = next_client(|| listener.accept()).await;
+        match handler.clone() {
+            Handler::Inbound(inbound) => tokio::spawn(inbound.serve(socket, address, Arc::clone(&buffers))),
+            Handler::Outbound(outbound) => tokio::spawn(outbound.serve(socket, Arc::clone(&buffers))),
+        };
+    }
+}
+
+fn positive(number: impl TryInto<u64>) -> Option<u64> {
+    number.try_into().ok().filter(|number| *number > 0)
+}
+
+/// Nothing is queued, so each limit bounds what is in progress. HTTP/1 needs a connection for each request.
+fn active_max(settings: &UpstreamConfig, protocol: &str) -> u64 {
+    let limits = settings.limits.clone().unwrap_or_default();
+    let connections = limits.max_connections.filter(|_| !matches!(protocol, "http2" | "grpc"));
+    let requests = limits.max_concurrent_requests.filter(|_| is_http(protocol));
+    connections.into_iter().chain(requests).min().map_or(u64::MAX, |limit| positive(limit).unwrap_or_default())
+}
+
+fn parse_ip(text: &str) -> Result<IpAddr, String> {
+    let text = text.trim_matches(['[', ']']);
+    let ip = if text == "localhost" { Some(Ipv4Addr::LOCALHOST.into()) } else { text.parse().ok() };
+    ip.ok_or_else(|| format!("{text:?} is no IP address"))
+}
+
+/// Configuration in Envoy's own format may restrict traffic, so it cannot be ignored.
+fn refuse_envoy_json(settings: [(&str, &String); 2]) -> Result<(), String> {
+    let given = settings.into_iter().find(|(_, json)| !json.is_empty());
+    given.map_or(Ok(()), |(key, _)| Err(format!("this proxy cannot apply {key}; remove it, or use Envoy")))
+}
+
+fn upstream_address(upstream: &Upstream, settings: &UpstreamConfig) -> Result<SocketAddr, String> {
+    refuse_envoy_json([
+        ("envoy_listener_json", &settings.envoy_listener_json),
+        ("envoy_cluster_json", &settings.envoy_cluster_json),
+    ])?;
+    if upstream.local_bind_port == 0 {
+        return Err("this proxy does not listen on Unix sockets; give LocalBindPort".to_owned());
+    }
+    let host = Some(&*upstream.local_bind_address).filter(|host| !host.is_empty());
+    Ok(SocketAddr::new(parse_ip(host.unwrap_or("localhost"))?, upstream.local_bind_port))
+}
+
+fn public_settings(registration: &Registration) -> Result<(SocketAddr, PublicSettings), String> {
+    let config = Value::from_iter(registration.proxy.config.clone());
+    let (settings, _): (PublicSettings, _) =
+        weak::decode(&config).map_err(|error| format!("Proxy.Config is invalid: {error}"))?;
+    refuse_envoy_json([
+        ("envoy_public_listener_json", &settings.envoy_public_listener_json),
+        ("envoy_local_cluster_json", &settings.envoy_local_cluster_json),
+    ])?;
+    if !registration.proxy.local_service_socket_path.is_empty() {
+        return Err("this proxy does not connect to Unix sockets; give LocalServicePort".to_owned());
+    }
+    let ip = match &*settings.bind_address {
+        "" => parse_ip(&registration.address).unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into()),
+        address => parse_ip(address)?,
+    };
+    let port = if settings.bind_port == 0 { registration.port } else { settings.bind_port };
+    Ok((SocketAddr::new(ip, port), settings))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mesh::fixtures::document;
+    use serde_json::json;
+
+    #[test]
+    fn the_public_listener_follows_the_registration_and_its_config() {
+        let address = |address: &str, config: Value| {
+            let registration = document(json!({"Address": address, "Port": 21000, "Proxy": {"Config": config}}));
+            public_settings(&registration).map(|(address, _)| address.to_string())
+        };
+        assert_eq!(address("10.0.0.1", json!({})).unwrap(), "10.0.0.1:21000");
+        assert_eq!(address("web.example", json!({"bind_port": "9"})).unwrap(), "0.0.0.0:9");
+        assert_eq!(address("10.0.0.1", json!({"bind_address": "::"})).unwrap(), "[::]:21000");
+        for config in [json!({"envoy_public_listener_json": "{}"}), json!({"max_inbound_connections": "few"})] {
+            assert!(address("", config).is_err());
+        }
+    }
+
+    #[test]
+    fn the_limits_of_an_upstream_depend_on_its_protocol() {
+        let settings = document(json!({"Limits": {"MaxConnections": 2, "MaxConcurrentRequests": 5}}));
+        assert_eq!(["tcp", "http", "grpc"].map(|protocol| active_max(&settings, protocol)), [2, 2, 5]);
+        assert_eq!(active_max(&UpstreamConfig::default(), "http"), u64::MAX);
+    }
+}

@@ -1,0 +1,149 @@
+//! The sidecar as a proxy of the service mesh.
+//!
+//! [`Mesh`] follows the snapshots of `lictor_mesh` on the main thread, and `listeners` turns each into the configuration
+//! of the listeners, which the proxy's threads read without a lock. `intentions`, `routes`, `matcher` and `path` make
+//! the decisions, and have no I/O.
+
+#[cfg(test)]
+mod fixtures;
+mod inbound;
+mod intentions;
+mod listeners;
+mod matcher;
+mod outbound;
+mod path;
+mod routes;
+mod snapshots;
+mod targets;
+
+use crate::agent::{Agent, knows_leader};
+use crate::error::Error;
+use crate::proxy::{Credentials, Material, Parameters, Proxy};
+use crate::settings::{MeshProxy, Settings};
+use futures_util::StreamExt as _;
+use lictor_catalog::mesh::TlsParameters;
+use lictor_mesh::{Incomplete, Leaf, Role, Snapshot};
+use listeners::Listeners;
+use snapshots::Snapshots;
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long the program's start waits for the first configuration.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+const BIND_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) struct Mesh<'a> {
+    snapshots: Snapshots<'a>,
+    listeners: Listeners<'a>,
+    credentials: Arc<Credentials>,
+    material: Option<Material>,
+    /// Those of the last snapshot.
+    warnings: BTreeSet<String>,
+    /// Set while the public listener is open.
+    is_reachable: &'a Cell<bool>,
+}
+
+impl<'a> Mesh<'a> {
+    pub(crate) fn new(
+        agent: &'a impl lictor_mesh::Agent,
+        source: &'a MeshProxy,
+        settings: &'a Settings,
+        proxy: &'a Proxy,
+        is_reachable: &'a Cell<bool>,
+    ) -> Self {
+        let credentials = Arc::default();
+        Self {
+            snapshots: snapshots::follow(agent, source),
+            listeners: Listeners::new(settings, proxy, Arc::clone(&credentials)),
+            credentials,
+            material: None,
+            warnings: BTreeSet::new(),
+            is_reachable,
+        }
+    }
+
+    /// Waits for the first configuration, and reports the mistakes that waiting would not mend.
+    pub(crate) async fn start(&mut self, agent: &impl Agent) -> Result<(), Error> {
+        let first = async {
+            while let Some(next) = self.snapshots.next().await {
+                match next {
+                    Ok(snapshot) => return self.apply(&snapshot),
+                    Err(error @ Incomplete::Kind { .. }) => return Err(error.into()),
+                    // An agent that reaches no leader denies valid tokens too.
+                    Err(error @ Incomplete::Refused { .. }) if knows_leader(agent).await => return Err(error.into()),
+                    Err(error) => tracing::warn!("the proxy waits: {error}"),
+                }
+            }
+            Ok(())
+        };
+        timeout(START_TIMEOUT, first).await.unwrap_or_else(|_elapsed| {
+            tracing::warn!("the proxy has no configuration after {START_TIMEOUT:?}; its ports open when it has one");
+            Ok(())
+        })
+    }
+
+    /// Without a new snapshot, the last one stays in force.
+    pub(crate) async fn maintain(&mut self) -> Infallible {
+        let mut logged = None;
+        loop {
+            let result = tokio::select! {
+                Some(next) = self.snapshots.next() => next.map_err(Error::from).and_then(|snapshot| self.apply(&snapshot)),
+                () = sleep(BIND_RETRY_INTERVAL), if self.listeners.has_closed_port() => self.open(),
+            };
+            let error = result.err().map(|error| error.to_string());
+            if let Some(error) = error.as_ref().filter(|_| error != logged) {
+                tracing::warn!("{error}");
+            }
+            logged = error;
+        }
+    }
+
+    fn apply(&mut self, snapshot: &Snapshot) -> Result<(), Error> {
+        let Role::Sidecar(sidecar) = &snapshot.role else {
+            return Err(Error::Gateway(snapshot.registration.id.clone()));
+        };
+        let mut warnings = snapshot.warnings.to_vec();
+        self.update_credentials(snapshot, &sidecar.inbound.leaf, &mut warnings);
+        self.listeners.configure(snapshot, sidecar, &mut warnings);
+        let warnings = BTreeSet::from_iter(warnings);
+        warnings.difference(&self.warnings).for_each(|warning| tracing::warn!("{warning}"));
+        self.warnings = warnings;
+        self.open()
+    }
+
+    fn open(&mut self) -> Result<(), Error> {
+        let result = self.listeners.open();
+        self.is_reachable.set(self.listeners.is_reachable());
+        result
+    }
+
+    fn update_credentials(&mut self, snapshot: &Snapshot, leaf: &Leaf, warnings: &mut Vec<String>) {
+        let tls = snapshot.mesh.tls.clone().unwrap_or_default();
+        let parameters = |given: Option<TlsParameters>| {
+            let TlsParameters { min_version, max_version, cipher_suites } = given.unwrap_or_default();
+            Parameters { min_version, max_version, cipher_suites }
+        };
+        let material = Material {
+            trust_domain: snapshot.roots.trust_domain.clone(),
+            roots: snapshot.roots.pem(),
+            chain: leaf.certificate_pem.clone(),
+            key: leaf.private_key_pem.reveal().to_owned(),
+            incoming: parameters(tls.incoming),
+            outgoing: parameters(tls.outgoing),
+        };
+        if self.material.as_ref() == Some(&material) {
+            return;
+        }
+        match self.credentials.update(&material) {
+            Ok(()) => {
+                tracing::info!("loaded the certificate of {} and the roots", leaf.uri);
+                self.material = Some(material);
+            }
+            Err(error) => warnings.push(error.to_string()),
+        }
+    }
+}

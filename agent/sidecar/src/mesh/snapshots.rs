@@ -1,0 +1,55 @@
+//! Where a proxy's configuration comes from.
+
+use crate::settings::MeshProxy;
+use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
+use lictor_base::rng::Rng;
+use lictor_catalog::mesh::ChainOverrides;
+use lictor_mesh::{Agent, Data, Incomplete, Registration, Resource, Snapshot, Source};
+use lictor_runtime::os::clock;
+use std::sync::Arc;
+use std::task::Poll;
+
+pub(super) type Snapshots<'a> = LocalBoxStream<'a, Result<Snapshot, Incomplete>>;
+
+fn watch<'a>(agent: &'a impl Agent, resource: Resource) -> LocalBoxStream<'a, Data> {
+    lictor_mesh::watch(agent, resource, Rng::new(clock::now().0)).boxed_local()
+}
+
+fn of_source<'a>(agent: &'a impl Agent, source: Source) -> Snapshots<'a> {
+    lictor_mesh::follow(source, |resource| watch(agent, resource.clone())).boxed_local()
+}
+
+pub(super) fn follow<'a>(agent: &'a impl Agent, proxy: &'a MeshProxy) -> Snapshots<'a> {
+    match proxy {
+        MeshProxy::Registered(id) => of_source(agent, Source::Id(id.clone())),
+        MeshProxy::Unregistered(registration) => unregistered(agent, registration),
+    }
+}
+
+/// The agent merges central defaults only into registrations. Without one, the service's own chain gives those that decide
+/// about access: the protocol, and required extensions.
+fn unregistered<'a>(agent: &'a impl Agent, given: &'a Registration) -> Snapshots<'a> {
+    let resource = Resource::Chain { service: given.identity().to_owned(), overrides: ChainOverrides::default() };
+    let mut chains = watch(agent, resource.clone());
+    let (mut current, mut snapshots) = (None, stream::pending().boxed_local());
+    let next = stream::poll_fn(move |context| {
+        while let Poll::Ready(Some(data)) = chains.poll_next_unpin(context) {
+            let chain = match data {
+                Data::Chain(chain) => chain,
+                Data::Refused(reason) => {
+                    return Poll::Ready(Some(Err(Incomplete::Refused { resource: resource.clone(), reason })));
+                }
+                _ => return Poll::Ready(Some(Err(Incomplete::Missing(resource.clone())))),
+            };
+            let mut merged = given.clone();
+            merged.proxy.config.insert("protocol".to_owned(), chain.protocol.as_str().into());
+            merged.proxy.envoy_extensions.clone_from(&chain.envoy_extensions);
+            if current.as_ref() != Some(&merged) {
+                snapshots = of_source(agent, Source::Value(Arc::new(merged.clone())));
+                current = Some(merged);
+            }
+        }
+        snapshots.poll_next_unpin(context)
+    });
+    next.boxed_local()
+}

@@ -1,0 +1,103 @@
+//! The balancers of a proxy: one for each target of each upstream, and one for the local service.
+
+use crate::balancer::{Address, Instance};
+use crate::definition::SLOW_START_KEY;
+use crate::discovery::Listing;
+use crate::proxy::{Connector, Credentials, Peer, Proxy};
+use crate::settings::{Settings, UpstreamSpec};
+use crate::upstream::Upstream;
+use lictor_base::time::parse_duration;
+use lictor_mesh::Health;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What a balancer keeps for its life. A change makes a new one, with new connections.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Target {
+    pub(super) spec: UpstreamSpec,
+    /// The SNI and the datacenter; `None` for the local service.
+    pub(super) tls: Option<(String, String)>,
+    /// `None` for the sidecar's default.
+    pub(super) connect_timeout: Option<Duration>,
+    pub(super) active_max: u64,
+}
+
+pub(super) struct Targets<'a> {
+    settings: &'a Settings,
+    proxy: &'a Proxy,
+    credentials: Arc<Credentials>,
+    /// Those of the last snapshot that the current one has not used yet.
+    previous: HashMap<Target, Arc<Upstream>>,
+    current: Vec<(Target, Arc<Upstream>)>,
+}
+
+impl<'a> Targets<'a> {
+    pub(super) fn new(settings: &'a Settings, proxy: &'a Proxy, credentials: Arc<Credentials>) -> Self {
+        Self { settings, proxy, credentials, previous: HashMap::new(), current: Vec::new() }
+    }
+
+    /// The target's balancer, with these instances.
+    pub(super) fn update(&mut self, target: Target, listing: Listing) -> Arc<Upstream> {
+        let upstream = self.previous.remove(&target).unwrap_or_else(|| Arc::new(self.create(&target)));
+        upstream.update(listing);
+        self.current.push((target, Arc::clone(&upstream)));
+        upstream
+    }
+
+    /// Ends a snapshot, and drops the targets that it has not updated.
+    pub(super) fn publish(&mut self) {
+        self.proxy.registry.store(Arc::new(self.current.iter().map(|(_, upstream)| Arc::clone(upstream)).collect()));
+        self.previous = self.current.drain(..).collect();
+    }
+
+    fn create(&self, target: &Target) -> Upstream {
+        let tls = target.tls.clone().map(|(sni, datacenter)| {
+            Arc::new(Peer {
+                credentials: Arc::clone(&self.credentials),
+                sni,
+                datacenter,
+                service: target.spec.service.clone(),
+            })
+        });
+        let timeout = target.connect_timeout.unwrap_or_else(|| Connector::default().timeout);
+        let upstream = Upstream::new(target.spec.clone(), self.settings.slow_start, self.settings.response_timeout);
+        upstream.set_zone(self.proxy.zone());
+        upstream.with_connector(Connector { timeout, tls }).with_limit(target.active_max)
+    }
+}
+
+/// The instances that get traffic, and why the others do not.
+pub(super) fn listing(instances: &[lictor_mesh::Instance], only_passing: bool) -> Listing {
+    let mut listing = Listing { index: 1, ..Listing::default() };
+    for instance in instances {
+        let reason = match instance.health {
+            _ if instance.is_usable(only_passing) => {
+                listing.instances.push(Instance {
+                    address: Address { host: instance.host.clone(), port: instance.port },
+                    weight: instance.weight,
+                    zone: instance.zone.clone(),
+                    slow_start: instance.meta.get(SLOW_START_KEY).and_then(|text| parse_duration(text).ok()),
+                });
+                continue;
+            }
+            Health::Maintenance => "in maintenance",
+            Health::Critical => "critical",
+            Health::Warning if only_passing => "with a warning",
+            Health::Warning | Health::Passing => "with weight 0",
+        };
+        *listing.excluded.entry(reason).or_default() += 1;
+    }
+    listing
+}
+
+/// The service behind the proxy, if it has a port.
+pub(super) fn local_listing(address: Address) -> Listing {
+    let mut listing = Listing { index: 1, ..Listing::default() };
+    if address.port == 0 {
+        listing.excluded.insert("without a port", 1);
+    } else {
+        listing.instances.push(Instance { address, weight: 1, zone: String::new(), slow_start: None });
+    }
+    listing
+}

@@ -1,0 +1,99 @@
+//! What a listener decides about an HTTP request before it is forwarded.
+
+use crate::upstream::Upstream;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version, request};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) trait Router: Send + Sync {
+    /// The host of requests that name none.
+    fn service(&self) -> &str;
+
+    /// Gets the request without the headers of its connection, and may change it. Must not block.
+    fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection>;
+}
+
+/// Sends every request unchanged to one upstream.
+pub(crate) struct Direct(pub(crate) Arc<Upstream>);
+
+impl Router for Direct {
+    fn service(&self) -> &str {
+        &self.0.spec.service
+    }
+
+    fn route(&self, _: &mut request::Parts) -> Result<Plan, Rejection> {
+        Ok(Plan { upstream: Arc::clone(&self.0), handling: None })
+    }
+}
+
+pub(crate) struct Plan {
+    pub(crate) upstream: Arc<Upstream>,
+    pub(crate) handling: Option<Arc<Handling>>,
+}
+
+/// A response of the proxy itself.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Rejection {
+    pub(crate) status: StatusCode,
+    pub(crate) reason: String,
+    pub(crate) location: Option<HeaderValue>,
+}
+
+impl Rejection {
+    pub(crate) fn new(status: StatusCode, reason: impl Into<String>) -> Self {
+        Self { status, reason: reason.into(), location: None }
+    }
+}
+
+/// How a request is forwarded, where that differs from a plain upstream.
+#[derive(Clone, Debug)]
+pub(crate) struct Handling {
+    /// `None` for the client's major version.
+    pub(crate) version: Option<Version>,
+    /// For all attempts together; zero for no limit.
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) retries: Option<Retries>,
+    pub(crate) response_headers: Vec<HeaderChanges>,
+}
+
+impl Handling {
+    pub(crate) const DEFAULT: Self = Self { version: None, timeout: None, retries: None, response_headers: Vec::new() };
+}
+
+/// When a request of any method is sent again. One that no instance has processed always is.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Retries {
+    pub(crate) count: usize,
+    pub(crate) on_reset: bool,
+    pub(crate) statuses: Vec<u16>,
+    pub(crate) grpc_statuses: Vec<&'static str>,
+}
+
+impl Retries {
+    pub(super) fn covers(&self, status: StatusCode, headers: &HeaderMap) -> bool {
+        self.statuses.contains(&status.as_u16())
+            || headers.get("grpc-status").is_some_and(|status| self.grpc_statuses.iter().any(|code| status == code))
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct HeaderChanges {
+    pub(crate) remove: Vec<HeaderName>,
+    pub(crate) add: Vec<(HeaderName, HeaderValue)>,
+    pub(crate) set: Vec<(HeaderName, HeaderValue)>,
+}
+
+impl HeaderChanges {
+    /// In Envoy's order. A change is skipped if the map is full.
+    pub(crate) fn apply(&self, headers: &mut HeaderMap) {
+        for name in &self.remove {
+            headers.remove(name);
+        }
+        for (name, value) in &self.add {
+            let _ = headers.try_append(name, value.clone());
+        }
+        for (name, value) in &self.set {
+            let _ = headers.try_insert(name, value.clone());
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! `connect proxy`: the sidecar's proxy, with Consul's flags.
+
+use crate::cli::args::{is_on, text, texts, word, words};
+use crate::cli::client::{self, Client};
+use crate::cli::sidecar::{self, Flags};
+use crate::cli::verb::{Failure, Output, World};
+use clap::{ArgMatches, Command};
+use lictor_catalog::mesh::{Proxy, Upstream};
+use lictor_config::flags::switch;
+use lictor_mesh::Registration;
+use lictor_runtime::telemetry::log;
+use lictor_sidecar::{Definition, MeshProxy, ServiceOptions, Settings, Sidecar};
+use serde_json::{Map, json};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+const KIND: &str = "connect-proxy";
+/// How long a registered proxy drains, and how long any waits for its requests, when it is stopped.
+const DRAIN: Duration = Duration::from_secs(2);
+/// The flags that describe a proxy instead of its registration.
+const DESCRIPTION_FLAGS: [&str; 5] = ["service", "upstream", "listen", "service-addr", "register-id"];
+const EXAMPLE: &str = "Examples:\n  lictor connect proxy -sidecar-for web\n  \
+    lictor connect proxy -service web -upstream db:5432";
+
+pub(super) fn arguments(command: Command) -> Command {
+    let command = command.args([
+        text("sidecar-for", "ID", "Be the registered proxy of this service of the agent [env: CONNECT_SIDECAR_FOR]"),
+        text("proxy-id", "ID", "Be the proxy that the agent has under this id [env: CONNECT_PROXY_ID]"),
+        text("service", "NAME", "Act as this service, configured by the following flags"),
+        texts("upstream", "NAME:[IP:]PORT", "Local port that leads to a service, or to NAME.query (repeatable)"),
+        text("listen", "[IP]:PORT", "Address for connections from other proxies"),
+        text("service-addr", "HOST:PORT", "Address of the service, for -listen"),
+        switch("register", "Register the proxy with the agent while it runs"),
+        text("register-id", "SUFFIX", "Register it as NAME-proxy-SUFFIX"),
+        text("log-level", "LEVEL", "trace, debug, info, warn or error [default: info]"),
+        switch("log-json", "Log as JSON"),
+        text("pprof-addr", "ADDRESS", "Ignored").hide(true),
+    ]);
+    client::server_options(command.args(sidecar::proxy_flags())).after_help(EXAMPLE)
+}
+
+pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let flags = Flags { matches, env: |_| None };
+    let (settings, log_config) = (flags.proxy_settings()?, flags.log()?);
+    let given = |flag, variable| word(matches, flag).or_else(|| (world.env)(variable)).filter(|id| !id.is_empty());
+    let (proxy_id, sidecar_for) = (given("proxy-id", "CONNECT_PROXY_ID"), given("sidecar-for", "CONNECT_SIDECAR_FOR"));
+    let is_registered = proxy_id.is_some() || sidecar_for.is_some();
+    if is_on(matches, "register") && (is_registered || word(matches, "listen").is_none()) {
+        return Err(Failure::Usage("-register may only be specified with -service and -listen".to_owned()));
+    }
+    let client = world.client(matches)?;
+    let (mesh, service) = match (proxy_id, sidecar_for) {
+        (Some(id), _) => (MeshProxy::Registered(id), None),
+        (None, Some(service)) => (MeshProxy::Registered(proxy_of(&client, &service)?), None),
+        (None, None) => described(matches)?,
+    };
+    let _log = log::start_on_stderr(&log_config).map_err(Failure::Refused)?;
+    for flag in DESCRIPTION_FLAGS.iter().filter(|flag| is_registered && matches.contains_id(flag)) {
+        tracing::warn!("-{flag} is ignored: the proxy's registration configures it");
+    }
+    // As Envoy does in this mesh, it prefers no zone.
+    let settings = Settings { mesh: Some(mesh), service, drain: DRAIN, zone: Some(String::new()), ..settings };
+    sidecar::run_with(&Sidecar::new(settings)?, &client)
+}
+
+/// The id of the only proxy of a service of the agent.
+fn proxy_of(client: &Client, service: &str) -> Result<String, Failure> {
+    let doing = Failure::doing(format!("Failed looking up sidecar proxy info for {service}"));
+    let all: BTreeMap<String, serde_json::Value> = client.get("/v1/agent/services", &[]).map_err(doing)?;
+    let is_its = |proxy: &serde_json::Value| {
+        let destination = proxy["Proxy"]["DestinationServiceID"].as_str();
+        proxy["Kind"] == KIND && destination.is_some_and(|id| id.eq_ignore_ascii_case(service))
+    };
+    let ids: Vec<String> = all.into_iter().filter(|(_, proxy)| is_its(proxy)).map(|(id, _)| id).collect();
+    match &ids[..] {
+        [id] => Ok(id.clone()),
+        [] => Err(Failure::Refused(format!("No sidecar proxy registered for {service}"))),
+        _ => Err(Failure::Refused(format!("{service} has several proxies; give one in -proxy-id: {}", ids.join(", ")))),
+    }
+}
+
+/// The proxy of `-service`, and what is registered for it.
+fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), Failure> {
+    let usage = |text: &str| Failure::Usage(text.to_owned());
+    let service = word(matches, "service").ok_or_else(|| usage("give -sidecar-for, -proxy-id or -service"))?;
+    let upstreams = words(matches, "upstream").iter().map(|text| upstream(text)).collect::<Result<_, _>>()?;
+    let (name, mut proxy) = (format!("{service}-proxy"), Proxy { upstreams, ..Proxy::default() });
+    proxy.destination_service_name = service;
+    let (mut address, mut port) = (String::new(), 0);
+    match (word(matches, "listen"), word(matches, "service-addr")) {
+        (Some(listen), Some(local)) => {
+            (proxy.local_service_address, proxy.local_service_port) = host_and_port("service-addr", &local)?;
+            let (host, listen_port) = host_and_port("listen", &listen)?;
+            let ip = bind_ip("listen", &listen, &host, Ipv4Addr::UNSPECIFIED)?;
+            proxy.config.insert("bind_address".to_owned(), ip.to_string().into());
+            (address, port) = (if ip.is_unspecified() { String::new() } else { ip.to_string() }, listen_port);
+        }
+        (Some(_), None) => return Err(usage("-listen needs -service-addr, where the service is")),
+        (None, _) if proxy.upstreams.is_empty() => return Err(usage("Nothing to do: give -upstream or -listen")),
+        (None, _) => {}
+    }
+    let id = word(matches, "register-id").map_or_else(|| name.clone(), |suffix| format!("{name}-{suffix}"));
+    if !is_on(matches, "register") {
+        let kind = KIND.to_owned();
+        let registration = Registration { kind, id, service: name, address, port, proxy, ..Registration::default() };
+        return Ok((MeshProxy::Unregistered(Box::new(registration)), None));
+    }
+    let fields = Map::from_iter([("Kind".to_owned(), KIND.into()), ("Proxy".to_owned(), json!(proxy))]);
+    let options = ServiceOptions {
+        name: Some(name),
+        id: Some(id.clone()),
+        address: Some(address),
+        port: Some(port),
+        checks: vec!["none".to_owned()],
+        ..ServiceOptions::default()
+    };
+    let definition = Definition::new(fields, &options, "").map_err(|error| Failure::Usage(error.to_string()))?;
+    Ok((MeshProxy::Registered(id), Some(definition)))
+}
+
+fn host_and_port(flag: &str, text: &str) -> Result<(String, u16), Failure> {
+    let (host, port) = text.rsplit_once(':').unwrap_or(("", text));
+    let port = port.parse().ok().filter(|port| *port != 0);
+    let port =
+        port.ok_or_else(|| Failure::Usage(format!("-{flag}: {text:?} does not end in a port from 1 to 65535")))?;
+    Ok((host.trim_matches(['[', ']']).to_owned(), port))
+}
+
+fn bind_ip(flag: &str, text: &str, host: &str, default: Ipv4Addr) -> Result<IpAddr, Failure> {
+    match host {
+        "" => Ok(default.into()),
+        "localhost" => Ok(Ipv4Addr::LOCALHOST.into()),
+        _ => host.parse().ok().ok_or_else(|| Failure::Usage(format!("-{flag}={text}: {host:?} is no IP address"))),
+    }
+}
+
+fn upstream(text: &str) -> Result<Upstream, Failure> {
+    let form = || Failure::Usage(format!("-upstream={text}: write NAME:PORT, NAME:IP:PORT or NAME.query:PORT"));
+    let (name, address) = text.split_once(':').ok_or_else(form)?;
+    let (name, kind) = match name.split_once('.').unwrap_or((name, "")) {
+        ("", _) => return Err(form()),
+        (name, "" | "service") => (name, Upstream::SERVICE),
+        (name, "query") => (name, "prepared_query"),
+        _ => return Err(form()),
+    };
+    let (host, port) = host_and_port("upstream", address)?;
+    Ok(Upstream {
+        destination_type: kind.to_owned(),
+        destination_name: name.to_owned(),
+        local_bind_address: bind_ip("upstream", text, &host, Ipv4Addr::LOCALHOST)?.to_string(),
+        local_bind_port: port,
+        ..Upstream::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_upstream_has_a_name_an_optional_type_and_an_address() {
+        let parse = |text| {
+            let one = super::upstream(text).ok()?;
+            Some(format!(
+                "{} {} {} {}",
+                one.destination_type, one.destination_name, one.local_bind_address, one.local_bind_port
+            ))
+        };
+        assert_eq!(parse("db:1").unwrap(), "service db 127.0.0.1 1");
+        assert_eq!(parse("db.query:[::1]:2").unwrap(), "prepared_query db ::1 2");
+        for text in ["db", ":1", "db:0", "db.tag:1", "db:host:1"] {
+            assert_eq!(parse(text), None, "{text}");
+        }
+    }
+}
