@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use http::header::HOST;
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version, request};
 use lictor_catalog::mesh::MeshSettings;
+use lictor_mesh::Intentions;
 use lictor_runtime::os::lack::Seldom;
 use socket2::SockRef;
 use std::borrow::Cow;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -117,7 +118,9 @@ pub(super) struct InboundConfig {
 pub(super) struct Inbound {
     pub(super) service: String,
     credentials: Arc<Credentials>,
-    pub(super) config: ArcSwap<InboundConfig>,
+    config: ArcSwap<InboundConfig>,
+    /// Wakes the TCP connections when the intentions change.
+    policy_changes: watch::Sender<()>,
     connections: AtomicU64,
     /// Separate, so that failed handshakes do not hide denials.
     refusals: Seldom,
@@ -127,7 +130,28 @@ pub(super) struct Inbound {
 impl Inbound {
     pub(super) fn new(service: String, credentials: Arc<Credentials>, config: InboundConfig) -> Self {
         let config = ArcSwap::from_pointee(config);
-        Self { service, credentials, config, connections: 0.into(), refusals: Seldom::new(), denials: Seldom::new() }
+        Self {
+            service,
+            credentials,
+            config,
+            policy_changes: watch::Sender::default(),
+            connections: 0.into(),
+            refusals: Seldom::new(),
+            denials: Seldom::new(),
+        }
+    }
+
+    pub(super) fn configure(&self, config: InboundConfig) {
+        let policy = Arc::clone(&config.policy);
+        if !Arc::ptr_eq(&self.config.swap(Arc::new(config)).policy, &policy) {
+            self.policy_changes.send_replace(());
+        }
+    }
+
+    /// Ends the access of the connections that remain when the listener closes.
+    pub(super) fn deny_all(&self) {
+        let policy = Arc::new(Policy::new(&Intentions::default()));
+        self.configure(InboundConfig { policy, ..InboundConfig::clone(&self.config.load()) });
     }
 
     pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, address: SocketAddr, buffers: Arc<Semaphore>) {
@@ -139,11 +163,7 @@ impl Inbound {
                 let client = Client { inbound: Arc::clone(&self), source: identity.service, client_cert };
                 proxy::serve_http(stream, Arc::new(client), buffers).await;
             }
-            Ok((stream, identity, false)) => {
-                if let Some(local) = self.admit(&identity.service) {
-                    proxy::serve_tcp(stream, local).await;
-                }
-            }
+            Ok((stream, identity, false)) => self.serve_tcp(stream, &identity.service).await,
             // As a TCP health check does.
             Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {}
             Err(error) => {
@@ -167,6 +187,16 @@ impl Inbound {
             timeout(HANDSHAKE_TIMEOUT, self.credentials.accept(socket, config.http.is_some())).await??;
         config.local.count(|counters| counters.connections += 1);
         Ok((stream, identity, config.http.is_some()))
+    }
+
+    /// The connection is closed when the intentions no longer allow it.
+    async fn serve_tcp(&self, stream: Stream, source: &str) {
+        let mut changes = self.policy_changes.subscribe();
+        let Some(local) = self.admit(source) else { return };
+        tokio::select! {
+            () = proxy::serve_tcp(stream, local) => {}
+            () = async { while changes.changed().await.is_ok() && self.admit(source).is_some() {} } => {}
+        }
     }
 
     fn admit(&self, source: &str) -> Option<Arc<Upstream>> {

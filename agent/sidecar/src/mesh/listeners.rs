@@ -198,7 +198,7 @@ impl<'a> Listeners<'a> {
 
     fn inbound_handler(&mut self, service: &str, config: InboundConfig) -> Handler {
         if let Some(inbound) = self.inbound.as_ref().filter(|inbound| inbound.service == service) {
-            inbound.config.store(Arc::new(config));
+            inbound.configure(config);
             return Handler::Inbound(Arc::clone(inbound));
         }
         self.deny_inbound();
@@ -206,12 +206,8 @@ impl<'a> Listeners<'a> {
         Handler::Inbound(Arc::clone(self.inbound.insert(Arc::new(inbound))))
     }
 
-    /// Ends the access of the HTTP connections that a closed public listener leaves behind.
     fn deny_inbound(&self) {
-        if let Some(inbound) = &self.inbound {
-            let policy = Arc::new(Policy::new(&Intentions::default()));
-            inbound.config.store(Arc::new(InboundConfig { policy, ..InboundConfig::clone(&inbound.config.load()) }));
-        }
+        self.inbound.iter().for_each(|inbound| inbound.deny_all());
     }
 
     fn inbound_config(
