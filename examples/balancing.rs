@@ -4,21 +4,18 @@
 //! `cargo build --release && cargo run --release --example balancing [PAIRS]`; by default 5 pairs of 3 s each.
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 
+mod traffic;
+
 use lictor_examples::cluster::{Agent, Cluster, Result, lictor, until};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::json;
 use std::net::SocketAddr;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::process::{Child, Command};
+use tokio::process::Command;
+use traffic::{Process, exchange, measure, median, serve};
 
-const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: web\r\n\r\n";
-const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\ndate: Thu, 01 Jan 2026 00:00:00 GMT\r\ncontent-type: text/plain\r\n\
-    content-length: 13\r\n\r\nHello, world!";
 const TCP_PORT: u16 = 9001;
 const HTTP_PORT: u16 = 9002;
 
@@ -43,26 +40,10 @@ async fn main() -> Result<()> {
     slow_share(&cluster, &agent).await
 }
 
-/// Starts and registers an instance, and returns its count of requests. A request must arrive in one read.
+/// Starts and registers an instance, and returns its count of requests.
 async fn instance(cluster: &Cluster, agent: &Agent, name: &str, host: u8, delay: Duration) -> Result<Arc<AtomicU64>> {
-    let (ip, requests) = (cluster.ip(host), Arc::new(AtomicU64::new(0)));
-    let (listener, counter) = (TcpListener::bind((ip, 8080)).await?, Arc::clone(&requests));
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let counter = Arc::clone(&counter);
-            tokio::spawn(async move {
-                let mut request = [0; 512];
-                while stream.read(&mut request).await? > 0 {
-                    counter.fetch_add(1, Relaxed);
-                    if !delay.is_zero() {
-                        tokio::time::sleep(delay).await;
-                    }
-                    stream.write_all(RESPONSE).await?;
-                }
-                std::io::Result::Ok(())
-            });
-        }
-    });
+    let ip = cluster.ip(host);
+    let requests = serve((ip, 8080).into(), delay).await?;
     let service = json!({"ID": format!("{name}{host}"), "Name": name, "Address": ip.to_string(), "Port": 8080});
     cluster.put(agent, "/v1/agent/service/register", service.to_string()).await?;
     Ok(requests)
@@ -70,15 +51,13 @@ async fn instance(cluster: &Cluster, agent: &Agent, name: &str, host: u8, delay:
 
 /// A proxy with a TCP and an HTTP port; killed when dropped.
 struct Proxy {
-    child: Child,
+    process: Process,
     ip: std::net::Ipv4Addr,
 }
 
 impl Proxy {
     async fn start(command: &mut Command, ip: std::net::Ipv4Addr) -> Result<Self> {
-        let child = command.stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn();
-        let proxy =
-            Self { child: child.map_err(|error| format!("{:?}: {error}", command.as_std().get_program()))?, ip };
+        let proxy = Self { process: Process::start(command)?, ip };
         until("a response through the proxy", async || exchange(proxy.address(HTTP_PORT)).await.ok()).await?;
         Ok(proxy)
     }
@@ -108,53 +87,10 @@ impl Proxy {
         (self.ip, port).into()
     }
 
-    fn proc_file(&self, name: &str) -> Result<String> {
-        Ok(std::fs::read_to_string(format!("/proc/{}/{name}", self.child.id().ok_or("the proxy has exited")?))?)
-    }
-
-    fn resident_mib(&self) -> Result<f64> {
-        Ok(number_after(&self.proc_file("status")?, "VmRSS:")? / 1024.0)
-    }
-
-    /// User and system time, which the kernel counts in hundredths.
-    fn cpu_seconds(&self) -> Result<f64> {
-        let stat = self.proc_file("stat")?;
-        Ok(stat.split(' ').skip(13).take(2).flat_map(str::parse::<f64>).sum::<f64>() / 100.0)
-    }
-
     /// Requests a second, and microseconds of CPU for each.
     async fn measure(&self, port: u16) -> Result<(f64, f64)> {
-        let (before, url) = (self.cpu_seconds()?, format!("http://{}/", self.address(port)));
-        let output = Command::new("wrk").args(["-t1", "-c64", "-d3s"]).arg(url).output().await;
-        let report = String::from_utf8(output.map_err(|error| format!("wrk: {error}"))?.stdout)?;
-        if report.contains("Non-2xx") || report.contains("Socket errors") {
-            return Err(report.into());
-        }
-        let rate = number_after(&report, "Requests/sec:")?;
-        Ok((rate, (self.cpu_seconds()? - before) * 1e6 / (rate * 3.0)))
+        measure(self.address(port), &[&self.process]).await
     }
-}
-
-fn number_after(text: &str, label: &str) -> Result<f64> {
-    let number = text.split_once(label).and_then(|(_, rest)| rest.split_whitespace().next());
-    Ok(number.ok_or_else(|| format!("no {label} in {text}"))?.parse()?)
-}
-
-/// Sends one request on a new connection, and returns the connection.
-async fn exchange(address: SocketAddr) -> Result<TcpStream> {
-    let (mut stream, mut response) = (TcpStream::connect(address).await?, [0; 512]);
-    stream.write_all(REQUEST).await?;
-    let length = stream.read(&mut response).await?;
-    if !response.starts_with(b"HTTP/1.1 200") {
-        return Err(String::from_utf8_lossy(&response[..length]).into());
-    }
-    Ok(stream)
-}
-
-fn median(values: impl Iterator<Item = f64>) -> f64 {
-    let mut values: Vec<f64> = values.collect();
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }
 
 async fn rates(cluster: &Cluster, agent: &Agent, pairs: usize) -> Result<()> {
@@ -179,11 +115,11 @@ async fn rates(cluster: &Cluster, agent: &Agent, pairs: usize) -> Result<()> {
 async fn memory(cluster: &Cluster, agent: &Agent, port: u16, count: u64) -> Result<()> {
     let (name, host) = if port == TCP_PORT { ("TCP", 4) } else { ("HTTP", 5) };
     let sidecar = Proxy::sidecar(cluster, agent, "web", host).await?;
-    let (idle, mut connections) = (sidecar.resident_mib()?, Vec::new());
+    let (idle, mut connections) = (sidecar.process.resident_mib()?, Vec::new());
     for _ in 0..count {
         connections.push(exchange(sidecar.address(port)).await?);
     }
-    let loaded = sidecar.resident_mib()?;
+    let loaded = sidecar.process.resident_mib()?;
     println!("memory: {idle:.1} MiB idle; {loaded:.1} MiB with {count} {name} connections, idle after one request");
     Ok(())
 }
