@@ -20,6 +20,7 @@ import { changesView } from './views/changes.js';
 import { clusterView } from './views/cluster.js';
 import { findDialog, openFindDialog } from './views/find.js';
 import { instanceView } from './views/instance.js';
+import { intentionsView } from './views/intentions.js';
 import { keysView } from './views/keys.js';
 import { nodeView } from './views/node.js';
 import { nodesView } from './views/nodes.js';
@@ -66,6 +67,8 @@ function currentView() {
         return instanceView(name, rest[1], rest.slice(2).join('/'));
       }
       return name ? serviceView(name) : servicesView();
+    case 'intentions':
+      return intentionsView(name);
     case 'nodes':
       return name ? nodeView(name) : nodesView();
     case 'keys':

@@ -14,7 +14,7 @@ import { aclToken } from './token.js';
  * @property {string} reason Why it is not allowed. Empty while that is being determined.
  */
 
-/** @typedef {'acl' | 'key' | 'node' | 'operator' | 'service' | 'session'} Resource */
+/** @typedef {'acl' | 'intention' | 'key' | 'node' | 'operator' | 'service' | 'session'} Resource */
 /** @typedef {{Resource: Resource, Segment: string, Access: 'read' | 'write'}} Question */
 
 /** The agent's limit. */
@@ -87,12 +87,12 @@ async function decide(questions) {
 
 /**
  * @param {Resource} resource
- * @param {string} segment The name of the key, node or service; for a session, of its node.
+ * @param {string} segment The name of the key, node or service; of a session's node, or an intention's destination.
  * @returns {Permission}
  */
 export function writePermission(resource, segment = '') {
   if (!isLive()) {
-    return denied(store.cluster.LeaderlessSince ? 'The cluster has no leader.' : 'The connection is not current.');
+    return livePermission();
   }
   const allowed = isAllowed('write', resource, segment);
   if (allowed === false) {
@@ -100,6 +100,15 @@ export function writePermission(resource, segment = '') {
     return denied(`${subject} lacks ${resource}:write${segment && ` on “${segment}”`}.`);
   }
   return { allowed: Boolean(allowed), reason: '' };
+}
+
+/**
+ * Whether any write can succeed now.
+ * @returns {Permission}
+ */
+export function livePermission() {
+  const reason = store.cluster.LeaderlessSince ? 'The cluster has no leader.' : 'The connection is not current.';
+  return isLive() ? { allowed: true, reason: '' } : denied(reason);
 }
 
 /**

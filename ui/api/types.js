@@ -228,4 +228,73 @@
  * } WatchEvent
  */
 
+/**
+ * A condition on a header or a query parameter. Without a text, it must be present.
+ * @typedef {{Name: string, Invert?: boolean}
+ *   & Partial<Record<'Exact' | 'Prefix' | 'Suffix' | 'Contains' | 'Regex', string>>} ValueCondition
+ */
+
+/**
+ * @typedef {object} HttpConditions
+ * @property {string} [PathExact]
+ * @property {string} [PathPrefix]
+ * @property {string} [PathRegex]
+ * @property {string[]} [Methods]
+ * @property {ValueCondition[]} [Header]
+ * @property {ValueCondition[]} [QueryParam]
+ */
+
+/** @typedef {{Action: string, HTTP?: HttpConditions, JWT?: object}} HttpPermission */
+
+/**
+ * @typedef {object} Intention
+ * @property {string} SourceName
+ * @property {string} DestinationName
+ * @property {string} [SourcePeer]
+ * @property {string} [Action] Absent if there are permissions.
+ * @property {HttpPermission[]} [Permissions]
+ * @property {object} [JWT]
+ * @property {string} [Description]
+ * @property {number} [Precedence]
+ */
+
+/**
+ * @typedef {object} RouteDestination
+ * @property {string} [PrefixRewrite]
+ * @property {string} [RequestTimeout]
+ * @property {number} [NumRetries]
+ * @property {object} [RequestHeaders]
+ * @property {object} [ResponseHeaders]
+ */
+
+/** @typedef {{Definition: {Match?: {HTTP?: HttpConditions}, Destination?: RouteDestination}, NextNode: string}} ChainRoute */
+
+/**
+ * A router, a splitter or a resolver.
+ * @typedef {object} ChainNode
+ * @property {ChainRoute[]} [Routes]
+ * @property {{Weight?: number, NextNode: string}[]} [Splits]
+ * @property {{Target: string, Failover?: {Targets?: string[]}}} [Resolver]
+ */
+
+/**
+ * @typedef {object} ChainTarget
+ * @property {string} Service
+ * @property {string} [ServiceSubset]
+ * @property {{Filter?: string}} Subset
+ * @property {string} [Datacenter]
+ * @property {string} [Peer]
+ */
+
+/**
+ * @typedef {object} Chain
+ * @property {string} Datacenter
+ * @property {boolean} [Default] No config entry has shaped it.
+ * @property {string} StartNode
+ * @property {Record<string, ChainNode>} Nodes
+ * @property {Record<string, ChainTarget>} Targets
+ */
+
+/** @typedef {{Chain: Chain}} ChainResponse */
+
 export {};

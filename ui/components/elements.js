@@ -68,7 +68,7 @@ export function section(heading, ...content) {
 
 /**
  * Names and values. Those without a value are omitted.
- * @param {[name: string, value: Content][]} properties
+ * @param {[name: Content, value: Content][]} properties
  */
 export function propertyList(properties) {
   const shown = properties.filter(([, value]) => value);

@@ -40,7 +40,7 @@ const SHORTCUTS = [
 
 export function renderFrame() {
   const path = currentPath();
-  const currentView = path.split('/')[0].replace('sessions', 'keys') || 'overview';
+  const currentView = path.split('/')[0].replace('sessions', 'keys').replace('intentions', 'services') || 'overview';
   const troubleCount = problems().length;
   const links = NAVIGATION.map(({ view, label, href }) =>
     html(

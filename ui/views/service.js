@@ -1,10 +1,21 @@
-// One service: its instances, dependencies and changes.
+// One service: its instances, routes, intentions, dependencies and changes.
 
+import { queryIntentions } from '../api/mesh.js';
 import { queryService, queryTopology } from '../api/queries.js';
 import { recentChanges } from '../components/change-list.js';
 import { copyButton } from '../components/controls.js';
-import { breadcrumbs, mutedParagraph, resourceLink, section } from '../components/elements.js';
+import {
+  breadcrumbs,
+  mutedParagraph,
+  overflowNote,
+  propertyList,
+  resourceLink,
+  section,
+  textLink,
+} from '../components/elements.js';
 import { instanceTable } from '../components/instance-table.js';
+import { intentionDecision, intentionLink } from '../components/intention-table.js';
+import { routeDiagram } from '../components/routes.js';
 import { notFound } from '../components/sign-in.js';
 import { STATUSES, statusIcon, worstStatus } from '../components/status.js';
 import { html } from '../dom.js';
@@ -13,6 +24,8 @@ import { pageUrl } from '../router.js';
 import { agent, instanceKey, instancesOf } from '../store.js';
 
 /** @import { Instance } from '../api/types.js' */
+
+const MAX_INTENTIONS = 20;
 
 /** @param {string} name */
 export function serviceView(name) {
@@ -40,6 +53,8 @@ export function serviceView(name) {
       instances.map((instance) => ({ ...instance, ...details.get(instanceKey(instance)) })),
       'Node',
     ),
+    routeDiagram(name),
+    intentions(name),
     html('div.split.even', recentChanges(name), dependencies(name)),
   ];
 }
@@ -51,6 +66,25 @@ function summary(instances) {
     (status) => `${groups.get(status)?.length} ${status === 'maintenance' ? 'in maintenance' : status}`,
   );
   return `${pluralize(instances.length, 'instance')}: ${counts.join(', ')}`;
+}
+
+/**
+ * Those that name the service, and those for all destinations that may apply to its clients.
+ * @param {string} name
+ */
+function intentions(name) {
+  const all = queryIntentions() ?? [];
+  const own = all.filter((one) => one.SourceName === name || [name, '*'].includes(one.DestinationName));
+  if (!own.length) {
+    return null;
+  }
+  const createUrl = `${pageUrl('intentions', 'create')}?${new URLSearchParams({ destination: name })}`;
+  return section(
+    'Intentions',
+    propertyList(own.slice(0, MAX_INTENTIONS).map((one) => [intentionLink(one), intentionDecision(one)])),
+    overflowNote(own, MAX_INTENTIONS),
+    html('p', textLink(createUrl, 'New intention')),
+  );
 }
 
 /**

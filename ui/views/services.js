@@ -2,7 +2,7 @@
 
 import { queryMaintenance } from '../api/maintenance.js';
 import { searchField, searchIn } from '../components/controls.js';
-import { mutedText, noMatches, rowLink } from '../components/elements.js';
+import { mutedText, noMatches, rowLink, textLink } from '../components/elements.js';
 import { searchTerms, tagLinks } from '../components/instance-table.js';
 import {
   compareGroups,
@@ -46,7 +46,7 @@ export function servicesView() {
   ]);
   return [
     html('h1', 'Services'),
-    html('div.bar', searchField('Name, tag, node or address'), links),
+    html('div.bar', searchField('Name, tag, node or address'), links, textLink(pageUrl('intentions'), 'Intentions')),
     matches.length ? table : noMatches('services'),
   ];
 }

@@ -25,6 +25,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "api/client.js",
     "api/kv.js",
     "api/maintenance.js",
+    "api/mesh.js",
     "api/permissions.js",
     "api/queries.js",
     "api/token.js",
@@ -33,14 +34,18 @@ const FILES: &[(&str, &[u8])] = embed![
     "components/acl-editor.js",
     "components/change-list.js",
     "components/checks.js",
+    "components/conditions.js",
     "components/controls.js",
     "components/elements.js",
     "components/frame.js",
     "components/grants.js",
     "components/instance-table.js",
+    "components/intention-editor.js",
+    "components/intention-table.js",
     "components/key-editor.js",
     "components/latency-map.js",
     "components/maintenance.js",
+    "components/routes.js",
     "components/sessions.js",
     "components/sign-in.js",
     "components/status.js",
@@ -58,6 +63,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "views/cluster.js",
     "views/find.js",
     "views/instance.js",
+    "views/intentions.js",
     "views/keys.js",
     "views/node.js",
     "views/nodes.js",
@@ -72,7 +78,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// The views of the page, by the first part of their addresses.
-const VIEWS: [&str; 7] = ["services", "nodes", "keys", "sessions", "changes", "cluster", "access"];
+const VIEWS: [&str; 8] = ["services", "intentions", "nodes", "keys", "sessions", "changes", "cluster", "access"];
 
 /// Maximum size of a file in the directory, in bytes.
 const SIZE_MAX: u64 = 16 << 20;
@@ -118,6 +124,7 @@ fn translated(path: &str) -> Option<String> {
     Some(match (view, segments.as_slice()) {
         // What follows the id is a tab of Consul's page.
         ("services", [name, "instances", node, id, ..]) => format!("services/{name}/instances/{node}/{id}"),
+        ("routing-config", [name]) => format!("services/{name}"),
         ("services" | "nodes", [name, ..]) => format!("{view}/{name}"),
         ("services" | "nodes", []) => view.to_owned(),
         ("kv", _) => format!("keys/{}", rest.strip_suffix("/edit").unwrap_or(rest)),
@@ -127,7 +134,8 @@ fn translated(path: &str) -> Option<String> {
         ("acls", [list @ ("tokens" | "policies" | "roles")]) => format!("access/{list}"),
         ("acls" | "auth-methods", _) => "access".to_owned(),
         ("overview", _) => "cluster".to_owned(),
-        ("intentions" | "peers" | "routing-config", _) => String::new(),
+        ("intentions", _) => view.to_owned(),
+        ("peers" | "routing-config", _) => String::new(),
         _ => return None,
     })
 }
@@ -232,7 +240,9 @@ mod tests {
             ("dc1/acls/roles", "access/roles"),
             ("dc1/acls/tokens/1", "access/token/1"),
             ("dc1/acls/policies/create", "access/policy/create"),
-            ("dc1/intentions", ""),
+            ("dc1/intentions", "intentions"),
+            ("dc1/routing-config/web", "services/web"),
+            ("dc1/peers", ""),
         ] {
             let reply = answer(&config(), "", Method::Get, &format!("/ui/{theirs}"), "").await.expect("an answer");
             let to = reply.header("location").map(str::to_owned);

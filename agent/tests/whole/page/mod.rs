@@ -4,6 +4,7 @@ mod acl;
 mod browse;
 mod keys;
 mod lists;
+mod mesh;
 mod operations;
 mod sign_in;
 mod troubles;

@@ -1,0 +1,61 @@
+// Intentions as a table.
+
+import { namesQuery } from '../api/mesh.js';
+import { html } from '../dom.js';
+import { pageUrl } from '../router.js';
+import { describeConditions } from './conditions.js';
+import { mutedText, rowLink } from './elements.js';
+import { byText } from './table.js';
+
+/** @import { Intention } from '../api/types.js' */
+/** @import { Column } from './table.js' */
+
+/** @param {string} name */
+function serviceName(name) {
+  return name === '*' ? 'all services' : name;
+}
+
+/**
+ * The names, as a link to the editor. Only `lictor config write` changes an intention for a peer.
+ * @param {Intention} intention
+ */
+export function intentionLink(intention) {
+  const names = `${serviceName(intention.SourceName)} → ${serviceName(intention.DestinationName)}`;
+  return intention.SourcePeer
+    ? `${names} (from the peer ${intention.SourcePeer})`
+    : rowLink(`${pageUrl('intentions', 'edit')}?${namesQuery(intention)}`, names);
+}
+
+/** @param {Intention} intention */
+export function intentionDecision({ Action: action, Permissions: permissions, JWT: jwt }) {
+  /**
+   * @param {string | undefined} decision
+   * @param {unknown} needsJwt
+   */
+  const tag = (decision, needsJwt) =>
+    html('span', { class: `tag ${decision}` }, decision, Boolean(needsJwt) && ' with a JWT');
+  if (!permissions?.length) {
+    return tag(action, jwt);
+  }
+  return permissions.map((permission) =>
+    html(
+      'div.permission',
+      tag(permission.Action, permission.JWT ?? jwt),
+      ' ',
+      describeConditions(permission.HTTP) || 'all requests',
+    ),
+  );
+}
+
+/** @type {Column<Intention>[]} */
+export const INTENTION_COLUMNS = [
+  {
+    heading: 'Precedence',
+    style: 'whole',
+    compare: (left, right) => (right.Precedence ?? 0) - (left.Precedence ?? 0),
+    cell: (one) => mutedText(html('span.narrow', 'Precedence '), one.Precedence),
+  },
+  { heading: 'Services', style: 'subject', compare: byText((one) => one.SourceName), cell: intentionLink },
+  { heading: 'Decision', style: 'why', cell: intentionDecision },
+  { heading: 'Description', cell: (one) => mutedText(one.Description) },
+];
