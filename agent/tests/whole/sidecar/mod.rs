@@ -1,5 +1,6 @@
 //! `lictor sidecar`.
 
+mod mesh;
 mod supervision;
 mod traffic;
 
@@ -46,6 +47,10 @@ impl Sidecar {
 
     async fn prints(&self, text: &str) {
         until(text, async || self.stdout().contains(text).then_some(())).await;
+    }
+
+    async fn logs(&self, text: &str) {
+        until(text, async || self.stderr().contains(text).then_some(())).await;
     }
 
     fn type_line(&mut self, line: &str) {

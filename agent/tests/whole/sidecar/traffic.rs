@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 const RULES: &str = r#"service "web" { policy = "read" } node_prefix "" { policy = "read" }"#;
 
 /// GET requests at a fixed rate: `LICTOR_RATE` a second, by default 200.
-struct Load {
+pub(super) struct Load {
     /// The body of each response, or why there was none.
     results: Arc<Mutex<Vec<Result<String, String>>>>,
     rate: u32,
@@ -22,7 +22,7 @@ struct Load {
 }
 
 impl Load {
-    fn start(http: reqwest::Client, url: String) -> Self {
+    pub(super) fn start(http: reqwest::Client, url: String) -> Self {
         let rate = std::env::var("LICTOR_RATE").map_or(200, |rate| rate.parse().unwrap());
         let results = Arc::new(Mutex::new(Vec::new()));
         let recorded = Arc::clone(&results);
@@ -45,7 +45,7 @@ impl Load {
     }
 
     /// Waits until a second's worth of requests reach exactly these instances. No request may have failed so far.
-    async fn reaches(&self, secure: &Secure, hosts: &[u8]) {
+    pub(super) async fn reaches(&self, secure: &Secure, hosts: &[u8]) {
         let expected: BTreeSet<String> = hosts.iter().map(|host| secure.cluster.ip(*host).to_string()).collect();
         let mut start = self.results.lock().unwrap().len();
         until(&format!("requests at exactly {expected:?}"), async || {
@@ -75,7 +75,7 @@ fn web(secure: &Secure, agent_flags: &str, token: &str, host: u8) -> Sidecar {
     Sidecar::start(&secure.cluster, &flags, &["sh", "-c", &program, LICTOR])
 }
 
-fn at(agent: &Agent) -> String {
+pub(super) fn at(agent: &Agent) -> String {
     format!("-http-addr={}:8500", agent.ip)
 }
 

@@ -1,0 +1,60 @@
+//! A proxy that flags describe, and intentions from what was observed.
+
+use super::{Mesh, echo_server};
+use crate::cluster::until;
+use crate::sidecar::states;
+use nix::sys::signal::Signal::SIGTERM;
+use serde_json::{Value, json};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn flags_describe_a_proxy_and_mistakes_end_it() {
+    let mesh = Mesh::new(1).await;
+    mesh.intentions("db", json!([{"Name": "web", "Action": "allow"}])).await;
+    let rules = r#"service "db" { policy = "write" } service "db-proxy" { policy = "write" }"#;
+    let (db_token, web_token) = (mesh.secure.token("db", rules).await, mesh.token("web").await);
+    let flags = format!("-service=db -listen={}:8443 -service-addr=127.0.0.1:{}", mesh.ip(21), echo_server().await);
+    let mut db = mesh.proxy(&mesh.b, &db_token, &format!("{flags} -register"));
+    let _web = mesh.proxy(&mesh.a, &web_token, &format!("-service=web -upstream=db:{}", mesh.upstream(9000)));
+    mesh.connects(9000, true).await;
+
+    for (token, flags, expected) in [
+        (&web_token, flags.as_str(), "the certificate of \"db\" cannot be read"),
+        (&db_token, &flags, "the public listener cannot listen on"),
+        (&db_token, "-sidecar-for=db", "No sidecar proxy registered for db"),
+    ] {
+        let mut proxy = mesh.proxy(&mesh.b, token, flags);
+        assert_eq!(proxy.exit_code().await, 1);
+        assert!(proxy.stderr().contains(expected), "{}", proxy.stderr());
+    }
+
+    db.signal(SIGTERM);
+    assert_eq!(db.exit_code().await, 0);
+    let registered = async || states(&mesh.secure.cluster, &mesh.a, &mesh.secure.root, "db-proxy").await;
+    until("the deregistration", async || registered().await.is_empty().then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn suggested_intentions_can_be_written_and_keep_a_denial() {
+    let mesh = Mesh::new(1).await;
+    let upstreams = json!([{"DestinationName": "db", "LocalBindPort": 9000}]);
+    mesh.register(&mesh.b, "db", 21, 80, json!([])).await;
+    for (service, host) in [("web", 22), ("batch", 23)] {
+        mesh.register(&mesh.a, service, host, 80, upstreams.clone()).await;
+    }
+    assert_eq!(mesh.command("intention create -deny batch db").0, 0);
+    let (printed, notes) = until("a suggestion", async || {
+        let (_, printed, notes) = mesh.command("intention suggest");
+        (printed.contains("web") && notes.contains("batch")).then_some((printed, notes))
+    })
+    .await;
+    assert_eq!(serde_json::from_str::<Value>(&printed).unwrap()["Name"], "db");
+    assert!(notes.contains("\"batch\" uses \"db\", which an intention denies"), "{notes}");
+
+    let (_, path, _) = mesh.command(&format!("intention suggest -dir={}", mesh.secure.cluster.dir.display()));
+    assert_eq!(
+        mesh.command(&format!("config write {}", path.trim())).1,
+        "Config entry written: service-intentions/db\n"
+    );
+    assert_eq!(mesh.command("intention match db").1, "batch => db (deny)\nweb => db (allow)\n");
+    assert_eq!(mesh.command("intention suggest").1, "");
+}
