@@ -112,7 +112,9 @@ fn read_arguments(command: Command) -> Command {
 fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let id = EntryId::from_flags(matches)?;
     let doing = Failure::doing(format!("Error reading config entry {id}"));
-    let Fields(fields) = world.client(matches)?.get(&id.path(), &[]).map_err(doing)?;
+    let Fields(mut fields) = world.client(matches)?.get(&id.path(), &[]).map_err(doing)?;
+    // Consul's command prints the durations of a resolver first.
+    fields.sort_by_key(|(key, _)| !key.ends_with("Timeout"));
     let shown = fields.iter().filter(|(key, _)| key != "Hash");
     let shown: Vec<String> = shown.map(|(key, value)| format!("{}:{value}", Value::from(key.as_str()))).collect();
     Ok(Output::line(format::indented(&format!("{{{}}}", shown.join(",")), "    ")))
