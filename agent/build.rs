@@ -20,6 +20,7 @@ fn main() {
         "migrate",
         "cloud",
         "mesh",
+        "xds",
         "runtime",
         "sidecar",
         "../catalog",

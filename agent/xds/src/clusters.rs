@@ -1,0 +1,191 @@
+//! Clusters and their endpoints.
+
+use crate::generator::{Generator, given, is_http2};
+use crate::proto::Named;
+use crate::proto::cluster::{
+    AggregateCluster, CircuitBreakers, Cluster, ClusterLoadAssignment, CommonLbConfig, CustomClusterType,
+    EdsClusterConfig, Endpoint, HttpVersions, LbEndpoint, LeastRequestLbConfig, LocalityLbEndpoints, OutlierDetection,
+    RingHashLbConfig, Thresholds, UpstreamHttpOptions,
+};
+use crate::proto::core::{Address, ConfigSource, Percent};
+use crate::resources::Kind;
+use lictor_catalog::mesh::{Chain, ChainNode, ChainResolver, LoadBalancer, PassiveHealthCheck, UpstreamLimits};
+use lictor_mesh::{Instance, Leaf, Outbound};
+use std::net::IpAddr;
+use std::time::Duration;
+
+pub(crate) const STATIC: i32 = 0;
+pub(crate) const STRICT_DNS: i32 = 1;
+pub(crate) const LOGICAL_DNS: i32 = 2;
+const EDS: i32 = 3;
+const DNS_V4_PREFERRED: i32 = 3;
+const CLUSTER_PROVIDED: i32 = 6;
+const HEALTHY: i32 = 1;
+const UNHEALTHY: i32 = 2;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const DNS_REFRESH: Duration = Duration::from_secs(10);
+
+/// What protects the instances of an upstream, and the proxy from them.
+#[derive(Default)]
+pub(crate) struct Protection {
+    pub(crate) limits: UpstreamLimits,
+    pub(crate) passive_check: PassiveHealthCheck,
+}
+
+impl Generator<'_> {
+    /// Adds a cluster for each resolver of a chain. One with failover is an aggregate of one cluster for each target.
+    pub(crate) fn chain_clusters(&mut self, outbound: &Outbound, leaf: &Leaf, protection: &Protection) {
+        let chain = &outbound.chain;
+        for (node, resolver) in chain.nodes.values().filter_map(|node| Some((node, node.resolver.as_ref()?))) {
+            let name = cluster_name(chain, resolver);
+            let Some(failover) = &resolver.failover else {
+                self.target_cluster(name, &resolver.target, node, outbound, leaf, protection);
+                continue;
+            };
+            let mut clusters = Vec::new();
+            for (priority, target) in [&resolver.target].into_iter().chain(&failover.targets).enumerate() {
+                let member = format!("failover-target~{priority}~{name}");
+                self.target_cluster(member.clone(), target, node, outbound, leaf, protection);
+                clusters.push(member);
+            }
+            let typed_config = Some(AggregateCluster { clusters }.pack());
+            let mut cluster = Cluster::new(name, resolver.connect_timeout.get());
+            cluster.cluster_type =
+                Some(CustomClusterType { name: "envoy.clusters.aggregate".to_owned(), typed_config });
+            cluster.lb_policy = CLUSTER_PROVIDED;
+            self.add_cluster(&cluster);
+        }
+    }
+
+    fn target_cluster(
+        &mut self,
+        name: String,
+        id: &str,
+        node: &ChainNode,
+        outbound: &Outbound,
+        leaf: &Leaf,
+        protection: &Protection,
+    ) {
+        let Some((target, instances)) = outbound.chain.targets.get(id).zip(outbound.instances.get(id)) else { return };
+        let mut cluster = Cluster::new(name, target.connect_timeout.get());
+        cluster.transport_socket = Some(self.outbound_tls(leaf, target));
+        cluster.balance(node.load_balancer.as_ref());
+        cluster.protect(protection);
+        cluster.speak(&outbound.chain.protocol);
+        self.add_eds_cluster(cluster, instances, target.subset.only_passing);
+    }
+
+    pub(crate) fn add_cluster(&mut self, cluster: &Cluster) {
+        let endpoints = cluster.eds_cluster_config.iter().map(|_| cluster.name.clone()).collect();
+        self.resources.add(Kind::Cluster, &cluster.name, cluster, endpoints);
+    }
+
+    pub(crate) fn add_eds_cluster(&mut self, mut cluster: Cluster, instances: &[Instance], only_passing: bool) {
+        cluster.discovery_type = Some(EDS);
+        cluster.eds_cluster_config =
+            Some(EdsClusterConfig { eds_config: Some(ConfigSource::ads(self.fetch_timeout())) });
+        self.add_cluster(&cluster);
+        // One host name would make Envoy reject the whole list.
+        let (addressed, named): (Vec<_>, Vec<_>) = instances.iter().partition(|instance| is_ip(&instance.host));
+        if let Some(Instance { host, .. }) = named.first() {
+            self.warn(format!("the instance at {host:?} gets no traffic: register it with an IP address"));
+        }
+        let endpoints = addressed.into_iter().map(|instance| endpoint(instance, only_passing)).collect();
+        self.resources.add(Kind::Endpoints, &cluster.name, &assignment(&cluster.name, endpoints), Vec::new());
+    }
+}
+
+impl Cluster {
+    pub(crate) fn new(name: String, connect_timeout: Option<Duration>) -> Self {
+        Self {
+            alt_stat_name: name.clone(),
+            name,
+            connect_timeout: Some(connect_timeout.unwrap_or(CONNECT_TIMEOUT).into()),
+            // Without this, Envoy uses unhealthy instances once half of them are.
+            common_lb_config: Some(CommonLbConfig { healthy_panic_threshold: Some(Percent::default()) }),
+            ..Self::default()
+        }
+    }
+
+    /// Gives it its endpoints directly, instead of by EDS.
+    pub(crate) fn assign(&mut self, discovery_type: i32, endpoints: Vec<LbEndpoint>) {
+        self.discovery_type = Some(discovery_type);
+        self.load_assignment = Some(assignment(&self.name, endpoints));
+        if discovery_type != STATIC {
+            (self.dns_refresh_rate, self.dns_lookup_family) = (Some(DNS_REFRESH.into()), DNS_V4_PREFERRED);
+        }
+    }
+
+    pub(crate) fn balance(&mut self, balancer: Option<&LoadBalancer>) {
+        let Some(balancer) = balancer else { return };
+        self.lb_policy = match &*balancer.policy {
+            "least_request" => 1,
+            "ring_hash" => 2,
+            "random" => 3,
+            "maglev" => 5,
+            _ => 0,
+        };
+        let least_request = balancer.least_request_config.as_ref();
+        self.least_request_lb_config =
+            least_request.map(|config| LeastRequestLbConfig { choice_count: given(config.choice_count) });
+        self.ring_hash_lb_config = balancer.ring_hash_config.as_ref().map(|config| RingHashLbConfig {
+            minimum_ring_size: given(config.minimum_ring_size),
+            maximum_ring_size: given(config.maximum_ring_size),
+        });
+    }
+
+    pub(crate) fn protect(&mut self, Protection { limits, passive_check: check }: &Protection) {
+        let limit = |limit: Option<i64>| limit.map(|limit| u32::try_from(limit.max(0)).unwrap_or(u32::MAX));
+        let thresholds = Thresholds {
+            max_connections: limit(limits.max_connections),
+            max_pending_requests: limit(limits.max_pending_requests),
+            max_requests: limit(limits.max_concurrent_requests),
+        };
+        self.circuit_breakers = given(thresholds).map(|thresholds| CircuitBreakers { thresholds: vec![thresholds] });
+        self.outlier_detection = Some(OutlierDetection {
+            consecutive_5xx: given(check.max_failures),
+            interval: check.interval.get().map(Into::into),
+            base_ejection_time: check.base_ejection_time.and_then(|time| time.get()).map(Into::into),
+            max_ejection_percent: check.max_ejection_percent,
+            enforcing_consecutive_5xx: check.enforcing_consecutive_5xx,
+        });
+    }
+
+    /// Uses HTTP/2 towards the instances if the protocol needs it.
+    pub(crate) fn speak(&mut self, protocol: &str) {
+        if is_http2(protocol) {
+            let versions = HttpVersions { http2_protocol_options: Some(()), http_protocol_options: None };
+            self.set_http(&UpstreamHttpOptions { explicit_http_config: Some(versions), ..Default::default() });
+        }
+    }
+
+    pub(crate) fn set_http(&mut self, options: &UpstreamHttpOptions) {
+        self.typed_extension_protocol_options.insert(UpstreamHttpOptions::NAME.to_owned(), options.pack());
+    }
+}
+
+/// The cluster to which a resolver leads.
+pub(crate) fn cluster_name(chain: &Chain, resolver: &ChainResolver) -> String {
+    // A target in a peer has no name.
+    let name = chain.targets.get(&resolver.target).map(|target| &target.name).filter(|name| !name.is_empty());
+    let name = name.unwrap_or(&resolver.target);
+    if chain.customization_hash.is_empty() { name.clone() } else { format!("{}~{name}", chain.customization_hash) }
+}
+
+pub(crate) fn is_ip(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok()
+}
+
+/// An unusable instance stays in the list, so that Envoy lets its connections finish and fails over in proportion.
+pub(crate) fn endpoint(instance: &Instance, only_passing: bool) -> LbEndpoint {
+    LbEndpoint {
+        endpoint: Some(Endpoint { address: Some(Address::socket(&instance.host, instance.port)) }),
+        health_status: if instance.is_usable(only_passing) { HEALTHY } else { UNHEALTHY },
+        load_balancing_weight: Some(instance.weight.max(1).into()),
+    }
+}
+
+fn assignment(cluster: &str, lb_endpoints: Vec<LbEndpoint>) -> ClusterLoadAssignment {
+    ClusterLoadAssignment { cluster_name: cluster.to_owned(), endpoints: vec![LocalityLbEndpoints { lb_endpoints }] }
+}

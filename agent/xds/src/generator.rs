@@ -1,0 +1,109 @@
+//! Turns a snapshot into resources. The modules beside this one add the parts.
+
+use crate::resources::Resources;
+use lictor_mesh::{Role, Snapshot, TaggedAddress};
+use lictor_notation::weak;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The keys of `Proxy.Config` that concern xDS.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Settings {
+    pub(crate) protocol: String,
+    pub(crate) bind_address: String,
+    pub(crate) bind_port: u16,
+    pub(crate) local_connect_timeout_ms: u64,
+    pub(crate) local_request_timeout_ms: Option<u64>,
+    pub(crate) local_idle_timeout_ms: Option<u64>,
+    pub(crate) max_inbound_connections: u32,
+    pub(crate) balance_inbound_connections: String,
+    pub(crate) xds_fetch_timeout_ms: Option<u64>,
+    pub(crate) envoy_public_listener_json: String,
+    pub(crate) envoy_local_cluster_json: String,
+    pub(crate) envoy_listener_tracing_json: String,
+    pub(crate) connect_timeout_ms: u64,
+    pub(crate) envoy_dns_discovery_type: String,
+    pub(crate) envoy_gateway_bind_tagged_addresses: bool,
+    pub(crate) envoy_gateway_bind_addresses: BTreeMap<String, TaggedAddress>,
+    pub(crate) envoy_gateway_no_default_bind: bool,
+}
+
+pub(crate) struct Generator<'a> {
+    pub(crate) snapshot: &'a Snapshot,
+    pub(crate) settings: &'a Settings,
+    /// All CA certificates.
+    pub(crate) roots_pem: String,
+    pub(crate) resources: Resources,
+}
+
+impl Resources {
+    /// The configuration of a proxy.
+    pub fn of(snapshot: &Snapshot) -> Self {
+        let mut resources = Self::default();
+        resources.warnings.extend(snapshot.warnings.iter().cloned());
+        let config = snapshot.registration.proxy.config.clone().into_iter().collect();
+        let mut settings: Settings = match weak::decode(&config) {
+            Ok((settings, _)) => settings,
+            Err(weak::Error { path, cause }) => {
+                let key = path.unwrap_or_default();
+                resources
+                    .warnings
+                    .insert(format!("the proxy gets no listeners until Proxy.Config.{key} is valid: {cause}"));
+                return resources;
+            }
+        };
+        settings.protocol.make_ascii_lowercase();
+        let mut generator = Generator { snapshot, settings: &settings, roots_pem: snapshot.roots.pem(), resources };
+        if !settings.envoy_listener_tracing_json.is_empty() {
+            generator.warn("envoy_listener_tracing_json is not supported, and is ignored");
+        }
+        match &snapshot.role {
+            Role::Sidecar(sidecar) => generator.sidecar(sidecar),
+            Role::Ingress(ingress) => generator.ingress(ingress),
+            Role::Terminating(services) => generator.terminating(services),
+        }
+        generator.resources
+    }
+}
+
+impl<'a> Generator<'a> {
+    pub(crate) fn warn(&mut self, warning: impl Into<String>) {
+        self.resources.warnings.insert(warning.into());
+    }
+
+    pub(crate) fn fetch_timeout(&self) -> Option<Duration> {
+        self.settings.xds_fetch_timeout_ms.map(Duration::from_millis)
+    }
+
+    /// The name, host and port of each address of a gateway.
+    pub(crate) fn gateway_addresses(&self) -> Vec<(&'a str, &'a str, u16)> {
+        let (own, settings) = (&*self.snapshot.registration, self.settings);
+        let default = ("default", or(&own.address, "0.0.0.0"), own.port);
+        let tagged = own.tagged_addresses.iter().filter(|_| settings.envoy_gateway_bind_tagged_addresses);
+        let named = tagged.chain(&settings.envoy_gateway_bind_addresses);
+        let named = named.map(|(name, bound)| (name.as_str(), bound.address.as_str(), bound.port));
+        let mut addresses: Vec<_> = (!settings.envoy_gateway_no_default_bind).then_some(default).into_iter().collect();
+        for (name, host, port) in named {
+            if addresses.iter().all(|known| (known.1, known.2) != (host, port)) {
+                addresses.push((name, host, port));
+            }
+        }
+        addresses
+    }
+}
+
+/// `text`, or the fallback if it is empty.
+pub(crate) const fn or<'a>(text: &'a str, fallback: &'a str) -> &'a str {
+    if text.is_empty() { fallback } else { text }
+}
+
+/// `None` for the default value, which in config entries means that the setting is absent.
+pub(crate) fn given<T: Default + PartialEq>(value: T) -> Option<T> {
+    (value != T::default()).then_some(value)
+}
+
+pub(crate) fn is_http2(protocol: &str) -> bool {
+    matches!(protocol, "http2" | "grpc")
+}

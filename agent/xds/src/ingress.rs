@@ -1,0 +1,149 @@
+//! The resources of an ingress gateway.
+
+use crate::clusters::Protection;
+use crate::generator::{Generator, given, or};
+use crate::listeners::{OUTBOUND, upstream_stats};
+use crate::proto::listener::{FilterChain, FilterChainMatch};
+use crate::proto::route::{RouteAction, VirtualHost};
+use crate::proto::tls::TransportSocket;
+use crate::routes::{chain_routes, modify_headers, only_cluster};
+use crate::tls;
+use lictor_catalog::mesh::{
+    IngressDefaults, IngressListener, IngressService, PassiveHealthCheck, SdsSource, TlsParameters, UpstreamLimits,
+    WILDCARD, is_http,
+};
+use lictor_mesh::{Ingress, Outbound};
+use std::collections::BTreeSet;
+
+/// A service of one listener.
+struct Offer<'a> {
+    name: &'a str,
+    definition: &'a IngressService,
+    outbound: &'a Outbound,
+}
+
+impl Generator<'_> {
+    pub(crate) fn ingress(&mut self, ingress: &Ingress) {
+        let hosts: BTreeSet<&str> = self.gateway_addresses().into_iter().map(|(_, host, _)| host).collect();
+        for definition in &ingress.entry.listeners {
+            let offers = offers(ingress, definition);
+            let Some(first) = offers.first() else { continue };
+            for offer in &offers {
+                let protection = protection(offer.definition, ingress.entry.defaults.clone().unwrap_or_default());
+                self.chain_clusters(offer.outbound, &ingress.leaf, &protection);
+            }
+            let (name, chains, routes) = if is_http(&definition.protocol) {
+                let (chains, routes) = self.http_chains(ingress, definition, &offers);
+                (&*definition.protocol, chains, routes)
+            } else {
+                let Some(cluster) = only_cluster(&first.outbound.chain) else { continue };
+                let stats = upstream_stats(first.name, &first.outbound.chain.datacenter);
+                let mut chain = FilterChain::of(self.tcp_proxy(&stats, RouteAction::to(cluster)));
+                chain.transport_socket = transport(ingress, definition, own_certificate(first));
+                (first.name, vec![chain], Vec::new())
+            };
+            for host in &hosts {
+                let mut listener = self.listener(name, host, definition.port, OUTBOUND);
+                if chains.iter().any(|chain| chain.filter_chain_match.is_some()) {
+                    listener.inspect_tls();
+                }
+                listener.filter_chains.clone_from(&chains);
+                self.add_listener(&listener, routes.clone());
+            }
+        }
+    }
+
+    /// A chain for each service with its own certificate, and one for the rest, with the names of their routes.
+    fn http_chains(
+        &mut self,
+        ingress: &Ingress,
+        definition: &IngressListener,
+        offers: &[Offer<'_>],
+    ) -> (Vec<FilterChain>, Vec<String>) {
+        let port = definition.port;
+        let (separate, shared): (Vec<_>, Vec<_>) = offers.iter().partition(|offer| own_certificate(offer).is_some());
+        let groups = separate.into_iter().map(|offer| (format!("{port}_{}", offer.name), Some(offer), vec![offer]));
+        let groups = groups.chain((!shared.is_empty()).then(|| (port.to_string(), None, shared)));
+        let chain = |(routes, owner, offers): (String, Option<&Offer<'_>>, Vec<&Offer<'_>>)| {
+            self.add_routes(&routes, offers.into_iter().map(|offer| virtual_host(offer, port)).collect());
+            let filter = self.http_filter(&format!("ingress_upstream_{routes}"), &definition.protocol, &routes);
+            let chain = FilterChain {
+                filter_chain_match: owner
+                    .map(|offer| FilterChainMatch { server_names: offer.definition.hosts.clone() }),
+                transport_socket: transport(ingress, definition, owner.and_then(own_certificate)),
+                filters: vec![filter],
+            };
+            (chain, routes)
+        };
+        groups.map(chain).unzip()
+    }
+}
+
+/// The entry and the list of services are watched separately, so only what both contain is offered.
+fn offers<'a>(ingress: &'a Ingress, listener: &'a IngressListener) -> Vec<Offer<'a>> {
+    let offers =
+        ingress.services.iter().filter(|(link, _)| link.port == listener.port).filter_map(|(link, outbound)| {
+            let name = &link.service.name;
+            let find = |name: &str| listener.services.iter().find(|service| service.name == name);
+            let definition = find(name).or_else(|| find(WILDCARD))?;
+            // A wildcard covers only the services that have the listener's protocol.
+            let fits = definition.name != WILDCARD || outbound.chain.protocol == listener.protocol;
+            fits.then_some(Offer { name, definition, outbound })
+        });
+    offers.collect()
+}
+
+fn virtual_host(offer: &Offer<'_>, port: u16) -> VirtualHost {
+    let mut domains =
+        given(offer.definition.hosts.clone()).unwrap_or_else(|| vec![format!("{}.ingress.*", offer.name)]);
+    // Clients name the port in `Host` unless it is the default.
+    let with_port = domains.iter().filter(|domain| !domain.contains(':')).map(|domain| format!("{domain}:{port}"));
+    let with_port: Vec<String> = with_port.filter(|domain| !domains.contains(domain)).collect();
+    domains.extend(with_port);
+    let routes = chain_routes(&offer.outbound.chain);
+    let mut host = VirtualHost { name: offer.name.to_owned(), domains, routes, ..VirtualHost::default() };
+    modify_headers!(host, offer.definition);
+    host
+}
+
+fn own_certificate<'a>(offer: &Offer<'a>) -> Option<&'a SdsSource> {
+    offer.definition.tls.as_ref()?.sds.as_ref().filter(|sds| !sds.cert_resource.is_empty())
+}
+
+/// Each setting comes from the service, the listener or the gateway, whichever has it first.
+fn transport(ingress: &Ingress, listener: &IngressListener, service: Option<&SdsSource>) -> Option<TransportSocket> {
+    let (own, common) = (listener.tls.clone().unwrap_or_default(), &ingress.entry.tls);
+    let sources = [service, own.sds.as_ref(), common.sds.as_ref()];
+    let first =
+        |field: fn(&SdsSource) -> &String| sources.into_iter().flatten().find_map(|sds| given(field(sds).clone()));
+    let sds = first(|sds| &sds.cert_resource).map(|cert_resource| SdsSource {
+        cert_resource,
+        cluster_name: first(|sds| &sds.cluster_name).unwrap_or_default(),
+    });
+    let limits = TlsParameters {
+        min_version: or(&own.min_version, &common.min_version).to_owned(),
+        max_version: or(&own.max_version, &common.max_version).to_owned(),
+        cipher_suites: given(own.cipher_suites.clone()).unwrap_or_else(|| common.cipher_suites.clone()),
+    };
+    (sds.is_some() || own.enabled || common.enabled)
+        .then(|| tls::ingress(&ingress.leaf, sds.as_ref(), &limits, &listener.protocol))
+}
+
+fn protection(service: &IngressService, defaults: IngressDefaults) -> Protection {
+    let limit = |own: u32, default: u32| given(own).or_else(|| given(default)).map(i64::from);
+    let limits = UpstreamLimits {
+        max_connections: limit(service.max_connections, defaults.max_connections),
+        max_pending_requests: limit(service.max_pending_requests, defaults.max_pending_requests),
+        max_concurrent_requests: limit(service.max_concurrent_requests, defaults.max_concurrent_requests),
+    };
+    let own = service.passive_health_check.clone().unwrap_or_default();
+    let common = defaults.passive_health_check.unwrap_or_default();
+    let passive_check = PassiveHealthCheck {
+        interval: given(own.interval).unwrap_or(common.interval),
+        max_failures: given(own.max_failures).unwrap_or(common.max_failures),
+        enforcing_consecutive_5xx: own.enforcing_consecutive_5xx.or(common.enforcing_consecutive_5xx),
+        max_ejection_percent: own.max_ejection_percent.or(common.max_ejection_percent),
+        base_ejection_time: own.base_ejection_time.or(common.base_ejection_time),
+    };
+    Protection { limits, passive_check }
+}

@@ -1,0 +1,183 @@
+//! Listeners and their filters.
+
+use crate::generator::{Generator, given, is_http2};
+use crate::proto::Named;
+use crate::proto::core::{Address, Any, ConfigSource, Percent};
+use crate::proto::listener::{
+    ConnectionBalanceConfig, Filter, FilterChain, GrpcStats, HttpConnectionManager, HttpProtocolOptions, Listener,
+    ListenerFilter, Rds, SetCurrentClientCertDetails, TcpProxy, Tracing, UpgradeConfig,
+};
+use crate::proto::rbac::{HttpRbac, NetworkRbac};
+use crate::proto::route::{Route, RouteAction, RouteConfiguration, VirtualHost};
+use crate::resources::Kind;
+use crate::{access_log, rbac};
+use lictor_catalog::mesh::is_http;
+use lictor_mesh::Inbound;
+
+pub(crate) const INBOUND: i32 = 1;
+pub(crate) const OUTBOUND: i32 = 2;
+const APPEND_FORWARD: i32 = 2;
+
+/// The values of Envoy's enumerations, in order.
+const ESCAPED_SLASHES: [&str; 5] = [
+    "IMPLEMENTATION_SPECIFIC_DEFAULT",
+    "KEEP_UNCHANGED",
+    "REJECT_REQUEST",
+    "UNESCAPE_AND_REDIRECT",
+    "UNESCAPE_AND_FORWARD",
+];
+const UNDERSCORES: [&str; 3] = ["ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
+
+impl Filter {
+    pub(crate) fn new(name: &str, config: Any) -> Self {
+        Self { name: format!("envoy.filters.{name}"), typed_config: Some(config) }
+    }
+}
+
+impl FilterChain {
+    pub(crate) fn of(filter: Filter) -> Self {
+        Self { filters: vec![filter], ..Self::default() }
+    }
+}
+
+impl HttpConnectionManager {
+    pub(crate) fn into_filter(self) -> Filter {
+        Filter::new("network.http_connection_manager", self.pack())
+    }
+
+    /// Gives it one route directly, instead of by RDS.
+    pub(crate) fn with_route(self, route: Route) -> Self {
+        let virtual_hosts = vec![VirtualHost::for_any_domain(&self.stat_prefix, vec![route])];
+        let routes = RouteConfiguration { name: self.stat_prefix.clone(), virtual_hosts, validate_clusters: None };
+        Self { route_config: Some(routes), ..self }
+    }
+}
+
+impl Listener {
+    pub(crate) fn balance(&mut self, setting: &str) {
+        let exact = ConnectionBalanceConfig { exact_balance: Some(()) };
+        self.connection_balance_config = (setting == "exact_balance").then_some(exact);
+    }
+
+    /// Lets filter chains be chosen by SNI.
+    pub(crate) fn inspect_tls(&mut self) {
+        let typed_config = Some(Any::empty("envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector"));
+        self.listener_filters =
+            vec![ListenerFilter { name: "envoy.filters.listener.tls_inspector".to_owned(), typed_config }];
+    }
+}
+
+impl Generator<'_> {
+    pub(crate) fn listener(&self, name: &str, host: &str, port: u16, traffic_direction: i32) -> Listener {
+        Listener {
+            name: format!("{name}:{host}:{port}"),
+            address: Some(Address::socket(host, port)),
+            traffic_direction,
+            access_log: access_log::of_listener(&self.snapshot.registration.proxy.access_logs),
+            ..Listener::default()
+        }
+    }
+
+    /// `routes` are the names that it requests by RDS.
+    pub(crate) fn add_listener(&mut self, listener: &Listener, routes: Vec<String>) {
+        self.resources.add(Kind::Listener, &listener.name, listener, routes);
+    }
+
+    pub(crate) fn tcp_proxy(&self, stat_prefix: &str, action: RouteAction) -> Filter {
+        let proxy = TcpProxy {
+            stat_prefix: stat_name(stat_prefix),
+            cluster: action.cluster,
+            idle_timeout: action.idle_timeout,
+            access_log: access_log::of_filter(&self.snapshot.registration.proxy.access_logs),
+        };
+        Filter::new("network.tcp_proxy", proxy.pack())
+    }
+
+    /// It still needs routes.
+    pub(crate) fn http_manager(&self, stat_prefix: &str, protocol: &str) -> HttpConnectionManager {
+        let mut http_filters = Vec::new();
+        if protocol == "grpc" {
+            let bridge = Any::empty("envoy.extensions.filters.http.grpc_http1_bridge.v3.Config");
+            http_filters.push(Filter::new("http.grpc_stats", GrpcStats { stats_for_all_methods: Some(true) }.pack()));
+            http_filters.push(Filter::new("http.grpc_http1_bridge", bridge));
+        }
+        http_filters.push(Filter::new("http.router", Any::empty("envoy.extensions.filters.http.router.v3.Router")));
+        HttpConnectionManager {
+            stat_prefix: stat_name(stat_prefix),
+            http_filters,
+            // Traces are continued, but never started.
+            tracing: Some(Tracing { random_sampling: Some(Percent::default()) }),
+            http2_protocol_options: is_http2(protocol).then_some(()),
+            upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned() }],
+            access_log: access_log::of_filter(&self.snapshot.registration.proxy.access_logs),
+            ..HttpConnectionManager::default()
+        }
+    }
+
+    /// A filter that gets the routes of this name by RDS.
+    pub(crate) fn http_filter(&self, stat_prefix: &str, protocol: &str, routes: &str) -> Filter {
+        let config_source = Some(ConfigSource::ads(self.fetch_timeout()));
+        let rds = Some(Rds { config_source, route_config_name: routes.to_owned() });
+        HttpConnectionManager { rds, ..self.http_manager(stat_prefix, protocol) }.into_filter()
+    }
+
+    /// Terminates mutual TLS, enforces intentions, and passes the rest on.
+    pub(crate) fn inbound_chain(
+        &self,
+        name: &str,
+        protocol: &str,
+        inbound: &Inbound,
+        action: RouteAction,
+    ) -> FilterChain {
+        let rules = Some(rbac::rules(&inbound.intentions, &self.snapshot.roots, is_http(protocol)));
+        let filters = if is_http(protocol) {
+            let mut manager = self.http_manager(name, protocol).with_route(Route::for_any_path(action));
+            let before_router = manager.http_filters.len() - 1;
+            manager.http_filters.insert(before_router, Filter::new("http.rbac", HttpRbac { rules }.pack()));
+            self.apply_mesh_entry(&mut manager, protocol);
+            vec![manager.into_filter()]
+        } else {
+            let rbac = NetworkRbac { rules, stat_prefix: "connect_authz".to_owned() };
+            vec![Filter::new("network.rbac", rbac.pack()), self.tcp_proxy(name, action)]
+        };
+        FilterChain {
+            filters,
+            transport_socket: Some(self.inbound_tls(&inbound.leaf, protocol)),
+            filter_chain_match: None,
+        }
+    }
+
+    fn apply_mesh_entry(&self, manager: &mut HttpConnectionManager, protocol: &str) {
+        let mesh = &self.snapshot.mesh;
+        if protocol != "grpc" && !mesh.http.as_ref().is_some_and(|http| http.sanitize_x_forwarded_client_cert) {
+            manager.forward_client_cert_details = APPEND_FORWARD;
+            manager.set_current_client_cert_details = Some(SetCurrentClientCertDetails {
+                subject: Some(true),
+                cert: true,
+                dns: true,
+                uri: true,
+                chain: true,
+            });
+        }
+        let number =
+            |values: &[&str], name: &str| (0..).zip(values).find(|known| *known.1 == name).map_or(0, |known| known.0);
+        let normalization = mesh.request_normalization().cloned().unwrap_or_default();
+        // Without it, `/x/../admin` would pass an intention that denies `/admin`.
+        manager.normalize_path = Some(!normalization.insecure_disable_path_normalization);
+        manager.merge_slashes = normalization.merge_slashes;
+        manager.path_with_escaped_slashes_action =
+            number(&ESCAPED_SLASHES, &normalization.path_with_escaped_slashes_action);
+        let headers_with_underscores_action = number(&UNDERSCORES, &normalization.headers_with_underscores_action);
+        manager.common_http_protocol_options = given(HttpProtocolOptions { headers_with_underscores_action });
+    }
+}
+
+/// The prefix of the metrics of a service's listener, from which the bootstrap's tags are extracted.
+pub(crate) fn upstream_stats(service: &str, datacenter: &str) -> String {
+    format!("upstream.{service}.default.default.{datacenter}")
+}
+
+/// A colon would end the name in statsd.
+fn stat_name(name: &str) -> String {
+    name.replace(':', "_")
+}

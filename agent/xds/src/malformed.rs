@@ -1,0 +1,45 @@
+//! Malformed requests of proxies: see `lictor_agent::malformed`.
+
+use crate::proto::TYPE_PREFIX;
+use crate::proto::discovery::{DeltaDiscoveryRequest, Node, Status};
+use crate::request::frame;
+use crate::resources::Kind;
+use crate::{Decoder, Resources, Session};
+use lictor_base::malformed::{Seeds, Verdict};
+
+/// The bytes of a stream. A request survives encoding, and is followed by at most one response of each type.
+pub fn stream(bytes: &[u8]) -> Verdict {
+    let (mut decoder, mut session) = (Decoder::default(), Session::default());
+    session.update(Resources::default());
+    decoder.push(bytes);
+    let mut verdict = Err("no complete request".to_owned());
+    while let Some(request) = decoder.request().map_err(|error| error.to_string())? {
+        let mut again = Decoder::default();
+        again.push(&frame(&request.0));
+        assert_eq!(again.request(), Ok(Some(request.clone())));
+        session.receive(request).map_err(|error| error.to_string())?;
+        assert!(std::iter::from_fn(|| session.response()).nth(Kind::ALL.len()).is_none());
+        verdict = Ok(());
+    }
+    verdict
+}
+
+/// A proxy that reconnects and rejects a response.
+pub fn seeds() -> Seeds {
+    let of =
+        |kind: Kind| DeltaDiscoveryRequest { type_url: format!("{TYPE_PREFIX}{}", kind.name()), ..Default::default() };
+    let requests = [
+        DeltaDiscoveryRequest {
+            node: Some(Node { id: "web-sidecar-proxy".to_owned() }),
+            initial_resource_versions: [("api".to_owned(), "1".to_owned())].into(),
+            ..of(Kind::Cluster)
+        },
+        DeltaDiscoveryRequest { resource_names_subscribe: vec!["api".to_owned()], ..of(Kind::Endpoints) },
+        DeltaDiscoveryRequest {
+            response_nonce: "1".to_owned(),
+            error_detail: Some(Status { message: "refused".to_owned() }),
+            ..of(Kind::Cluster)
+        },
+    ];
+    vec![("reconnect", requests.iter().flat_map(frame).collect())]
+}

@@ -1,0 +1,197 @@
+//! Listeners and their filters.
+
+use super::Named;
+use super::access_log::AccessLog;
+use super::core::{Address, Any, ConfigSource, Duration, Percent};
+use super::route::RouteConfiguration;
+use super::tls::TransportSocket;
+use prost::Message;
+
+/// `envoy.config.listener.v3.Listener`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Listener {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) address: Option<Address>,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) filter_chains: Vec<FilterChain>,
+    #[prost(message, repeated, tag = "9")]
+    pub(crate) listener_filters: Vec<ListenerFilter>,
+    #[prost(int32, tag = "16")]
+    pub(crate) traffic_direction: i32,
+    #[prost(message, optional, tag = "20")]
+    pub(crate) connection_balance_config: Option<ConnectionBalanceConfig>,
+    #[prost(message, repeated, tag = "22")]
+    pub(crate) access_log: Vec<AccessLog>,
+}
+
+impl Named for Listener {
+    const NAME: &str = "envoy.config.listener.v3.Listener";
+}
+
+/// `envoy.config.listener.v3.Listener.ConnectionBalanceConfig`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ConnectionBalanceConfig {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) exact_balance: Option<()>,
+}
+
+/// `envoy.config.listener.v3.ListenerFilter`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ListenerFilter {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(message, optional, tag = "3")]
+    pub(crate) typed_config: Option<Any>,
+}
+
+/// `envoy.config.listener.v3.FilterChain`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct FilterChain {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) filter_chain_match: Option<FilterChainMatch>,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) filters: Vec<Filter>,
+    #[prost(message, optional, tag = "6")]
+    pub(crate) transport_socket: Option<TransportSocket>,
+}
+
+/// `envoy.config.listener.v3.FilterChainMatch`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct FilterChainMatch {
+    #[prost(string, repeated, tag = "11")]
+    pub(crate) server_names: Vec<String>,
+}
+
+/// `envoy.config.listener.v3.Filter`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Filter {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(message, optional, tag = "4")]
+    pub(crate) typed_config: Option<Any>,
+}
+
+/// `envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct TcpProxy {
+    #[prost(string, tag = "1")]
+    pub(crate) stat_prefix: String,
+    #[prost(string, optional, tag = "2")]
+    pub(crate) cluster: Option<String>,
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) access_log: Vec<AccessLog>,
+    #[prost(message, optional, tag = "8")]
+    pub(crate) idle_timeout: Option<Duration>,
+}
+
+impl Named for TcpProxy {
+    const NAME: &str = "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy";
+}
+
+/// `envoy.extensions.filters.network.connection_limit.v3.ConnectionLimit`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ConnectionLimit {
+    #[prost(string, tag = "1")]
+    pub(crate) stat_prefix: String,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) max_connections: Option<u64>,
+}
+
+impl Named for ConnectionLimit {
+    const NAME: &str = "envoy.extensions.filters.network.connection_limit.v3.ConnectionLimit";
+}
+
+/// `envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct HttpConnectionManager {
+    #[prost(string, tag = "2")]
+    pub(crate) stat_prefix: String,
+    #[prost(message, optional, tag = "3")]
+    pub(crate) rds: Option<Rds>,
+    #[prost(message, optional, tag = "4")]
+    pub(crate) route_config: Option<RouteConfiguration>,
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) http_filters: Vec<Filter>,
+    #[prost(message, optional, tag = "7")]
+    pub(crate) tracing: Option<Tracing>,
+    #[prost(message, optional, tag = "9")]
+    pub(crate) http2_protocol_options: Option<()>,
+    #[prost(message, repeated, tag = "13")]
+    pub(crate) access_log: Vec<AccessLog>,
+    #[prost(int32, tag = "16")]
+    pub(crate) forward_client_cert_details: i32,
+    #[prost(message, optional, tag = "17")]
+    pub(crate) set_current_client_cert_details: Option<SetCurrentClientCertDetails>,
+    #[prost(message, repeated, tag = "23")]
+    pub(crate) upgrade_configs: Vec<UpgradeConfig>,
+    #[prost(message, optional, tag = "30")]
+    pub(crate) normalize_path: Option<bool>,
+    #[prost(bool, tag = "33")]
+    pub(crate) merge_slashes: bool,
+    #[prost(message, optional, tag = "35")]
+    pub(crate) common_http_protocol_options: Option<HttpProtocolOptions>,
+    #[prost(int32, tag = "45")]
+    pub(crate) path_with_escaped_slashes_action: i32,
+}
+
+impl Named for HttpConnectionManager {
+    const NAME: &str = "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
+}
+
+/// `envoy.extensions.filters.network.http_connection_manager.v3.Rds`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Rds {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) config_source: Option<ConfigSource>,
+    #[prost(string, tag = "2")]
+    pub(crate) route_config_name: String,
+}
+
+/// `envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.Tracing`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Tracing {
+    #[prost(message, optional, tag = "4")]
+    pub(crate) random_sampling: Option<Percent>,
+}
+
+/// `envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.SetCurrentClientCertDetails`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct SetCurrentClientCertDetails {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) subject: Option<bool>,
+    #[prost(bool, tag = "3")]
+    pub(crate) cert: bool,
+    #[prost(bool, tag = "4")]
+    pub(crate) dns: bool,
+    #[prost(bool, tag = "5")]
+    pub(crate) uri: bool,
+    #[prost(bool, tag = "6")]
+    pub(crate) chain: bool,
+}
+
+/// `envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.UpgradeConfig`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct UpgradeConfig {
+    #[prost(string, tag = "1")]
+    pub(crate) upgrade_type: String,
+}
+
+/// `envoy.config.core.v3.HttpProtocolOptions`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct HttpProtocolOptions {
+    #[prost(int32, tag = "5")]
+    pub(crate) headers_with_underscores_action: i32,
+}
+
+/// `envoy.extensions.filters.http.grpc_stats.v3.FilterConfig`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct GrpcStats {
+    #[prost(message, optional, tag = "3")]
+    pub(crate) stats_for_all_methods: Option<bool>,
+}
+
+impl Named for GrpcStats {
+    const NAME: &str = "envoy.extensions.filters.http.grpc_stats.v3.FilterConfig";
+}

@@ -1,0 +1,90 @@
+//! Intentions as Envoy's RBAC rules.
+//!
+//! The rules always list what is allowed, so that anything unforeseen is denied.
+
+use crate::generator::given;
+use crate::proto::core::StringMatcher;
+use crate::proto::rbac::{
+    Authenticated, PathMatcher, Permission, PermissionSet, Policy, Principal, PrincipalSet, Rules,
+};
+use crate::routes::header_matchers;
+use lictor_catalog::mesh::{self, Intention, WILDCARD};
+use lictor_mesh::{Intentions, Roots};
+
+const ALLOW: i32 = 0;
+
+/// Without `is_http`, an intention with permissions denies.
+pub(crate) fn rules(intentions: &Intentions, roots: &Roots, is_http: bool) -> Rules {
+    let allowed = |intention: &Intention| match &*intention.permissions {
+        [] => intention.allows_connection().then(any).into_iter().collect(),
+        permissions if is_http => allowed_requests(permissions, intentions.allows_by_default),
+        _ => Vec::new(),
+    };
+    let (wildcard, named): (Vec<_>, Vec<_>) =
+        intentions.by_source.iter().partition(|intention| intention.source_name == WILDCARD);
+    let mut policies: Vec<_> = named
+        .iter()
+        .map(|intention| (intention.source_name.as_str(), source(roots, &intention.source_name), allowed(intention)))
+        .collect();
+    let unnamed =
+        policies.iter().map(|(_, named, _)| Principal { not_id: Some(named.clone().into()), ..Default::default() });
+    let ids = [source(roots, WILDCARD)].into_iter().chain(unnamed).collect();
+    let permissions = match wildcard.first() {
+        Some(intention) => allowed(intention),
+        None => intentions.allows_by_default.then(any).into_iter().collect(),
+    };
+    policies.push((WILDCARD, Principal { and_ids: Some(PrincipalSet { ids }), ..Default::default() }, permissions));
+    let policies = policies.into_iter().filter(|(.., permissions)| !permissions.is_empty());
+    let policies = policies.map(|(name, principal, permissions)| {
+        (format!("consul-intentions-{name}"), Policy { permissions, principals: vec![principal] })
+    });
+    Rules { action: ALLOW, policies: policies.collect() }
+}
+
+/// A service in any datacenter.
+fn source(roots: &Roots, service: &str) -> Principal {
+    // The service's name is percent-encoded, so the dot is the only special character, and `*` cannot occur.
+    let id = roots.spiffe_id(WILDCARD, if service == WILDCARD { "" } else { service });
+    let regex = id.replace('.', r"\.").replace(WILDCARD, "[^/]+");
+    let regex = if service == WILDCARD { format!("^{regex}[^/]+$") } else { format!("^{regex}$") };
+    let authenticated = Some(Authenticated { principal_name: Some(StringMatcher::regex(regex)) });
+    Principal { authenticated, ..Principal::default() }
+}
+
+/// Alternatives. The first permission that matches decides, so each excludes the denials before it.
+fn allowed_requests(permissions: &[mesh::Permission], allows_by_default: bool) -> Vec<Permission> {
+    let (mut allowed, mut not_denied) = (Vec::new(), Vec::new());
+    for permission in permissions {
+        if permission.action == "allow" {
+            allowed.push(all([&not_denied[..], &[requests(permission)]].concat()));
+        } else {
+            not_denied.push(Permission { not_rule: Some(requests(permission).into()), ..Permission::default() });
+        }
+    }
+    allowed.extend(allows_by_default.then(|| all(not_denied)));
+    allowed
+}
+
+fn requests(permission: &mesh::Permission) -> Permission {
+    let Some(http) = &permission.http else { return any() };
+    let path = given(http.path_exact.clone()).map(StringMatcher::equal_to);
+    let path = path.or_else(|| given(http.path_regex.clone()).map(StringMatcher::regex));
+    let path = path.or_else(|| given(StringMatcher { prefix: given(http.path_prefix.clone()), ..Default::default() }));
+    let path = path.map(|path| Permission { url_path: Some(PathMatcher { path: Some(path) }), ..Default::default() });
+    let headers = header_matchers(&http.header, &http.methods).into_iter();
+    all(path
+        .into_iter()
+        .chain(headers.map(|header| Permission { header: Some(header), ..Default::default() }))
+        .collect())
+}
+
+fn any() -> Permission {
+    Permission { any: Some(true), ..Permission::default() }
+}
+
+fn all(mut rules: Vec<Permission>) -> Permission {
+    match rules.len() {
+        0 | 1 => rules.pop().unwrap_or_else(any),
+        _ => Permission { and_rules: Some(PermissionSet { rules }), ..Permission::default() },
+    }
+}

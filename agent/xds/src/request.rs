@@ -1,0 +1,114 @@
+//! Decodes the requests of a stream from gRPC's framing.
+
+use crate::proto::discovery::DeltaDiscoveryRequest;
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use prost::Message;
+
+/// A flag for compression and a length.
+const PREFIX: usize = 5;
+/// In bytes. The largest request names each resource of a type, with its version.
+const REQUEST_MAX: usize = 1 << 20;
+
+/// Why a stream is ended.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadRequest {
+    #[error("compressed messages are not supported; turn gRPC compression off")]
+    Compressed,
+    #[error("a request of {0} bytes is larger than the limit of {REQUEST_MAX}")]
+    TooLarge(usize),
+    #[error("the request is no DeltaDiscoveryRequest: {0}")]
+    Undecodable(String),
+    #[error("type URL is required for ADS")]
+    NoType,
+    #[error("the stream subscribes to more than {0} resources of one type")]
+    TooManyNames(usize),
+}
+
+/// A request of a proxy.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Request(pub(crate) DeltaDiscoveryRequest);
+
+impl Request {
+    /// The service ID of the proxy. Only the first request of a stream must have it.
+    pub fn proxy_id(&self) -> Option<&str> {
+        self.0.node.as_ref().map(|node| node.id.as_str()).filter(|id| !id.is_empty())
+    }
+}
+
+/// Splits the bytes of a stream into requests.
+#[derive(Debug, Default)]
+pub struct Decoder(BytesMut);
+
+impl Decoder {
+    /// Call [`Self::request`] until it returns `None` before pushing more.
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
+    /// The next request, once it is complete.
+    pub fn request(&mut self) -> Result<Option<Request>, BadRequest> {
+        let Some(&[compressed, length @ ..]) = self.0.first_chunk::<PREFIX>() else { return Ok(None) };
+        let length = u32::from_be_bytes(length) as usize;
+        if compressed != 0 {
+            return Err(BadRequest::Compressed);
+        } else if length > REQUEST_MAX {
+            return Err(BadRequest::TooLarge(length));
+        } else if self.0.len() < PREFIX + length {
+            return Ok(None);
+        }
+        let decoded = DeltaDiscoveryRequest::decode(&self.0[PREFIX..PREFIX + length]);
+        self.0.advance(PREFIX + length);
+        if self.0.is_empty() {
+            // Envoy's first request is far larger than the later ones.
+            self.0 = BytesMut::new();
+        }
+        match decoded {
+            Ok(request) if request.type_url.is_empty() => Err(BadRequest::NoType),
+            Ok(request) => Ok(Some(Request(request))),
+            Err(error) => Err(BadRequest::Undecodable(error.to_string())),
+        }
+    }
+}
+
+/// A message in gRPC's framing.
+pub(crate) fn frame(message: &impl Message) -> Bytes {
+    let length = message.encoded_len();
+    let mut framed = Vec::with_capacity(PREFIX + length);
+    framed.put_u8(0);
+    framed.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+    message.encode(&mut framed).expect("a vector grows");
+    framed.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn decode(bytes: &[u8]) -> Result<Option<Request>, BadRequest> {
+        let mut decoder = Decoder::default();
+        decoder.push(bytes);
+        decoder.request()
+    }
+
+    #[test]
+    fn requests_are_found_wherever_the_stream_is_cut() {
+        let request = DeltaDiscoveryRequest { type_url: "t".to_owned(), ..Default::default() };
+        let bytes = [frame(&request), frame(&request)].concat();
+        for size in 1..=bytes.len() {
+            let (mut decoder, mut requests) = (Decoder::default(), Vec::new());
+            for chunk in bytes.chunks(size) {
+                decoder.push(chunk);
+                requests.extend(std::iter::from_fn(|| decoder.request().unwrap()));
+            }
+            assert_eq!(requests, vec![Request(request.clone()); 2]);
+        }
+    }
+
+    #[test]
+    fn bad_frames_are_refused() {
+        assert_eq!(decode(&[0, 0, 0, 0, 0]), Err(BadRequest::NoType));
+        assert_eq!(decode(&[1, 0, 0, 0, 0]), Err(BadRequest::Compressed));
+        assert_eq!(decode(&[0, 1, 0, 0, 0]), Err(BadRequest::TooLarge(1 << 24)));
+        assert!(matches!(decode(&[0, 0, 0, 0, 1, 0xff]), Err(BadRequest::Undecodable(_))));
+    }
+}

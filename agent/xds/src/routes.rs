@@ -1,0 +1,203 @@
+//! HTTP routes from routers, splitters and resolvers.
+
+use crate::clusters::cluster_name;
+use crate::generator::{Generator, given};
+use crate::proto::core::{Duration, RegexMatcher, StringMatcher};
+use crate::proto::route::{
+    ClusterWeight, ConnectionProperties, Cookie, HashPolicy, HashedName, HeaderMatcher, HeaderValue, HeaderValueOption,
+    QueryParameterMatcher, RetryPolicy, Route, RouteAction, RouteConfiguration, RouteMatch, VirtualHost,
+    WeightedCluster,
+};
+use crate::resources::Kind;
+use lictor_catalog::mesh::{
+    self, Chain, ChainNode, HeaderMatch, HeaderModifiers, HttpMatch, LoadBalancer, QueryMatch, RouteDestination,
+    SignedDuration,
+};
+
+const APPEND: i32 = 0;
+const OVERWRITE: i32 = 2;
+
+/// Sets the four fields for header changes, which routes, weighted clusters and virtual hosts all have.
+macro_rules! modify_headers {
+    ($message:expr, $definition:expr) => {
+        ($message.request_headers_to_add, $message.request_headers_to_remove) =
+            $crate::routes::header_changes($definition.request_headers.as_ref());
+        ($message.response_headers_to_add, $message.response_headers_to_remove) =
+            $crate::routes::header_changes($definition.response_headers.as_ref());
+    };
+}
+pub(crate) use modify_headers;
+
+impl Generator<'_> {
+    pub(crate) fn add_routes(&mut self, name: &str, virtual_hosts: Vec<VirtualHost>) {
+        let validate_clusters = given(self.snapshot.mesh.validate_clusters);
+        let routes = RouteConfiguration { name: name.to_owned(), virtual_hosts, validate_clusters };
+        self.resources.add(Kind::Routes, name, &routes, Vec::new());
+    }
+}
+
+impl VirtualHost {
+    pub(crate) fn for_any_domain(name: &str, routes: Vec<Route>) -> Self {
+        Self { name: name.to_owned(), domains: vec!["*".to_owned()], routes, ..Self::default() }
+    }
+}
+
+impl Route {
+    pub(crate) fn for_any_path(action: RouteAction) -> Self {
+        Self { matcher: Some(route_match(&HttpMatch::default())), route: Some(action), ..Self::default() }
+    }
+}
+
+impl RouteAction {
+    pub(crate) fn to(cluster: String) -> Self {
+        Self { cluster: Some(cluster), ..Self::default() }
+    }
+}
+
+/// The routes of a chain, in order.
+pub(crate) fn chain_routes(chain: &Chain) -> Vec<Route> {
+    let Some(start) = chain.nodes.get(&chain.start_node) else { return Vec::new() };
+    if start.routes.is_empty() {
+        return vec![Route::for_any_path(action(chain, start))];
+    }
+    let routes = start.routes.iter().filter_map(|mesh::ChainRoute { definition, next_node }| {
+        let mut action = action(chain, chain.nodes.get(next_node)?);
+        let mut route = Route::default();
+        if let Some(destination) = &definition.destination {
+            action.prefix_rewrite.clone_from(&destination.prefix_rewrite);
+            action.timeout = timeout(destination.request_timeout).or(action.timeout);
+            action.idle_timeout = timeout(destination.idle_timeout);
+            action.retry_policy = retry_policy(destination);
+            modify_headers!(route, destination);
+        }
+        let matcher = Some(route_match(definition.http().unwrap_or(&HttpMatch::default())));
+        Some(Route { matcher, route: Some(action), ..route })
+    });
+    routes.collect()
+}
+
+/// The cluster of a chain that is used without HTTP, which has only a resolver.
+pub(crate) fn only_cluster(chain: &Chain) -> Option<String> {
+    Some(cluster_name(chain, chain.nodes.get(&chain.start_node)?.resolver.as_ref()?))
+}
+
+/// The action that leads to a splitter or a resolver.
+fn action(chain: &Chain, node: &ChainNode) -> RouteAction {
+    let hash_policy = hash_policies(node.load_balancer.as_ref());
+    if let Some(resolver) = &node.resolver {
+        let timeout = timeout(resolver.request_timeout);
+        return RouteAction { timeout, hash_policy, ..RouteAction::to(cluster_name(chain, resolver)) };
+    }
+    let clusters = node.splits.iter().filter_map(|split| {
+        let name = cluster_name(chain, chain.nodes.get(&split.next_node)?.resolver.as_ref()?);
+        let weight = Some(u32::try_from(split.weight.0).unwrap_or(0));
+        let mut cluster = ClusterWeight { name, weight, ..ClusterWeight::default() };
+        modify_headers!(cluster, split.definition);
+        Some(cluster)
+    });
+    let weighted_clusters = Some(WeightedCluster { clusters: clusters.collect() });
+    RouteAction { weighted_clusters, hash_policy, ..RouteAction::default() }
+}
+
+/// Zero leaves Envoy's default, and a negative value turns the timeout off.
+pub(crate) fn timeout<const TEXT: bool>(value: SignedDuration<TEXT>) -> Option<Duration> {
+    given(value).map(|value| value.get().unwrap_or_default().into())
+}
+
+fn retry_policy(destination: &RouteDestination) -> Option<RetryPolicy> {
+    let mut conditions: Vec<&str> = destination.retry_on.iter().map(String::as_str).collect();
+    if destination.retry_on_connect_failure && !conditions.contains(&"connect-failure") {
+        conditions.push("connect-failure");
+    }
+    if !destination.retry_on_status_codes.is_empty() {
+        conditions.push("retriable-status-codes");
+    }
+    given(RetryPolicy {
+        retry_on: conditions.join(","),
+        num_retries: given(destination.num_retries),
+        retriable_status_codes: destination.retry_on_status_codes.clone(),
+    })
+}
+
+pub(crate) fn hash_policies(balancer: Option<&LoadBalancer>) -> Vec<HashPolicy> {
+    let policies = balancer.filter(|balancer| balancer.is_hash_based()).into_iter().flat_map(|one| &one.hash_policies);
+    let convert = |policy: &mesh::HashPolicy| {
+        let name = policy.field_value.clone();
+        let mut hashed = HashPolicy { terminal: policy.terminal, ..HashPolicy::default() };
+        match &*policy.field {
+            _ if policy.source_ip => hashed.connection_properties = Some(ConnectionProperties { source_ip: true }),
+            "header" => hashed.header = Some(HashedName { name }),
+            "query_parameter" => hashed.query_parameter = Some(HashedName { name }),
+            "cookie" => {
+                let config = policy.cookie_config.clone().unwrap_or_default();
+                // A lifetime of zero makes a session cookie.
+                let ttl = if config.session { Some(Duration::default()) } else { config.ttl.get().map(Into::into) };
+                hashed.cookie = Some(Cookie { name, ttl, path: config.path });
+            }
+            _ => return None,
+        }
+        Some(hashed)
+    };
+    policies.filter_map(convert).collect()
+}
+
+fn route_match(http: &HttpMatch) -> RouteMatch {
+    let mut matcher = RouteMatch {
+        case_sensitive: http.case_insensitive.then_some(false),
+        headers: header_matchers(&http.header, &http.methods),
+        query_parameters: http.query_param.iter().map(query_matcher).collect(),
+        ..RouteMatch::default()
+    };
+    if !http.path_exact.is_empty() {
+        matcher.path = Some(http.path_exact.clone());
+    } else if !http.path_regex.is_empty() {
+        matcher.safe_regex = Some(RegexMatcher { regex: http.path_regex.clone() });
+    } else {
+        matcher.prefix = Some(crate::generator::or(&http.path_prefix, "/").to_owned());
+    }
+    matcher
+}
+
+fn query_matcher(query: &QueryMatch) -> QueryParameterMatcher {
+    let exact = given(query.exact.clone()).map(StringMatcher::equal_to);
+    let string_match = exact.or_else(|| given(query.regex.clone()).map(StringMatcher::regex));
+    QueryParameterMatcher {
+        name: query.name.clone(),
+        present_match: string_match.is_none().then_some(true),
+        string_match,
+    }
+}
+
+/// The conditions on headers and the method, in routes and in permissions.
+pub(crate) fn header_matchers(headers: &[HeaderMatch], methods: &[String]) -> Vec<HeaderMatcher> {
+    let convert = |header: &HeaderMatch| {
+        let text = StringMatcher {
+            exact: given(header.exact.clone()),
+            prefix: given(header.prefix.clone()),
+            suffix: given(header.suffix.clone()),
+            contains: given(header.contains.clone()),
+            safe_regex: given(header.regex.clone()).map(|regex| RegexMatcher { regex }),
+            ignore_case: false,
+        };
+        let string_match = given(text).map(|text| StringMatcher { ignore_case: header.ignore_case, ..text });
+        let present_match = string_match.is_none().then_some(true);
+        HeaderMatcher { name: header.name.clone(), invert_match: header.invert, present_match, string_match }
+    };
+    let method = given(methods.join("|")).map(|regex| HeaderMatcher {
+        name: ":method".to_owned(),
+        string_match: Some(StringMatcher::regex(regex)),
+        ..HeaderMatcher::default()
+    });
+    headers.iter().map(convert).chain(method).collect()
+}
+
+/// The headers to add and those to remove.
+pub(crate) fn header_changes(modifiers: Option<&HeaderModifiers>) -> (Vec<HeaderValueOption>, Vec<String>) {
+    let Some(HeaderModifiers { add, set, remove }) = modifiers else { return Default::default() };
+    let changes = add.iter().map(|header| (header, APPEND)).chain(set.iter().map(|header| (header, OVERWRITE)));
+    let options = changes.map(|((key, value), append_action)| HeaderValueOption {
+        header: Some(HeaderValue { key: key.clone(), value: value.clone() }),
+        append_action,
+    });
+    (options.collect(), remove.clone())
+}

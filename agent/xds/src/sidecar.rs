@@ -1,0 +1,149 @@
+//! The resources of a `connect-proxy`.
+
+use crate::clusters::{Protection, STATIC, STRICT_DNS, is_ip};
+use crate::generator::{Generator, given, is_http2, or};
+use crate::listeners::{INBOUND, OUTBOUND, upstream_stats};
+use crate::proto::Named as _;
+use crate::proto::cluster::{
+    CircuitBreakers, Cluster, Endpoint, HttpVersions, LbEndpoint, Thresholds, UpstreamHttpOptions,
+};
+use crate::proto::core::Address;
+use crate::proto::listener::{ConnectionLimit, Filter, FilterChain};
+use crate::proto::route::{Route, RouteAction, RouteMatch, VirtualHost};
+use crate::routes::{chain_routes, only_cluster};
+use lictor_catalog::mesh::{ExposePath, Upstream, UpstreamConfig, is_http};
+use lictor_mesh::{Inbound, Leaf, Outbound, Sidecar};
+use std::sync::Arc;
+use std::time::Duration;
+
+const LOCAL_APP: &str = "local_app";
+const PUBLIC_LISTENER: &str = "public_listener";
+
+impl<'a> Generator<'a> {
+    pub(crate) fn sidecar(&mut self, Sidecar { inbound, upstreams }: &Sidecar) {
+        let (settings, proxy) = (self.settings, &self.snapshot.registration.proxy);
+        if settings.envoy_public_listener_json.is_empty() && settings.envoy_local_cluster_json.is_empty() {
+            self.public_listener(inbound);
+        } else {
+            self.warn(
+                "envoy_public_listener_json and envoy_local_cluster_json are not supported and may restrict traffic, \
+                 so all clients are denied; remove them",
+            );
+            self.public_listener(&Inbound { intentions: Arc::default(), ..inbound.clone() });
+        }
+        for (upstream, config, outbound) in upstreams.iter() {
+            self.upstream(upstream, config, outbound, &inbound.leaf);
+        }
+        proxy.expose.paths.iter().for_each(|path| self.expose(path));
+        if proxy.expose.checks {
+            self.warn("Expose.Checks is ignored, and checks go directly to the service; list them in Expose.Paths");
+        }
+    }
+
+    fn public_host(&self) -> &'a str {
+        or(&self.settings.bind_address, or(&self.snapshot.registration.address, "0.0.0.0"))
+    }
+
+    /// A cluster of the service beside the proxy.
+    fn local_cluster(&self, name: String, port: u16) -> Cluster {
+        let proxy = &self.snapshot.registration.proxy;
+        let host = or(&proxy.local_service_address, "127.0.0.1");
+        let (discovery_type, address) = match &*proxy.local_service_socket_path {
+            "" => (if is_ip(host) { STATIC } else { STRICT_DNS }, Address::socket(host, port)),
+            path => (STATIC, Address::pipe(path, 0)),
+        };
+        let mut cluster = Cluster::new(name, given(self.settings.local_connect_timeout_ms).map(Duration::from_millis));
+        let endpoint = Some(Endpoint { address: Some(address) });
+        cluster.assign(discovery_type, vec![LbEndpoint { endpoint, ..LbEndpoint::default() }]);
+        cluster
+    }
+
+    fn public_listener(&mut self, inbound: &Inbound) {
+        let (settings, own) = (self.settings, &self.snapshot.registration);
+        let timeout = |ms: Option<u64>| ms.map(|ms| Duration::from_millis(ms).into());
+        let action = RouteAction {
+            timeout: timeout(settings.local_request_timeout_ms),
+            idle_timeout: timeout(settings.local_idle_timeout_ms),
+            ..RouteAction::to(LOCAL_APP.to_owned())
+        };
+        let mut chain = self.inbound_chain(PUBLIC_LISTENER, &settings.protocol, inbound, action);
+        let mut cluster = self.local_cluster(LOCAL_APP.to_owned(), own.proxy.local_service_port);
+        if is_http2(&settings.protocol) {
+            let both = HttpVersions { http_protocol_options: Some(()), http2_protocol_options: Some(()) };
+            cluster.set_http(&UpstreamHttpOptions { use_downstream_protocol_config: Some(both), ..Default::default() });
+        }
+        if let Some(max) = given(settings.max_inbound_connections) {
+            let stat_prefix = "inbound_connection_limit".to_owned();
+            let limit = ConnectionLimit { stat_prefix, max_connections: Some(max.into()) };
+            chain.filters.insert(0, Filter::new("network.connection_limit", limit.pack()));
+            let thresholds = vec![Thresholds { max_connections: Some(max), ..Thresholds::default() }];
+            cluster.circuit_breakers = Some(CircuitBreakers { thresholds });
+        }
+        let port = given(settings.bind_port).unwrap_or(own.port);
+        let mut listener = self.listener(PUBLIC_LISTENER, self.public_host(), port, INBOUND);
+        listener.filter_chains.push(chain);
+        listener.balance(&settings.balance_inbound_connections);
+        self.add_cluster(&cluster);
+        self.add_listener(&listener, Vec::new());
+    }
+
+    fn upstream(&mut self, upstream: &Upstream, config: &UpstreamConfig, outbound: &Outbound, leaf: &Leaf) {
+        let (name, chain) = (upstream_name(upstream), &outbound.chain);
+        if !config.envoy_listener_json.is_empty() || !config.envoy_cluster_json.is_empty() {
+            return self.warn(format!(
+                "envoy_listener_json and envoy_cluster_json are not supported and may restrict traffic, so the \
+                 upstream {name:?} has no listener; remove them"
+            ));
+        }
+        let limits = config.limits.clone().unwrap_or_default();
+        let passive_check = config.passive_health_check.clone().unwrap_or_default();
+        self.chain_clusters(outbound, leaf, &Protection { limits, passive_check });
+        let stats = upstream_stats(&upstream.destination_name, &chain.datacenter);
+        let (filter, routes) = if is_http(&chain.protocol) {
+            self.add_routes(&name, vec![VirtualHost::for_any_domain(&name, chain_routes(chain))]);
+            (self.http_filter(&stats, &chain.protocol, &name), vec![name.clone()])
+        } else {
+            let Some(cluster) = only_cluster(chain) else { return };
+            (self.tcp_proxy(&stats, RouteAction::to(cluster)), Vec::new())
+        };
+        let host = or(&upstream.local_bind_address, "127.0.0.1");
+        let mut listener = self.listener(&name, host, upstream.local_bind_port, OUTBOUND);
+        if upstream.local_bind_port == 0 {
+            let (path, mode) = (&upstream.local_bind_socket_path, or(&upstream.local_bind_socket_mode, "0"));
+            let Ok(mode @ 0..=0o777) = u32::from_str_radix(mode.trim_start_matches("0o"), 8) else {
+                return self
+                    .warn(format!("the upstream {name:?} has no listener: write its socket's mode like \"0600\""));
+            };
+            (listener.name, listener.address) = (format!("{name}:{path}"), Some(Address::pipe(path, mode)));
+        }
+        listener.filter_chains.push(FilterChain::of(filter));
+        listener.balance(&config.balance_outbound_connections);
+        self.add_listener(&listener, routes);
+    }
+
+    /// Serves exactly one path, without TLS and intentions.
+    fn expose(&mut self, ExposePath { listener_port, path, local_path_port, protocol, .. }: &ExposePath) {
+        let suffix = if is_http2(protocol) { "_http2" } else { "" };
+        let mut cluster = self.local_cluster(format!("exposed_cluster_{local_path_port}{suffix}"), *local_path_port);
+        cluster.speak(protocol);
+        self.add_cluster(&cluster);
+        let matcher = Some(RouteMatch { path: Some(path.clone()), ..RouteMatch::default() });
+        let route = Route { matcher, route: Some(RouteAction::to(cluster.name)), ..Route::default() };
+        let word: String = path.chars().filter(char::is_ascii_alphanumeric).collect();
+        let manager = self.http_manager(&format!("exposed_path_filter_{word}_{listener_port}"), protocol);
+        let mut listener = self.listener(&format!("exposed_path_{word}"), self.public_host(), *listener_port, INBOUND);
+        listener.filter_chains.push(FilterChain::of(manager.with_route(route).into_filter()));
+        self.add_listener(&listener, Vec::new());
+    }
+}
+
+/// Names its listener and its routes.
+fn upstream_name(upstream: &Upstream) -> String {
+    let Upstream { destination_type, destination_name: name, destination_peer, datacenter, .. } = upstream;
+    let name = if upstream.is_service() { name.clone() } else { format!("{destination_type}:{name}") };
+    match (&**destination_peer, &**datacenter) {
+        ("", "") => name,
+        ("", datacenter) => format!("{name}?dc={datacenter}"),
+        (peer, _) => format!("{name}?peer={peer}"),
+    }
+}

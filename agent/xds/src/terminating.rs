@@ -1,0 +1,66 @@
+//! The resources of a terminating gateway. The SNI of a connection selects the service and its subset.
+
+use crate::clusters::{LOGICAL_DNS, Protection, STRICT_DNS, endpoint, is_ip};
+use crate::generator::{Generator, given};
+use crate::listeners::{INBOUND, upstream_stats};
+use crate::proto::cluster::Cluster;
+use crate::proto::listener::{FilterChain, FilterChainMatch};
+use crate::proto::route::RouteAction;
+use crate::routes::{hash_policies, timeout};
+use crate::tls;
+use lictor_mesh::{Instance, Linked};
+use std::time::Duration;
+
+impl Generator<'_> {
+    pub(crate) fn terminating(&mut self, services: &[Linked]) {
+        let mut chains = Vec::new();
+        for service in services {
+            let (name, datacenter) = (&service.link.service.name, service.inbound.leaf.datacenter());
+            for (subset, instances) in &service.instances {
+                let dot = if subset.is_empty() { "" } else { "." };
+                let sni =
+                    format!("{subset}{dot}{name}.default.{datacenter}.internal.{}", self.snapshot.roots.trust_domain);
+                let only_passing = service.resolver.subsets.get(subset).is_some_and(|subset| subset.only_passing);
+                self.linked_cluster(sni.clone(), service, instances, only_passing);
+                let action = RouteAction {
+                    auto_host_rewrite: given(service.link.auto_host_rewrite),
+                    timeout: timeout(service.resolver.request_timeout),
+                    hash_policy: hash_policies(service.resolver.load_balancer.as_ref()),
+                    ..RouteAction::to(sni.clone())
+                };
+                let chain =
+                    self.inbound_chain(&upstream_stats(name, datacenter), &service.protocol, &service.inbound, action);
+                chains.push(FilterChain {
+                    filter_chain_match: Some(FilterChainMatch { server_names: vec![sni] }),
+                    ..chain
+                });
+            }
+        }
+        // It closes all other connections, and keeps the listener valid while there is no service.
+        chains.push(FilterChain::default());
+        for (name, host, port) in self.gateway_addresses() {
+            let mut listener = self.listener(name, host, port, INBOUND);
+            listener.inspect_tls();
+            listener.filter_chains.clone_from(&chains);
+            self.add_listener(&listener, Vec::new());
+        }
+    }
+
+    fn linked_cluster(&mut self, name: String, service: &Linked, instances: &[Instance], only_passing: bool) {
+        let own_timeout = given(self.settings.connect_timeout_ms).map(Duration::from_millis);
+        let mut cluster = Cluster::new(name, service.resolver.connect_timeout.get().or(own_timeout));
+        cluster.transport_socket = tls::external(&service.link);
+        cluster.balance(service.resolver.load_balancer.as_ref());
+        cluster.protect(&Protection::default());
+        cluster.speak(&service.protocol);
+        if instances.iter().all(|instance| is_ip(&instance.host)) {
+            return self.add_eds_cluster(cluster, instances, only_passing);
+        }
+        // EDS cannot carry host names, and a logical DNS cluster has exactly one.
+        let is_strict =
+            instances.len() > 1 || self.settings.envoy_dns_discovery_type.eq_ignore_ascii_case("strict_dns");
+        let endpoints = instances.iter().map(|instance| endpoint(instance, only_passing)).collect();
+        cluster.assign(if is_strict { STRICT_DNS } else { LOGICAL_DNS }, endpoints);
+        self.add_cluster(&cluster);
+    }
+}

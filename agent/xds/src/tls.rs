@@ -1,0 +1,130 @@
+//! TLS between proxies, and at the outer side of gateways.
+
+use crate::generator::Generator;
+use crate::proto::core::{ApiConfigSource, ConfigSource, DataSource, EnvoyGrpc, GrpcService, StringMatcher};
+use crate::proto::tls::{
+    CertificateValidationContext, CommonTlsContext, DownstreamTlsContext, SdsSecretConfig, SubjectAltNameMatcher,
+    TlsCertificate, TlsParameters, TransportSocket, UpstreamTlsContext,
+};
+use crate::proto::{API_V3, Named};
+use lictor_catalog::mesh::{self, ChainTarget, GatewayService, SdsSource};
+use lictor_mesh::Leaf;
+use std::net::IpAddr;
+use std::time::Duration;
+
+const SAN_DNS: i32 = 2;
+const SAN_URI: i32 = 3;
+const SAN_IP_ADDRESS: i32 = 4;
+const API_GRPC: i32 = 2;
+const TLS_1_3: i32 = 4;
+const SDS_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Generator<'_> {
+    /// For a listener that accepts the services of the mesh.
+    pub(crate) fn inbound_tls(&self, leaf: &Leaf, protocol: &str) -> TransportSocket {
+        // The CA also signs for agents, with DNS names of their choice, which RBAC would take for a principal.
+        let prefix = format!("spiffe://{}/ns/", self.snapshot.roots.trust_domain);
+        let services = StringMatcher { prefix: Some(prefix), ..StringMatcher::default() };
+        let limits = self.snapshot.mesh.tls.as_ref().and_then(|tls| tls.incoming.as_ref());
+        let context = CommonTlsContext { alpn_protocols: alpn(protocol), ..self.mutual(leaf, services, limits) };
+        socket(&DownstreamTlsContext { common_tls_context: Some(context), require_client_certificate: Some(true) })
+    }
+
+    /// For the cluster of a target.
+    pub(crate) fn outbound_tls(&self, leaf: &Leaf, target: &ChainTarget) -> TransportSocket {
+        let identity = StringMatcher::equal_to(self.snapshot.roots.spiffe_id(&target.datacenter, &target.service));
+        let limits = self.snapshot.mesh.tls.as_ref().and_then(|tls| tls.outgoing.as_ref());
+        let context = self.mutual(leaf, identity, limits);
+        socket(&UpstreamTlsContext { common_tls_context: Some(context), sni: target.sni.clone() })
+    }
+
+    fn mutual(&self, leaf: &Leaf, peer: StringMatcher, limits: Option<&mesh::TlsParameters>) -> CommonTlsContext {
+        CommonTlsContext {
+            tls_params: Some(parameters(limits.unwrap_or(&mesh::TlsParameters::default()))),
+            tls_certificates: vec![certificate(leaf)],
+            validation_context: Some(CertificateValidationContext {
+                trusted_ca: inline(&self.roots_pem),
+                match_typed_subject_alt_names: vec![SubjectAltNameMatcher { san_type: SAN_URI, matcher: Some(peer) }],
+            }),
+            ..CommonTlsContext::default()
+        }
+    }
+}
+
+/// For a listener of an ingress gateway: with a certificate from an SDS server, or else with the gateway's own.
+pub(crate) fn ingress(
+    leaf: &Leaf,
+    sds: Option<&SdsSource>,
+    limits: &mesh::TlsParameters,
+    protocol: &str,
+) -> TransportSocket {
+    let context = CommonTlsContext {
+        tls_params: Some(parameters(limits)),
+        tls_certificates: sds.is_none().then(|| certificate(leaf)).into_iter().collect(),
+        tls_certificate_sds_secret_configs: sds.map(secret).into_iter().collect(),
+        alpn_protocols: alpn(protocol),
+        validation_context: None,
+    };
+    socket(&DownstreamTlsContext { common_tls_context: Some(context), require_client_certificate: None })
+}
+
+/// From a terminating gateway to a service, if its link names a CA. The files are on the gateway's machine.
+pub(crate) fn external(link: &GatewayService) -> Option<TransportSocket> {
+    let file =
+        |path: &str| (!path.is_empty()).then(|| DataSource { filename: Some(path.to_owned()), inline_string: None });
+    let san_type = if link.sni.parse::<IpAddr>().is_ok() { SAN_IP_ADDRESS } else { SAN_DNS };
+    let name = |san_type| SubjectAltNameMatcher { san_type, matcher: Some(StringMatcher::equal_to(&link.sni)) };
+    let names = if link.sni.is_empty() { Vec::new() } else { vec![name(san_type), name(SAN_URI)] };
+    let validation =
+        CertificateValidationContext { trusted_ca: Some(file(&link.ca_file)?), match_typed_subject_alt_names: names };
+    let own = file(&link.cert_file).zip(file(&link.key_file));
+    let own = own.map(|(chain, key)| TlsCertificate { certificate_chain: Some(chain), private_key: Some(key) });
+    let context = CommonTlsContext {
+        tls_params: Some(parameters(&mesh::TlsParameters::default())),
+        tls_certificates: own.into_iter().collect(),
+        validation_context: Some(validation),
+        ..CommonTlsContext::default()
+    };
+    Some(socket(&UpstreamTlsContext { common_tls_context: Some(context), sni: link.sni.clone() }))
+}
+
+fn socket(context: &impl Named) -> TransportSocket {
+    TransportSocket { name: "tls".to_owned(), typed_config: Some(context.pack()) }
+}
+
+fn inline(text: &str) -> Option<DataSource> {
+    Some(DataSource { inline_string: Some(text.to_owned()), filename: None })
+}
+
+fn certificate(leaf: &Leaf) -> TlsCertificate {
+    TlsCertificate {
+        certificate_chain: inline(&leaf.certificate_pem),
+        private_key: inline(leaf.private_key_pem.reveal()),
+    }
+}
+
+fn secret(sds: &SdsSource) -> SdsSecretConfig {
+    let envoy_grpc = Some(EnvoyGrpc { cluster_name: sds.cluster_name.clone() });
+    let grpc_services = vec![GrpcService { envoy_grpc, timeout: Some(SDS_TIMEOUT.into()) }];
+    let api_config_source = Some(ApiConfigSource { api_type: API_GRPC, grpc_services, transport_api_version: API_V3 });
+    let source = ConfigSource { api_config_source, resource_api_version: API_V3, ..ConfigSource::default() };
+    SdsSecretConfig { name: sds.cert_resource.clone(), sds_config: Some(source) }
+}
+
+fn parameters(limits: &mesh::TlsParameters) -> TlsParameters {
+    let version = |name: &str| (1..).zip(["TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"]).find(|known| known.1 == name);
+    TlsParameters {
+        tls_minimum_protocol_version: version(&limits.min_version).map_or(0, |known| known.0),
+        // By default Envoy's clients stop at TLS 1.2, and would not reach a listener that requires 1.3.
+        tls_maximum_protocol_version: version(&limits.max_version).map_or(TLS_1_3, |known| known.0),
+        cipher_suites: limits.cipher_suites.clone(),
+    }
+}
+
+fn alpn(protocol: &str) -> Vec<String> {
+    match protocol {
+        "http2" | "grpc" => vec!["h2".to_owned(), "http/1.1".to_owned()],
+        "http" => vec!["http/1.1".to_owned()],
+        _ => Vec::new(),
+    }
+}
