@@ -149,7 +149,8 @@ impl Host {
     }
 
     /// Replaces each template by its value on this machine. As in Go, `{{-` and `-}}` trim the blanks next to them.
-    pub(crate) fn expand(&self, text: &str) -> Result<String, String> {
+    #[doc(hidden)]
+    pub fn expand(&self, text: &str) -> Result<String, String> {
         let mut out = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("{{") {

@@ -1,5 +1,6 @@
 //! The resolved configuration as JSON, under the names of Consul's `DebugConfig`. Secrets are never included.
 
+use super::grpc::GrpcConfig;
 use super::raw::{Raw, opened};
 use super::resolved::Resolved;
 use super::tls::TlsFace;
@@ -43,9 +44,12 @@ pub(crate) fn render(
     raw: &Raw,
     [services, checks]: [Definitions; 2],
     recursors: Vec<String>,
+    grpc: &GrpcConfig,
 ) -> String {
     let mut all = Map::from_iter([("DNSRecursors".to_owned(), recursors.into())]);
-    for part in [identity(resolved), addresses(resolved), behaviour(resolved), dns(resolved), tls(resolved)] {
+    for part in
+        [identity(resolved), addresses(resolved), behaviour(resolved), dns(resolved), tls(resolved), json!(grpc)]
+    {
         if let Value::Object(part) = part {
             all.extend(part);
         }

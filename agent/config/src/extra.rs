@@ -2,7 +2,7 @@
 //!
 //! They are parsed from its rendering in [`Resolved::debug`], so read them once, at the start.
 
-use super::Resolved;
+use super::{GrpcConfig, Resolved};
 use lictor_gossip::Plaintext;
 use serde::Deserialize;
 
@@ -32,6 +32,12 @@ impl Resolved {
     /// `recursors`, with their templates expanded.
     pub(crate) fn recursor_entries(&self) -> Vec<String> {
         self.extra().recursors
+    }
+
+    /// The settings of the gRPC ports.
+    #[doc(hidden)]
+    pub fn grpc(&self) -> GrpcConfig {
+        serde_json::from_str(&self.debug).unwrap_or_default()
     }
 
     /// `http_config.verify_browser_host`

@@ -20,6 +20,7 @@ mod extra;
 pub mod facts;
 pub mod file;
 pub mod flags;
+mod grpc;
 mod hcl;
 #[cfg(feature = "malformed")]
 pub mod malformed;
@@ -48,6 +49,8 @@ pub use dns::{DnsConfig, Soa};
 pub use error::ConfigError;
 pub use file::Format;
 pub use flags::AgentArgs;
+#[doc(hidden)]
+pub use grpc::GrpcConfig;
 pub use resolved::{
     AclConfig, Addresses, AgentToken, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig,
     LeaveConfig, Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,

@@ -3,6 +3,7 @@
 use super::address::{Host, HttpAddr};
 use super::definition::{self, Defined, Spec};
 use super::error::{ConfigError, Faults};
+use super::grpc::GrpcConfig;
 use super::raw::{Raw, opened};
 use super::resolved::{
     AclConfig, Addresses, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig, LeaveConfig,
@@ -463,7 +464,8 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
     unbuilt::check(&settings)?;
     warnings.extend(unbuilt::warnings(raw));
     warnings.extend(rules::idle(&settings, &resolved));
-    Ok(Resolved { debug: debug::render(&resolved, raw, shown, recursors).into(), warnings, ..resolved })
+    let grpc = GrpcConfig::read(&settings, host, &ports, &mut warnings);
+    Ok(Resolved { debug: debug::render(&resolved, raw, shown, recursors, &grpc).into(), warnings, ..resolved })
 }
 
 /// The configured tagged addresses, and those of `advertise_addr_ipv4` and `advertise_addr_ipv6`.

@@ -421,7 +421,7 @@ fn what_has_no_effect_yet_is_said_and_what_has_is_kept() {
         "ports { grpc = 8502 } raft_snapshot_threshold = 9 discovery_max_stale = \"5s\" translate_wan_addrs = true";
     assert_eq!(
         said(loud),
-        "-hcl fragment 2: without effect so far: discovery_max_stale, ports.grpc, raft_snapshot_threshold, translate_wan_addrs"
+        "-hcl fragment 2: without effect so far: discovery_max_stale, raft_snapshot_threshold, translate_wan_addrs"
     );
     let text = "http_config { allow_write_http_from = [\"127.0.0.0/8\"] } tagged_addresses { lan = \"10.9.9.9\" }";
     let kept = loaded(fragments(&["data_dir = \"/d\"", text]));
@@ -592,4 +592,18 @@ fn json_is_read_as_hcl_and_a_negative_limit_is_none() {
     let read =
         loaded(fragments(&[r#" {"data_dir": "/d", "retry_max": -1, "limits": {"http_max_conns_per_client": -1}}"#]));
     assert_eq!((read.join.retry_max, read.limits.http_max_conns_per_client), (0, 0));
+}
+
+#[test]
+fn grpc_has_its_own_addresses_and_certificates_and_a_mistake_only_closes_it() {
+    let text = r#"data_dir = "/d" ports { grpc = 8502 grpc_tls = 8503 } addresses { grpc = "unix:///g 127.0.0.2" }
+        tls { defaults { ca_file = "/ca" } grpc { cert_file = "/c" key_file = "/k" } }"#;
+    let grpc = loaded(fragments(&[text])).grpc();
+    let texts = |addresses: Vec<HttpAddr>| addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
+    assert_eq!(texts(grpc.plain_addresses()), ["unix:///g", "127.0.0.2:8502"]);
+    assert_eq!(texts(grpc.tls_addresses()), ["127.0.0.1:8503"]);
+    assert_eq!((grpc.tls.ca_file, grpc.tls.own), (Some("/ca".into()), Some(("/c".into(), "/k".into()))));
+    let mistaken = loaded(fragments(&[text, r#"addresses { grpc = "nowhere" }"#]));
+    assert!(mistaken.grpc().plain_addresses().is_empty());
+    assert!(mistaken.warnings.iter().any(|warning| warning.contains("addresses.grpc")), "{:?}", mistaken.warnings);
 }

@@ -169,6 +169,12 @@ fn auto_encrypt(settings: &Settings<'_>, server: bool) -> Result<AutoEncrypt, Co
     Ok(AutoEncrypt { give, take, names: both("auto_encrypt.dns_san", "auto_config.dns_sans"), addresses })
 }
 
+/// Reads `tls.grpc`.
+pub(super) fn grpc(settings: &Settings<'_>) -> Result<TlsFace, ConfigError> {
+    // What is wrong in `tls.defaults` is reported for the other ports.
+    Stanza { settings, name: "grpc", old_verify: "tls.grpc.verify_incoming" }.read(&mut Vec::new())
+}
+
 /// Reads everything about TLS. `server_name`: what servers of this datacenter are called in their certificates.
 pub(super) fn read(
     settings: &Settings<'_>,

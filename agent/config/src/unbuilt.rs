@@ -106,9 +106,6 @@ mod tests {
         let check = |path: &str, value: Value, expected: bool| {
             assert_eq!(is_missed(path, &value), expected, "{path} = {value}")
         };
-        check("ports.grpc", (-1).into(), false);
-        check("ports.grpc", 0.into(), false);
-        check("ports.grpc", 8502.into(), true);
         check("discovery_max_stale", "0s".into(), false);
         check("discovery_max_stale", "5s".into(), true);
         check("disable_remote_exec", true.into(), false);

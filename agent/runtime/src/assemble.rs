@@ -14,6 +14,7 @@ use crate::driver::dispatch::Dispatcher;
 use crate::driver::handle::Handle;
 use crate::driver::hub::Hub;
 use crate::driver::world::World;
+use crate::grpc;
 use crate::http::server as http;
 use crate::net::dns::Rows;
 use crate::net::gossip::{self, Answers};
@@ -147,6 +148,8 @@ pub async fn start(config: &Resolved, (monitor, log_level): (Arc<Monitor>, SetLe
     let tokens = kept_tokens(config, data_dir.as_ref())?;
     let (tls, client) = trusted(config, &facts, tokens.as_ref()).await?;
     let sockets = Sockets::bind(config).map_err(|error| error.to_string())?;
+    let grpc = grpc::Listeners::bind(config);
+    let facts = grpc.record(facts);
     let (endings, ended) = unbounded_channel();
 
     let log = if config.server { Some(storage::open(config, data_dir.as_ref(), node_id)?) } else { None };
@@ -207,6 +210,7 @@ pub async fn start(config: &Resolved, (monitor, log_level): (Arc<Monitor>, SetLe
     tasks.spawn(statsd::run(Arc::clone(&handle)));
     start_tasks(&mut tasks, config, &dispatcher, &live.tls);
     serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
+    grpc.serve(&mut tasks, &dispatcher, &live.tls);
     threads.push(start_core(agent, world, &handle, endings.clone())?);
     tasks.spawn(manager::show_life(Arc::clone(&handle)));
     join_cluster(&mut tasks, config, &dispatcher, remembered, endings);

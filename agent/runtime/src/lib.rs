@@ -14,6 +14,7 @@ pub mod background;
 pub mod banner;
 pub mod driver;
 pub mod embedded;
+mod grpc;
 pub mod http;
 pub mod net;
 pub mod os;

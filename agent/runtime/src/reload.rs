@@ -4,6 +4,7 @@ use super::assemble;
 use super::tls::Tls;
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::mailbox::Lane;
+use crate::grpc;
 use crate::http::local::LocalApi;
 use crate::http::server::Connections;
 use crate::net::claims;
@@ -110,6 +111,7 @@ impl Live {
         let facts = &handle.facts;
         let owned = assemble::owned_settings(config, facts.node_id);
         self.tls.reload(&config.tls).map_err(|error| error.to_string())?;
+        grpc::configure_tls(&facts.config, config, &self.tls);
         claims::configure(handle, &config.tls, &self.tls).map_err(|error| error.to_string())?;
         let sent = handle.mailbox.push(Lane::Consensus, Event::VerifyIncoming(config.tls.rpc.verify_incoming));
         sent.map_err(|_full| "the agent is too busy to take the TLS settings: try again".to_owned())?;

@@ -1,4 +1,4 @@
-//! Accepts connections for HTTP, RPC, gossip and the sidecar.
+//! Accepts connections for HTTP, gRPC, RPC, gossip and the sidecar.
 
 use crate::os::limits;
 use std::io;

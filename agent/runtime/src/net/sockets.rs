@@ -80,6 +80,14 @@ impl Sockets {
     }
 }
 
+/// Binds one address of `ports.grpc` or `ports.grpc_tls`.
+pub(crate) fn grpc(address: SocketAddr, encrypted: bool) -> Result<TcpListener, BindError> {
+    match encrypted {
+        false => tcp("gRPC", address, Keys { port: "ports.grpc", address: "addresses.grpc" }),
+        true => tcp("gRPC with TLS", address, Keys { port: "ports.grpc_tls", address: "addresses.grpc_tls" }),
+    }
+}
+
 /// The configuration keys to change for another port or address.
 #[derive(Clone, Copy)]
 struct Keys {
@@ -138,16 +146,19 @@ fn udp(address: SocketAddr) -> Result<UdpSocket, BindError> {
 }
 
 /// A socket file without a listener is left over from an earlier agent, and is replaced.
-fn unix(path: &Path) -> Result<UnixListener, BindError> {
-    let refused = |cause| BindError::Unix { path: path.to_owned(), cause };
+pub(crate) fn bind_unix(path: &Path) -> io::Result<UnixListener> {
     let stale = std::fs::symlink_metadata(path).is_ok_and(|meta| meta.file_type().is_socket())
         && std::os::unix::net::UnixStream::connect(path).is_err();
     if stale {
-        std::fs::remove_file(path).map_err(refused)?;
+        std::fs::remove_file(path)?;
     }
-    let listener = UnixListener::bind(path).map_err(refused)?;
-    listener.set_nonblocking(true).map_err(refused)?;
+    let listener = UnixListener::bind(path)?;
+    listener.set_nonblocking(true)?;
     Ok(listener)
+}
+
+fn unix(path: &Path) -> Result<UnixListener, BindError> {
+    bind_unix(path).map_err(|cause| BindError::Unix { path: path.to_owned(), cause })
 }
 
 #[cfg(test)]

@@ -82,6 +82,8 @@ pub enum Event {
     ToCatalog,
     /// The catalog has changed: ms until waiting reads and streams were answered.
     ToWatchers,
+    /// An xDS stream has begun: ms until its first response.
+    XdsStreamStart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +94,7 @@ enum Kind {
 }
 
 /// Every event, in the order of the enum, with the name of its metric.
-const EVENTS: [(Event, Kind, &str); 37] = [
+const EVENTS: [(Event, Kind, &str); 38] = [
     (Event::KvApply, Kind::Timer, "kvs.apply"),
     (Event::TxnApply, Kind::Timer, "txn.apply"),
     (Event::CatalogRegister, Kind::Timer, "catalog.register"),
@@ -130,6 +132,7 @@ const EVENTS: [(Event, Kind, &str); 37] = [
     (Event::HttpAnswer, Kind::Timer, "lictor.http.answer"),
     (Event::ToCatalog, Kind::Timer, "lictor.propagation.catalog"),
     (Event::ToWatchers, Kind::Timer, "lictor.propagation.watch"),
+    (Event::XdsStreamStart, Kind::Timer, "xds.server.streamStart"),
 ];
 
 /// Events whose durations are also shown as histograms.
@@ -174,6 +177,8 @@ pub struct Meter {
     histograms: [Buckets; HISTOGRAMS.len()],
     counts: Mutex<Counts>,
     blocking: AtomicUsize,
+    /// The number of open xDS streams.
+    pub(crate) xds_streams: AtomicUsize,
     /// Who asks DNS.
     pub clients: Clients,
     kept: Mutex<Kept>,
@@ -191,6 +196,7 @@ impl Default for Meter {
             histograms: Default::default(),
             counts: Mutex::default(),
             blocking: AtomicUsize::new(0),
+            xds_streams: AtomicUsize::new(0),
             clients: Clients::default(),
             kept: Mutex::new(Kept {
                 begun_ms: clock::unix_ms(),
@@ -359,6 +365,7 @@ impl Meter {
             Row::new("memberlist.health.score", f64::from(self.counts().health_score)),
             Row::new("lictor.checks.flapping", self.counts().flapping as f64),
             Row::new("rpc.queries_blocking", self.blocking.load(Relaxed) as f64),
+            Row::new("xds.server.streams", self.xds_streams.load(Relaxed) as f64).with("version", "v3"),
             datacenter(Row::new("members.servers", alive("consul") as f64)),
             datacenter(Row::new("members.clients", alive("node") as f64)),
         ];

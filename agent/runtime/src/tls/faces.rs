@@ -24,11 +24,13 @@ pub(super) struct Faces {
     /// `None` without a certificate.
     pub(super) https: Option<TlsAcceptor>,
     pub(super) rpc: Option<TlsAcceptor>,
+    pub(super) grpc: Option<TlsAcceptor>,
     /// `None`: without TLS.
     pub(super) to_servers: Option<ToServers>,
     /// `None` without `verify_incoming`.
     pub(super) https_clients: Option<ClientVerifier>,
     pub(super) rpc_clients: Option<ClientVerifier>,
+    pub(super) grpc_clients: Option<ClientVerifier>,
     /// The name that a certificate must have to be a server's; `None` if any will do.
     pub(super) server_name: Option<ServerName<'static>>,
     /// When the first of the agent's certificates expires, in seconds since 1970.
@@ -80,6 +82,8 @@ pub(super) struct Parts {
     config: TlsConfig,
     https: Found,
     rpc: Found,
+    /// `None` until `tls.grpc` has been read.
+    pub(super) grpc: Option<(TlsFace, Found)>,
     /// The cluster's own authority, where it signs for agents.
     pub(super) root: Option<CertificateDer<'static>>,
     /// The certificate that servers gave to this agent.
@@ -92,7 +96,7 @@ impl Parts {
             return Err(TlsError::Incomplete(lacking.clone()));
         }
         let (https, rpc) = (Found::read(&config.https)?, Found::read(&config.rpc)?);
-        Ok(Self { config: config.clone(), https, rpc, root: None, given: None })
+        Ok(Self { config: config.clone(), https, rpc, grpc: None, root: None, given: None })
     }
 
     /// The certificates that the agent shows.
@@ -156,7 +160,13 @@ impl Parts {
         let https_clients = client_verifier(&self.config.https, &self.https.authorities, false)?;
         // An agent without a certificate is told so, or asks for one.
         let rpc_clients = client_verifier(&self.config.rpc, self.rpc.authorities.iter().chain(&self.root), true)?;
+        let grpc_clients = match &self.grpc {
+            Some((face, found)) => client_verifier(face, &found.authorities, false)?,
+            None => None,
+        };
         Ok(Faces {
+            grpc: self.grpc(grpc_clients.clone())?,
+            grpc_clients,
             https: self.https(https_clients.clone())?,
             rpc: self.rpc(rpc_clients.clone())?,
             to_servers: self.to_servers(server_name.is_some())?,
@@ -172,6 +182,14 @@ impl Parts {
         let mut server = server(&self.config.https, own, clients)?;
         // The last one is DNS (RFC 7858), which has a port of its own.
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"dot".to_vec()];
+        Ok(Some(TlsAcceptor::from(Arc::new(server))))
+    }
+
+    fn grpc(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {
+        let Some((face, found)) = &self.grpc else { return Ok(None) };
+        let Some(own) = self.own(found) else { return Ok(None) };
+        let mut server = server(face, own, clients)?;
+        server.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Some(TlsAcceptor::from(Arc::new(server))))
     }
 

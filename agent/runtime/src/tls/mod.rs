@@ -14,10 +14,10 @@ use crate::os::clock;
 use crate::telemetry::throttle::throttled;
 use arc_swap::ArcSwap;
 use faces::{Faces, Parts, ToServers};
-use files::Own;
+use files::{Found, Own};
 use lictor_api::forward::port::Peer;
 use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_config::TlsConfig;
+use lictor_config::{TlsConfig, TlsFace};
 use lictor_pki::explain;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
@@ -87,8 +87,18 @@ impl Tls {
         self.change(|parts| {
             // These are in no file.
             (read.root, read.given) = (parts.root.take(), parts.given.take());
+            read.grpc = parts.grpc.take();
             *parts = read;
         })
+    }
+
+    /// Reads the files of `tls.grpc`.
+    ///
+    /// # Errors
+    /// [`TlsError`]; then nothing changes.
+    pub(crate) fn configure_grpc(&self, face: &TlsFace) -> Result<(), TlsError> {
+        let found = Found::read(face)?;
+        self.change(|parts| parts.grpc = Some((face.clone(), found)))
     }
 
     /// Also trusts agents that have a certificate of this authority, in place of the one given before.
@@ -170,6 +180,24 @@ impl Tls {
         let begun = begin(faces.https.as_ref()?, stream, within).await;
         let stream = begun.inspect_err(|error| throttled!(debug, "no TLS with {peer}: {}", explain(error))).ok()?;
         let session = Session::new(Port::Https, faces, Some(stream.get_ref().1));
+        (!session.remaining().is_zero()).then_some((stream, session))
+    }
+
+    /// As [`Tls::accept_session`], for a client of gRPC.
+    pub(super) async fn accept_grpc(
+        &self,
+        stream: TcpStream,
+        within: Duration,
+    ) -> Option<(TlsStream<TcpStream>, Session)> {
+        let (faces, peer) = (self.faces.load_full(), stream.peer_addr().ok()?);
+        let Some(acceptor) = &faces.grpc else {
+            throttled!(warn, "{peer} connects to ports.grpc_tls, which has no certificate: set tls.grpc.cert_file");
+            return None;
+        };
+        let begun = begin(acceptor, stream, within).await;
+        let stream =
+            begun.inspect_err(|error| throttled!(warn, "no TLS for gRPC with {peer}: {}", explain(error))).ok()?;
+        let session = Session::new(Port::Grpc, faces, Some(stream.get_ref().1));
         (!session.remaining().is_zero()).then_some((stream, session))
     }
 

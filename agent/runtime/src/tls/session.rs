@@ -16,6 +16,7 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) enum Port {
     Https,
     Rpc,
+    Grpc,
 }
 
 /// The result of a handshake.
@@ -69,6 +70,7 @@ impl Session {
         };
         match self.port {
             Port::Https => faces.https_clients.as_ref().is_none_or(verifies),
+            Port::Grpc => faces.grpc_clients.as_ref().is_none_or(verifies),
             Port::Rpc => {
                 faces.rpc_clients.as_ref().is_none_or(verifies) && faces.peer(self.chain.first()) == self.peer()
             }

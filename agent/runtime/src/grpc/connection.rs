@@ -1,0 +1,155 @@
+//! Accepts gRPC connections, and routes their calls.
+
+use super::status::{Code, Status};
+use super::stream::XdsStream;
+use super::watches::Watches;
+use crate::driver::dispatch::Dispatcher;
+use crate::net::listener;
+use crate::telemetry::throttle::throttled;
+use crate::tls::{Stream, Tls};
+use bytes::Bytes;
+use futures_util::stream;
+use http::{HeaderValue, Request, Response, header};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Empty, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use lictor_config::GrpcConfig;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, UnixListener};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+const ADS: &str = "envoy.service.discovery.v3.AggregatedDiscoveryService";
+/// Each proxy needs one connection and one stream.
+const CONNECTIONS_MAX: usize = 4096;
+const STREAMS_MAX: usize = 4096;
+const STREAMS_PER_CONNECTION: u32 = 16;
+/// In bytes, for headers and for what a stream may send ahead.
+const BUFFER: u32 = 64 << 10;
+/// A connection is checked this often, and closed if it has no stream.
+const IDLE_CHECK: Duration = Duration::from_secs(30);
+
+type Body = UnsyncBoxBody<Bytes, Infallible>;
+
+/// What all gRPC ports of an agent share.
+pub(super) struct Server {
+    watches: Arc<Watches>,
+    http2: http2::Builder<TokioExecutor>,
+    handshake_timeout: Duration,
+    connections: Arc<Semaphore>,
+    streams: Arc<Semaphore>,
+}
+
+impl Server {
+    pub(super) fn new(dispatcher: Arc<Dispatcher>, config: &GrpcConfig) -> Self {
+        let (interval, timeout) = config.keepalive();
+        let mut http2 = http2::Builder::new(TokioExecutor::new());
+        http2.timer(TokioTimer::new()).keep_alive_interval(interval).keep_alive_timeout(timeout);
+        http2.max_concurrent_streams(STREAMS_PER_CONNECTION).max_header_list_size(BUFFER);
+        http2.initial_stream_window_size(BUFFER);
+        Self {
+            handshake_timeout: dispatcher.handle.facts.config.limits.https_handshake,
+            watches: Arc::new(Watches::new(dispatcher)),
+            http2,
+            connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+        }
+    }
+
+    pub(super) async fn serve_tcp(self: Arc<Self>, listener: TcpListener, tls: Option<Arc<Tls>>) {
+        loop {
+            let (stream, _) = listener::next_client(|| listener.accept()).await;
+            let Some(permit) = self.admit() else { continue };
+            let _ = stream.set_nodelay(true);
+            let (server, tls) = (Arc::clone(&self), tls.clone());
+            tokio::spawn(async move {
+                let Some(tls) = tls else { return server.serve(Box::new(stream), permit).await };
+                if let Some((stream, session)) = tls.accept_grpc(stream, server.handshake_timeout).await {
+                    tokio::select! {
+                        () = server.serve(Box::new(stream), permit) => {}
+                        () = session.ended(&tls) => {}
+                    }
+                }
+            });
+        }
+    }
+
+    pub(super) async fn serve_unix(self: Arc<Self>, listener: UnixListener) {
+        loop {
+            let (stream, _) = listener::next_client(|| listener.accept()).await;
+            if let Some(permit) = self.admit() {
+                tokio::spawn(Arc::clone(&self).serve(Box::new(stream), permit));
+            }
+        }
+    }
+
+    fn admit(&self) -> Option<OwnedSemaphorePermit> {
+        let permit = Arc::clone(&self.connections).try_acquire_owned().ok();
+        if permit.is_none() {
+            throttled!(
+                warn,
+                "closed a gRPC connection: {CONNECTIONS_MAX} are open; spread the proxies over more agents"
+            );
+        }
+        permit
+    }
+
+    async fn serve(self: Arc<Self>, stream: Box<dyn Stream>, permit: OwnedSemaphorePermit) {
+        // Each stream holds a reference, so that their number is known.
+        let permit = Arc::new(permit);
+        let service = service_fn(|request| std::future::ready(Ok::<_, Infallible>(self.call(request, &permit))));
+        let idle = async {
+            tokio::time::sleep(IDLE_CHECK).await;
+            while Arc::strong_count(&permit) > 1 {
+                tokio::time::sleep(IDLE_CHECK).await;
+            }
+        };
+        tokio::select! {
+            _ = self.http2.serve_connection(TokioIo::new(stream), service) => {}
+            () = idle => {}
+        }
+    }
+
+    fn call(&self, request: Request<Incoming>, connection: &Arc<OwnedSemaphorePermit>) -> Response<Body> {
+        let mut response = match self.open(request, connection) {
+            Ok(body) => Response::new(body),
+            Err(status) => {
+                let mut response = Response::new(Empty::new().boxed_unsync());
+                *response.headers_mut() = status.trailers();
+                response
+            }
+        };
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+        response
+    }
+
+    fn open(&self, request: Request<Incoming>, connection: &Arc<OwnedSemaphorePermit>) -> Result<Body, Status> {
+        let path = request.uri().path().trim_start_matches('/');
+        match path.split_once('/').unwrap_or((path, "")) {
+            (ADS, "DeltaAggregatedResources") => {}
+            // Consul's response to the state-of-the-world protocol.
+            (ADS, "StreamAggregatedResources") => return Err(Status::new(Code::Unknown, "not implemented")),
+            (ADS, method) => return Err(Status::new(Code::Unimplemented, format!("unknown method {method}"))),
+            (service, _) => return Err(Status::new(Code::Unimplemented, format!("unknown service {service}"))),
+        }
+        let Ok(permit) = Arc::clone(&self.streams).try_acquire_owned() else {
+            let message = format!("this agent serves {STREAMS_MAX} xDS streams already; use another agent");
+            return Err(Status::new(Code::ResourceExhausted, message));
+        };
+        let token = request.headers().get("x-consul-token").map_or(&[][..], HeaderValue::as_bytes);
+        let token = String::from_utf8_lossy(token).into_owned().into();
+        let stream = XdsStream::new(Arc::clone(&self.watches), token, request.into_body());
+        // hyper polls the body only while the proxy reads it, and drops it when the proxy is gone.
+        let frames = stream::unfold(Some((stream, permit, Arc::clone(connection))), async |mut open| {
+            match open.as_mut()?.0.response().await {
+                Ok(response) => Some((Ok(Frame::data(response)), open)),
+                Err(status) => Some((Ok(Frame::trailers(status.trailers())), None)),
+            }
+        });
+        Ok(StreamBody::new(frames).boxed_unsync())
+    }
+}

@@ -1,0 +1,104 @@
+//! The gRPC ports, on which Envoy proxies get their configuration.
+//!
+//! [`Listeners`] binds and serves the ports. Each xDS stream (`stream`) reads the HTTP API with its own token, through
+//! watches that streams with the same token share (`watches`).
+
+mod connection;
+mod status;
+mod stream;
+mod watches;
+
+use crate::driver::dispatch::Dispatcher;
+use crate::net::sockets::{self, BindError};
+use crate::tls::Tls;
+use connection::Server;
+use lictor_config::facts::Facts;
+use lictor_config::{GrpcConfig, HttpAddr, Resolved};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio::net::{TcpListener, UnixListener};
+use tokio::task::JoinSet;
+
+/// Why an address is not served.
+#[derive(Debug, thiserror::Error)]
+enum ListenError {
+    #[error(transparent)]
+    Port(#[from] BindError),
+    #[error("gRPC cannot use its socket: {0}")]
+    Unusable(#[from] io::Error),
+    #[error("gRPC cannot listen on unix socket {path}: {cause}; choose another addresses.grpc")]
+    Unix { path: PathBuf, cause: io::Error },
+    #[error("gRPC with TLS cannot listen on unix socket {0}; use addresses.grpc")]
+    UnixWithTls(PathBuf),
+}
+
+enum Listener {
+    Tcp(TcpListener),
+    Unix(UnixListener),
+}
+
+impl Listener {
+    fn bind(address: HttpAddr, encrypted: bool, config: &Resolved) -> Result<Self, ListenError> {
+        match address {
+            HttpAddr::Tcp(address) => Ok(Self::Tcp(TcpListener::from_std(sockets::grpc(address, encrypted)?)?)),
+            HttpAddr::Unix(path) if encrypted => Err(ListenError::UnixWithTls(path)),
+            HttpAddr::Unix(path) => {
+                let bound =
+                    sockets::bind_unix(&path).and_then(|bound| config.unix_sockets.apply(&path).map(|()| bound));
+                let bound = bound.map_err(|cause| ListenError::Unix { path, cause })?;
+                Ok(Self::Unix(UnixListener::from_std(bound)?))
+            }
+        }
+    }
+}
+
+/// The sockets of gRPC that could be opened.
+pub(crate) struct Listeners {
+    config: GrpcConfig,
+    plain: Vec<Listener>,
+    encrypted: Vec<Listener>,
+}
+
+impl Listeners {
+    /// An address that cannot be bound gets a warning: an agent works without gRPC.
+    pub(crate) fn bind(resolved: &Resolved) -> Self {
+        let bind = |addresses: Vec<HttpAddr>, encrypted| {
+            let bound = addresses.into_iter().map(|address| Listener::bind(address, encrypted, resolved));
+            let warn = |error: &ListenError| tracing::warn!("{error}. The agent runs without this listener");
+            bound.filter_map(|bound| bound.inspect_err(warn).ok()).collect()
+        };
+        let config = resolved.grpc();
+        Self { plain: bind(config.plain_addresses(), false), encrypted: bind(config.tls_addresses(), true), config }
+    }
+
+    /// Removes the ports that are not open, since schedulers place proxies where `agent/self` names one.
+    pub(crate) fn record(&self, facts: Arc<Facts>) -> Arc<Facts> {
+        let mut facts = Arc::unwrap_or_clone(facts);
+        facts.config.ports.grpc.take_if(|_| self.plain.is_empty());
+        facts.config.ports.grpc_tls.take_if(|_| self.encrypted.is_empty());
+        Arc::new(facts)
+    }
+
+    pub(crate) fn serve(self, tasks: &mut JoinSet<()>, dispatcher: &Arc<Dispatcher>, tls: &Arc<Tls>) {
+        let started = &dispatcher.handle.facts.config;
+        configure_tls(started, started, tls);
+        let server = Arc::new(Server::new(Arc::clone(dispatcher), &self.config));
+        let encrypted = self.encrypted.into_iter().map(|listener| (listener, Some(Arc::clone(tls))));
+        for (listener, tls) in self.plain.into_iter().map(|listener| (listener, None)).chain(encrypted) {
+            match listener {
+                Listener::Tcp(listener) => tasks.spawn(Arc::clone(&server).serve_tcp(listener, tls)),
+                Listener::Unix(listener) => tasks.spawn(Arc::clone(&server).serve_unix(listener)),
+            };
+        }
+    }
+}
+
+/// Reads the certificates of `config`, if the port for them was opened at the start. A failure affects only gRPC.
+pub(crate) fn configure_tls(started: &Resolved, config: &Resolved, tls: &Tls) {
+    if started.ports.grpc_tls.is_some()
+        && let Err(error) = tls.configure_grpc(&config.grpc().tls)
+    {
+        tracing::warn!("tls.grpc is not applied: {error}");
+    }
+}

@@ -1,0 +1,172 @@
+//! One xDS stream: authorizes the proxy, follows its configuration, and drives its session.
+
+use super::status::{Code, Status};
+use super::watches::Watches;
+use crate::os::clock;
+use crate::telemetry::meter::Event;
+use crate::telemetry::throttle::throttled;
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use lictor_api::forward::{self, Host as _};
+use lictor_base::time::Instant;
+use lictor_catalog::Authorizer as _;
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::mesh::Proxy;
+use lictor_catalog::model::Secret;
+use lictor_mesh::{Incomplete, Snapshot, Source};
+use lictor_xds::{BadRequest, Decoder, Request, Resources, Session};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tokio::time::{Interval, MissedTickBehavior, interval_at};
+
+/// How often the token is checked again. It is also the time allowed for the first request.
+const AUTHORIZE_INTERVAL: Duration = Duration::from_secs(3);
+
+pub(super) struct XdsStream {
+    watches: Arc<Watches>,
+    token: Secret,
+    body: Incoming,
+    decoder: Decoder,
+    session: Session,
+    /// The proxy's service ID, from the first request.
+    proxy: Option<String>,
+    /// The service that the token must be allowed to write, once the proxy is registered.
+    service: Option<String>,
+    snapshots: BoxStream<'static, Result<Snapshot, Incomplete>>,
+    ticks: Interval,
+    /// Those that have been logged.
+    warnings: BTreeSet<String>,
+    /// `None` after the first response.
+    opened: Option<Instant>,
+}
+
+impl XdsStream {
+    pub(super) fn new(watches: Arc<Watches>, token: Secret, body: Incoming) -> Self {
+        watches.dispatcher.handle.meter.xds_streams.fetch_add(1, Relaxed);
+        let mut ticks = interval_at(tokio::time::Instant::now() + AUTHORIZE_INTERVAL, AUTHORIZE_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self {
+            watches,
+            token,
+            body,
+            decoder: Decoder::default(),
+            session: Session::default(),
+            proxy: None,
+            service: None,
+            snapshots: stream::pending().boxed(),
+            ticks,
+            warnings: BTreeSet::new(),
+            opened: Some(clock::now()),
+        }
+    }
+
+    /// The next response, or the status with which the stream ends.
+    pub(super) async fn response(&mut self) -> Result<Bytes, Status> {
+        let response = self.next().await;
+        match &response {
+            Ok(_) => {
+                if let Some(opened) = self.opened.take() {
+                    self.watches.dispatcher.handle.meter.took(Event::XdsStreamStart, clock::now().since(opened));
+                }
+            }
+            Err(Status { code: Code::Ok, .. }) => {}
+            Err(Status { message, .. }) => throttled!(warn, proxy = self.proxy, "an xDS stream is ended: {message}"),
+        }
+        response
+    }
+
+    async fn next(&mut self) -> Result<Bytes, Status> {
+        loop {
+            while let Some(request) = self.decoder.request().map_err(invalid)? {
+                self.receive(request).await?;
+            }
+            if let Some(response) = self.session.response() {
+                return Ok(response);
+            }
+            tokio::select! {
+                frame = self.body.frame() => match frame {
+                    Some(Ok(frame)) => self.decoder.push(&frame.into_data().unwrap_or_default()),
+                    Some(Err(_)) | None => return Err(Status::new(Code::Ok, "")),
+                },
+                Some(snapshot) = self.snapshots.next() => self.update(snapshot).await?,
+                _ = self.ticks.tick() => self.authorize().await?,
+            }
+        }
+    }
+
+    async fn receive(&mut self, request: Request) -> Result<(), Status> {
+        if self.proxy.is_none() {
+            let missing =
+                || Status::new(Code::InvalidArgument, "node.id is required: set it to the proxy's service ID");
+            let id = request.proxy_id().ok_or_else(missing)?.to_owned();
+            self.proxy = Some(id.clone());
+            self.authorize().await?;
+            let (watches, token) = (Arc::clone(&self.watches), self.token.clone());
+            let subscribe = move |resource: &_| watches.subscribe(&token, resource);
+            self.snapshots = lictor_mesh::follow(Source::Id(id), subscribe).boxed();
+        }
+        if let Some(rejection) = self.session.receive(request).map_err(invalid)? {
+            throttled!(error, proxy = self.proxy, "{rejection}");
+        }
+        Ok(())
+    }
+
+    async fn update(&mut self, snapshot: Result<Snapshot, Incomplete>) -> Result<(), Status> {
+        match snapshot {
+            Ok(snapshot) => {
+                // Shared watches may still hold what the token could read earlier.
+                let service = snapshot.registration.identity();
+                if self.service.as_deref() != Some(service) {
+                    self.service = Some(service.to_owned());
+                    self.authorize().await?;
+                }
+                let resources = Resources::of(&snapshot);
+                self.warn(resources.warnings());
+                self.session.update(resources);
+            }
+            Err(incomplete) => self.warn(&BTreeSet::from([format!("the proxy waits: {incomplete}")])),
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, warnings: &BTreeSet<String>) {
+        for warning in warnings.difference(&self.warnings) {
+            throttled!(warn, proxy = self.proxy, "{warning}");
+        }
+        self.warnings.clone_from(warnings);
+    }
+
+    /// Requires a known token, with `service:write` on the service that the proxy represents.
+    async fn authorize(&mut self) -> Result<(), Status> {
+        let Some(id) = &self.proxy else { return Err(Status::new(Code::DeadlineExceeded, "no request has arrived")) };
+        let dispatcher = &*self.watches.dispatcher;
+        if !dispatcher.handle.facts.config.acl.enabled {
+            return Ok(());
+        }
+        let secret = dispatcher.speakers.secret_for(self.token.reveal());
+        let caller = forward::identify(dispatcher, &dispatcher.view(), &secret).await;
+        let caller = caller.map_err(|error| Status::new(Code::Unauthenticated, format!("unauthenticated: {error}")))?;
+        // A token that lacks the permission gets no snapshot, from which the name could be taken.
+        let registered = || {
+            let service = dispatcher.local().services.get(id.as_str())?.clone();
+            Some(Proxy::destination_of(&service).unwrap_or_else(|| service.name.to_string()))
+        };
+        let Some(service) = self.service.clone().or_else(registered) else { return Ok(()) };
+        let allowed = caller.may.ask(Access::Write, Resource::Service, &service);
+        allowed.map_err(|right| Status::new(Code::PermissionDenied, caller.lacks(&right)))
+    }
+}
+
+impl Drop for XdsStream {
+    fn drop(&mut self) {
+        self.watches.dispatcher.handle.meter.xds_streams.fetch_sub(1, Relaxed);
+    }
+}
+
+fn invalid(error: BadRequest) -> Status {
+    Status::new(Code::InvalidArgument, error)
+}

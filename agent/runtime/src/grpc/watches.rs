@@ -1,0 +1,91 @@
+//! Blocking queries against this agent's own API, shared by the streams that have the same token.
+
+use crate::driver::dispatch::Dispatcher;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use lictor_api::call::{Call, Method, Params};
+use lictor_api::forward::Host as _;
+use lictor_catalog::model::Secret;
+use lictor_mesh::{Agent, Data, Request, Resource, Response};
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The HTTP API with one token.
+struct Api {
+    dispatcher: Arc<Dispatcher>,
+    token: String,
+}
+
+impl Agent for Api {
+    async fn send(&self, request: Request) -> Result<Response, String> {
+        let mut params = Params::default();
+        request.query.iter().for_each(|(name, value)| params.push(*name, value));
+        let call = Call::new(Method::parse(request.method()), request.escaped_path(), params);
+        let call = Call { token: self.token.clone(), body: request.body.into(), ..call };
+        let reply = self.dispatcher.serve(call).await;
+        Ok(Response::new(reply.status, reply.body.clone(), |name| reply.header(name)))
+    }
+
+    async fn sleep(&self, span: Duration) {
+        tokio::time::sleep(span).await;
+    }
+}
+
+/// A token and what it reads.
+type Key = (String, Resource);
+
+/// The running watches. Each ends with its last subscriber.
+pub(super) struct Watches {
+    pub(super) dispatcher: Arc<Dispatcher>,
+    running: Mutex<HashMap<Key, watch::Sender<Option<Data>>>>,
+}
+
+impl Watches {
+    pub(super) fn new(dispatcher: Arc<Dispatcher>) -> Self {
+        Self { dispatcher, running: Mutex::default() }
+    }
+
+    fn running(&self) -> MutexGuard<'_, HashMap<Key, watch::Sender<Option<Data>>>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The present value of a resource, and then its changes. A slow subscriber skips to the latest.
+    pub(super) fn subscribe(self: &Arc<Self>, token: &Secret, resource: &Resource) -> BoxStream<'static, Data> {
+        let mut receiver = self
+            .running()
+            .entry((token.reveal().to_owned(), resource.clone()))
+            .or_insert_with_key(|key| {
+                let sender = watch::Sender::new(None);
+                tokio::spawn(Arc::clone(self).run(key.clone(), sender.clone()));
+                sender
+            })
+            .subscribe();
+        receiver.mark_changed();
+        let values = stream::unfold(receiver, async |mut receiver| {
+            receiver.changed().await.ok()?;
+            let value = receiver.borrow_and_update().clone();
+            Some((value, receiver))
+        });
+        values.filter_map(std::future::ready).boxed()
+    }
+
+    async fn run(self: Arc<Self>, key: Key, sender: watch::Sender<Option<Data>>) {
+        let api = Api { dispatcher: Arc::clone(&self.dispatcher), token: key.0.clone() };
+        let mut updates = pin!(lictor_mesh::watch(api, key.1.clone(), self.dispatcher.rng()));
+        loop {
+            tokio::select! {
+                Some(data) = updates.next() => drop(sender.send_replace(Some(data))),
+                () = sender.closed() => {
+                    // Streams subscribe under this lock, so none is left with a watch that has ended.
+                    let mut running = self.running();
+                    if sender.is_closed() {
+                        running.remove(&key);
+                        return;
+                    }
+                }
+            }
+        }
+    }
+}
