@@ -131,6 +131,23 @@ impl Options {
         Ok(options)
     }
 
+    pub(crate) fn token(&self) -> &str {
+        &self.token
+    }
+
+    pub(crate) fn ca_files(&self) -> &[PathBuf] {
+        &self.ca_files
+    }
+
+    /// The files of the client certificate and its key.
+    pub(crate) const fn identity(&self) -> Option<&(PathBuf, PathBuf)> {
+        self.identity.as_ref()
+    }
+
+    pub(crate) fn tls_name(&self) -> Option<&str> {
+        self.tls_name.as_deref()
+    }
+
     /// Uses this token unless one was given.
     pub(crate) fn default_token(&mut self, token: &str) {
         if self.token.is_empty() {

@@ -1,7 +1,11 @@
 //! `connect`: the service mesh's proxies and its certificate authority.
 
 mod ca;
+mod envoy;
 
 use super::Verb;
 
-pub(super) const VERBS: &[Verb] = &[Verb::Group("ca", "The certificate authority of the mesh", ca::VERBS)];
+pub(super) const VERBS: &[Verb] = &[
+    Verb::Group("ca", "The certificate authority of the mesh", ca::VERBS),
+    Verb::Leaf("envoy", "Runs Envoy as a sidecar or a gateway", envoy::arguments, envoy::run),
+];

@@ -1,0 +1,106 @@
+//! Where and how Envoy reaches the agent's gRPC port.
+
+use super::{Error, setting};
+use crate::cli::client::{Client, ClientError, Options};
+use crate::cli::verb::{Failure, World};
+use clap::ArgMatches;
+use lictor_base::cause::cause;
+use lictor_runtime::tls::files_below;
+use serde_json::{Value, json};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::path::{Path, PathBuf};
+
+/// Both are in Envoy's JSON.
+pub(super) struct Xds {
+    pub(super) address: Value,
+    /// A `CommonTlsContext`.
+    pub(super) tls: Option<Value>,
+}
+
+impl Xds {
+    pub(super) fn find(
+        matches: &ArgMatches,
+        world: &World,
+        client: &Client,
+        options: &Options,
+    ) -> Result<Self, Failure> {
+        let mut own: Vec<PathBuf> =
+            setting(matches, world, "grpc-ca-file", "CONSUL_GRPC_CACERT").into_iter().map(Into::into).collect();
+        if let Some(path) = setting(matches, world, "grpc-ca-path", "CONSUL_GRPC_CAPATH") {
+            own.extend(files_below(Path::new(&path)).map_err(|source| Error::File { path, source })?);
+        }
+        let authorities = if own.is_empty() { options.ca_files() } else { &own };
+        let url = match setting(matches, world, "grpc-addr", "CONSUL_GRPC_ADDR") {
+            Some(url) => url,
+            None => discover(client, !authorities.is_empty())?,
+        };
+        let (address, is_encrypted) = match url.split_once("://") {
+            Some(("unix", path)) => (json!({"pipe": {"path": path}}), !own.is_empty()),
+            Some((scheme, address)) => (socket(resolve(address)?), scheme.eq_ignore_ascii_case("https")),
+            None => (socket(resolve(&url)?), false),
+        };
+        Ok(Self { address, tls: is_encrypted.then(|| tls(authorities, options)).transpose()? })
+    }
+}
+
+/// Asks the agent. The port with TLS is preferred if its certificate can be verified.
+fn discover(client: &Client, has_authority: bool) -> Result<String, Failure> {
+    let (plain, encrypted) = match client.get::<Value>("/v1/agent/self", &[]) {
+        Ok(agent) => {
+            let port = |name| agent["xDS"]["Ports"][name].as_u64();
+            (port("Plaintext"), port("TLS"))
+        }
+        // A service's token usually lacks `agent:read`.
+        Err(ClientError::Status { status: 403, .. }) => (Some(8502), None),
+        Err(error) => return Err(Failure::doing("Error looking up the agent's gRPC port")(error)),
+    };
+    let host = client.ip().unwrap_or_else(|| [127, 0, 0, 1].into());
+    match (plain, encrypted) {
+        (_, Some(port)) if has_authority || plain.is_none() => Ok(format!("https://{host}:{port}")),
+        (Some(port), _) => Ok(format!("{host}:{port}")),
+        (None, _) => Err(Error::NoGrpcPort.into()),
+    }
+}
+
+fn tls(authorities: &[PathBuf], options: &Options) -> Result<Value, Error> {
+    if authorities.is_empty() {
+        return Err(Error::NoAuthority);
+    }
+    // Inline, since Envoy may run where these files are not.
+    let read = |path: &PathBuf| {
+        std::fs::read_to_string(path).map_err(|source| Error::File { path: path.display().to_string(), source })
+    };
+    let trusted = authorities.iter().map(read).collect::<Result<Vec<_>, _>>()?.join("\n");
+    let mut context = json!({
+        "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
+        "validation_context": {"trusted_ca": {"inline_string": trusted}},
+    });
+    if let Some(name) = options.tls_name() {
+        let kind = if name.parse::<IpAddr>().is_ok() { "IP_ADDRESS" } else { "DNS" };
+        context["validation_context"]["match_typed_subject_alt_names"] =
+            json!([{"san_type": kind, "matcher": {"exact": name}}]);
+    }
+    if let Some((certificate, key)) = options.identity() {
+        context["tls_certificates"] = json!([{"certificate_chain": {"inline_string": read(certificate)?}, "private_key": {"inline_string": read(key)?}}]);
+    }
+    Ok(context)
+}
+
+pub(super) fn split(address: &str) -> Result<(&str, u16), Error> {
+    let (host, port) = address.rsplit_once(':').ok_or_else(|| Error::NoPort(address.to_owned()))?;
+    let invalid = |_| Error::Address { address: address.to_owned(), problem: format!("{port:?} is not a port") };
+    Ok((host.trim_matches(['[', ']']), port.parse().map_err(invalid)?))
+}
+
+/// Envoy's bootstrap takes only IP addresses. IPv4 is preferred, as agents listen there by default.
+pub(super) fn resolve(address: &str) -> Result<SocketAddr, Error> {
+    let (host, port) = split(address)?;
+    let invalid = |problem| Error::Address { address: address.to_owned(), problem };
+    let found = (if host.is_empty() { "0.0.0.0" } else { host }, port).to_socket_addrs();
+    let found = found.map_err(|error| invalid(cause(&error)))?.min_by_key(SocketAddr::is_ipv6);
+    found.ok_or_else(|| invalid("the host has no address".to_owned()))
+}
+
+pub(super) fn socket(address: SocketAddr) -> Value {
+    json!({"socket_address": {"address": address.ip().to_string(), "port_value": address.port()}})
+}

@@ -1,0 +1,76 @@
+//! Registers a gateway.
+
+use super::{Error, endpoint};
+use crate::cli::args::{word, words};
+use crate::cli::client::Client;
+use crate::cli::host;
+use crate::cli::verb::Failure;
+use clap::ArgMatches;
+use lictor_catalog::model::ServiceKind;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+const DEFAULT_PORT: u16 = 8443;
+
+pub(super) fn kind(word: &str) -> Result<ServiceKind, Error> {
+    match word {
+        "ingress" => Ok(ServiceKind::IngressGateway),
+        "terminating" => Ok(ServiceKind::TerminatingGateway),
+        "mesh" | "api" => Err(Error::UnsupportedGateway(word.to_owned())),
+        _ => Err(Error::UnknownGateway),
+    }
+}
+
+/// The host, which may be empty, and the port of an address or a template.
+pub(super) fn address(text: &str) -> Result<(String, u16), Error> {
+    let expanded =
+        host::gather().expand(text).map_err(|problem| Error::Address { address: text.to_owned(), problem })?;
+    endpoint::split(expanded.trim()).map(|(host, port)| (host.to_owned(), port))
+}
+
+/// Returns the gateway's ID.
+pub(super) fn register(
+    matches: &ArgMatches,
+    client: &Client,
+    kind: ServiceKind,
+    id: Option<String>,
+) -> Result<String, Failure> {
+    let name = word(matches, "service").unwrap_or_else(|| kind.as_str().to_owned());
+    let id = id.unwrap_or_else(|| name.clone());
+    let given = |flag| word(matches, flag).map(|text| address(&text)).transpose();
+    let tagged = |(host, port): &(String, u16)| json!({"Address": host, "Port": port});
+    let lan = given("address")?.unwrap_or_else(|| (String::new(), DEFAULT_PORT));
+    let mut service =
+        json!({"Kind": kind.as_str(), "ID": id, "Name": name, "Address": lan.0, "Port": lan.1, "Proxy": {}});
+    service["TaggedAddresses"]["lan"] = tagged(&lan);
+    if let Some(wan) = given("wan-address")? {
+        service["TaggedAddresses"]["wan"] = tagged(&wan);
+    }
+    let mut bound = Vec::new();
+    for text in words(matches, "bind-address") {
+        let unnamed = || Error::Address { address: text.clone(), problem: "write NAME=HOST:PORT".to_owned() };
+        let (name, text) = text.split_once('=').ok_or_else(unnamed)?;
+        bound.push((name.to_owned(), address(text)?));
+    }
+    if !bound.is_empty() {
+        let addresses: Value = bound.iter().map(|(name, address)| (name.clone(), tagged(address))).collect();
+        service["Proxy"]["Config"] =
+            json!({"envoy_gateway_no_default_bind": true, "envoy_gateway_bind_addresses": addresses});
+    }
+    // An ingress gateway serves its readiness at `-address`, wherever its listeners are.
+    let listening = bound.first().filter(|_| kind == ServiceKind::TerminatingGateway);
+    let target = match listening.map_or(&lan, |(_, address)| address) {
+        (host, port) if ["", "0.0.0.0", "::"].contains(&host.as_str()) => format!("127.0.0.1:{port}"),
+        (host, port) if host.contains(':') => format!("[{host}]:{port}"),
+        (host, port) => format!("{host}:{port}"),
+    };
+    service["Check"] = json!({
+        "Name": format!("{} listening", kind.as_str()),
+        "TCP": target,
+        "Interval": "10s",
+        "DeregisterCriticalServiceAfter": word(matches, "deregister-after-critical").unwrap_or_else(|| "6h".to_owned()),
+    });
+    let doing = Failure::doing(format!("Error registering service {name:?}"));
+    client.expect(Method::PUT, "/v1/agent/service/register", &[], service.to_string().into_bytes()).map_err(doing)?;
+    Ok(id)
+}

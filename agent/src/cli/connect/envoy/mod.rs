@@ -1,0 +1,235 @@
+//! `connect envoy`: writes the bootstrap configuration of an Envoy proxy or gateway, and runs Envoy with it.
+
+mod bootstrap;
+mod endpoint;
+mod gateway;
+mod stats;
+
+use crate::cli::args::{is_on, text, texts, word, words};
+use crate::cli::client::{self, Client, Options};
+use crate::cli::verb::{Failure, Output, World};
+use bootstrap::{Bootstrap, Settings};
+use clap::{Arg, ArgMatches, Command};
+use endpoint::Xds;
+use lictor_base::cause::cause;
+use lictor_catalog::model::ServiceKind;
+use lictor_config::flags::switch;
+use lictor_mesh::Registration;
+use lictor_notation::weak;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io;
+
+/// Why there is no bootstrap configuration, or no Envoy. Some texts are Consul's, since scripts look for them.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("No proxy ID specified. One of -proxy-id, -sidecar-for, or -gateway is required")]
+    NoProxy,
+    #[error("No sidecar proxy registered for {0}")]
+    NoSidecar(String),
+    #[error("No {0} is registered with this agent; add -register, or correct -service")]
+    NoGateway(&'static str),
+    #[error("Several proxies match ({0}); choose one with -proxy-id")]
+    Ambiguous(String),
+    #[error("Service {0:?} is not a proxy or a gateway; for its sidecar, use -sidecar-for")]
+    NotProxy(String),
+    #[error("Gateway must be one of: api, terminating, mesh, or ingress")]
+    UnknownGateway,
+    #[error("{0} gateways are not supported; use ingress or terminating")]
+    UnsupportedGateway(String),
+    #[error("-register is only for gateways; add -gateway")]
+    RegisterWithoutGateway,
+    #[error("Invalid Consul HTTP address: address {0}: missing port in address")]
+    NoPort(String),
+    #[error("Invalid address {address:?}: {problem}")]
+    Address { address: String, problem: String },
+    #[error("The agent's gRPC port uses TLS; name its CA with -grpc-ca-file or CONSUL_GRPC_CACERT")]
+    NoAuthority,
+    #[error("The agent has no open gRPC port; set ports.grpc in its configuration, or give -grpc-addr")]
+    NoGrpcPort,
+    #[error("Error reading {path}: {}", cause(.source))]
+    File { path: String, source: io::Error },
+    #[error("Proxy.Config.{key} cannot be used: {problem}")]
+    Setting { key: String, problem: String },
+    #[error("unsupported address protocol {scheme:?} for {sink} sink")]
+    Sink { scheme: String, sink: &'static str },
+    #[error("Error running {binary}: {}; name Envoy with -envoy-binary, or use -bootstrap", cause(.source))]
+    Exec { binary: String, source: io::Error },
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Usage(error.to_string())
+    }
+}
+
+pub(super) fn arguments(command: Command) -> Command {
+    client::options(command.args([
+        text("sidecar-for", "ID", "The service whose sidecar this is [env: CONNECT_SIDECAR_FOR]"),
+        text("proxy-id", "ID", "The service ID of the proxy itself [env: CONNECT_PROXY_ID]"),
+        switch("bootstrap", "Print the configuration, which contains the token, instead of running Envoy"),
+        text("envoy-binary", "PATH", "The program to run [default: envoy]"),
+        text("grpc-addr", "ADDRESS", "The agent's gRPC port: HOST:PORT, https://… or unix://… [env: CONSUL_GRPC_ADDR]"),
+        text("grpc-ca-file", "FILE", "The CA of that port [env: CONSUL_GRPC_CACERT] [default: -ca-file]"),
+        text("grpc-ca-path", "DIRECTORY", "A directory of such CAs [env: CONSUL_GRPC_CAPATH]"),
+        text("admin-bind", "HOST:PORT", "Address of Envoy's admin API [default: 127.0.0.1:19000]"),
+        text("admin-access-log-path", "PATH", "Deprecated: where the admin API logs requests [default: /dev/null]"),
+        text("gateway", "KIND", "Run a gateway: ingress or terminating"),
+        text("service", "NAME", "The name of the gateway [default: its kind]"),
+        switch("register", "Register the gateway with the agent"),
+        text("address", "HOST:PORT", "The address of the gateway; may be a template [default: :8443]"),
+        text("wan-address", "HOST:PORT", "The gateway's tagged address wan"),
+        texts("bind-address", "NAME=HOST:PORT", "An address to listen on instead of -address (repeatable)"),
+        text("deregister-after-critical", "DURATION", "Deregister a gateway that fails this long [default: 6h]"),
+        text("envoy-ready-bind-address", "IP", "Address of a listener that serves /ready"),
+        text("envoy-ready-bind-port", "PORT", "Port of that listener"),
+        text("prometheus-scrape-path", "PATH", "The path at envoy_prometheus_bind_addr [default: /metrics]"),
+        text("prometheus-backend-port", "PORT", "A local port that serves those metrics instead of Envoy"),
+        switch("omit-deprecated-tags", "Leave out the metric tags that consul.destination.* has replaced"),
+        switch("no-central-config", "Ignore the bootstrap settings in the proxy's Config"),
+        text("envoy-version", "VERSION", "Accepted for Consul: the configuration is the same for all versions"),
+        switch("ignore-envoy-compatibility", "Accepted for Consul: Envoy's version is not checked"),
+        Arg::new("arguments").value_name("ENVOY_ARGUMENT").num_args(0..).last(true).help("Passed on to Envoy"),
+    ]))
+}
+
+pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let options = world.client_options(matches)?;
+    let client = Client::new(options.clone())?;
+    let id = proxy_id(matches, world, &client)?;
+    let configuration = configuration(matches, world, &client, &options, &id)?;
+    let mut output = Output::line(format!("{configuration:#}"));
+    if word(matches, "admin-access-log-path").is_some() {
+        output.stderr = "-admin-access-log-path is deprecated and will be removed in a future version of Consul. \
+                         Configure access logging with proxy-defaults.accessLogs.\n"
+            .to_owned();
+    }
+    if is_on(matches, "bootstrap") {
+        return Ok(output);
+    }
+    let binary = word(matches, "envoy-binary").unwrap_or_else(|| "envoy".to_owned());
+    let Err(source) = exec(&binary, &words(matches, "arguments"), &output.stdout);
+    Err(Error::Exec { binary, source }.into())
+}
+
+/// A flag, or else its environment variable.
+fn setting(matches: &ArgMatches, world: &World, flag: &str, variable: &str) -> Option<String> {
+    let names = [variable.replace("CONSUL_", "LICTOR_"), variable.to_owned()];
+    word(matches, flag).or_else(|| names.iter().find_map(|name| (world.env)(name).filter(|value| !value.is_empty())))
+}
+
+/// Finds the proxy, or registers it.
+fn proxy_id(matches: &ArgMatches, world: &World, client: &Client) -> Result<String, Failure> {
+    let kind = word(matches, "gateway").map(|word| gateway::kind(&word)).transpose()?;
+    let id = setting(matches, world, "proxy-id", "CONNECT_PROXY_ID");
+    if is_on(matches, "register") {
+        return gateway::register(matches, client, kind.ok_or(Error::RegisterWithoutGateway)?, id);
+    }
+    match (id, setting(matches, world, "sidecar-for", "CONNECT_SIDECAR_FOR"), kind) {
+        (Some(id), ..) => Ok(id),
+        (None, Some(service), _) => {
+            let is_sidecar = |one: &Registration| one.proxy.destination_service_id.eq_ignore_ascii_case(&service);
+            Ok(find(client, ServiceKind::ConnectProxy, is_sidecar)?.ok_or(Error::NoSidecar(service))?)
+        }
+        (None, None, Some(kind)) => {
+            let name = word(matches, "service");
+            let is_named = |one: &Registration| name.as_ref().is_none_or(|name| *name == one.service);
+            Ok(find(client, kind, is_named)?.ok_or(Error::NoGateway(kind.as_str()))?)
+        }
+        (None, None, None) => Err(Error::NoProxy.into()),
+    }
+}
+
+/// The ID of the agent's only such service.
+fn find(
+    client: &Client,
+    kind: ServiceKind,
+    is_wanted: impl Fn(&Registration) -> bool,
+) -> Result<Option<String>, Failure> {
+    let services: BTreeMap<String, Value> =
+        client.get("/v1/agent/services", &[]).map_err(Failure::doing("Error listing the agent's services"))?;
+    let services = services.values().filter_map(|service| Some(weak::decode::<Registration>(service).ok()?.0));
+    let mut ids: Vec<String> =
+        services.filter(|one| one.kind == kind.as_str() && is_wanted(one)).map(|one| one.id).collect();
+    if ids.len() > 1 { Err(Error::Ambiguous(ids.join(", ")).into()) } else { Ok(ids.pop()) }
+}
+
+fn configuration(
+    matches: &ArgMatches,
+    world: &World,
+    client: &Client,
+    options: &Options,
+    id: &str,
+) -> Result<Value, Failure> {
+    let admin = endpoint::resolve(&word(matches, "admin-bind").unwrap_or_else(|| "127.0.0.1:19000".to_owned()))?;
+    let doing = Failure::doing("failed fetch proxy config from local agent");
+    let service: Value = client.get(&format!("/v1/agent/service/{}", client::escape(id)), &[]).map_err(doing)?;
+    let invalid = |error: weak::Error| Error::Setting { key: error.path.unwrap_or_default(), problem: error.cause };
+    let (registration, _) = weak::decode::<Registration>(&service).map_err(invalid)?;
+    if registration.kind.is_empty() {
+        return Err(Error::NotProxy(id.to_owned()).into());
+    }
+    let settings = match is_on(matches, "no-central-config") {
+        true => Settings::default(),
+        false => weak::decode(&registration.proxy.config.clone().into_iter().collect()).map_err(invalid)?.0,
+    };
+    let ready = match (word(matches, "envoy-ready-bind-address"), word(matches, "envoy-ready-bind-port")) {
+        (Some(host), Some(port)) => Some(endpoint::resolve(&format!("{host}:{port}"))?),
+        // An ingress gateway has no listener on its own port, where its check connects.
+        _ if registration.kind == ServiceKind::IngressGateway.as_str() => {
+            let given = word(matches, "address").map(|address| gateway::address(&address)).transpose()?;
+            let (host, port) = given.unwrap_or_else(|| (registration.address.clone(), registration.port));
+            let host = if host.is_empty() { "127.0.0.1" } else { &host };
+            (port != 0).then(|| endpoint::resolve(&format!("{host}:{port}"))).transpose()?
+        }
+        _ => None,
+    };
+    let backend = word(matches, "prometheus-backend-port").map(|port| endpoint::resolve(&format!("127.0.0.1:{port}")));
+    let bootstrap = Bootstrap {
+        xds: Xds::find(matches, world, client, options)?,
+        id,
+        service: registration.identity(),
+        datacenter: service["Datacenter"].as_str().unwrap_or_default(),
+        token: options.token(),
+        admin,
+        admin_log: word(matches, "admin-access-log-path").unwrap_or_else(|| "/dev/null".to_owned()),
+        ready,
+        scrape_path: word(matches, "prometheus-scrape-path").unwrap_or_else(|| "/metrics".to_owned()),
+        prometheus_backend: backend.transpose()?,
+        deprecated_tags: !is_on(matches, "omit-deprecated-tags"),
+        settings,
+    };
+    Ok(bootstrap.render(world.env)?)
+}
+
+/// Replaces this process with Envoy. The configuration is passed in memory, since it contains the token.
+#[cfg(target_os = "linux")]
+fn exec(binary: &str, arguments: &[String], configuration: &[u8]) -> io::Result<std::convert::Infallible> {
+    use nix::sys::memfd::{MFdFlags, memfd_create};
+    use std::io::Write as _;
+    use std::os::fd::AsRawFd as _;
+    use std::os::unix::process::CommandExt as _;
+
+    /// With any of these, the user manages hot restarts.
+    const HOT_RESTART: [&str; 5] = [
+        "--restart-epoch",
+        "--hot-restart-version",
+        "--drain-time-s",
+        "--parent-shutdown-time-s",
+        "--disable-hot-restart",
+    ];
+    let mut file = std::fs::File::from(memfd_create("envoy-bootstrap", MFdFlags::empty())?);
+    file.write_all(configuration)?;
+    let mut command = std::process::Command::new(binary);
+    command.arg("--config-path").arg(format!("/dev/fd/{}", file.as_raw_fd()));
+    // Otherwise two Envoys on one machine would share their memory region.
+    if !arguments.iter().any(|argument| HOT_RESTART.iter().any(|option| argument.starts_with(option))) {
+        command.arg("--disable-hot-restart");
+    }
+    Err(command.args(arguments).exec())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn exec(_: &str, _: &[String], _: &[u8]) -> io::Result<std::convert::Infallible> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "Envoy is started only on Linux"))
+}
