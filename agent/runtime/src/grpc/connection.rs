@@ -8,7 +8,7 @@ use crate::net::listener;
 use crate::telemetry::throttle::throttled;
 use crate::tls::{Stream, Tls};
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{FutureExt as _, stream};
 use http::{HeaderValue, Request, Response, header};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Empty, StreamBody};
@@ -32,7 +32,9 @@ const STREAMS_PER_CONNECTION: u32 = 16;
 const BUFFER: u32 = 64 << 10;
 /// A connection is checked this often, and closed if it has no stream.
 const IDLE_CHECK: Duration = Duration::from_secs(30);
+const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
+type Permit = Arc<OwnedSemaphorePermit>;
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// What all gRPC ports of an agent share.
@@ -101,7 +103,8 @@ impl Server {
     async fn serve(self: Arc<Self>, stream: Box<dyn Stream>, permit: OwnedSemaphorePermit) {
         // Each stream holds a reference, so that their number is known.
         let permit = Arc::new(permit);
-        let service = service_fn(|request| std::future::ready(Ok::<_, Infallible>(self.call(request, &permit))));
+        let service =
+            service_fn(|request| Arc::clone(&self).call(request, Arc::clone(&permit)).map(Ok::<_, Infallible>));
         let idle = async {
             tokio::time::sleep(IDLE_CHECK).await;
             while Arc::strong_count(&permit) > 1 {
@@ -114,10 +117,12 @@ impl Server {
         }
     }
 
-    fn call(&self, request: Request<Incoming>, connection: &Arc<OwnedSemaphorePermit>) -> Response<Body> {
-        let mut response = match self.open(request, connection) {
-            Ok(body) => Response::new(body),
+    async fn call(self: Arc<Self>, request: Request<Incoming>, connection: Permit) -> Response<Body> {
+        let mut response = match self.route(request.uri().path()) {
+            Ok(permit) => Response::new(self.stream(request, [connection, Arc::new(permit)])),
             Err(status) => {
+                // A response before the request's first message resets the stream, and some clients then drop the status.
+                let _ = tokio::time::timeout(REFUSAL_DELAY, request.into_body().frame()).await;
                 let mut response = Response::new(Empty::new().boxed_unsync());
                 *response.headers_mut() = status.trailers();
                 response
@@ -127,8 +132,9 @@ impl Server {
         response
     }
 
-    fn open(&self, request: Request<Incoming>, connection: &Arc<OwnedSemaphorePermit>) -> Result<Body, Status> {
-        let path = request.uri().path().trim_start_matches('/');
+    /// Admits an xDS stream, and refuses every other call.
+    fn route(&self, path: &str) -> Result<OwnedSemaphorePermit, Status> {
+        let path = path.trim_start_matches('/');
         match path.split_once('/').unwrap_or((path, "")) {
             (ADS, "DeltaAggregatedResources") => {}
             // Consul's response to the state-of-the-world protocol.
@@ -136,20 +142,22 @@ impl Server {
             (ADS, method) => return Err(Status::new(Code::Unimplemented, format!("unknown method {method}"))),
             (service, _) => return Err(Status::new(Code::Unimplemented, format!("unknown service {service}"))),
         }
-        let Ok(permit) = Arc::clone(&self.streams).try_acquire_owned() else {
+        Arc::clone(&self.streams).try_acquire_owned().map_err(|_exhausted| {
             let message = format!("this agent serves {STREAMS_MAX} xDS streams already; use another agent");
-            return Err(Status::new(Code::ResourceExhausted, message));
-        };
+            Status::new(Code::ResourceExhausted, message)
+        })
+    }
+
+    fn stream(&self, request: Request<Incoming>, permits: [Permit; 2]) -> Body {
         let token = request.headers().get("x-consul-token").map_or(&[][..], HeaderValue::as_bytes);
         let token = String::from_utf8_lossy(token).into_owned().into();
         let stream = XdsStream::new(Arc::clone(&self.watches), token, request.into_body());
         // hyper polls the body only while the proxy reads it, and drops it when the proxy is gone.
-        let frames = stream::unfold(Some((stream, permit, Arc::clone(connection))), async |mut open| {
-            match open.as_mut()?.0.response().await {
+        let frames =
+            stream::unfold(Some((stream, permits)), async |mut open| match open.as_mut()?.0.response().await {
                 Ok(response) => Some((Ok(Frame::data(response)), open)),
                 Err(status) => Some((Ok(Frame::trailers(status.trailers())), None)),
-            }
-        });
-        Ok(StreamBody::new(frames).boxed_unsync())
+            });
+        StreamBody::new(frames).boxed_unsync()
     }
 }
