@@ -1,7 +1,8 @@
 //! `connect proxy`: the sidecar's proxy, with Consul's flags.
 
+use super::envoy::{setting, sidecar_of};
 use crate::cli::args::{is_on, text, texts, word, words};
-use crate::cli::client::{self, Client};
+use crate::cli::client;
 use crate::cli::sidecar::{self, Flags};
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
@@ -11,7 +12,6 @@ use lictor_mesh::Registration;
 use lictor_runtime::telemetry::log;
 use lictor_sidecar::{Definition, MeshProxy, ServiceOptions, Settings, Sidecar};
 use serde_json::{Map, json};
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(super) fn arguments(command: Command) -> Command {
 pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let flags = Flags { matches, env: |_| None };
     let (settings, log_config) = (flags.proxy_settings()?, flags.log()?);
-    let given = |flag, variable| word(matches, flag).or_else(|| (world.env)(variable)).filter(|id| !id.is_empty());
+    let given = |flag, variable| setting(matches, world, flag, variable);
     let (proxy_id, sidecar_for) = (given("proxy-id", "CONNECT_PROXY_ID"), given("sidecar-for", "CONNECT_SIDECAR_FOR"));
     let is_registered = proxy_id.is_some() || sidecar_for.is_some();
     if is_on(matches, "register") && (is_registered || word(matches, "listen").is_none()) {
@@ -52,7 +52,7 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let client = world.client(matches)?;
     let (mesh, service) = match (proxy_id, sidecar_for) {
         (Some(id), _) => (MeshProxy::Registered(id), None),
-        (None, Some(service)) => (MeshProxy::Registered(proxy_of(&client, &service)?), None),
+        (None, Some(service)) => (MeshProxy::Registered(sidecar_of(&client, service)?), None),
         (None, None) => described(matches)?,
     };
     let _log = log::start_on_stderr(&log_config).map_err(Failure::Refused)?;
@@ -62,22 +62,6 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     // As Envoy does in this mesh, it prefers no zone.
     let settings = Settings { mesh: Some(mesh), service, drain: DRAIN, zone: Some(String::new()), ..settings };
     sidecar::run_with(&Sidecar::new(settings)?, &client)
-}
-
-/// The id of the only proxy of a service of the agent.
-fn proxy_of(client: &Client, service: &str) -> Result<String, Failure> {
-    let doing = Failure::doing(format!("Failed looking up sidecar proxy info for {service}"));
-    let all: BTreeMap<String, serde_json::Value> = client.get("/v1/agent/services", &[]).map_err(doing)?;
-    let is_its = |proxy: &serde_json::Value| {
-        let destination = proxy["Proxy"]["DestinationServiceID"].as_str();
-        proxy["Kind"] == KIND && destination.is_some_and(|id| id.eq_ignore_ascii_case(service))
-    };
-    let ids: Vec<String> = all.into_iter().filter(|(_, proxy)| is_its(proxy)).map(|(id, _)| id).collect();
-    match &ids[..] {
-        [id] => Ok(id.clone()),
-        [] => Err(Failure::Refused(format!("No sidecar proxy registered for {service}"))),
-        _ => Err(Failure::Refused(format!("{service} has several proxies; give one in -proxy-id: {}", ids.join(", ")))),
-    }
 }
 
 /// The proxy of `-service`, and what is registered for it.

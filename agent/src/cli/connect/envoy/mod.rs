@@ -113,7 +113,7 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
 }
 
 /// A flag, or else its environment variable.
-fn setting(matches: &ArgMatches, world: &World, flag: &str, variable: &str) -> Option<String> {
+pub(super) fn setting(matches: &ArgMatches, world: &World, flag: &str, variable: &str) -> Option<String> {
     let names = [variable.replace("CONSUL_", "LICTOR_"), variable.to_owned()];
     word(matches, flag).or_else(|| names.iter().find_map(|name| (world.env)(name).filter(|value| !value.is_empty())))
 }
@@ -127,10 +127,7 @@ fn proxy_id(matches: &ArgMatches, world: &World, client: &Client) -> Result<Stri
     }
     match (id, setting(matches, world, "sidecar-for", "CONNECT_SIDECAR_FOR"), kind) {
         (Some(id), ..) => Ok(id),
-        (None, Some(service), _) => {
-            let is_sidecar = |one: &Registration| one.proxy.destination_service_id.eq_ignore_ascii_case(&service);
-            Ok(find(client, ServiceKind::ConnectProxy, is_sidecar)?.ok_or(Error::NoSidecar(service))?)
-        }
+        (None, Some(service), _) => sidecar_of(client, service),
         (None, None, Some(kind)) => {
             let name = word(matches, "service");
             let is_named = |one: &Registration| name.as_ref().is_none_or(|name| *name == one.service);
@@ -138,6 +135,12 @@ fn proxy_id(matches: &ArgMatches, world: &World, client: &Client) -> Result<Stri
         }
         (None, None, None) => Err(Error::NoProxy.into()),
     }
+}
+
+/// The ID of the proxy of the agent's service with this ID.
+pub(super) fn sidecar_of(client: &Client, service: String) -> Result<String, Failure> {
+    let is_sidecar = |one: &Registration| one.proxy.destination_service_id.eq_ignore_ascii_case(&service);
+    Ok(find(client, ServiceKind::ConnectProxy, is_sidecar)?.ok_or(Error::NoSidecar(service))?)
 }
 
 /// The ID of the agent's only such service.
