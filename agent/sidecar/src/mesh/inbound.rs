@@ -5,7 +5,7 @@ use super::path::{EscapedSlashes, Normalization, Normalized, replace_path};
 use crate::proxy::{self, Credentials, Handling, Identity, Plan, Rejection, Router, Stream};
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
-use http::header::HOST;
+use http::header::{HOST, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version, request};
 use lictor_catalog::mesh::MeshSettings;
 use lictor_mesh::Intentions;
@@ -22,7 +22,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-const CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+pub(super) const CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Underscores {
@@ -62,10 +62,20 @@ impl HttpRules {
     }
 
     /// Leaves the request with one host and a normalized path, so that intentions see what the service will.
-    fn normalize(self, head: &mut request::Parts) -> Result<(), Rejection> {
+    pub(super) fn normalize(self, head: &mut request::Parts) -> Result<(), Rejection> {
         let invalid = |reason: &str| Rejection::new(StatusCode::BAD_REQUEST, reason);
         if head.headers.get_all(HOST).iter().nth(1).is_some() {
             return Err(invalid("the request has several hosts"));
+        }
+        // A lenient service might read these as another method, or find another request in the body.
+        if head.method.as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {
+            return Err(invalid("the request's method is not in upper case"));
+        }
+        let mut codings = head.headers.get_all(TRANSFER_ENCODING).iter();
+        if codings.next().is_some_and(|first| !first.as_bytes().eq_ignore_ascii_case(b"chunked"))
+            || codings.next().is_some()
+        {
+            return Err(invalid("the only transfer coding is chunked"));
         }
         if let Some(authority) = head.uri.authority() {
             head.headers.remove(HOST);
@@ -259,7 +269,7 @@ mod tests {
     fn a_request_is_left_with_one_host_and_a_path() {
         let request = normalize(json!({}), "GET http://a/x/../y?z/.. host:b").unwrap();
         assert_eq!((request.uri.to_string().as_str(), request.headers), ("/y?z/..", head("GET / host:a").headers));
-        for request in ["GET / host:a host:b", "GET *", "GET /%00"] {
+        for request in ["GET / host:a host:b", "GET *", "get /", "PUT / transfer-encoding:x,chunked", "GET /%00"] {
             assert_eq!(normalize(json!({}), request).unwrap_err().status, 400, "{request}");
         }
     }

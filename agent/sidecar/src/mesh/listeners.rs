@@ -1,16 +1,18 @@
 //! Turns a snapshot into listeners. A listener whose address and service stay keeps its port and its connections.
 
+use super::exposed::{Exposed, ExposedConfig};
 use super::inbound::{HttpRules, Inbound, InboundConfig};
 use super::intentions::Policy;
 use super::outbound::{Outbound, OutboundConfig};
 use super::routes::{RouteTable, http_version};
-use super::targets::{Target, Targets, listing, local_listing};
-use crate::balancer::Address;
+use super::targets::{Target, Targets, listing, local_listing, local_target};
 use crate::error::Error;
-use crate::proxy::{self, Credentials, Handling, Proxy};
+use crate::proxy::{self, Credentials, Handling, Proxy, Stream};
 use crate::settings::{Protocol, Settings, UpstreamSpec};
 use arc_swap::ArcSwap;
-use lictor_catalog::mesh::{Upstream, UpstreamConfig, is_http};
+use http::Version;
+use lictor_base::rng::Rng;
+use lictor_catalog::mesh::{ExposePath, Upstream, UpstreamConfig, is_http};
 use lictor_mesh::{Intentions, Registration, Sidecar, Snapshot};
 use lictor_notation::weak;
 use lictor_runtime::net::listener::next_client;
@@ -24,9 +26,6 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
-
-/// The name of the service behind the proxy in messages and metrics, as in Envoy's.
-const LOCAL_NAME: &str = "local_app";
 
 /// The keys of `Proxy.Config` that concern the public listener.
 #[derive(Default, Deserialize)]
@@ -46,6 +45,7 @@ struct PublicSettings {
 enum Handler {
     Inbound(Arc<Inbound>),
     Outbound(Arc<Outbound>),
+    Exposed(Arc<Exposed>),
 }
 
 struct Listener {
@@ -57,6 +57,9 @@ struct Listener {
 impl Drop for Listener {
     fn drop(&mut self) {
         self.task.iter().for_each(AbortHandle::abort);
+        if let Handler::Exposed(exposed) = &self.handler {
+            exposed.0.store(None);
+        }
     }
 }
 
@@ -91,16 +94,13 @@ impl<'a> Listeners<'a> {
                 Err(problem) => warnings.push(format!("the upstream {name:?} is not served: {problem}")),
             }
         }
-        let registration = &*snapshot.registration;
-        if registration.proxy.expose.checks || !registration.proxy.expose.paths.is_empty() {
-            warnings.push("this proxy does not expose paths or checks; use Envoy for Expose".to_owned());
-        }
-        match public_settings(registration) {
+        match public_settings(&snapshot.registration) {
             Ok((address, _)) if address.port() == 0 => self.deny_inbound(),
             Ok((address, settings)) => {
                 let config = self.inbound_config(snapshot, &sidecar.inbound.intentions, address, &settings);
                 warnings.extend(config.policy.problems());
-                handlers.insert(address, self.inbound_handler(registration.identity(), config));
+                handlers.insert(address, self.inbound_handler(snapshot.registration.identity(), config));
+                self.expose(&snapshot.registration, address.ip(), &mut handlers, warnings);
             }
             Err(problem) => {
                 self.deny_inbound();
@@ -111,6 +111,7 @@ impl<'a> Listeners<'a> {
         self.listeners.retain(|address, listener| match (handlers.get(address), &listener.handler) {
             (Some(Handler::Inbound(new)), Handler::Inbound(old)) => Arc::ptr_eq(new, old),
             (Some(Handler::Outbound(new)), Handler::Outbound(old)) => Arc::ptr_eq(new, old),
+            (Some(Handler::Exposed(new)), Handler::Exposed(old)) => Arc::ptr_eq(new, old),
             _ => false,
         });
         for (address, handler) in handlers {
@@ -125,6 +126,7 @@ impl<'a> Listeners<'a> {
             let purpose = match &listener.handler {
                 Handler::Inbound(_) => "the public listener".to_owned(),
                 Handler::Outbound(outbound) => format!("the upstream {:?}", outbound.service),
+                Handler::Exposed(_) => "an exposed path".to_owned(),
             };
             match proxy::open(&self.proxy.runtime, purpose.clone(), *address) {
                 Ok(socket) => {
@@ -184,7 +186,7 @@ impl<'a> Listeners<'a> {
             self.targets.update(key, listing(instances, target.subset.only_passing))
         });
         let targets = targets.collect();
-        let table = RouteTable::new(chain, lictor_base::rng::Rng::new(clock::now().0).number() as u32);
+        let table = RouteTable::new(chain, Rng::new(clock::now().0).number() as u32);
         warnings.extend(table.problem.iter().map(|problem| format!("{problem}; requests that reach it fail")));
         if chain.nodes.values().filter_map(|node| node.load_balancer.as_ref()).any(|balancer| balancer.is_hash_based())
         {
@@ -194,6 +196,45 @@ impl<'a> Listeners<'a> {
             ));
         }
         OutboundConfig { is_http, table, targets }
+    }
+
+    fn expose(
+        &mut self,
+        registration: &Registration,
+        ip: IpAddr,
+        handlers: &mut BTreeMap<SocketAddr, Handler>,
+        warnings: &mut Vec<String>,
+    ) {
+        let proxy = &registration.proxy;
+        if proxy.expose.checks {
+            warnings.push(
+                "Expose.Checks is ignored, and checks go directly to the service; list them in Expose.Paths".to_owned(),
+            );
+        }
+        if proxy.envoy_extensions.iter().any(|extension| extension.required) {
+            return;
+        }
+        for path in &proxy.expose.paths {
+            let address = SocketAddr::new(ip, path.listener_port);
+            if address.port() == 0 || handlers.contains_key(&address) {
+                warnings.push(format!("the path {:?} is not exposed: give it a ListenerPort of its own", path.path));
+            } else {
+                handlers.insert(address, self.exposed_handler(address, registration, path));
+            }
+        }
+    }
+
+    fn exposed_handler(&mut self, listen: SocketAddr, registration: &Registration, path: &ExposePath) -> Handler {
+        let exposed = match self.listeners.get(&listen).map(|listener| &listener.handler) {
+            Some(Handler::Exposed(exposed)) => Arc::clone(exposed),
+            _ => Arc::default(),
+        };
+        let target = local_target(listen, Protocol::Http, None);
+        let local = self.targets.update(target, local_listing(registration, path.local_path_port));
+        let version = http_version(&path.protocol.to_ascii_lowercase()).or(Some(Version::HTTP_11));
+        let handling = Arc::new(Handling { version, ..Handling::DEFAULT });
+        exposed.0.store(Some(Arc::new(ExposedConfig { path: path.path.clone(), local, handling })));
+        Handler::Exposed(exposed)
     }
 
     fn inbound_handler(&mut self, service: &str, config: InboundConfig) -> Handler {
@@ -223,17 +264,11 @@ impl<'a> Listeners<'a> {
         let version = http_version(&settings.protocol.to_ascii_lowercase());
         let timeout = settings.local_request_timeout_ms.map(Duration::from_millis);
         let protocol = if version.is_some() { Protocol::Http } else { Protocol::Tcp };
-        let target = Target {
-            spec: UpstreamSpec { service: LOCAL_NAME.to_owned(), tag: None, listen, protocol },
-            tls: None,
-            connect_timeout: positive(settings.local_connect_timeout_ms).map(Duration::from_millis),
-            active_max: u64::MAX,
-        };
-        let proxy = &snapshot.registration.proxy;
-        let host = Some(proxy.local_service_address.trim_matches(['[', ']'])).filter(|host| !host.is_empty());
-        let address = Address { host: host.unwrap_or("127.0.0.1").to_owned(), port: proxy.local_service_port };
+        let target =
+            local_target(listen, protocol, positive(settings.local_connect_timeout_ms).map(Duration::from_millis));
+        let registration = &*snapshot.registration;
         InboundConfig {
-            local: self.targets.update(target, local_listing(address)),
+            local: self.targets.update(target, local_listing(registration, registration.proxy.local_service_port)),
             http: version.map(|_| Arc::new(Handling { version, timeout, ..Handling::DEFAULT })),
             rules: HttpRules::new(&snapshot.mesh),
             policy: Arc::clone(policy),
@@ -249,6 +284,9 @@ async fn accept(listener: Arc<TcpListener>, handler: Handler) {
         match handler.clone() {
             Handler::Inbound(inbound) => tokio::spawn(inbound.serve(socket, address, Arc::clone(&buffers))),
             Handler::Outbound(outbound) => tokio::spawn(outbound.serve(socket, Arc::clone(&buffers))),
+            Handler::Exposed(exposed) => {
+                tokio::spawn(proxy::serve_http(Stream::Plain(socket), exposed, Arc::clone(&buffers)))
+            }
         };
     }
 }

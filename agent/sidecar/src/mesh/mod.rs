@@ -4,6 +4,7 @@
 //! of the listeners, which the proxy's threads read without a lock. `intentions`, `routes`, `matcher` and `path` make
 //! the decisions, and have no I/O.
 
+mod exposed;
 #[cfg(test)]
 mod fixtures;
 mod inbound;

@@ -174,6 +174,20 @@ mod tests {
     }
 
     #[test]
+    fn no_short_path_keeps_a_dot_segment() {
+        let pieces = ["/", ".", "%2e", "%2F", "\\", "%", ";", "é"];
+        for number in 0..pieces.len().pow(5) {
+            let piece = |place| pieces[number / pieces.len().pow(place) % pieces.len()];
+            let path: String = ["/"].into_iter().chain((0..5).map(piece)).collect();
+            let Normalized::Forward(normal) = Normalization::default().apply(&path) else { panic!("{path}") };
+            assert!(
+                normal.starts_with('/') && !normal.split(['/', '\\']).any(|part| matches!(part, "." | "..")),
+                "{path}"
+            );
+        }
+    }
+
+    #[test]
     fn every_disguise_of_a_path_has_it_among_its_readings() {
         for path in
             ["//admin/x", "/a%2F..%2Fadmin/x", "/a/..;/admin/x", "/admin;v=1/x", "/a%5c..%5cadmin//x", "/%61dmin/x"]

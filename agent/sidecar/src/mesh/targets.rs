@@ -4,13 +4,17 @@ use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
 use crate::discovery::Listing;
 use crate::proxy::{Connector, Credentials, Peer, Proxy};
-use crate::settings::{Settings, UpstreamSpec};
+use crate::settings::{Protocol, Settings, UpstreamSpec};
 use crate::upstream::Upstream;
 use lictor_base::time::parse_duration;
-use lictor_mesh::Health;
+use lictor_mesh::{Health, Registration};
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The name of the service behind the proxy in messages and metrics, as in Envoy's.
+const LOCAL_NAME: &str = "local_app";
 
 /// What a balancer keeps for its life. A change makes a new one, with new connections.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -91,8 +95,16 @@ pub(super) fn listing(instances: &[lictor_mesh::Instance], only_passing: bool) -
     listing
 }
 
+/// The service behind the listener at this address.
+pub(super) fn local_target(listen: SocketAddr, protocol: Protocol, connect_timeout: Option<Duration>) -> Target {
+    let spec = UpstreamSpec { service: LOCAL_NAME.to_owned(), tag: None, listen, protocol };
+    Target { spec, tls: None, connect_timeout, active_max: u64::MAX }
+}
+
 /// The service behind the proxy, if it has a port.
-pub(super) fn local_listing(address: Address) -> Listing {
+pub(super) fn local_listing(registration: &Registration, port: u16) -> Listing {
+    let host = Some(registration.proxy.local_service_address.trim_matches(['[', ']'])).filter(|host| !host.is_empty());
+    let address = Address { host: host.unwrap_or("127.0.0.1").to_owned(), port };
     let mut listing = Listing { index: 1, ..Listing::default() };
     if address.port == 0 {
         listing.excluded.insert("without a port", 1);

@@ -19,6 +19,9 @@ pub(super) fn prepare_request(head: &mut request::Parts, host: &str) -> Option<O
     {
         headers.entry(HOST).or_insert(host);
     }
+    if headers.contains_key(TRANSFER_ENCODING) {
+        headers.remove(CONTENT_LENGTH);
+    }
     // After an upgrade to HTTP/2, all requests of the connection would go to one instance.
     let upgrade = upgrade.filter(|_| has_token(headers, CONNECTION, "upgrade") && !has_token(headers, UPGRADE, "h2c"));
     let accepts_trailers = has_token(headers, TE, "trailers");

@@ -1,0 +1,35 @@
+//! A listener that passes the requests for one path to the service, without TLS and without intentions.
+
+use super::inbound::{CLIENT_CERT, HttpRules};
+use crate::proxy::{Handling, Plan, Rejection, Router};
+use crate::upstream::Upstream;
+use arc_swap::ArcSwapOption;
+use http::header::UPGRADE;
+use http::{StatusCode, request};
+use std::sync::Arc;
+
+pub(super) struct ExposedConfig {
+    pub(super) path: String,
+    pub(super) local: Arc<Upstream>,
+    pub(super) handling: Arc<Handling>,
+}
+
+/// Without a configuration, the connections that remain of a closed listener get nothing.
+#[derive(Default)]
+pub(super) struct Exposed(pub(super) ArcSwapOption<ExposedConfig>);
+
+impl Router for Exposed {
+    fn service(&self) -> &'static str {
+        "localhost"
+    }
+
+    fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection> {
+        HttpRules::default().normalize(head)?;
+        let config = self.0.load_full().filter(|config| head.uri.path() == config.path);
+        let config = config.ok_or_else(|| Rejection::new(StatusCode::NOT_FOUND, "this path is not exposed"))?;
+        // No client is identified here, and a tunnel would reach other paths.
+        head.headers.remove(CLIENT_CERT);
+        head.headers.remove(UPGRADE);
+        Ok(Plan { upstream: Arc::clone(&config.local), handling: Some(Arc::clone(&config.handling)) })
+    }
+}
