@@ -10,7 +10,8 @@ const EXACT: &str = "connect/intentions/exact?source=web&destination=api";
 /// In the last list that matches a CSS selector.
 fn choose(browser: &mut Browser, selector: &str, value: &str) {
     let list = format!("[...document.querySelectorAll({})].at(-1)", Value::from(selector));
-    browser.until(&format!("(list => list && (list.value = '{value}', list.dispatchEvent(new Event('change'))))({list})"));
+    browser
+        .until(&format!("(list => list && (list.value = '{value}', list.dispatchEvent(new Event('change'))))({list})"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,7 +62,8 @@ async fn create(site: &Site<'_>, browser: &mut Browser) {
 async fn edit(site: &Site<'_>, browser: &mut Browser) {
     browser.click("web → api");
     browser.shows("Decision");
-    let first = json!({"Action": "allow", "HTTP": {"PathExact": "/a", "Header": [{"Name": "x-role", "Exact": "writer"}]}});
+    let first =
+        json!({"Action": "allow", "HTTP": {"PathExact": "/a", "Header": [{"Name": "x-role", "Exact": "writer"}]}});
     site.put(EXACT, json!({"Permissions": [first], "Description": "<i>shop</i>"})).await;
     browser.click("Save");
     browser.shows("Another client has changed this intention");
@@ -85,7 +87,8 @@ async fn routes(site: &Site<'_>, browser: &mut Browser) {
     let splits = json!([{"Weight": 90, "ServiceSubset": "v1"}, {"Weight": 10, "ServiceSubset": "v2"}]);
     let destination = json!({"Service": "admin", "PrefixRewrite": "/", "NumRetries": 2});
     let routes = json!([{"Match": {"HTTP": {"PathPrefix": "/admin/"}}, "Destination": destination}]);
-    site.put("config", json!({"Kind": "service-resolver", "Name": "api", "Subsets": subsets, "Failover": failover})).await;
+    site.put("config", json!({"Kind": "service-resolver", "Name": "api", "Subsets": subsets, "Failover": failover}))
+        .await;
     site.put("config", json!({"Kind": "service-splitter", "Name": "api", "Splits": splits})).await;
     site.put("config", json!({"Kind": "service-router", "Name": "api", "Routes": routes})).await;
     site.open(browser, "services/api");

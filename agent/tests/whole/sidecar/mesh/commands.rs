@@ -1,6 +1,6 @@
-//! A proxy that flags describe, and intentions from what was observed.
+//! Proxies that flags or registrations describe, and intentions from what was observed.
 
-use super::{Mesh, echo_server};
+use super::{CLIENT, Mesh, echo_server, http_server};
 use crate::cluster::until;
 use crate::sidecar::states;
 use nix::sys::signal::Signal::SIGTERM;
@@ -34,12 +34,38 @@ async fn flags_describe_a_proxy_and_mistakes_end_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_proxy_follows_the_changes_of_its_registration() {
+    let mesh = Mesh::new(1).await;
+    mesh.intentions("db", json!([{"Name": "web", "Action": "allow"}])).await;
+    let _db = mesh.sidecar(&mesh.b, "db", 21, &format!("-port={} -connect-port=8443", echo_server().await)).await;
+    let port = http_server("up".to_owned()).await;
+    let upstream =
+        |port| json!([{"DestinationName": "db", "LocalBindAddress": mesh.ip(CLIENT), "LocalBindPort": port}]);
+    let expose = json!({"Paths": [{"Path": "/health", "ListenerPort": 9100, "LocalPathPort": port}]});
+    let token =
+        mesh.register(&mesh.a, "web", CLIENT, port, json!({"Upstreams": upstream(9000), "Expose": expose})).await;
+    let web = mesh.proxy(&mesh.a, &token, "-proxy-id=web-sidecar-proxy");
+    mesh.connects(9000, true).await;
+    mesh.responds(9100, "/health?full", 200).await.bytes().await.unwrap();
+    mesh.responds(9100, "/health/", 404).await.bytes().await.unwrap();
+
+    let taken = std::net::TcpListener::bind(mesh.upstream(9001)).unwrap();
+    mesh.register(&mesh.a, "web", CLIENT, port, json!({"Upstreams": upstream(9001)})).await;
+    web.logs("the upstream \"db\" cannot listen on").await;
+    drop(taken);
+    mesh.connects(9001, true).await;
+    mesh.connects(9000, false).await;
+    // Also on a connection from before.
+    assert!(!mesh.get(9100, "/health").send().await.is_ok_and(|response| response.status() == 200));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn suggested_intentions_can_be_written_and_keep_a_denial() {
     let mesh = Mesh::new(1).await;
-    let upstreams = json!([{"DestinationName": "db", "LocalBindPort": 9000}]);
-    mesh.register(&mesh.b, "db", 21, 80, json!([])).await;
+    let proxy = json!({"Upstreams": [{"DestinationName": "db", "LocalBindPort": 9000}]});
+    mesh.register(&mesh.b, "db", 21, 80, json!({})).await;
     for (service, host) in [("web", 22), ("batch", 23)] {
-        mesh.register(&mesh.a, service, host, 80, upstreams.clone()).await;
+        mesh.register(&mesh.a, service, host, 80, proxy.clone()).await;
     }
     assert_eq!(mesh.command("intention create -deny batch db").0, 0);
     let (printed, notes) = until("a suggestion", async || {

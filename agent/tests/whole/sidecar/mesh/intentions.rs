@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_need_an_intention_and_both_identities() {
     let mesh = Mesh::new(1).await;
-    let token = mesh.register(&mesh.b, "db", 21, echo_server().await, json!([])).await;
+    let token = mesh.register(&mesh.b, "db", 21, echo_server().await, json!({})).await;
     let db = mesh.proxy(&mesh.b, &token, &format!("-sidecar-for=db -metrics={}:9100", mesh.ip(21)));
     let web = mesh.sidecar(&mesh.a, "web", CLIENT, "-upstream=db:9000 -upstream=vault:9001").await;
     until("a denial", async || {

@@ -1,6 +1,7 @@
 //! The built-in proxy in a production cluster, through client agents and with service identities as tokens.
 
 mod commands;
+mod envoy;
 mod intentions;
 mod outages;
 mod routes;
@@ -36,7 +37,10 @@ struct Mesh {
 impl Mesh {
     async fn new(servers: u8) -> Self {
         let secure = Secure::new(servers).await;
-        let (a, b) = (secure.client(11, "a").await, secure.client(12, "b").await);
+        let client = |host, name| secure.agent(host, name, &secure.invited(name), &["-grpc-port=8502"]);
+        let (a, b) = (client(11, "a"), client(12, "b"));
+        secure.joined(&a).await;
+        secure.joined(&b).await;
         Self { secure, a, b }
     }
 
@@ -88,10 +92,10 @@ impl Mesh {
     }
 
     /// Registers a service with a sidecar service, and returns the token for its proxy.
-    async fn register(&self, agent: &Agent, service: &str, host: u8, port: u16, upstreams: Value) -> String {
+    async fn register(&self, agent: &Agent, service: &str, host: u8, port: u16, proxy: Value) -> String {
         let token = self.token(service).await;
         let check = json!({"Name": "alias", "AliasService": service});
-        let sidecar = json!({"Check": check, "Proxy": {"Upstreams": upstreams}});
+        let sidecar = json!({"Check": check, "Proxy": proxy});
         let body =
             json!({"Name": service, "Address": self.ip(host), "Port": port, "Connect": {"SidecarService": sidecar}});
         self.secure.put(agent, &token, "/v1/agent/service/register", body).await;
