@@ -31,11 +31,11 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long the program's start waits for the first configuration.
+/// How long the program's start waits for the first configuration, and for its ports.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
-const BIND_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) struct Mesh<'a> {
     snapshots: Snapshots<'a>,
@@ -81,10 +81,17 @@ impl<'a> Mesh<'a> {
             }
             Ok(())
         };
-        timeout(START_TIMEOUT, first).await.unwrap_or_else(|_elapsed| {
+        let deadline = Instant::now() + START_TIMEOUT;
+        let mut result = timeout_at(deadline, first).await.unwrap_or_else(|_elapsed| {
             tracing::warn!("the proxy has no configuration after {START_TIMEOUT:?}; its ports open when it has one");
             Ok(())
-        })
+        });
+        // The agent hands out a port again while its last proxy may still be finishing its requests.
+        while matches!(result, Err(Error::Listen { .. })) && Instant::now() < deadline {
+            sleep(BIND_RETRY_INTERVAL).await;
+            result = self.open();
+        }
+        result
     }
 
     /// Without a new snapshot, the last one stays in force.

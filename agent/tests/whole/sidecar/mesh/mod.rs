@@ -37,7 +37,8 @@ struct Mesh {
 impl Mesh {
     async fn new(servers: u8) -> Self {
         let secure = Secure::new(servers).await;
-        let client = |host, name| secure.agent(host, name, &secure.invited(name), &["-grpc-port=8502"]);
+        let flags = ["-grpc-port=8502", "-hcl=leave_on_terminate = false"];
+        let client = |host, name| secure.agent(host, name, &secure.invited(name), &flags);
         let (a, b) = (client(11, "a"), client(12, "b"));
         secure.joined(&a).await;
         secure.joined(&b).await;

@@ -4,6 +4,7 @@ use super::{CLIENT, Mesh, echo_server};
 use crate::cluster::{Agent, until, write};
 use crate::sidecar::Sidecar;
 use crate::sidecar::traffic::Load;
+use nix::sys::signal::Signal::SIGTERM;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
@@ -68,7 +69,8 @@ async fn no_request_fails_during_a_rotation_restarts_of_agents_and_the_loss_of_a
     notices(&web, fails, || mesh.a.kill()).await;
     notices(&web, recovers, || mesh.a.start()).await;
     check(&mesh, "a restart of the client's agent").await;
-    notices(&instances[0], fails, || mesh.b.kill()).await;
+    notices(&instances[0], fails, || mesh.b.signal(SIGTERM)).await;
+    mesh.b.ended().await;
     notices(&instances[0], recovers, || mesh.b.start()).await;
     check(&mesh, "a restart of the instances' agent").await;
 
