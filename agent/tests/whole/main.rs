@@ -29,6 +29,7 @@ mod doctor;
 mod drain;
 mod endpoint;
 mod enrolment;
+mod envoy;
 mod events;
 mod exposure;
 mod faces;

@@ -21,6 +21,8 @@ mod routes;
 mod session;
 mod sidecar;
 mod terminating;
+#[cfg(test)]
+mod tests;
 mod tls;
 
 pub use request::{BadRequest, Decoder, Request};

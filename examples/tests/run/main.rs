@@ -135,6 +135,12 @@ async fn sidecar_finds_its_upstream_and_leaves_on_sigterm() {
 }
 
 #[tokio::test]
+async fn proxies_get_only_the_endpoints_that_change() {
+    let text = output(example("proxies", None, &["--streams", "20"]), 2).await;
+    assert!(text.contains("one change to the last of 20 streams"), "{text}");
+}
+
+#[tokio::test]
 async fn watchers_are_woken_by_what_they_watch_alone() {
     let text = output(example("watchers", None, &["--queries", "100", "--services", "50"]), 2).await;
     check(

@@ -1,0 +1,312 @@
+//! Real Envoys as sidecars and gateways of a production cluster, each with the token of its own service. `ENVOY` names the
+//! program.
+
+use crate::cluster::{Agent, Cluster, LICTOR, skipped, until};
+use crate::production::Secure;
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+use std::convert::Infallible;
+use std::fs::File;
+use std::net::Ipv4Addr;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+use tokio::net::TcpListener;
+
+const UPSTREAM: u16 = 5000;
+
+fn program() -> Option<String> {
+    let program = std::env::var("ENVOY").ok();
+    if program.is_none() {
+        skipped("ENVOY names no Envoy");
+    }
+    program
+}
+
+/// Responds to every request with its name.
+async fn application(ip: Ipv4Addr, name: &'static str) {
+    let listener = TcpListener::bind((ip, 8080)).await.unwrap();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let service =
+                service_fn(
+                    move |_| async move { Ok::<_, Infallible>(http::Response::new(Full::new(Bytes::from(name)))) },
+                );
+            tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+        }
+    });
+}
+
+/// A running Envoy with its own address; killed when dropped.
+struct Envoy {
+    child: Child,
+    ip: Ipv4Addr,
+    accessor: String,
+}
+
+impl Drop for Envoy {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+struct Mesh {
+    secure: Secure,
+    program: String,
+    /// How Envoys reach their agent.
+    grpc: Vec<String>,
+}
+
+impl Mesh {
+    async fn entry(&self, entry: Value) {
+        self.secure.order("PUT", "/v1/config", entry).await;
+    }
+
+    async fn intention(&self, source: &str, destination: &str, body: Value) {
+        let path = format!("/v1/connect/intentions/exact?source={source}&destination={destination}");
+        self.secure.order("PUT", &path, body).await;
+    }
+
+    /// The accessor and the secret of a token with the identities of these services.
+    async fn token(&self, services: &[&str]) -> (String, String) {
+        let identities: Value = services.iter().map(|service| json!({"ServiceName": service})).collect();
+        let token = self.secure.order("PUT", "/v1/acl/token", json!({"ServiceIdentities": identities})).await;
+        let token: Value = serde_json::from_str(&token).unwrap();
+        ["AccessorID", "SecretID"].map(|key| token[key].as_str().unwrap().to_owned()).into()
+    }
+
+    fn envoy(&self, agent: &Agent, ip: Ipv4Addr, (accessor, secret): (String, String), arguments: &[&str]) -> Envoy {
+        let log = File::create(self.secure.cluster.dir.join(format!("envoy-{ip}.log"))).unwrap();
+        let mut command = Command::new(LICTOR);
+        command.args(["connect", "envoy", "-envoy-binary", &self.program, "-admin-bind", &format!("{ip}:19000")]);
+        command.args(&self.grpc).args(arguments).args(["--", "--concurrency", "1"]);
+        command.env("CONSUL_HTTP_ADDR", format!("{}:8500", agent.ip)).env("CONSUL_HTTP_TOKEN", secret);
+        let child = command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
+        Envoy { child, ip, accessor }
+    }
+
+    /// An application with its sidecar, on an address of their own.
+    async fn service(&self, agent: &Agent, host: u8, name: &'static str, upstreams: &[&str]) -> Envoy {
+        let (ip, token) = (self.secure.cluster.ip(host), self.token(&[name]).await);
+        application(ip, name).await;
+        let upstream = |(port, name)| json!({"DestinationName": name, "LocalBindAddress": ip, "LocalBindPort": port});
+        let proxy = json!({
+            "LocalServiceAddress": ip,
+            "Upstreams": (UPSTREAM..).zip(upstreams).map(upstream).collect::<Value>(),
+            "Expose": {"Paths": [{"Path": "/health", "LocalPathPort": 8080, "ListenerPort": 21500}]},
+        });
+        let sidecar = json!({"Proxy": proxy, "Check": {"TTL": "1h", "Status": "passing"}});
+        let service = json!({"Name": name, "Address": ip, "Port": 8080, "Connect": {"SidecarService": sidecar}});
+        self.secure.put(agent, &token.1, "/v1/agent/service/register", service).await;
+        self.envoy(agent, ip, token, &["-sidecar-for", name])
+    }
+
+    /// The body of the response, or the error, to a request on a new connection.
+    async fn fetch(&self, envoy: &Envoy, port: u16, path: &str) -> String {
+        let request = self.secure.cluster.http.get(format!("http://{}:{port}{path}", envoy.ip));
+        let response =
+            async { request.header("connection", "close").header("host", "shop.example").send().await?.text().await };
+        response.await.unwrap_or_else(|error| format!("closed: {error:?}"))
+    }
+
+    async fn expect(&self, envoy: &Envoy, port: u16, path: &str, text: &str) {
+        let what = format!("{text:?} at {}:{port}{path}", envoy.ip);
+        until(&what, async || self.fetch(envoy, port, path).await.starts_with(text).then_some(())).await;
+    }
+
+    async fn serial(&self, envoy: &Envoy) -> Value {
+        let certificates: Value = serde_json::from_str(&self.fetch(envoy, 19000, "/certs").await).unwrap();
+        let serials = certificates["certificates"].as_array().unwrap().iter();
+        serials.map(|one| one["cert_chain"][0]["serial_number"].clone()).collect()
+    }
+
+    async fn expect_connected(&self, envoy: &Envoy, state: u8) {
+        let text = format!("control_plane.connected_state: {state}");
+        self.expect(envoy, 19000, "/stats?filter=connected_state", &text).await;
+    }
+
+    /// Sends requests through `web` until the event is over. Each must succeed.
+    async fn without_failure(&self, web: &Envoy, what: &str, event: impl Future<Output = ()>) {
+        let request = async || assert_eq!(self.fetch(web, UPSTREAM, "/").await, "api", "during {what}");
+        let traffic = async {
+            let mut beat = tokio::time::interval(Duration::from_millis(10));
+            loop {
+                beat.tick().await;
+                request().await;
+            }
+        };
+        tokio::select! {
+            () = event => request().await,
+            () = traffic => {}
+        }
+    }
+}
+
+/// `web` calls `api` over HTTP, through a client agent.
+async fn sidecars(program: String) -> (Mesh, Agent, Envoy, Envoy) {
+    let secure = Secure::new(3).await;
+    let settings = "-hcl=ports { grpc = 8502 } acl { token_ttl = \"1s\" }";
+    let client = secure.agent(10, "client", &secure.invited("client"), &[settings]);
+    secure.joined(&client).await;
+    let mesh = Mesh { secure, program, grpc: Vec::new() };
+    mesh.entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})).await;
+    let api = mesh.service(&client, 20, "api", &[]).await;
+    let web = mesh.service(&client, 21, "web", &["api"]).await;
+    mesh.expect(&web, UPSTREAM, "/", "RBAC: access denied").await;
+    mesh.intention("web", "api", json!({"Action": "allow"})).await;
+    mesh.expect(&web, UPSTREAM, "/", "api").await;
+    (mesh, client, web, api)
+}
+
+#[tokio::test]
+async fn sidecars_follow_intentions_routes_and_health() {
+    let Some(program) = program() else { return };
+    let (mesh, client, web, api) = sidecars(program).await;
+    mesh.expect(&api, 21500, "/health", "api").await;
+    assert_eq!(mesh.fetch(&api, 21500, "/").await, "", "only the exposed path is served");
+
+    let rule = |action, prefix| json!({"Action": action, "HTTP": {"PathPrefix": prefix}});
+    mesh.intention("web", "api", json!({"Permissions": [rule("deny", "/a/secret"), rule("allow", "/a")]})).await;
+    mesh.expect(&web, UPSTREAM, "/", "RBAC: access denied").await;
+    assert_eq!(mesh.fetch(&web, UPSTREAM, "/a/public").await, "api");
+    assert_eq!(mesh.fetch(&web, UPSTREAM, "/a/secret").await, "RBAC: access denied");
+    mesh.intention("web", "api", json!({"Action": "allow"})).await;
+    mesh.expect(&web, UPSTREAM, "/", "api").await;
+
+    let _beta = mesh.service(&client, 22, "beta", &[]).await;
+    mesh.intention("web", "beta", json!({"Action": "allow"})).await;
+    let splits = json!([{"Weight": 90, "Service": "api"}, {"Weight": 10, "Service": "beta"}]);
+    mesh.entry(json!({"Kind": "service-splitter", "Name": "api", "Splits": splits})).await;
+    mesh.expect(&web, UPSTREAM, "/", "beta").await;
+    let mut to_beta = 0;
+    for _ in 0..5000 {
+        let response = mesh.secure.cluster.http.get(format!("http://{}:{UPSTREAM}/", web.ip)).send().await.unwrap();
+        to_beta += u32::from(response.error_for_status().unwrap().text().await.unwrap() == "beta");
+    }
+    assert!((400..=600).contains(&to_beta), "{to_beta} of 5000");
+    mesh.secure.order("DELETE", "/v1/config/service-splitter/api", Value::Null).await;
+
+    mesh.entry(json!({"Kind": "service-resolver", "Name": "api", "Failover": {"*": {"Service": "beta"}}})).await;
+    let has_failover = async || mesh.fetch(&web, 19000, "/clusters").await.contains("failover-target~1").then_some(());
+    until("the failover cluster", has_failover).await;
+    for (drained, expected) in [(true, "beta"), (false, "api")] {
+        let path = format!("/v1/agent/service/maintenance/api-sidecar-proxy?enable={drained}");
+        mesh.secure.put(&client, &mesh.secure.root, &path, Value::Null).await;
+        mesh.expect(&web, UPSTREAM, "/", expected).await;
+    }
+
+    let extensions = json!([{"Name": "builtin/lua", "Required": true, "Arguments": {"ProxyType": "connect-proxy", "Listener": "inbound", "Script": "x"}}]);
+    mesh.entry(json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http", "EnvoyExtensions": extensions}))
+        .await;
+    mesh.expect(&web, UPSTREAM, "/", "RBAC: access denied").await;
+    assert!(client.log().contains("\"builtin/lua\" is required, so all traffic is denied"));
+
+    mesh.secure.order("DELETE", &format!("/v1/acl/token/{}", web.accessor), Value::Null).await;
+    mesh.expect_connected(&web, 0).await;
+    mesh.expect_connected(&api, 1).await;
+    assert!(!client.log().contains("Envoy rejected"), "{}", client.log());
+}
+
+#[tokio::test]
+async fn a_new_root_a_restart_and_the_loss_of_all_servers_fail_no_request() {
+    let Some(program) = program() else { return };
+    let (mut mesh, mut client, web, api) = sidecars(program).await;
+    let mut servers = std::mem::take(&mut mesh.secure.servers);
+
+    let rotation = async {
+        let serials = [mesh.serial(&web).await, mesh.serial(&api).await];
+        let config = json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}});
+        mesh.secure.put(&client, &mesh.secure.root, "/v1/connect/ca/configuration", config).await;
+        for (envoy, old) in [&web, &api].into_iter().zip(serials) {
+            let is_new =
+                |serials: Value| serials.as_array().unwrap().iter().any(|one| !old.as_array().unwrap().contains(one));
+            until("a new certificate", async || is_new(mesh.serial(envoy).await).then_some(())).await;
+        }
+    };
+    mesh.without_failure(&web, "a rotation", rotation).await;
+
+    let restart = async |client: &mut Agent| {
+        client.kill();
+        mesh.expect_connected(&web, 0).await;
+        client.start();
+    };
+    let streams = async || {
+        mesh.expect_connected(&web, 1).await;
+        mesh.expect_connected(&api, 1).await;
+    };
+    mesh.without_failure(&web, "a restart", restart(&mut client)).await;
+    mesh.without_failure(&web, "the reconnection", streams()).await;
+
+    let outage = async {
+        let errors = |client: &Agent| client.log().matches("fails and is retried").count();
+        let before = errors(&client);
+        servers.iter_mut().for_each(Agent::kill);
+        until("a failed watch", async || (errors(&client) > before).then_some(())).await;
+        servers.iter_mut().for_each(Agent::start);
+        mesh.secure.cluster.leader(&servers).await;
+    };
+    mesh.without_failure(&web, "an outage", outage).await;
+
+    mesh.secure.servers = servers;
+    mesh.secure.healthy().await;
+    mesh.intention("web", "api", json!({"Action": "deny"})).await;
+    mesh.expect(&web, UPSTREAM, "/", "RBAC: access denied").await;
+}
+
+#[tokio::test]
+async fn gateways_lead_into_and_out_of_the_mesh_with_xds_over_tls() {
+    let Some(program) = program() else { return };
+    let secure = Secure::new(1).await;
+    let authority = secure.folder.join("operator/consul-agent-ca.pem");
+    let grpc =
+        [format!("-grpc-addr=https://{}:8503", secure.servers[0].ip), format!("-grpc-ca-file={}", authority.display())];
+    let mesh = Mesh { secure, program, grpc: grpc.into() };
+    let (server, ips) = (&mesh.secure.servers[0], [20, 21, 22].map(|host| mesh.secure.cluster.ip(host)));
+    let suites = ["TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"];
+    let tls = json!({"TLSMinVersion": "TLSv1_2", "TLSMaxVersion": "TLSv1_2", "CipherSuites": suites});
+    mesh.entry(json!({"Kind": "mesh", "TLS": {"Incoming": tls}})).await;
+    for (ip, name) in [(ips[0], "shop"), (mesh.secure.cluster.ip(23), "db")] {
+        application(ip, name).await;
+        let external = json!({"Node": name, "Address": ip, "Service": {"Service": name, "Port": 8080}});
+        mesh.secure.order("PUT", "/v1/catalog/register", external).await;
+    }
+    mesh.entry(json!({"Kind": "service-defaults", "Name": "shop", "Protocol": "http"})).await;
+    mesh.entry(json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "shop"}, {"Name": "db"}]}))
+        .await;
+    let listeners = json!([
+        {"Port": 8000, "Protocol": "http", "Services": [{"Name": "shop", "Hosts": ["shop.example"]}]},
+        {"Port": 8001, "Protocol": "tcp", "Services": [{"Name": "db"}]},
+    ]);
+    mesh.entry(json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": listeners})).await;
+    let start = async |kind, ip: Ipv4Addr, services: &[&str]| {
+        let arguments = ["-gateway", kind, "-register", "-service", services[0], "-address", &format!("{ip}:8443")];
+        mesh.envoy(server, ip, mesh.token(services).await, &arguments)
+    };
+    let _terminating = start("terminating", ips[1], &["out", "shop", "db"]).await;
+    let ingress = start("ingress", ips[2], &["in"]).await;
+
+    mesh.expect(&ingress, 8443, "/ready", "LIVE").await;
+    mesh.expect(&ingress, 8000, "/", "RBAC: access denied").await;
+    mesh.intention("in", "*", json!({"Action": "allow"})).await;
+    mesh.expect(&ingress, 8000, "/", "shop").await;
+    mesh.expect(&ingress, 8001, "/", "db").await;
+    mesh.intention("in", "db", json!({"Action": "deny"})).await;
+    mesh.expect(&ingress, 8001, "/", "closed").await;
+    assert_eq!(mesh.fetch(&ingress, 8000, "/").await, "shop");
+    assert!(!server.log().contains("Envoy rejected"), "{}", server.log());
+}
+
+#[tokio::test]
+async fn an_agent_starts_without_a_grpc_port_that_is_taken_and_does_not_name_it() {
+    let cluster = Cluster::new();
+    let _taken = TcpListener::bind((cluster.ip(1), 8503)).await.unwrap();
+    let agent = cluster.agent(1, "server", &["-server", "-bootstrap-expect=1", "-grpc-port=8502"]);
+    cluster.up(&agent).await;
+    let own: Value = serde_json::from_str(&cluster.get(&agent, "/v1/agent/self").await.unwrap().1).unwrap();
+    assert_eq!(own["xDS"]["Ports"], json!({"Plaintext": 8502, "TLS": -1}));
+    assert_eq!([&own["DebugConfig"]["GRPCPort"], &own["DebugConfig"]["GRPCTLSPort"]], [8502, -1]);
+    assert!(agent.log().contains("set ports.grpc_tls"), "{}", agent.log());
+}

@@ -1,0 +1,202 @@
+//! What resources mean, as Envoy would evaluate them. Real Envoys run in `agent/tests/whole/envoy.rs`.
+
+use crate::proto::cluster::{Cluster, ClusterLoadAssignment};
+use crate::proto::core::StringMatcher;
+use crate::proto::listener::Listener;
+use crate::proto::rbac::{NetworkRbac, Permission, Principal, Rules};
+use crate::proto::route::RouteConfiguration;
+use crate::rbac;
+use crate::resources::{Kind, Resources};
+use lictor_catalog::mesh::{Intention, Upstream, UpstreamConfig};
+use lictor_mesh::{Health, Inbound, Instance, Intentions, Outbound, Role, Roots, Sidecar, Snapshot};
+use prost::Message;
+use regex_lite::Regex;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+fn parse<T: DeserializeOwned>(value: Value) -> T {
+    serde_json::from_value(value).unwrap()
+}
+
+fn roots() -> Roots {
+    parse(json!({"TrustDomain": "t.consul", "Roots": [{"RootCert": "root"}]}))
+}
+
+fn matches(matcher: &StringMatcher, text: &str) -> bool {
+    match matcher {
+        StringMatcher { prefix: Some(prefix), .. } => text.starts_with(prefix),
+        StringMatcher { safe_regex: Some(one), .. } => {
+            Regex::new(&format!("^(?:{})$", one.regex)).unwrap().is_match(text)
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+fn is_principal(principal: &Principal, uri: &str) -> bool {
+    match principal {
+        Principal { and_ids: Some(set), .. } => set.ids.iter().all(|one| is_principal(one, uri)),
+        Principal { not_id: Some(other), .. } => !is_principal(other, uri),
+        Principal { authenticated, .. } => {
+            matches(authenticated.as_ref().unwrap().principal_name.as_ref().unwrap(), uri)
+        }
+    }
+}
+
+fn is_permitted(permission: &Permission, path: &str) -> bool {
+    match permission {
+        Permission { and_rules: Some(set), .. } => set.rules.iter().all(|one| is_permitted(one, path)),
+        Permission { not_rule: Some(other), .. } => !is_permitted(other, path),
+        Permission { url_path: Some(matcher), .. } => matches(matcher.path.as_ref().unwrap(), path),
+        Permission { any, .. } => any.unwrap(),
+    }
+}
+
+fn allows(rules: &Rules, uri: &str, path: &str) -> bool {
+    rules.policies.values().any(|policy| {
+        policy.principals.iter().any(|one| is_principal(one, uri))
+            && policy.permissions.iter().any(|one| is_permitted(one, path))
+    })
+}
+
+#[test]
+fn rbac_decides_as_the_first_matching_intention_and_permission() {
+    let rule = |action, prefix| json!({"Action": action, "HTTP": {"PathPrefix": prefix}});
+    let choices = [
+        None,
+        Some(json!({"Action": "allow"})),
+        Some(json!({"Action": "deny"})),
+        Some(json!({"Permissions": [rule("deny", "/a/b"), rule("allow", "/a")]})),
+        Some(json!({"Permissions": [rule("allow", "/a/b"), rule("deny", "/a")]})),
+    ];
+    let intention = |choice: &Option<Value>, source: &str, precedence| {
+        choice.clone().map(|choice| Intention { source_name: source.to_owned(), precedence, ..parse(choice) })
+    };
+    for (named, wildcard) in choices.iter().flat_map(|named| choices.iter().map(move |wildcard| (named, wildcard))) {
+        for (by_default, is_http) in [(true, true), (true, false), (false, true), (false, false)] {
+            let list = [intention(named, "w.b +", 9), intention(wildcard, "*", 8)].into_iter().flatten().collect();
+            let intentions = Intentions::new(list, by_default);
+            let rules = rbac::rules(&intentions, &roots(), is_http);
+            for (source, path) in
+                ["w.b +", "wxb +", "w.b +2"].into_iter().flat_map(|one| ["/", "/a", "/a/b"].map(|path| (one, path)))
+            {
+                let expected = match intentions.of(source) {
+                    Some(intention) if is_http && !intention.permissions.is_empty() => {
+                        let mut permissions = intention.permissions.iter();
+                        let first = permissions.find(|one| path.starts_with(&one.http.as_ref().unwrap().path_prefix));
+                        first.map_or(by_default, |permission| permission.action == "allow")
+                    }
+                    _ => intentions.allows_connection(source),
+                };
+                let uri = roots().spiffe_id("dc2", source);
+                assert_eq!(allows(&rules, &uri, path), expected, "{source} {path} {is_http} {intentions:?}");
+            }
+            assert!(!allows(&rules, "spiffe://t.consul/agent/client/dc/dc1/id/n", "/"), "an agent is no service");
+        }
+    }
+}
+
+/// The proxy of `web`, whose upstream `api` has a router, a splitter and failover.
+fn snapshot(config: &Value, upstream: Value, instances: &[Instance]) -> Snapshot {
+    let target = |name| json!({"Service": name, "Datacenter": "dc1", "Name": name, "SNI": name, "Subset": {"OnlyPassing": name == "v2"}});
+    let retried =
+        json!({"RequestTimeout": "-1s", "NumRetries": 2, "RetryOnConnectFailure": true, "RetryOnStatusCodes": [503]});
+    let chain = json!({
+        "Protocol": "http", "Datacenter": "dc1", "StartNode": "router", "CustomizationHash": "h",
+        "Nodes": {
+            "router": {"Routes": [
+                {"Definition": {"Match": {"HTTP": {"PathExact": "/new"}}, "Destination": retried}, "NextNode": "v2"},
+                {"NextNode": "splitter"},
+            ]},
+            "splitter": {"Splits": [{"Weight": 99.5, "NextNode": "v1"}, {"Weight": 0.5, "NextNode": "v2"}]},
+            "v1": {"Resolver": {"Target": "v1", "Failover": {"Targets": ["v2"]}}},
+            "v2": {"Resolver": {"Target": "v2"}},
+        },
+        "Targets": {"v1": target("v1"), "v2": target("v2")},
+    });
+    let instances = ["v1", "v2"].map(|id| (id.to_owned(), instances.into())).into();
+    let definition = Upstream { destination_name: "api".to_owned(), local_bind_port: 5000, ..Upstream::default() };
+    let upstream = (definition, parse::<UpstreamConfig>(upstream), Outbound { chain: parse(chain), instances });
+    let leaf = parse(json!({"CertPEM": "c", "PrivateKeyPEM": "k", "ServiceURI": ""}));
+    let inbound = Inbound { leaf, intentions: Arc::new(Intentions::new(Vec::new(), true)) };
+    Snapshot {
+        registration: parse(json!({"Kind": "connect-proxy", "Port": 21000, "Proxy": {"Config": config}})),
+        roots: Arc::new(roots()),
+        mesh: Arc::default(),
+        role: Role::Sidecar(Sidecar { inbound, upstreams: [upstream].into() }),
+        warnings: Arc::default(),
+    }
+}
+
+impl Resources {
+    fn names(&self, kind: Kind) -> Vec<&str> {
+        self.all(kind).keys().map(String::as_str).collect()
+    }
+
+    fn decode<M: Message + Default>(&self, kind: Kind, name: &str) -> M {
+        M::decode(&self.all(kind)[name].message.value[..]).unwrap()
+    }
+}
+
+#[test]
+fn a_chain_becomes_routes_to_its_clusters() {
+    let resources = Resources::of(&snapshot(&json!({}), json!({"Limits": {"MaxConnections": 7}}), &[]));
+    let clusters = ["failover-target~0~h~v1", "failover-target~1~h~v1", "h~v1", "h~v2", "local_app"];
+    assert_eq!(resources.names(Kind::Cluster), clusters);
+    assert_eq!(resources.names(Kind::Endpoints), [clusters[0], clusters[1], clusters[3]]);
+    assert_eq!(resources.names(Kind::Listener), ["api:127.0.0.1:5000", "public_listener:0.0.0.0:21000"]);
+    let limits = resources.decode::<Cluster>(Kind::Cluster, "h~v2").circuit_breakers.unwrap();
+    assert_eq!(limits.thresholds[0].max_connections, Some(7));
+
+    let routes = resources.decode::<RouteConfiguration>(Kind::Routes, "api").virtual_hosts.remove(0).routes;
+    let [first, rest] = [0, 1].map(|at| routes[at].route.clone().unwrap());
+    assert_eq!((first.cluster.as_deref(), first.timeout.map(|off| off.seconds)), (Some("h~v2"), Some(0)));
+    assert_eq!(first.retry_policy.unwrap().retry_on, "connect-failure,retriable-status-codes");
+    let weights: Vec<_> =
+        rest.weighted_clusters.unwrap().clusters.into_iter().map(|one| (one.name, one.weight)).collect();
+    assert_eq!(weights, [("h~v1".to_owned(), Some(9950)), ("h~v2".to_owned(), Some(50))]);
+}
+
+#[test]
+fn drained_instances_stay_listed_and_host_names_are_left_out() {
+    let instance = |host: &str, health, weight| Instance {
+        host: host.to_owned(),
+        port: 1,
+        health,
+        weight,
+        zone: String::new(),
+        meta: [].into(),
+    };
+    let instances = [
+        instance("10.0.0.1", Health::Passing, 300),
+        instance("10.0.0.2", Health::Warning, 2),
+        instance("10.0.0.3", Health::Warning, 0),
+        instance("10.0.0.4", Health::Maintenance, 1),
+        instance("api.example", Health::Passing, 1),
+    ];
+    let resources = Resources::of(&snapshot(&json!({}), json!({}), &instances));
+    let states = |name| {
+        let list = resources.decode::<ClusterLoadAssignment>(Kind::Endpoints, name).endpoints.remove(0).lb_endpoints;
+        list.iter().map(|one| (one.health_status == 1, one.load_balancing_weight.unwrap())).collect::<Vec<_>>()
+    };
+    assert_eq!(states("failover-target~0~h~v1"), [(true, 300), (true, 2), (false, 1), (false, 1)]);
+    assert_eq!(states("h~v2"), [(true, 300), (false, 2), (false, 1), (false, 1)]);
+    assert!(resources.warnings().iter().any(|warning| warning.contains("api.example")));
+}
+
+#[test]
+fn settings_that_are_not_applied_deny() {
+    let is_open = |resources: &Resources| {
+        let mut listener = resources.decode::<Listener>(Kind::Listener, "public_listener:0.0.0.0:21000");
+        let filter = listener.filter_chains.remove(0).filters.remove(0).typed_config.unwrap();
+        allows(&NetworkRbac::decode(filter.value).unwrap().rules.unwrap(), &roots().spiffe_id("dc1", "db"), "")
+    };
+    assert!(is_open(&Resources::of(&snapshot(&json!({}), json!({}), &[]))));
+    let custom =
+        Resources::of(&snapshot(&json!({"envoy_public_listener_json": "{}"}), json!({"EnvoyClusterJSON": "{}"}), &[]));
+    assert!(!is_open(&custom));
+    assert_eq!((custom.names(Kind::Listener).len(), custom.warnings().len()), (1, 2));
+    let invalid = Resources::of(&snapshot(&json!({"max_inbound_connections": "few"}), json!({}), &[]));
+    assert!(invalid.names(Kind::Listener).is_empty());
+    assert!(invalid.warnings().first().unwrap().contains("max_inbound_connections"));
+}
