@@ -25,7 +25,7 @@ pub enum Source {
 /// Why there is no snapshot. It comes once the cause is gone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Incomplete {
-    #[error("{0} does not exist on this agent")]
+    #[error("{0} does not exist")]
     Missing(Resource),
     #[error("{resource} cannot be read: {reason}")]
     Refused { resource: Resource, reason: Arc<str> },

@@ -24,7 +24,6 @@ const HEALTHY: i32 = 1;
 const UNHEALTHY: i32 = 2;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const DNS_REFRESH: Duration = Duration::from_secs(10);
 
 /// What protects the instances of an upstream, and the proxy from them.
 #[derive(Default)]
@@ -113,7 +112,7 @@ impl Cluster {
         self.discovery_type = Some(discovery_type);
         self.load_assignment = Some(assignment(&self.name, endpoints));
         if discovery_type != STATIC {
-            (self.dns_refresh_rate, self.dns_lookup_family) = (Some(DNS_REFRESH.into()), DNS_V4_PREFERRED);
+            self.dns_lookup_family = DNS_V4_PREFERRED;
         }
     }
 

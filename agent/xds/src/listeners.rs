@@ -123,12 +123,23 @@ impl Generator<'_> {
 
     /// Terminates mutual TLS, enforces intentions, and passes the rest on.
     pub(crate) fn inbound_chain(
-        &self,
+        &mut self,
         name: &str,
         protocol: &str,
         inbound: &Inbound,
         action: RouteAction,
     ) -> FilterChain {
+        for intention in &inbound.intentions.by_source {
+            let (source, destination) = (&intention.source_name, &intention.destination_name);
+            let problem = match rbac::invalid_regex(intention) {
+                Some(regex) => format!("{regex:?} is not a supported regular expression"),
+                None if !intention.permissions.is_empty() && !is_http(protocol) => {
+                    "it has permissions, and the proxy's protocol is not HTTP".to_owned()
+                }
+                None => continue,
+            };
+            self.warn(format!("the intention from {source:?} to {destination:?} denies everything: {problem}"));
+        }
         let rules = Some(rbac::rules(&inbound.intentions, &self.snapshot.roots, is_http(protocol)));
         let filters = if is_http(protocol) {
             let mut manager = self.http_manager(name, protocol).with_route(Route::for_any_path(action));

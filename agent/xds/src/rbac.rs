@@ -13,11 +13,13 @@ use lictor_mesh::{Intentions, Roots};
 
 const ALLOW: i32 = 0;
 
-/// Without `is_http`, an intention with permissions denies.
+/// An intention with permissions denies without `is_http`, and if it has an [`invalid_regex`].
 pub(crate) fn rules(intentions: &Intentions, roots: &Roots, is_http: bool) -> Rules {
     let allowed = |intention: &Intention| match &*intention.permissions {
         [] => intention.allows_connection().then(any).into_iter().collect(),
-        permissions if is_http => allowed_requests(permissions, intentions.allows_by_default),
+        permissions if is_http && invalid_regex(intention).is_none() => {
+            allowed_requests(permissions, intentions.allows_by_default)
+        }
         _ => Vec::new(),
     };
     let (wildcard, named): (Vec<_>, Vec<_>) =
@@ -39,6 +41,13 @@ pub(crate) fn rules(intentions: &Intentions, roots: &Roots, is_http: bool) -> Ru
         (format!("consul-intentions-{name}"), Policy { permissions, principals: vec![principal] })
     });
     Rules { action: ALLOW, policies: policies.collect() }
+}
+
+/// Envoy would reject the whole listener for it, and go on with the previous intentions.
+pub(crate) fn invalid_regex(intention: &Intention) -> Option<&String> {
+    let conditions = intention.permissions.iter().filter_map(|permission| permission.http.as_ref());
+    let mut all = conditions.flat_map(|http| http.header.iter().map(|header| &header.regex).chain([&http.path_regex]));
+    all.find(|regex| !regex.is_empty() && regex_lite::Regex::new(regex).is_err())
 }
 
 /// A service in any datacenter.

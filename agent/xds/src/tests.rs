@@ -96,6 +96,16 @@ fn rbac_decides_as_the_first_matching_intention_and_permission() {
     }
 }
 
+#[test]
+fn an_intention_with_an_invalid_regex_denies() {
+    let allowed = |regex| {
+        let intention = json!({"SourceName": "web", "Permissions": [{"Action": "deny", "HTTP": {"PathRegex": regex}}]});
+        let rules = rbac::rules(&Intentions::new(vec![parse(intention)], true), &roots(), true);
+        ["web", "db"].map(|source| allows(&rules, &roots().spiffe_id("dc1", source), "/"))
+    };
+    assert_eq!((allowed("/(a)"), allowed("/(a")), ([true, true], [false, true]));
+}
+
 /// The proxy of `web`, whose upstream `api` has a router, a splitter and failover.
 fn snapshot(config: &Value, upstream: Value, instances: &[Instance]) -> Snapshot {
     let target = |name| json!({"Service": name, "Datacenter": "dc1", "Name": name, "SNI": name, "Subset": {"OnlyPassing": name == "v2"}});

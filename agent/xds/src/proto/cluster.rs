@@ -21,8 +21,6 @@ pub(crate) struct Cluster {
     pub(crate) lb_policy: i32,
     #[prost(message, optional, tag = "10")]
     pub(crate) circuit_breakers: Option<CircuitBreakers>,
-    #[prost(message, optional, tag = "16")]
-    pub(crate) dns_refresh_rate: Option<Duration>,
     #[prost(int32, tag = "17")]
     pub(crate) dns_lookup_family: i32,
     #[prost(message, optional, tag = "19")]
