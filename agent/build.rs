@@ -19,6 +19,8 @@ fn main() {
         "api",
         "migrate",
         "cloud",
+        "mesh",
+        "xds",
         "runtime",
         "sidecar",
         "../catalog",

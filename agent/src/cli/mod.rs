@@ -1,6 +1,6 @@
 //! The command line, with Consul's commands, flags, texts and exit codes. A command is a file with `arguments` for clap
 //! and a `run` that returns what to print. Only `verb.rs` prints, and `agent`, `debug`, `lock`, `monitor` and `watch`,
-//! which keep running. All of them print through `terminal.rs`. `sidecar` and `snapshot agent` only log.
+//! which keep running. All of them print through `terminal.rs`. `sidecar`, `connect proxy` and `snapshot agent` only log.
 //!
 //! Client commands talk to an agent over HTTP, like any other client, and use none of its internals.
 
@@ -13,6 +13,8 @@ mod catalog;
 mod check;
 mod child;
 mod client;
+mod config;
+mod connect;
 mod data;
 mod debug;
 mod doctor;
@@ -23,6 +25,7 @@ mod force_leave;
 mod format;
 mod host;
 mod info;
+mod intention;
 mod join;
 mod json_log;
 mod keygen;
@@ -102,6 +105,8 @@ const VERBS: &[Verb] = &[
             Verb::Leaf("run", "Runs a check of the agent now", check::run_arguments, check::run),
         ],
     ),
+    Verb::Group("config", "Reads and writes the config entries of the service mesh", config::VERBS),
+    Verb::Group("connect", "Runs the service mesh's proxies, and configures its CA", connect::VERBS),
     Verb::Leaf("debug", "Records for a while what the agent does, into an archive", debug::arguments, debug::run),
     Verb::Leaf("doctor", "Finds out why this agent or a service does not work", doctor::arguments, doctor::run),
     Verb::Leaf(
@@ -113,6 +118,7 @@ const VERBS: &[Verb] = &[
     Verb::Leaf("event", "Fires a user event at every agent", event::arguments, event::run),
     Verb::Leaf("force-leave", "Forces a failed member into the left state", force_leave::arguments, force_leave::run),
     Verb::Leaf("info", "Shows what the agent tells about itself", info::arguments, info::run),
+    Verb::Group("intention", "Controls which services of the mesh may connect", intention::VERBS),
     Verb::Leaf("join", "Makes the agent join the members at these addresses", join::arguments, join::run),
     Verb::Leaf("keygen", "Makes a key for the encryption of gossip", keygen::arguments, keygen::run),
     Verb::Leaf("keyring", "Shows and changes the keys of gossip on all agents", keyring::arguments, keyring::run),

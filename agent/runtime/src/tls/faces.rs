@@ -25,11 +25,13 @@ pub(super) struct Faces {
     /// `None` without a certificate.
     pub(super) https: Option<TlsAcceptor>,
     pub(super) rpc: Option<TlsAcceptor>,
+    pub(super) grpc: Option<TlsAcceptor>,
     /// `None`: without TLS.
     pub(super) to_servers: Option<ToServers>,
     /// `None` without `verify_incoming`.
     pub(super) https_clients: Option<ClientVerifier>,
     pub(super) rpc_clients: Option<ClientVerifier>,
+    pub(super) grpc_clients: Option<ClientVerifier>,
     /// The name that a certificate must have to be a server's; `None` if any will do.
     pub(super) server_name: Option<ServerName<'static>>,
     /// When the first of the agent's certificates expires, in seconds since 1970.
@@ -81,6 +83,8 @@ pub(super) struct Parts {
     config: TlsConfig,
     https: Found,
     rpc: Found,
+    /// `None` until `tls.grpc` has been read.
+    pub(super) grpc: Option<(TlsFace, Found)>,
     /// The roots of the cluster's own authority, where it signs for agents.
     pub(super) roots: Vec<CertificateDer<'static>>,
     /// The certificate that servers gave to this agent.
@@ -93,7 +97,7 @@ impl Parts {
             return Err(TlsError::Incomplete(lacking.clone()));
         }
         let (https, rpc) = (Found::read(&config.https)?, Found::read(&config.rpc)?);
-        Ok(Self { config: config.clone(), https, rpc, roots: Vec::new(), given: None })
+        Ok(Self { config: config.clone(), https, rpc, grpc: None, roots: Vec::new(), given: None })
     }
 
     /// The certificates that the agent shows.
@@ -161,7 +165,13 @@ impl Parts {
             let configured = Arc::new(ClientTrust { store: TrustStore::new(&self.rpc.authorities), optional: true });
             Arc::new(ClusterTrust { configured, extended })
         });
+        let grpc_clients = match &self.grpc {
+            Some((face, found)) => client_verifier(face, &found.authorities, false)?,
+            None => None,
+        };
         Ok(Faces {
+            grpc: self.grpc(grpc_clients.clone())?,
+            grpc_clients,
             https: self.https(https_clients.clone())?,
             rpc: self.rpc(rpc_clients.clone())?,
             to_servers: self.to_servers(server_name.is_some())?,
@@ -177,6 +187,14 @@ impl Parts {
         let mut server = server(&self.config.https, own, clients)?;
         // The last one is DNS (RFC 7858), which has a port of its own.
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"dot".to_vec()];
+        Ok(Some(TlsAcceptor::from(Arc::new(server))))
+    }
+
+    fn grpc(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {
+        let Some((face, found)) = &self.grpc else { return Ok(None) };
+        let Some(own) = self.own(found) else { return Ok(None) };
+        let mut server = server(face, own, clients)?;
+        server.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Some(TlsAcceptor::from(Arc::new(server))))
     }
 
