@@ -24,6 +24,7 @@ use crate::settings::{MeshProxy, Settings};
 use futures_util::StreamExt as _;
 use lictor_catalog::mesh::TlsParameters;
 use lictor_mesh::{Incomplete, Leaf, Role, Snapshot};
+use lictor_runtime::os::clock;
 use listeners::Listeners;
 use snapshots::Snapshots;
 use std::cell::Cell;
@@ -31,7 +32,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{sleep, timeout};
 
 /// How long the program's start waits for the first configuration, and for its ports.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,13 +82,13 @@ impl<'a> Mesh<'a> {
             }
             Ok(())
         };
-        let deadline = Instant::now() + START_TIMEOUT;
-        let mut result = timeout_at(deadline, first).await.unwrap_or_else(|_elapsed| {
+        let deadline = clock::now() + START_TIMEOUT;
+        let mut result = timeout(START_TIMEOUT, first).await.unwrap_or_else(|_elapsed| {
             tracing::warn!("the proxy has no configuration after {START_TIMEOUT:?}; its ports open when it has one");
             Ok(())
         });
         // The agent hands out a port again while its last proxy may still be finishing its requests.
-        while matches!(result, Err(Error::Listen { .. })) && Instant::now() < deadline {
+        while matches!(result, Err(Error::Listen { .. })) && clock::now() < deadline {
             sleep(BIND_RETRY_INTERVAL).await;
             result = self.open();
         }

@@ -102,3 +102,24 @@ fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
 fn tokens<'a>(values: &GetAll<'a, HeaderValue>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
     values.iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http::Request;
+
+    #[test]
+    fn a_request_keeps_its_host_and_cookies_in_the_other_version() {
+        let request =
+            Request::put("http://api:80/a?b").version(Version::HTTP_2).header(COOKIE, "a=1").header(COOKIE, "b=2");
+        let (mut head, ()) = request.body(()).unwrap().into_parts();
+        convert_request(&mut head, Version::HTTP_11, "default");
+        assert_eq!(head.uri, "/a?b");
+        assert_eq!([&head.headers[HOST], &head.headers[COOKIE]], ["api:80", "a=1; b=2"]);
+
+        head.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+        convert_request(&mut head, Version::HTTP_2, "default");
+        assert_eq!(head.uri, "http://api:80/a?b");
+        assert!(!head.headers.contains_key(HOST) && !head.headers.contains_key(TRANSFER_ENCODING));
+    }
+}
