@@ -180,7 +180,7 @@ function rowEditor(row, rows) {
     boundSelect(row, 'action', 'Action', ACTIONS),
     boundSelect(row, 'pathField', 'Comparison of the path', PATH_FIELDS),
     boundInput(row, 'path', 'Path', { placeholder: 'any path' }),
-    boundInput(row, 'methods', 'Methods', { placeholder: 'any method, or GET, PUT' }),
+    boundInput(row, 'methods', 'Methods', { placeholder: 'any method' }),
     html('button', { type: 'button', disabled: !position, click: () => replace([row, ...before]) }, 'Move up'),
     html('button', { type: 'button', click: () => replace(before) }, 'Remove'),
     headers && mutedText(`and ${headers}`),

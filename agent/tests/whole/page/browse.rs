@@ -173,18 +173,26 @@ async fn the_page_reads_fields_that_the_api_has_and_no_other_page_writes() {
     let document = cluster.get(agent, "/v1/openapi.json").await.unwrap().1;
     // A property access, or a property of a JSDoc type.
     let field = regex_lite::Regex::new(r"(?:[\w)\]?]\.|@property \{.*\} \[?)([A-Z]\w+)").unwrap();
-    let mut fields = BTreeSet::new();
-    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("../ui")];
+    let ui = contents("../ui");
+    let mut fields: BTreeSet<&str> = field.captures_iter(&ui).map(|found| found.get(1).unwrap().as_str()).collect();
+    // The document has no schema for the events of a stream or for a chain's envelope, and the others are JavaScript's own.
+    let exempt = ["Watch", "Row", "Rows", "Chain", "Collator", "ListFormat", "MAX_SAFE_INTEGER", "MAX_VALUE"];
+    // Nor has it one for the documents of the mesh, whose keys the catalog declares.
+    let mesh = contents("../catalog/src/mesh");
+    let is_known = |name: &str| document.contains(&format!("\"{name}\":")) || mesh.contains(&format!(" = \"{name}\""));
+    fields.retain(|name| !exempt.contains(name) && !is_known(name));
+    assert!(fields.is_empty(), "the API lacks the fields {fields:?}");
+}
+
+/// The text of all files below a directory, which is relative to this package.
+fn contents(directory: &str) -> String {
+    let (mut text, mut paths) = (String::new(), vec![Path::new(env!("CARGO_MANIFEST_DIR")).join(directory)]);
     while let Some(path) = paths.pop() {
         if path.is_dir() {
             paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
         } else {
-            let text = std::fs::read_to_string(path).unwrap();
-            fields.extend(field.captures_iter(&text).map(|found| found[1].to_owned()));
+            text += &std::fs::read_to_string(path).unwrap();
         }
     }
-    // The document has no schema for the events of a stream, and the others are JavaScript's own.
-    let exempt = ["Watch", "Row", "Rows", "Collator", "ListFormat", "MAX_SAFE_INTEGER", "MAX_VALUE"];
-    fields.retain(|name| !exempt.contains(&name.as_str()) && !document.contains(&format!("\"{name}\":")));
-    assert!(fields.is_empty(), "the API lacks the fields {fields:?}");
+    text
 }
