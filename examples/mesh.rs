@@ -64,7 +64,8 @@ impl Route {
             json!({"Kind": "service-defaults", "Name": server, "Protocol": protocol}),
             json!({"Kind": "service-intentions", "Name": server, "Sources": [source, {"Name": "*", "Action": "deny"}]}),
         ] {
-            cluster.put(agent, "/v1/config", entry.to_string()).await?;
+            // A new leader may refuse its first writes.
+            until("a config entry", async || cluster.put(agent, "/v1/config", entry.to_string()).await.ok()).await?;
         }
         let start = async |name: &str, host: u8, proxy: Value| {
             let sidecar = json!({"Proxy": proxy, "Check": {"Name": "alias", "AliasService": name}});
