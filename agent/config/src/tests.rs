@@ -600,7 +600,7 @@ fn grpc_has_its_own_addresses_and_certificates_and_a_mistake_only_closes_it() {
         tls { defaults { ca_file = "/ca" } grpc { cert_file = "/c" key_file = "/k" } }"#;
     let grpc = loaded(fragments(&[text])).grpc();
     let texts = |addresses: Vec<HttpAddr>| addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
-    assert_eq!(texts(grpc.plain_addresses()), ["unix:///g", "127.0.0.2:8502"]);
+    assert_eq!(texts(grpc.plain_addresses()), ["127.0.0.2:8502", "unix:///g"]);
     assert_eq!(texts(grpc.tls_addresses()), ["127.0.0.1:8503"]);
     assert_eq!((grpc.tls.ca_file, grpc.tls.own), (Some("/ca".into()), Some(("/c".into(), "/k".into()))));
     let mistaken = loaded(fragments(&[text, r#"addresses { grpc = "nowhere" }"#]));

@@ -291,7 +291,9 @@ mod tests {
         session.accept(&[Endpoints]);
         assert_eq!(session.sent(), ["Routes +r"]);
         session.accept(&[Routes]);
-        assert_eq!(session.sent(), ["Cluster -b", "Endpoints -b"]);
+        assert_eq!(session.sent(), ["Cluster -b"]);
+        session.accept(&[Cluster]);
+        assert_eq!(session.sent(), ["Endpoints -b"]);
     }
 
     #[test]
