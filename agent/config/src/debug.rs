@@ -27,7 +27,7 @@ struct Debug {
     checks: Definitions,
 }
 
-type Definitions = Vec<Box<RawValue>>;
+pub(crate) type Definitions = Vec<Box<RawValue>>;
 
 /// Definitions as they are written, without their secrets. Each is a text at once: there may be thousands.
 pub(crate) fn definitions<'a>(texts: impl Iterator<Item = &'a str>) -> Definitions {

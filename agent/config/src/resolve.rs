@@ -408,8 +408,6 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
     let checks = settings.runnable(Defined::Check, &mut faults, &mut warnings);
     let shown = [&services, &checks].map(|all| debug::definitions(all.iter().map(|one| one.text)));
     settings.check_all(server, dev, &mut faults);
-    let problems = MeshBootstrap::read(raw).problems;
-    warnings.extend(problems.iter().map(|problem| format!("{}; the entry is ignored", problem.trim_end())));
     faults.or(())?;
     let (datacenter, primary_datacenter) = settings.datacenters()?;
     let (bootstrap, bootstrap_expect) = rules::bootstrap(&settings, server, dev, &mut warnings)?;
@@ -472,11 +470,25 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         debug: Arc::from(""),
         warnings: Vec::new(),
     };
-    rules::check(&settings, &resolved)?;
-    unbuilt::check(&settings)?;
+    finish(resolved, &settings, host, (shown, recursors), warnings)
+}
+
+/// Checks the settings together, and adds the warnings and the rendering.
+fn finish(
+    resolved: Resolved,
+    settings: &Settings<'_>,
+    host: &Host,
+    (shown, recursors): ([debug::Definitions; 2], Vec<String>),
+    mut warnings: Vec<String>,
+) -> Result<Resolved, ConfigError> {
+    let raw = settings.0;
+    rules::check(settings, &resolved)?;
+    let problems = MeshBootstrap::read(raw).problems;
+    warnings.extend(problems.iter().map(|problem| format!("{}; the entry is ignored", problem.trim_end())));
+    unbuilt::check(settings)?;
     warnings.extend(unbuilt::warnings(raw));
-    warnings.extend(rules::idle(&settings, &resolved));
-    let grpc = GrpcConfig::read(&settings, host, &ports, &mut warnings);
+    warnings.extend(rules::idle(settings, &resolved));
+    let grpc = GrpcConfig::read(settings, host, &resolved.ports, &mut warnings);
     Ok(Resolved { debug: debug::render(&resolved, raw, shown, recursors, &grpc).into(), warnings, ..resolved })
 }
 

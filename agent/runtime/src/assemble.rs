@@ -158,8 +158,7 @@ pub(crate) async fn start_with(
     let tokens = kept_tokens(config, data_dir.as_ref())?;
     let (tls, client) = trusted(config, &facts, tokens.as_ref()).await?;
     let sockets = Sockets::bind(config).map_err(|error| error.to_string())?;
-    let grpc = grpc::Listeners::bind(config);
-    let facts = grpc.record(facts);
+    let (grpc, facts) = grpc::Listeners::bind(config).with_facts(facts);
     let (endings, ended) = unbounded_channel();
 
     let log = if config.server { Some(storage::open(config, data_dir.as_ref(), node_id)?) } else { None };
@@ -202,7 +201,6 @@ pub(crate) async fn start_with(
     };
     let packets = sockets.gossip_udp.try_clone().map_err(|error| format!("a socket cannot be shared: {error}"))?;
     let remembered = data_dir.as_ref().map(DataDir::peers).unwrap_or_default();
-    let files = Files::start(records, Arc::clone(&handle));
     let world = World {
         handle: Arc::clone(&handle),
         hub: Arc::clone(&hub),
@@ -212,13 +210,11 @@ pub(crate) async fn start_with(
         answers: Arc::clone(&answers),
         prober: Prober::new(programs, config.check_config.agent_tls.then(|| Arc::clone(&live.tls))),
         disk,
-        files: files.map_err(|error| no_thread(&error))?,
+        files: Files::start(records, Arc::clone(&handle)).map_err(|error| no_thread(&error))?,
         endings: endings.clone(),
         peers: Vec::new(),
     };
     let mut tasks = JoinSet::new();
-    tasks.spawn(meter::run(Arc::clone(&handle)));
-    tasks.spawn(statsd::run(Arc::clone(&handle)));
     start_tasks(&mut tasks, config, mesh, &dispatcher, &live.tls);
     serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
     grpc.serve(&mut tasks, &dispatcher, &live.tls);
@@ -411,6 +407,8 @@ fn start_tasks(
     dispatcher: &Arc<Dispatcher>,
     tls: &Arc<Tls>,
 ) {
+    tasks.spawn(meter::run(Arc::clone(&dispatcher.handle)));
+    tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
     let host = Arc::clone(dispatcher);
     tasks.spawn(async move { registration::run(&*host, &host.dependencies).await });
     tasks.spawn(dependencies::run(Arc::clone(dispatcher)));

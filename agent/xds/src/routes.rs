@@ -70,7 +70,8 @@ pub(crate) fn chain_routes(chain: &Chain) -> Vec<Route> {
             action.retry_policy = retry_policy(destination);
             modify_headers!(route, destination);
         }
-        let matcher = Some(route_match(definition.http().unwrap_or(&HttpMatch::default())));
+        let any = HttpMatch::default();
+        let matcher = Some(route_match(definition.http().unwrap_or(&any)));
         Some(Route { matcher, route: Some(action), ..route })
     });
     routes.collect()

@@ -40,7 +40,7 @@ impl Generator<'_> {
 
     fn mutual(&self, leaf: &Leaf, peer: StringMatcher, limits: Option<&mesh::TlsParameters>) -> CommonTlsContext {
         CommonTlsContext {
-            tls_params: Some(parameters(limits.unwrap_or(&mesh::TlsParameters::default()))),
+            tls_params: Some(parameters(&limits.cloned().unwrap_or_default())),
             tls_certificates: vec![certificate(leaf)],
             validation_context: Some(CertificateValidationContext {
                 trusted_ca: inline(&self.roots_pem),

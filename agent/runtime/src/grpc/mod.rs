@@ -72,12 +72,12 @@ impl Listeners {
         Self { plain: bind(config.plain_addresses(), false), encrypted: bind(config.tls_addresses(), true), config }
     }
 
-    /// Removes the ports that are not open, since schedulers place proxies where `agent/self` names one.
-    pub(crate) fn record(&self, facts: Arc<Facts>) -> Arc<Facts> {
+    /// Removes the ports that are not open from the facts, since schedulers place proxies where `agent/self` names one.
+    pub(crate) fn with_facts(self, facts: Arc<Facts>) -> (Self, Arc<Facts>) {
         let mut facts = Arc::unwrap_or_clone(facts);
         facts.config.ports.grpc.take_if(|_| self.plain.is_empty());
         facts.config.ports.grpc_tls.take_if(|_| self.encrypted.is_empty());
-        Arc::new(facts)
+        (self, Arc::new(facts))
     }
 
     pub(crate) fn serve(self, tasks: &mut JoinSet<()>, dispatcher: &Arc<Dispatcher>, tls: &Arc<Tls>) {

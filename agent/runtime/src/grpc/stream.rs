@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::time::{Interval, MissedTickBehavior, interval_at};
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 /// How often the token is checked again. It is also the time allowed for the first request.
 const AUTHORIZE_INTERVAL: Duration = Duration::from_secs(3);
@@ -47,7 +47,8 @@ pub(super) struct XdsStream {
 impl XdsStream {
     pub(super) fn new(watches: Arc<Watches>, token: Secret, body: Incoming) -> Self {
         watches.dispatcher.handle.meter.xds_streams.fetch_add(1, Relaxed);
-        let mut ticks = interval_at(tokio::time::Instant::now() + AUTHORIZE_INTERVAL, AUTHORIZE_INTERVAL);
+        let mut ticks = interval(AUTHORIZE_INTERVAL);
+        ticks.reset();
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             watches,
