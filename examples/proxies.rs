@@ -89,7 +89,7 @@ async fn main() -> Result<()> {
     }
 
     let mut times = Vec::new();
-    for status in ["critical", "passing"].into_iter().cycle().take(CHANGES) {
+    for status in ["critical", "passing"].into_iter().cycle().take(1 + CHANGES) {
         let begun = Instant::now();
         set_health(&cluster, &server, "a", status).await?;
         for _ in 0..streams {
@@ -101,6 +101,7 @@ async fn main() -> Result<()> {
         }
         times.push(begun.elapsed());
     }
+    println!("the first change, while the agent still syncs its registrations: {:.1?}", times.remove(0));
     times.sort();
     println!(
         "one change to the last of {streams} streams: median {:.1?}, worst {:.1?}",
