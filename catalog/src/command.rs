@@ -311,7 +311,7 @@ pub enum MeshCommand {
     Put {
         /// The entry.
         entry: Arc<ConfigEntry>,
-        /// Only if its `modify_index` equals this; 0 means "must not exist".
+        /// A change is made only if its `modify_index` equals this; 0 means "must not exist".
         cas: Option<Index>,
     },
     /// Deletes a config entry. One that does not exist counts as deleted.

@@ -69,8 +69,8 @@ impl Mesh {
 
     fn restored(&self) -> Store {
         let mut restore = Restore::new();
-        self.0.chunks().for_each(|chunk| restore.feed(&chunk).unwrap());
-        restore.finish().unwrap()
+        self.0.chunks().for_each(|chunk| restore.feed(&chunk).expect("sound"));
+        restore.finish().expect("whole")
     }
 }
 
@@ -162,7 +162,8 @@ fn a_reader_sees_only_the_entries_and_intentions_of_its_services() {
 fn the_index_of_endpoints_rises_with_every_change_of_them() {
     let mut mesh = Mesh::new();
     let gateway = json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "*"}]});
-    let steps: [(&dyn Fn(&mut Mesh), &[&str]); 7] = [
+    type Step<'a> = (&'a dyn Fn(&mut Mesh), &'a [&'a str]);
+    let steps: [Step<'_>; 7] = [
         (&|mesh| mesh.sidecar("DB"), &["DB-proxy"]),
         (&|mesh| mesh.register(ServiceKind::TerminatingGateway, "out", &Value::Null), &["DB-proxy"]),
         (&|mesh| mesh.put(&gateway).unwrap(), &["DB-proxy"]),

@@ -199,7 +199,7 @@ fn blocks(value: &Value) -> impl Iterator<Item = &Map<String, Value>> {
 pub(crate) enum Spec {
     /// A service, and then its sidecar if it has one.
     Service(Vec<ServiceSpec>),
-    Check(CheckSpec),
+    Check(Box<CheckSpec>),
 }
 
 impl Spec {
@@ -213,7 +213,7 @@ impl Spec {
                 let sidecar = service.sidecar(definition)?;
                 Ok(Self::Service([service].into_iter().chain(sidecar).collect()))
             }),
-            Defined::Check => CheckSpec::parse(definition).map(Self::Check),
+            Defined::Check => CheckSpec::parse(definition).map(|spec| Self::Check(Box::new(spec))),
         };
         read.map_err(|error| {
             let of_inner = if what == Defined::Service { of_inner_check(definition, &error) } else { None };
@@ -235,7 +235,7 @@ impl Spec {
     }
 
     pub(crate) fn check(self) -> Option<CheckSpec> {
-        if let Self::Check(spec) = self { Some(spec) } else { None }
+        if let Self::Check(spec) = self { Some(*spec) } else { None }
     }
 
     pub(crate) fn warnings(&self) -> Vec<&String> {
@@ -248,7 +248,7 @@ impl Spec {
     pub(crate) fn checks(&self) -> Vec<&CheckSpec> {
         match self {
             Self::Service(specs) => specs.iter().flat_map(|spec| &spec.checks).collect(),
-            Self::Check(spec) => vec![spec],
+            Self::Check(spec) => vec![&**spec],
         }
     }
 }

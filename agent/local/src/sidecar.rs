@@ -179,7 +179,7 @@ impl Local {
         let taken: BTreeSet<u16> = others.iter().map(|service| service.port).chain(reserved.iter().copied()).collect();
         let kept = own.last().map(|service| service.port).filter(|port| range.contains(port));
         let port = kept.or_else(|| range.clone().find(|port| !taken.contains(port)));
-        sidecar.set_port(port.ok_or(Refused::NoSidecarPort(*range.start(), *range.end()))?);
+        sidecar.set_port(port.ok_or_else(|| Refused::NoSidecarPort(*range.start(), *range.end()))?);
         Ok(())
     }
 

@@ -43,7 +43,10 @@ impl Resource {
     pub(crate) fn request(&self) -> Request {
         let get = |path, name: &str| Request { path, name: name.to_owned(), ..Request::default() };
         match self {
-            Self::Registration(id) => get("/v1/agent/service/", id),
+            // Without the parameter, an agent that has no server would omit the defaults, which may restrict traffic.
+            Self::Registration(id) => {
+                Request { query: vec![("merge-central-config", String::new())], ..get("/v1/agent/service/", id) }
+            }
             Self::Roots => get("/v1/agent/connect/ca/roots", ""),
             Self::Leaf(service) => get("/v1/agent/connect/ca/leaf/", service),
             Self::Intentions(service) => Request {

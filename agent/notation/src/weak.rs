@@ -221,7 +221,7 @@ mod tests {
         bind_port: u16,
         name: String,
         enabled: bool,
-        children: Vec<Listener>,
+        children: Vec<Self>,
         meta: BTreeMap<String, String>,
     }
 

@@ -74,7 +74,9 @@ impl Proxy {
             ],
         );
         for (key, value) in &global.config {
-            self.config.entry(key.clone()).or_insert_with(|| value.clone());
+            if self.config.get(key).is_none_or(|own| own == "") {
+                self.config.insert(key.clone(), value.clone());
+            }
         }
         inherit(&mut self.mode, [&service.mode, &global.mode]);
         inherit(&mut self.mesh_gateway, [&service.mesh_gateway, &global.mesh_gateway]);

@@ -72,6 +72,12 @@ impl Store {
         self.mesh.addresses.get(&*folded(service)).map(|offset| Ipv4Addr::from_bits(NETWORK.to_bits() | offset))
     }
 
+    /// The number of services that have a virtual address.
+    #[must_use]
+    pub fn virtual_address_count(&self) -> usize {
+        self.mesh.addresses.len()
+    }
+
     /// The CA's earlier roots, and its settings as they were written.
     #[must_use]
     pub const fn rotation(&self) -> Option<&Arc<Rotation>> {
@@ -81,9 +87,10 @@ impl Store {
     pub(super) fn apply_mesh(&mut self, command: &MeshCommand, change: &mut Change) -> Outcome {
         let result = match command {
             MeshCommand::Put { entry, cas } => {
-                let current =
-                    self.mesh.entries.get(entry.kind(), entry.name()).map_or(Index(0), |row| row.modify_index);
-                if cas.is_some_and(|index| index != current) {
+                let current = self.mesh.entries.get(entry.kind(), entry.name());
+                // As in Consul, a write that changes nothing succeeds with any index.
+                let is_same = current.is_some_and(|row| row.entry == *entry);
+                if !is_same && cas.is_some_and(|index| index != current.map_or(Index(0), |row| row.modify_index)) {
                     return Outcome::Matched(false);
                 }
                 self.replace_entry(entry.kind(), entry.name(), Some(Arc::clone(entry)), change)

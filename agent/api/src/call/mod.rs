@@ -436,7 +436,7 @@ pub enum Verification {
 pub enum Composite {
     /// A read of [`Subject::Service`], with the central defaults merged in. If they are `required`, it fails while they
     /// cannot be read.
-    Proxy { read: Read, required: bool },
+    Proxy { read: Box<Read>, required: bool },
     /// Whether one service may connect to another.
     Authorization { source: String, destination: String },
 }

@@ -27,7 +27,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn respond<H: Host>(host: &H, way: &Way<'_>, composite: Composite) -> Reply {
     match composite {
-        Composite::Proxy { read, required } => proxy(host, way, read, required).await,
+        Composite::Proxy { read, required } => proxy(host, way, *read, required).await,
         Composite::Authorization { source, destination } => {
             authorization(host, way, &source, &destination).await.unwrap_or_else(|failure| failure)
         }

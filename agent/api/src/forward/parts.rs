@@ -133,7 +133,7 @@ pub struct Parts {
 
 pub(super) fn row_count(store: &Store) -> usize {
     let sizes = store.sizes();
-    sizes.nodes + sizes.instances + sizes.checks
+    sizes.nodes + sizes.instances + sizes.checks + store.virtual_address_count()
 }
 
 /// Reading.

@@ -207,8 +207,9 @@ impl ConfigEntry {
     /// # Errors
     /// [`DecodeError`].
     pub fn decode_known(value: &Value) -> Result<(Self, Vec<UnknownKey<'_>>), DecodeError> {
-        let object =
-            value.as_object().ok_or(DecodeError::NotObject(if value.is_array() { "slice" } else { "scalar" }))?;
+        let object = value
+            .as_object()
+            .ok_or_else(|| DecodeError::NotObject(if value.is_array() { "slice" } else { "scalar" }))?;
         let (_, kind) = object.iter().find(|(key, _)| same(key, "Kind")).ok_or(DecodeError::NoKind)?;
         let kind = kind.as_str().map_or_else(|| Err(DecodeError::Kind(kind.to_string())), Kind::parse)?;
         let (mut entry, unknown) = Self::decode_as(kind, value)?;

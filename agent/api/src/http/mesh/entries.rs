@@ -40,13 +40,13 @@ pub fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
 
 pub fn delete(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
+    let cas = cas(call)?;
     let (word, name) =
         path.split_once('/').ok_or_else(|| Reply::text(404, "Must provide both a kind and name to delete"))?;
     let kind = Kind::parse(word).map_err(|error| Reply::text(400, error.to_string()))?;
     if kind == Kind::ProxyDefaults {
         ProxyDefaults::validate_name(name).map_err(invalid)?;
     }
-    let cas = cas(call)?;
     let answer = if cas.is_some() { WriteAnswer::Boolean } else { WriteAnswer::EmptyObject };
     Ok(Plan::Write(Command::Mesh(MeshCommand::Delete { kind, name: name.to_owned(), cas }), answer))
 }

@@ -70,6 +70,7 @@ pub fn delete(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
 
 /// The leader draws the ID.
 pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let body: Intention = document(call).map_err(|cause| invalid(format!("Failed to decode request body: {cause}")))?;
     if !body.id.is_empty() {
         return Err(invalid("ID must be empty when creating a new intention"));

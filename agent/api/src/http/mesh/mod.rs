@@ -68,7 +68,8 @@ fn read(context: &Context<'_>, call: &Call, query: MeshQuery) -> Result<Plan, Re
 
 /// The body as a document of the mesh. Unknown keys are ignored.
 fn document<T: DeserializeOwned>(call: &Call) -> Result<T, String> {
-    lictor_notation::weak::decode(&json(call)?).map(|(decoded, _)| decoded).map_err(|error| error.to_string())
+    let value = Some(json(call)?).filter(|value| value.is_object()).ok_or("the body is no JSON object")?;
+    lictor_notation::weak::decode(&value).map(|(decoded, _)| decoded).map_err(|error| error.to_string())
 }
 
 /// Consul answers with 500 whatever is wrong with a request that it could decode.

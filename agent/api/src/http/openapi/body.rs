@@ -156,7 +156,8 @@ pub struct ServiceDefinition {
     /// The name by default.
     #[schemars(rename = "ID")]
     id: Option<String>,
-    kind: Option<Kind>,
+    /// As in the catalog. Any other word makes an ordinary service.
+    kind: Option<String>,
     tags: Option<Texts>,
     /// By default that of the node; not `0.0.0.0` or `::`.
     address: Option<String>,
@@ -734,7 +735,7 @@ struct CertificateSpans {
     #[schemars(rename = "PrivateKeyType")]
     key_type: Option<String>,
     #[schemars(rename = "PrivateKeyBits")]
-    key_bits: Option<u64>,
+    key_bits: Option<u32>,
 }
 
 /// A connection between two services.

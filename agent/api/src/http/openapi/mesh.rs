@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 /// An object with the fields that Consul documents.
 pub(in crate::http) type Document = BTreeMap<String, Value>;
 
-/// A config entry. Its other fields depend on its kind.
+/// A config entry. Its other fields, among them `Name`, depend on its kind.
 #[derive(JsonSchema)]
 #[schemars(rename_all = "PascalCase")]
 #[schemars(example = json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}))]
 pub(in crate::http) struct ConfigEntry {
+    #[schemars(example = &"service-defaults")]
     kind: String,
-    name: Option<String>,
 }
 
 /// Whether one service may connect to another.
@@ -34,12 +34,12 @@ pub(in crate::http) struct Intention {
     description: Option<String>,
 }
 
-/// Settings of one upstream that take precedence over config entries.
+/// Settings of one upstream that take precedence over config entries. Values are converted as those of entries are.
 #[derive(JsonSchema)]
 #[schemars(rename_all = "PascalCase")]
 #[schemars(example = json!({"OverrideProtocol": "http", "OverrideConnectTimeout": "2s"}))]
 pub(in crate::http) struct ChainOverrides {
-    override_protocol: Option<String>,
-    override_connect_timeout: Option<String>,
-    override_mesh_gateway: Option<Document>,
+    override_protocol: Option<Value>,
+    override_connect_timeout: Option<Value>,
+    override_mesh_gateway: Option<Value>,
 }

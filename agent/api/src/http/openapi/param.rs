@@ -44,6 +44,8 @@ enum Kind {
     Sequencer,
     /// The address of a member, or its name.
     Address,
+    /// A kind of config entry, perhaps with a name.
+    Entry,
 }
 
 /// The booleans that Go accepts, and the empty text.
@@ -111,6 +113,7 @@ impl Kind {
                 json!({"type": "string", "format": "go-bexpr", "examples": ["", "Node == \"a\" or Node != \"b\""]})
             }
             Self::Address => json!({"type": "string", "examples": ["127.0.0.1:1"]}),
+            Self::Entry => json!({"type": "string", "examples": ["service-defaults", "service-defaults/web"]}),
             Self::Pair => json!({"type": "string", "examples": ["rack:7", "rack"]}),
             Self::Sequencer => json!({"type": "string", "pattern": "^[0-9]+\\.[0-9a-f-]{36}\\.",
                 "examples": ["1.5cb5c2e7-3f0a-4d6e-9c1b-7a2d4f60e8b1.app/lock"]}),
@@ -390,7 +393,7 @@ const IDS: &[Param] = &[
     Param::new("id", Text, "The id that was given or returned at creation."),
     Param::new("name", Text, "The name."),
     Param::new("query", Id, "The id of a prepared query."),
-    Param::new("entry", Text, "A kind of config entry, or a kind and a name with a slash between them."),
+    Param::new("entry", Kind::Entry, "A kind of config entry, or a kind and a name with a slash between them."),
     Param::new("intention", Id, "The id of an intention."),
     Param::new("check", Text, "The id of a check of this agent."),
     Param::new("address", Address, "The address of a member, or its name; with a port unless that is the default one."),

@@ -103,13 +103,9 @@ fn certificates_are_made_by_what_was_set_last() {
         ),
         (
             config(r#"{"PrivateKeyType":"rsa","PrivateKeyBits":2048}"#),
-            "500 error configuring provider: private key type must be 'ec' with 256 bits: lictor generates no other root. Remove the setting; a \
-             root from Consul's snapshot keeps its key",
+            "500 error configuring provider: private key type must be 'ec' with 256 bits until all servers",
         ),
-        (
-            config(r#"{"RootCert":"x"}"#),
-            "500 error configuring provider: RootCert cannot be set: the cluster generates its root, or gets it from Consul's snapshot; remove the setting",
-        ),
+        (config(r#"{"RootCert":"x"}"#), "500 error configuring provider: RootCert cannot be set until all servers"),
     ] {
         let reply = super::shown(&world.ask(&request));
         assert!(reply.starts_with(refusal), "{request}: {reply}");

@@ -172,7 +172,7 @@ fn a_mesh_without_rules_leads_straight_to_the_service() {
     check("GET /v1/discovery-chain/web?compile-dc=dc2", world, &chain.replace("dc1", "dc2"));
     for (path, answer) in [
         ("discovery-chain/", "400 Missing chain name"),
-        ("connect/intentions?filter=x", "200 []"),
+        ("connect/intentions", "200 []"),
         ("connect/intentions/match?by=source&name=a&name=b", r#"200 {"a":[],"b":[]}"#),
         ("connect/intentions/match?name=a", "500 required query parameter 'by' not set"),
         ("connect/intentions/check?source=a&destination=b", r#"200 {"Allowed":true}"#),

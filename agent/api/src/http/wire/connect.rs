@@ -181,13 +181,13 @@ pub(in crate::http) struct WireConfiguration {
 #[schemars(rename = "CertificateLives")]
 struct Lives {
     #[serde(rename = "IntermediateCertTTL")]
-    #[schemars(with = "Option<Value>")]
+    #[schemars(with = "Value", default)]
     intermediate: String,
     #[serde(rename = "LeafCertTTL")]
-    #[schemars(with = "Option<Value>")]
+    #[schemars(with = "Value", default)]
     leaf: String,
     #[serde(rename = "RootCertTTL")]
-    #[schemars(with = "Option<Value>")]
+    #[schemars(with = "Value", default)]
     root: String,
 }
 

@@ -89,10 +89,7 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
         }
         Rows::KvEntry(row) => return key(row.as_ref(), encoding),
         Rows::KvEntries(rows) if rows.is_empty() => return Encoded::not_found(),
-        Rows::KvEntries(rows) => {
-            let entries = || rows.iter().map(KvRow::entry);
-            go::to_vec(&Each(entries().map(WireKv::from)), pretty, entries().map(|entry| size(&entry)).sum())
-        }
+        Rows::KvEntries(rows) => entries(rows, pretty),
         // No keys under a prefix mean that the prefix does not exist; without a prefix, that the store is empty.
         Rows::Keys(keys) if keys.is_empty() && !matches!(query, Query::KvKeys { prefix, .. } if prefix.is_empty()) => {
             return Encoded::not_found();
@@ -130,6 +127,11 @@ fn node(found: Option<&(Arc<Node>, Vec<Arc<Service>>)>, encoding: &Encoding, dat
             }
         }
     }
+}
+
+fn entries(rows: &[KvRow], pretty: bool) -> Vec<u8> {
+    let entries = || rows.iter().map(KvRow::entry);
+    go::to_vec(&Each(entries().map(WireKv::from)), pretty, entries().map(|entry| size(&entry)).sum())
 }
 
 fn key(row: Option<&KvRow>, encoding: &Encoding) -> Encoded {

@@ -102,7 +102,13 @@ impl Leaves {
                         Err(refused) => {
                             match self.valid(&read.service).filter(|_| refused.status >= 500 && min_index == 0) {
                                 Some(kept) => kept,
-                                None => return refused,
+                                // Without the headers that the response gets once more.
+                                None => {
+                                    return Reply::text(
+                                        refused.status,
+                                        String::from_utf8_lossy(&refused.body).into_owned(),
+                                    );
+                                }
                             }
                         }
                     }

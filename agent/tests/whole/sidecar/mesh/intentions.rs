@@ -11,6 +11,12 @@ async fn connections_need_an_intention_and_both_identities() {
     let mesh = Mesh::new(1).await;
     let token = mesh.register(&mesh.b, "db", 21, echo_server().await, json!({})).await;
     let db = mesh.proxy(&mesh.b, &token, &format!("-sidecar-for=db -metrics={}:9100", mesh.ip(21)));
+    // The catalog claims that the proxy of `db` is that of `vault`.
+    let service =
+        json!({"Kind": "connect-proxy", "Service": "p", "Port": 21000, "Proxy": {"DestinationServiceName": "vault"}});
+    mesh.secure
+        .order("PUT", "/v1/catalog/register", json!({"Node": "x", "Address": mesh.ip(21), "Service": service}))
+        .await;
     let web = mesh.sidecar(&mesh.a, "web", CLIENT, "-upstream=db:9000 -upstream=vault:9001").await;
     until("a denial", async || {
         assert_eq!(echoed(mesh.upstream(9000), b"ping").await.unwrap_or_default(), b"");
@@ -28,12 +34,6 @@ async fn connections_need_an_intention_and_both_identities() {
     let payload = large_payload();
     assert!(echoed(mesh.upstream(9000), &payload).await == Some(payload));
 
-    // The catalog claims that the proxy of `db` is that of `vault`.
-    let service =
-        json!({"Kind": "connect-proxy", "Service": "p", "Port": 21000, "Proxy": {"DestinationServiceName": "vault"}});
-    mesh.secure
-        .order("PUT", "/v1/catalog/register", json!({"Node": "x", "Address": mesh.ip(21), "Service": service}))
-        .await;
     until("a refused identity", async || {
         assert_eq!(echoed(mesh.upstream(9001), b"ping").await.unwrap_or_default(), b"");
         web.stderr().contains("its certificate is that of \"db\" in dc1, not of \"vault\"").then_some(())
