@@ -4,7 +4,7 @@ use lictor_catalog::acl::{Access, Authorizer, Resource};
 use lictor_catalog::command::{Deregister, Entry, MESH_LEVEL, Register};
 use lictor_catalog::mesh::{Chain, ChainRequest, ConfigEntry, Kind, Proxy, Side, Weight};
 use lictor_catalog::model::ServiceKind;
-use lictor_catalog::query::{EndpointQuery, Origin};
+use lictor_catalog::query::{EndpointQuery, Origin, qualified_name};
 use lictor_catalog::{
     AllowAll, Command, Index, MeshCommand, MeshQuery, MeshRows, Node, Outcome, Query, Refusal, Restore, Rows, Scope,
     Service, Store,
@@ -122,6 +122,44 @@ fn a_write_that_breaks_the_chain_of_another_service_is_refused() {
 }
 
 #[test]
+fn an_entry_that_the_log_could_not_return_is_refused() {
+    let nested = |levels| (0..levels).fold(json!(1), |inner, _| json!({"a": inner}));
+    let entry = |levels| json!({"Kind": "service-defaults", "Name": "x", "EnvoyExtensions": {"Name": "builtin/lua", "Arguments": nested(levels)}});
+    assert!(Mesh::new().put(&entry(125)).unwrap_err().contains("nested"));
+    let floats =
+        json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"a": 0.918_204_163_774_531_7, "b": 1e-7 / 3.0}});
+    let mut mesh = Mesh::new();
+    mesh.put(&floats).unwrap();
+    assert!(mesh.restored() == mesh.0);
+}
+
+#[test]
+fn the_work_of_compiling_a_chain_is_bounded() {
+    let mut mesh = Mesh::new();
+    let datacenters: Vec<_> = (0..200).map(|number| format!("dc{number}")).collect();
+    let subsets: serde_json::Map<_, _> = (0..200).map(|number| (format!("v{number}"), json!({}))).collect();
+    let failover = json!({"*": {"Datacenters": datacenters}});
+    mesh.put(&http()).unwrap();
+    mesh.put(&json!({"Kind": "service-resolver", "Name": "a", "Subsets": subsets, "Failover": failover})).unwrap();
+    let router = |routes: Vec<Value>| json!({"Kind": "service-router", "Name": "a", "Routes": routes});
+    mesh.put(&router(vec![json!({}); 1000])).unwrap();
+    let routes = subsets.keys().map(|subset| json!({"Destination": {"ServiceSubset": subset}})).collect();
+    assert!(mesh.put(&router(routes)).unwrap_err().contains("too large"));
+}
+
+#[test]
+fn a_name_with_a_slash_has_its_own_intentions() {
+    let mut mesh = Mesh::new();
+    for (name, action) in [("team/db", "deny"), ("db", "allow")] {
+        let sources = json!([{"Name": "web", "Action": action}]);
+        mesh.put(&json!({"Kind": "service-intentions", "Name": name, "Sources": sources})).unwrap();
+    }
+    let query = Query::Mesh(MeshQuery::Matches(Side::Destination, vec![qualified_name("team/db")]));
+    let (_, Rows::Mesh(MeshRows::Matches(found))) = query.run(&mesh.0, &AllowAll) else { panic!() };
+    assert_eq!(found.values().flatten().map(|one| &*one.action).collect::<Vec<_>>(), ["deny"]);
+}
+
+#[test]
 fn an_exact_destination_outranks_an_exact_source() {
     let mut mesh = Mesh::new();
     let intentions = |name, source, action| json!({"Kind": "service-intentions", "Name": name, "Sources": [{"Name": source, "Action": action}]});
@@ -156,6 +194,13 @@ fn a_reader_sees_only_the_entries_and_intentions_of_its_services() {
     assert_eq!(found.iter().map(|one| &*one.destination_name).collect::<Vec<_>>(), ["web", "db"]);
     let Rows::Mesh(MeshRows::Entries(found)) = rows(MeshQuery::Entries(None)) else { panic!() };
     assert_eq!(found.iter().map(|row| row.entry.name()).collect::<Vec<_>>(), ["web"]);
+
+    // An entry would apply to `Web` too.
+    let delete =
+        Command::Mesh(MeshCommand::Delete { kind: Kind::ServiceIntentions, name: "web".to_owned(), cas: None });
+    assert!(delete.permit(&mesh.0, &OnlyWeb).is_ok());
+    mesh.sidecar("Web");
+    assert!(delete.permit(&mesh.0, &OnlyWeb).is_err());
 }
 
 #[test]
@@ -178,7 +223,7 @@ fn the_index_of_endpoints_rises_with_every_change_of_them() {
         let now = endpoints(&mesh.0, "db", Origin::Mesh);
         assert_eq!(now.1, expected);
         assert!(now.0 > last.0 || now == last, "{last:?}, then {now:?}");
-        assert_eq!(endpoints(&mesh.0.part(&Scope::Connect("db".to_owned())), "db", Origin::Mesh).1, expected);
+        assert_eq!(endpoints(&mesh.0.part(&Scope::Connect("db".to_owned())), "db", Origin::Mesh), now);
         assert_eq!(endpoints(&mesh.restored(), "db", Origin::Mesh), now);
         last = now;
     }

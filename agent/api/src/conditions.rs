@@ -29,6 +29,7 @@ pub enum Source {
     Machine,
     Reload,
     Backups,
+    MeshRoot,
 }
 
 /// An active condition.

@@ -79,12 +79,16 @@ impl CaSettings {
             ("rsa", _) => return Err(BadSigning::RsaBits),
             _ => return Err(BadSigning::KeyType),
         };
-        let written = config.iter().filter(|(key, _)| !same(key, "PrivateKey"));
+        let (private_key, root_certificate) = (config.string("PrivateKey")?, config.string("RootCert")?);
+        // A type that contradicts a given key would replace the root when the settings are read and written back.
+        let hidden = ["PrivateKey", "PrivateKeyType", "PrivateKeyBits"];
+        let hidden = if private_key.is_empty() { &hidden[..1] } else { &hidden[..] };
+        let written = config.iter().filter(|(key, _)| !hidden.iter().any(|hidden| same(key, hidden)));
         Ok(Self {
             signing: lifetimes(config)?,
             key_kind,
-            private_key: config.string("PrivateKey")?.into(),
-            root_certificate: config.string("RootCert")?,
+            private_key: private_key.into(),
+            root_certificate,
             written: Value::from_iter(written.map(|(key, value)| (key, value.clone()))).to_string(),
         })
     }

@@ -55,7 +55,7 @@ impl ServiceSpec {
         }
         let id = Some(object.string("ID")?).filter(|id| !id.is_empty()).unwrap_or_else(|| name.clone());
         let word = object.string("Kind")?;
-        let kind = ServiceKind::parse(&word).unwrap_or_default();
+        let kind = ServiceKind::parse(&word).ok_or(SpecError::Service(InvalidService::Kind(word)))?;
         let extension = extension::read(&object)?;
         let service = Service {
             id: id.into(),
@@ -82,9 +82,6 @@ impl ServiceSpec {
         }
         let checks = inner_checks(&object, &service)?;
         let mut warnings = name_warnings(&service);
-        if kind.as_str() != word {
-            warnings.push(format!("Service {:?} is an ordinary one: {}", service.id, InvalidService::Kind(word)));
-        }
         warnings.extend(
             proxy_problems(&service).iter().map(|problem| format!("Proxy {:?} will not work: {problem}", service.id)),
         );
@@ -332,7 +329,7 @@ mod tests {
         ] {
             assert_eq!(ServiceSpec::parse(&body).expect_err("refused").to_string(), text, "{body}");
         }
-        let unknown = parsed(&json!({"Name": "a", "Kind": "odd"})).warnings.concat();
+        let unknown = ServiceSpec::parse(&json!({"Name": "a", "Kind": "odd"})).expect_err("refused").to_string();
         assert!(unknown.contains("unknown Kind \"odd\""), "{unknown}");
         assert!(matches!(ServiceSpec::parse(&json!({"Name": "a", "Meta": {"k": long}})), Err(SpecError::Meta(_))));
     }

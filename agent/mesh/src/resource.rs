@@ -4,6 +4,7 @@ use crate::agent::{Request, Response};
 use crate::data::{Data, HealthEntry, Instances, Leaf, Roots};
 use crate::intentions::Intentions;
 use lictor_catalog::mesh::{Chain, ChainOverrides, Intention};
+use lictor_catalog::query::qualified_name;
 use lictor_notation::weak;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -50,7 +51,7 @@ impl Resource {
             Self::Roots => get("/v1/agent/connect/ca/roots", ""),
             Self::Leaf(service) => get("/v1/agent/connect/ca/leaf/", service),
             Self::Intentions(service) => Request {
-                query: vec![("by", "destination".to_owned()), ("name", service.clone())],
+                query: vec![("by", "destination".to_owned()), ("name", qualified_name(service))],
                 ..get("/v1/connect/intentions/match", "")
             },
             Self::Chain { service, overrides } => {
@@ -87,7 +88,9 @@ impl Resource {
             Self::Leaf(_) => Data::Leaf(Arc::new(exact::<Leaf>(body)?)),
             Self::Intentions(service) => {
                 let mut matches: BTreeMap<String, Option<Vec<serde_json::Value>>> = exact(body)?;
-                let list = matches.remove(service).ok_or_else(|| format!("{service:?} is missing in the response"))?;
+                let list = matches
+                    .remove(&qualified_name(service))
+                    .ok_or_else(|| format!("{service:?} is missing in the response"))?;
                 let list: Vec<Intention> = decode(&list.unwrap_or_default().into())?;
                 Data::Intentions(Arc::new(Intentions::new(list, response.allows_by_default)))
             }

@@ -211,6 +211,29 @@ async fn sidecars_follow_intentions_routes_and_health() {
 }
 
 #[tokio::test]
+async fn a_listener_that_envoy_rejects_does_not_keep_its_old_intentions() {
+    let Some(program) = program() else { return };
+    let (mesh, client, web, _api) = sidecars(program).await;
+    let defaults = |logs: Value| json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}, "AccessLogs": logs});
+    mesh.entry(defaults(json!({"Enabled": true, "TextFormat": "%BOGUS%"}))).await;
+    for (action, expected) in [("deny", "RBAC: access denied"), ("allow", "api")] {
+        mesh.intention("web", "api", json!({"Action": action})).await;
+        mesh.expect(&web, UPSTREAM, "/", expected).await;
+    }
+    mesh.entry(defaults(json!({}))).await;
+
+    // RE2 refuses this count.
+    let permissions = json!([{"Action": "allow", "HTTP": {"PathRegex": "/[a-z]{1,2000}"}}]);
+    let sources = json!([{"Name": "web", "Action": "deny"}, {"Name": "other", "Permissions": permissions}]);
+    mesh.entry(json!({"Kind": "service-intentions", "Name": "api", "Sources": sources})).await;
+    until("a refusal", async || (mesh.fetch(&web, UPSTREAM, "/").await != "api").then_some(())).await;
+    until("the cause", async || client.log().contains("Envoy rejected").then_some(())).await;
+    let sources = json!([{"Name": "web", "Action": "allow"}]);
+    mesh.entry(json!({"Kind": "service-intentions", "Name": "api", "Sources": sources})).await;
+    mesh.expect(&web, UPSTREAM, "/", "api").await;
+}
+
+#[tokio::test]
 async fn a_new_root_a_restart_and_the_loss_of_all_servers_fail_no_request() {
     let Some(program) = program() else { return };
     let (mut mesh, mut client, web, api) = sidecars(program).await;

@@ -1,10 +1,11 @@
 //! Turns a snapshot into resources. The modules beside this one add the parts.
 
-use crate::resources::Resources;
+use crate::resources::{Kind, Resources};
 use lictor_mesh::{Role, Snapshot, TaggedAddress};
 use lictor_notation::weak;
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The keys of `Proxy.Config` that concern xDS.
@@ -41,6 +42,19 @@ pub(crate) struct Generator<'a> {
 impl Resources {
     /// The configuration of a proxy.
     pub fn of(snapshot: &Snapshot) -> Self {
+        let mut resources = Self::generate(snapshot);
+        if snapshot.registration.proxy.access_logs.enabled {
+            let mut silent = snapshot.clone();
+            Arc::make_mut(&mut silent.registration).proxy.access_logs.enabled = false;
+            let silent = Self::generate(&silent);
+            for (name, variant) in &mut resources.inbound {
+                *variant = silent.all(Kind::Listener).get(name).cloned();
+            }
+        }
+        resources
+    }
+
+    fn generate(snapshot: &Snapshot) -> Self {
         let mut resources = Self::default();
         resources.warnings.extend(snapshot.warnings.iter().cloned());
         let config = snapshot.registration.proxy.config.clone().into_iter().collect();

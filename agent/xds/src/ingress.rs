@@ -69,7 +69,7 @@ impl Generator<'_> {
             let filter = self.http_filter(&format!("ingress_upstream_{routes}"), &definition.protocol, &routes);
             let chain = FilterChain {
                 filter_chain_match: owner
-                    .map(|offer| FilterChainMatch { server_names: offer.definition.hosts.clone() }),
+                    .map(|offer| FilterChainMatch { server_names: offer.definition.hosts().to_vec() }),
                 transport_socket: transport(ingress, definition, owner.and_then(own_certificate)),
                 filters: vec![filter],
             };
@@ -95,7 +95,7 @@ fn offers<'a>(ingress: &'a Ingress, listener: &'a IngressListener) -> Vec<Offer<
 
 fn virtual_host(offer: &Offer<'_>, port: u16) -> VirtualHost {
     let mut domains =
-        given(offer.definition.hosts.clone()).unwrap_or_else(|| vec![format!("{}.ingress.*", offer.name)]);
+        given(offer.definition.hosts().to_vec()).unwrap_or_else(|| vec![format!("{}.ingress.*", offer.name)]);
     // Clients name the port in `Host` unless it is the default.
     let with_port = domains.iter().filter(|domain| !domain.contains(':')).map(|domain| format!("{domain}:{port}"));
     let with_port: Vec<String> = with_port.filter(|domain| !domains.contains(domain)).collect();

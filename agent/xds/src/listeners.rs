@@ -80,6 +80,9 @@ impl Generator<'_> {
 
     /// `routes` are the names that it requests by RDS.
     pub(crate) fn add_listener(&mut self, listener: &Listener, routes: Vec<String>) {
+        if listener.traffic_direction == INBOUND {
+            self.resources.inbound.insert(listener.name.clone(), None);
+        }
         self.resources.add(Kind::Listener, &listener.name, listener, routes);
     }
 

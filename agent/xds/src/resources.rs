@@ -2,6 +2,7 @@
 
 use crate::proto::cluster::{Cluster, ClusterLoadAssignment};
 use crate::proto::core::Any;
+use crate::proto::discovery::Resource;
 use crate::proto::listener::Listener;
 use crate::proto::route::RouteConfiguration;
 use crate::proto::{Named, TYPE_PREFIX};
@@ -52,10 +53,18 @@ pub(crate) struct Encoded {
     pub(crate) children: Vec<String>,
 }
 
+impl Encoded {
+    pub(crate) fn resource(&self, name: &str) -> Resource {
+        Resource { name: name.to_owned(), version: self.version.clone(), resource: Some(self.message.clone()) }
+    }
+}
+
 /// The clusters, endpoints, listeners and routes of one proxy. It has no `Debug`, as it contains private keys.
 #[derive(Clone, Default)]
 pub struct Resources {
     by_kind: [BTreeMap<String, Encoded>; 4],
+    /// The listeners that accept clients, each with a variant without access logs if it has any.
+    pub(crate) inbound: BTreeMap<String, Option<Encoded>>,
     pub(crate) warnings: BTreeSet<String>,
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Updates make before they break: clusters, their endpoints, listeners and their routes are sent in this order, and a
 //! cluster is removed only after the proxy has accepted listeners and routes without it.
+//!
+//! A proxy that rejects an inbound listener would go on with its old intentions. That listener is therefore sent again
+//! alone, then without access logs, and finally removed.
 
 use crate::proto::TYPE_PREFIX;
 use crate::proto::discovery::{DeltaDiscoveryResponse, Resource};
@@ -15,11 +18,12 @@ const NAMES_MAX: usize = 4096;
 /// In bytes. Longer names and versions are ignored: no resource has one.
 const NAME_MAX: usize = 1024;
 
-/// The proxy has refused a response, and keeps its previous version of the faulty resources.
+/// The proxy has refused a response.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("Envoy rejected an update of {kind} and keeps its previous configuration: {reason}")]
+#[error("Envoy rejected an update of {kind}, and {effect}: {reason}")]
 pub struct Rejection {
     kind: &'static str,
+    effect: &'static str,
     reason: String,
 }
 
@@ -27,6 +31,16 @@ pub struct Rejection {
 struct InFlight {
     nonce: String,
     names: Vec<String>,
+    removed: Vec<String>,
+    retry: Option<Retry>,
+}
+
+/// What is sent next for an inbound listener that was in a rejected response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Retry {
+    Alone,
+    WithoutLogs,
+    Removal,
 }
 
 /// What the proxy wants and has of one type.
@@ -62,6 +76,8 @@ pub struct Session {
     subscriptions: [Subscription; 4],
     /// Nothing is sent before the first update, so that a proxy that reconnects keeps what it has.
     resources: Option<Resources>,
+    /// By listener.
+    retries: BTreeMap<String, Retry>,
     responses: u64,
 }
 
@@ -69,15 +85,13 @@ impl Session {
     /// Applies a request of the proxy. Those for other types, such as secrets, are ignored.
     pub fn receive(&mut self, Request(request): Request) -> Result<Option<Rejection>, BadRequest> {
         let Some(kind) = Kind::of(&request.type_url) else { return Ok(None) };
+        let answered = self.subscriptions[kind as usize].in_flight.take_if(|sent| sent.nonce == request.response_nonce);
+        let rejection = answered.zip(request.error_detail).map(|(sent, error)| Rejection {
+            kind: kind.name(),
+            effect: self.reject(kind, sent),
+            reason: error.message.chars().take(NAME_MAX).collect(),
+        });
         let subscription = &mut self.subscriptions[kind as usize];
-        let mut rejection = None;
-        if let Some(answered) = subscription.in_flight.take_if(|sent| sent.nonce == request.response_nonce)
-            && let Some(error) = request.error_detail
-        {
-            subscription.rejected.extend(answered.names);
-            let reason = error.message.chars().take(NAME_MAX).collect();
-            rejection = Some(Rejection { kind: kind.name(), reason });
-        }
         let is_first = !std::mem::replace(&mut subscription.is_started, true);
         subscription.is_wildcard |= is_first && kind.child().is_some() && request.resource_names_subscribe.is_empty();
         for name in request.resource_names_unsubscribe {
@@ -100,6 +114,30 @@ impl Session {
         Ok(rejection)
     }
 
+    /// Notes a rejected response, and returns what follows from it.
+    fn reject(&mut self, kind: Kind, sent: InFlight) -> &'static str {
+        let mut effect = "keeps its previous configuration";
+        let inbound = self.resources.as_ref().filter(|_| kind == Kind::Listener).map(|resources| &resources.inbound);
+        for (name, variant) in sent.names.iter().filter_map(|name| inbound?.get_key_value(name)) {
+            let retry;
+            (retry, effect) = match sent.retry {
+                None => (Retry::Alone, effect),
+                Some(Retry::Alone) if variant.is_some() => {
+                    (Retry::WithoutLogs, "gets the listener without access logs")
+                }
+                Some(_) => (Retry::Removal, "the listener is closed, as its intentions would be outdated"),
+            };
+            self.retries.insert(name.clone(), retry);
+        }
+        let subscription = &mut self.subscriptions[kind as usize];
+        // The removals may have been rejected with the rest, and are repeated without it.
+        if !sent.names.is_empty() {
+            subscription.versions.extend(sent.removed.into_iter().map(|name| (name, String::new())));
+        }
+        subscription.rejected.extend(sent.names);
+        effect
+    }
+
     /// Sets the configuration that the proxy should have.
     pub fn update(&mut self, resources: Resources) {
         self.resources = Some(resources);
@@ -116,6 +154,9 @@ impl Session {
     }
 
     fn next(&mut self) -> Option<DeltaDiscoveryResponse> {
+        if let Some(response) = self.retry() {
+            return Some(response);
+        }
         // Envoy acknowledges a cluster only once it has its endpoints, so these must not wait for that.
         if let Some(response) = self.send(Kind::Cluster, false).or_else(|| self.send(Kind::Endpoints, false)) {
             return Some(response);
@@ -133,6 +174,39 @@ impl Session {
             return None;
         }
         self.send(Kind::Cluster, true).or_else(|| self.send(Kind::Endpoints, true))
+    }
+
+    fn retry(&mut self) -> Option<DeltaDiscoveryResponse> {
+        let (resources, kind) = (self.resources.as_ref()?, Kind::Listener);
+        if self.subscriptions[kind as usize].in_flight.is_some() {
+            return None;
+        }
+        let (name, retry) = self.retries.pop_first()?;
+        let current = resources.all(kind).get(&name);
+        let encoded = match retry {
+            Retry::Alone => current,
+            Retry::WithoutLogs => resources.inbound.get(&name).and_then(Option::as_ref).or(current),
+            Retry::Removal => None,
+        };
+        let resources = Vec::from_iter(encoded.map(|encoded| encoded.resource(&name)));
+        let removed = Vec::from_iter(encoded.is_none().then_some(name));
+        Some(self.respond(kind, resources, removed, Some(retry)))
+    }
+
+    fn respond(
+        &mut self,
+        kind: Kind,
+        resources: Vec<Resource>,
+        removed: Vec<String>,
+        retry: Option<Retry>,
+    ) -> DeltaDiscoveryResponse {
+        self.responses += 1;
+        let nonce = self.responses.to_string();
+        let names = resources.iter().map(|resource| resource.name.clone()).collect();
+        self.subscriptions[kind as usize].in_flight =
+            Some(InFlight { nonce: nonce.clone(), names, removed: removed.clone(), retry });
+        let type_url = format!("{TYPE_PREFIX}{}", kind.name());
+        DeltaDiscoveryResponse { resources, type_url, nonce, removed_resources: removed }
     }
 
     /// Whether the proxy has answered everything about these resources and their children.
@@ -162,10 +236,6 @@ impl Session {
         {
             return None;
         }
-        self.responses += 1;
-        let nonce = self.responses.to_string();
-        let names = changed.iter().map(|(name, _)| (*name).clone()).collect();
-        subscription.in_flight = Some(InFlight { nonce: nonce.clone(), names });
         subscription.is_answered = true;
         for name in &removed_resources {
             subscription.versions.remove(name);
@@ -177,11 +247,9 @@ impl Session {
             if let Some(child) = kind.child() {
                 encoded.children.iter().for_each(|name| self.subscriptions[child as usize].send_again(name));
             }
-            let (version, resource) = (encoded.version.clone(), Some(encoded.message.clone()));
-            resources.push(Resource { name: name.clone(), version, resource });
+            resources.push(encoded.resource(name));
         }
-        let type_url = format!("{TYPE_PREFIX}{}", kind.name());
-        Some(DeltaDiscoveryResponse { resources, type_url, nonce, removed_resources })
+        Some(self.respond(kind, resources, removed_resources, None))
     }
 }
 
@@ -305,6 +373,31 @@ mod tests {
         assert!(session.sent().is_empty());
         session.update(resources(&[("a", 1, 1)]));
         assert_eq!(session.sent(), ["Routes +r"]);
+    }
+
+    #[test]
+    fn a_rejected_inbound_listener_is_sent_alone_then_without_logs_and_then_removed() {
+        let (mut session, mut next) = (running(), resources(&[("a", 1, 1), ("b", 1, 1)]));
+        for name in ["in", "out"] {
+            next.add(Listener, name, &RouteConfiguration::default(), Vec::new());
+        }
+        next.inbound.insert("in".to_owned(), next.all(Listener).get("l").cloned());
+        session.update(next.clone());
+        for expected in ["Listener +in +out", "Listener +in", "Listener +in"] {
+            assert_eq!(session.sent(), [expected]);
+            assert!(session.answer(Listener, Some("bad")).is_some());
+        }
+        assert_eq!(session.sent(), ["Listener -in"]);
+        session.accept(&[Listener]);
+        assert!(session.sent().is_empty());
+
+        // The fault of another listener does not close it.
+        session.update(next);
+        assert_eq!(session.sent(), ["Listener +in +out"]);
+        assert!(session.answer(Listener, Some("address in use")).is_some());
+        assert_eq!(session.sent(), ["Listener +in"]);
+        session.accept(&[Listener]);
+        assert!(session.sent().is_empty());
     }
 
     #[test]

@@ -34,7 +34,9 @@ impl<'a> Generator<'a> {
         for (upstream, config, outbound) in upstreams.iter() {
             self.upstream(upstream, config, outbound, &inbound.leaf);
         }
-        proxy.expose.paths.iter().for_each(|path| self.expose(path));
+        if !proxy.envoy_extensions.iter().any(|extension| extension.required) {
+            proxy.expose.paths.iter().for_each(|path| self.expose(path));
+        }
         if proxy.expose.checks {
             self.warn("Expose.Checks is ignored, and checks go directly to the service; list them in Expose.Paths");
         }
@@ -94,6 +96,9 @@ impl<'a> Generator<'a> {
                 "envoy_listener_json and envoy_cluster_json are not supported and may restrict traffic, so the \
                  upstream {name:?} has no listener; remove them"
             ));
+        }
+        if upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() {
+            return self.warn(format!("the upstream {name:?} has no listener: set its LocalBindPort"));
         }
         let limits = config.limits.clone().unwrap_or_default();
         let passive_check = config.passive_health_check.clone().unwrap_or_default();

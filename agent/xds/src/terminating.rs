@@ -9,17 +9,22 @@ use crate::proto::route::RouteAction;
 use crate::routes::{hash_policies, timeout};
 use crate::tls;
 use lictor_mesh::{Instance, Linked};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 impl Generator<'_> {
     pub(crate) fn terminating(&mut self, services: &[Linked]) {
-        let mut chains = Vec::new();
+        let (mut chains, mut names) = (Vec::new(), BTreeSet::new());
         for service in services {
             let (name, datacenter) = (&service.link.service.name, service.inbound.leaf.datacenter());
             for (subset, instances) in &service.instances {
                 let dot = if subset.is_empty() { "" } else { "." };
                 let sni =
                     format!("{subset}{dot}{name}.default.{datacenter}.internal.{}", self.snapshot.roots.trust_domain);
+                if !names.insert(sni.to_ascii_lowercase()) {
+                    self.warn(format!("{sni} names both a service and a subset, and only one is served; rename one"));
+                    continue;
+                }
                 let only_passing = service.resolver.subsets.get(subset).is_some_and(|subset| subset.only_passing);
                 self.linked_cluster(sni.clone(), service, instances, only_passing);
                 let action = RouteAction {

@@ -110,11 +110,14 @@ fn mesh(command: &MeshCommand, store: &Store, may: &dyn Authorizer) -> Result<()
 }
 
 /// Rules are case-sensitive, and an entry applies to its name in any case. So a write also needs the permission for
-/// the spelling of the entry that it replaces, and for that of a registered service.
+/// the spelling of the entry that it replaces, and for those of the registered service and its proxies.
 fn config_entry(kind: Kind, name: &str, store: &Store, may: &dyn Authorizer) -> Asked {
     let stored = store.config_entries().get(kind, name).map(|row| row.entry.name());
-    let registered = store.services.of_name(&folded(name)).next().map(|service| service.name.as_str());
-    [Some(name), stored, registered].into_iter().flatten().try_for_each(|name| kind.permit(Access::Write, name, may))
+    let key = folded(name);
+    let registered = store.services.of_name(&key).map(|service| service.name.as_str());
+    let proxied: Vec<_> = store.services.in_mesh(&key).filter_map(|proxy| Proxy::destination_of(proxy)).collect();
+    let mut spellings = [name].into_iter().chain(stored).chain(registered).chain(proxied.iter().map(String::as_str));
+    spellings.try_for_each(|name| kind.permit(Access::Write, name, may))
 }
 
 /// What is not said about the node counts as unchanged only for one that is left as it is.

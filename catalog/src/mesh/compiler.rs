@@ -16,6 +16,12 @@ const DEPTH_MAX: usize = 32;
 /// Maximum number of splits of a node. Nested splitters multiply theirs.
 const SPLITS_MAX: usize = 1024;
 
+/// Bounds the time and the memory of one compilation, which is part of applying a write. In bytes that it may copy.
+const WORK_MAX: usize = 8 << 20;
+
+/// The work of one step towards a target, apart from its name.
+const STEP_WORK: usize = 512;
+
 /// The chain to compile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ChainRequest {
@@ -42,6 +48,7 @@ impl ConfigEntries {
             protocol: None,
             effective: ChainOverrides::default(),
             open_splitters: Vec::new(),
+            work: 0,
             nodes: BTreeMap::new(),
             targets: BTreeMap::new(),
         };
@@ -106,6 +113,8 @@ struct Compiler<'a> {
     effective: ChainOverrides,
     /// The keys of the splitters that are being compiled, the outermost first.
     open_splitters: Vec<String>,
+    /// See [`WORK_MAX`].
+    work: usize,
     nodes: BTreeMap<String, ChainNode>,
     targets: BTreeMap<String, ChainTarget>,
 }
@@ -126,6 +135,13 @@ impl<'a> Compiler<'a> {
         let key = format!("{node_type}:{name}");
         self.nodes.insert(key.clone(), ChainNode { node_type: node_type.to_owned(), name, ..node });
         key
+    }
+
+    fn spend(&mut self, work: usize) -> Result<(), Invalid> {
+        self.work += work;
+        let service = &self.request.service;
+        ensure!(self.work <= WORK_MAX, "discovery chain {service:?} is too large; use fewer routes, splits or targets");
+        Ok(())
     }
 
     fn require_protocol(&mut self, service: &str) -> Result<(), Invalid> {
@@ -190,7 +206,8 @@ impl<'a> Compiler<'a> {
                 node.load_balancer = node.load_balancer.or_else(|| hashing.cloned());
                 node.splits.push(ChainSplit { definition: split.clone(), weight: split.weight, next_node });
             } else {
-                node.splits.extend(next.splits.iter().map(|inner| nested(split, inner)));
+                self.spend(json_size(split) * next.splits.len() + json_size(&next.splits))?;
+                node.splits.extend(self.nodes[&next_node].splits.iter().map(|inner| nested(split, inner)));
             }
             ensure!(
                 node.splits.len() <= SPLITS_MAX,
@@ -212,6 +229,10 @@ impl<'a> Compiler<'a> {
         let (found, entry) =
             self.target(TargetReference { service, service_subset, datacenter, peer: String::new() })?;
         let id = id_of(&found);
+        let key = format!("resolver:{id}");
+        if self.nodes.contains_key(&key) {
+            return Ok(key);
+        }
         let mut targets = Vec::new();
         let failover = entry.failover.get(&found.service_subset).or_else(|| entry.failover.get(WILDCARD));
         for reference in failover.into_iter().flat_map(|failover| failover.references()) {
@@ -249,6 +270,7 @@ impl<'a> Compiler<'a> {
     fn target(&mut self, mut at: TargetReference) -> Result<(TargetReference, &'a ServiceResolver), Invalid> {
         let mut visited = Vec::new();
         loop {
+            self.spend(STEP_WORK + at.service.len() + at.datacenter.len() + at.peer.len())?;
             if at.peer.is_empty() {
                 self.require_protocol(&at.service)?;
             }
@@ -335,6 +357,10 @@ fn nested(outer: &Split, inner: &ChainSplit) -> ChainSplit {
     };
     let share = f64::from(outer.weight.0) * f64::from(inner.weight.0) / f64::from(Weight::FULL.0);
     ChainSplit { definition, weight: Weight(share.round() as i32), next_node: inner.next_node.clone() }
+}
+
+fn json_size(document: &impl serde::Serialize) -> usize {
+    serde_json::to_vec(document).map_or(0, |text| text.len())
 }
 
 fn qualified(service: &str) -> String {

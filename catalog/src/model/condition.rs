@@ -125,6 +125,8 @@ kinds! {
         "Correct the file, check it with `lictor validate`, and run `lictor reload`. The agent would not start with it.";
     BackupOverdue "backup-overdue" Critical "Backup overdue"
         "Start `lictor snapshot agent`, or read its log. If backups are no longer wanted, run `lictor kv delete consul-snapshot/lock`.";
+    MeshRoot "mesh-root" Warning "Root of the mesh expires"
+        "Replace the root with `lictor connect ca set-config`. Envoy refuses all certificates of an expired root.";
 }
 
 #[cfg(test)]

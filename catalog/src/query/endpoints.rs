@@ -167,7 +167,7 @@ fn links(row: &ConfigRow) -> Vec<GatewayService> {
             Vec::from_iter(gateway.services().map(|(listener, service)| GatewayService {
                 port: listener.port,
                 protocol: listener.protocol.clone(),
-                hosts: service.hosts.clone(),
+                hosts: service.hosts().to_vec(),
                 ..link(&service.name)
             }))
         }

@@ -71,7 +71,13 @@ pub enum MeshRows {
 /// A name may follow a namespace and a partition, which are ignored: there are only the default ones.
 #[must_use]
 pub fn bare_name(name: &str) -> &str {
-    name.rsplit('/').next().unwrap_or(name)
+    name.splitn(3, '/').last().unwrap_or(name)
+}
+
+/// The text whose [`bare_name`] is this service's name.
+#[must_use]
+pub fn qualified_name(service: &str) -> String {
+    if service.contains('/') { format!("default/default/{service}") } else { service.to_owned() }
 }
 
 impl MeshQuery {
@@ -177,11 +183,7 @@ impl MeshQuery {
                 entries.intention(source, destination).as_ref().map_or(Ok(()), either_side)
             }
             Self::IntentionById(id) => entries.intention_by_id(id).as_ref().map_or(Ok(()), either_side),
-            Self::Matches(side, names) => names.iter().map(|name| bare_name(name)).try_for_each(|name| {
-                read(Resource::Intention, name)?;
-                let stored = entries.service_intentions(name).filter(|_| *side == Side::Destination);
-                stored.map_or(Ok(()), |entry| read(Resource::Intention, &entry.name))
-            }),
+            Self::Matches(_, names) => names.iter().try_for_each(|name| read(Resource::Intention, bare_name(name))),
             Self::Chain(request) => read(Resource::Service, &request.service),
             Self::Decision(_, service)
             | Self::Defaults(service, _)

@@ -109,6 +109,10 @@ impl Store {
                 part.mesh.addresses.extend(row.map(|(name, offset)| (Arc::clone(name), *offset)));
             }
         }
+        if part.holds_only_endpoints() {
+            // Endpoints change with the entries of gateways too, which a part does not have.
+            part.services.index = part.services.index.max(self.mesh.entries.index);
+        }
         part
     }
 

@@ -68,9 +68,10 @@ pub fn update(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: 
 /// Settings are read back without their key, and writing those again must keep the root.
 fn describes(settings: &CaSettings, root: &Authority) -> Result<bool, RootError> {
     Ok(match (settings.root_certificate.is_empty(), settings.private_key.reveal()) {
-        (false, _) => authority::der(&settings.root_certificate) == root.certificate,
+        (false, _) if authority::der(&settings.root_certificate) != root.certificate => false,
+        (false, "") => true,
         (true, "") => settings.key_kind.is_none_or(|kind| Some(kind) == lictor_pki::key_kind(&root.certificate)),
-        (true, key) => Issuer::new(&root.certificate, &PrivateKey::from_pem(key)?).is_ok(),
+        (_, key) => Issuer::new(&root.certificate, &PrivateKey::from_pem(key)?).is_ok(),
     })
 }
 

@@ -10,6 +10,7 @@ use crate::http::{self, answer, wire};
 use futures_util::future::Either;
 use lictor_base::time::{Instant, format_duration};
 use lictor_catalog::mesh::{CentralDefaults, Intention, Proxy};
+use lictor_catalog::query::qualified_name;
 use lictor_catalog::{Index, Service};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
@@ -76,7 +77,7 @@ fn failure(what: &str, reply: &Reply) -> Reply {
 async fn authorization<H: Host>(host: &H, way: &Way<'_>, source: &str, destination: &str) -> Result<Reply, Reply> {
     let mut params = Params::default();
     params.push("by", "destination");
-    params.push("name", destination);
+    params.push("name", qualified_name(destination));
     let reply = read_soon(host, way, MATCH, params).await;
     let matches: BTreeMap<String, Vec<Intention>> =
         serde_json::from_slice(&reply.body).map_err(|_text| failure("failed getting intention match", &reply))?;

@@ -15,7 +15,6 @@ use lictor_base::json::Object;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::mesh::Intention;
-use lictor_catalog::query::bare_name;
 use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
 use lictor_config::facts::Facts;
 use lictor_config::signing::{self as settings, BadSigning, CaSettings};
@@ -181,7 +180,8 @@ pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Re
         None => Err(Reply::text(400, "ClientCertURI not a valid Connect identifier")),
         Some(Identity::Other) => Err(Reply::text(400, "ClientCertURI not a valid Service identifier")),
         Some(Identity::Service) => {
-            let source = percent_decode_str(bare_name(&uri)).decode_utf8_lossy().into_owned();
+            let source =
+                percent_decode_str(uri.rsplit('/').next().unwrap_or_default()).decode_utf8_lossy().into_owned();
             Ok(Plan::Composite(Box::new(Composite::Authorization { source, destination: target })))
         }
     }

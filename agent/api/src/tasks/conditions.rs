@@ -50,6 +50,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
                 conditions.set(Source::Tokens, found, host.now());
             }
             conditions.set(Source::Backups, overdue_backup(&host.view(), host.unix_ms()), host.now());
+            conditions.set(Source::MeshRoot, expiring_root(&host.view(), host.unix_ms()), host.now());
             conditions.log_changes(host.now());
             announce(host, conditions, &mut announced).await;
             sleep(host, INTERVAL).await;
@@ -73,6 +74,14 @@ fn overdue_backup(view: &View, unix_ms: u64) -> Option<Condition> {
     let schedule: BackupSchedule = serde_json::from_slice(row.entry().value).ok()?;
     let detail = format!("the last scheduled backup began at {}", rfc3339(schedule.last_snapshot_unix_ms));
     (unix_ms > schedule.overdue_unix_ms).then(|| Condition::new(ConditionKind::BackupOverdue, detail))
+}
+
+/// A root is not renewed by itself, and an imported one may be short-lived.
+fn expiring_root(view: &View, unix_ms: u64) -> Option<Condition> {
+    let root = view.store.authority().filter(|root| view.leading && root.not_before < root.not_after)?;
+    let is_due = unix_ms / 1000 >= root.not_after - (root.not_after - root.not_before) / 10;
+    let detail = || format!("it is valid until {}", rfc3339(root.not_after.saturating_mul(1000)));
+    is_due.then(|| Condition::new(ConditionKind::MeshRoot, detail()))
 }
 
 /// The problems of the tokens that DNS and requests without a token use. `None` while no server can tell.
@@ -230,6 +239,15 @@ mod tests {
         assert_eq!(overdue_backup(&view, 9), None);
         assert_eq!(overdue_backup(&view, 10).unwrap().kind(), Some(ConditionKind::BackupOverdue));
         assert_eq!(overdue_backup(&View { leading: false, ..view }, 10), None);
+    }
+
+    #[test]
+    fn the_leader_reports_a_root_from_the_last_tenth_of_its_lifetime_on() {
+        let root = lictor_catalog::Authority { not_before: 100, not_after: 200, ..Default::default() };
+        let entry = lictor_catalog::command::Entry { time_ms: 0, id: 0, command: Command::Authority(Box::new(root)) };
+        let mut view = View { leading: true, ..View::default() };
+        view.store.apply(lictor_catalog::Index(1), &entry);
+        assert_eq!([189, 190, 300].map(|unix_s| expiring_root(&view, unix_s * 1000).is_some()), [false, true, true]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::Secret;
-use lictor_mesh::{Incomplete, Snapshot, Source};
+use lictor_mesh::{Incomplete, Role, Snapshot, Source};
 use lictor_xds::{BadRequest, Decoder, Request, Resources, Session};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,8 +34,10 @@ pub(super) struct XdsStream {
     session: Session,
     /// The proxy's service ID, from the first request.
     proxy: Option<String>,
-    /// The service that the token must be allowed to write, once the proxy is registered.
-    service: Option<String>,
+    /// The latest complete configuration.
+    snapshot: Option<Snapshot>,
+    /// The services of a terminating gateway that the token may not write.
+    denied: BTreeSet<String>,
     snapshots: BoxStream<'static, Result<Snapshot, Incomplete>>,
     ticks: Interval,
     /// Those that have been logged.
@@ -57,7 +59,8 @@ impl XdsStream {
             decoder: Decoder::default(),
             session: Session::default(),
             proxy: None,
-            service: None,
+            snapshot: None,
+            denied: BTreeSet::new(),
             snapshots: stream::pending().boxed(),
             ticks,
             warnings: BTreeSet::new(),
@@ -94,7 +97,13 @@ impl XdsStream {
                     Some(Err(_)) | None => return Err(Status::new(Code::Ok, "")),
                 },
                 Some(snapshot) = self.snapshots.next() => self.update(snapshot).await?,
-                _ = self.ticks.tick() => self.authorize().await?,
+                _ = self.ticks.tick() => {
+                    let before = self.denied.clone();
+                    self.authorize().await?;
+                    if self.denied != before {
+                        self.generate();
+                    }
+                }
             }
         }
     }
@@ -120,18 +129,28 @@ impl XdsStream {
         match snapshot {
             Ok(snapshot) => {
                 // Shared watches may still hold what the token could read earlier.
-                let service = snapshot.registration.identity();
-                if self.service.as_deref() != Some(service) {
-                    self.service = Some(service.to_owned());
+                let is_authorized = matches!(snapshot.role, Role::Sidecar(_) | Role::Ingress(_))
+                    && self.snapshot.as_ref().is_some_and(|old| old.registration == snapshot.registration);
+                self.snapshot = Some(snapshot);
+                if !is_authorized {
                     self.authorize().await?;
                 }
-                let resources = Resources::of(&snapshot);
-                self.warn(resources.warnings());
-                self.session.update(resources);
+                self.generate();
             }
             Err(incomplete) => self.warn(&BTreeSet::from([format!("the proxy waits: {incomplete}")])),
         }
         Ok(())
+    }
+
+    fn generate(&mut self) {
+        let Some(mut snapshot) = self.snapshot.clone() else { return };
+        if let Role::Terminating(services) = &mut snapshot.role {
+            *services = services.iter().filter(|one| !self.denied.contains(&one.link.service.name)).cloned().collect();
+        }
+        let resources = Resources::of(&snapshot);
+        let denials = self.denied.iter().map(|name| format!("{name:?} is not served: the token lacks service:write"));
+        self.warn(&denials.chain(resources.warnings().iter().cloned()).collect());
+        self.session.update(resources);
     }
 
     fn warn(&mut self, warnings: &BTreeSet<String>) {
@@ -156,9 +175,16 @@ impl XdsStream {
             let service = dispatcher.local().services.get(id.as_str())?.clone();
             Some(Proxy::destination_of(&service).unwrap_or_else(|| service.name.to_string()))
         };
-        let Some(service) = self.service.clone().or_else(registered) else { return Ok(()) };
-        let allowed = caller.may.ask(Access::Write, Resource::Service, &service);
-        allowed.map_err(|right| Status::new(Code::PermissionDenied, caller.lacks(&right)))
+        let known = self.snapshot.as_ref().map(|snapshot| snapshot.registration.identity().to_owned());
+        // Envoy reconnects. A stream that waited would hold memory for a caller without any permission.
+        let unknown = || Status::new(Code::NotFound, format!("no proxy {id:?} is registered with this agent"));
+        let service = known.or_else(registered).ok_or_else(unknown)?;
+        let may_write = |service: &str| caller.may.ask(Access::Write, Resource::Service, service);
+        if let Some(Role::Terminating(services)) = self.snapshot.as_ref().map(|snapshot| &snapshot.role) {
+            let names = services.iter().map(|one| &one.link.service.name);
+            self.denied = names.filter(|name| may_write(name).is_err()).cloned().collect();
+        }
+        may_write(&service).map_err(|right| Status::new(Code::PermissionDenied, caller.lacks(&right)))
     }
 }
 

@@ -48,7 +48,8 @@ document! {
     /// A service behind a listener, or all (`*`).
     IngressService {
         name: String = "Name",
-        hosts: Vec<String> = "Hosts",
+        /// Go's client tells `null` from an empty list.
+        hosts: Option<Vec<String>> = "Hosts",
         tls: Option<IngressServiceTls> = "TLS" omitempty,
         request_headers: Option<HeaderModifiers> = "RequestHeaders" omitempty,
         response_headers: Option<HeaderModifiers> = "ResponseHeaders" omitempty,
@@ -106,6 +107,14 @@ document! {
     }
 }
 
+impl IngressService {
+    /// The host names that lead to it.
+    #[must_use]
+    pub fn hosts(&self) -> &[String] {
+        self.hosts.as_deref().unwrap_or_default()
+    }
+}
+
 impl IngressGateway {
     /// Each service with its listener.
     pub fn services(&self) -> impl Iterator<Item = (&IngressListener, &IngressService)> {
@@ -128,7 +137,7 @@ impl IngressGateway {
         }
         self.listeners.iter().try_for_each(IngressListener::validate)?;
         for (listener, service) in self.services() {
-            service.hosts.iter().try_for_each(|host| self.validate_host(host))?;
+            service.hosts().iter().try_for_each(|host| self.validate_host(host))?;
             self.validate_sds(listener, service)?;
         }
         let defaults = self.defaults.iter().map(|defaults| &defaults.passive_health_check);
@@ -171,7 +180,7 @@ impl IngressGateway {
         ensure!(!cert || cluster || gateway_cluster, "{no_cluster} ({place})");
         let place = format!("service {:?} on {place}", service.name);
         ensure!(
-            !service_cert || !service.hosts.is_empty(),
+            !service_cert || !service.hosts().is_empty(),
             "A service specifying TLS.SDS.CertResource must have at least one item in Hosts ({place})"
         );
         ensure!(!service_cert || service_cluster || cluster || gateway_cluster, "{no_cluster} ({place})");
@@ -208,19 +217,19 @@ impl IngressListener {
             }
             ensure!(http || name != WILDCARD, "Wildcard service name is only valid for protocol = 'http' ({place})");
             ensure!(
-                http || hosts.is_empty(),
+                http || hosts.iter().all(Vec::is_empty),
                 "Associating hosts to a service is not supported for the {protocol} protocol ({place})"
             );
             ensure!(!name.is_empty(), "Service name cannot be blank ({place})");
             ensure!(
-                name != WILDCARD || hosts.is_empty(),
+                name != WILDCARD || hosts.iter().all(Vec::is_empty),
                 "Associating hosts to a wildcard service is not supported ({place})"
             );
         }
         if let Some(name) = first_repeat(services.iter().map(|service| &service.name)) {
             return Err(Invalid(format!("Service {name} cannot be added multiple times ({place})")));
         }
-        let repeated_host = first_repeat(services.iter().flat_map(|service| &service.hosts));
+        let repeated_host = first_repeat(services.iter().flat_map(IngressService::hosts));
         ensure!(repeated_host.is_none(), "Hosts must be unique within a specific listener ({place})");
         Ok(())
     }

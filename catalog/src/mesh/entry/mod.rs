@@ -29,6 +29,9 @@ use settings::{ExportedServices, MeshSettings};
 use std::collections::BTreeSet;
 use std::fmt;
 
+/// Maximum nesting of the objects and lists of an entry.
+const DEPTH_MAX: usize = 32;
+
 macro_rules! kinds {
     ($($kind:ident($type:ty) = $word:literal,)*) => {
         /// The kind of a [`ConfigEntry`], in the order of the names. It is stored by name.
@@ -246,6 +249,10 @@ impl ConfigEntry {
     pub fn validate(&self) -> Result<(), Invalid> {
         ensure!(!self.name().is_empty(), "Name is required");
         Invalid::unless_empty(&meta_problems(self.meta()))?;
+        // Every server must be able to decode it from the log, and every proxy from within a larger response.
+        let stored = serde_json::from_str(&self.to_json()).ok().filter(|value| depth(value) <= DEPTH_MAX);
+        let stored = stored.ok_or_else(|| Invalid(format!("its values are nested more than {DEPTH_MAX} deep")))?;
+        Self::decode(&stored).map_err(|error| Invalid(format!("it cannot be stored: {error}")))?;
         match self {
             Self::ApiGateway(entry) => entry.validate(),
             Self::ExportedServices(entry) => entry.validate(),
@@ -283,6 +290,14 @@ impl ConfigEntry {
 }
 
 /// Keys that clients send back from a response, and those that name the only namespace, are no problem.
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+        _ => 0,
+    }
+}
+
 fn key_problem(unknown: &UnknownKey<'_>) -> Option<String> {
     let UnknownKey { path, key, value } = unknown;
     let is_top = path == key;

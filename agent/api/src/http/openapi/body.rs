@@ -156,8 +156,7 @@ pub struct ServiceDefinition {
     /// The name by default.
     #[schemars(rename = "ID")]
     id: Option<String>,
-    /// As in the catalog. Any other word makes an ordinary service.
-    kind: Option<String>,
+    kind: Option<Kind>,
     tags: Option<Texts>,
     /// By default that of the node; not `0.0.0.0` or `::`.
     address: Option<String>,

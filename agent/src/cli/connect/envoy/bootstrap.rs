@@ -164,13 +164,17 @@ fn listener(name: &str, address: SocketAddr, matcher: &Value, cluster: &str, pat
         {"match": {"prefix": "/"}, "direct_response": {"status": 404}},
     ]);
     let router = json!({"@type": type_url("envoy.extensions.filters.http.router.v3.Router")});
-    let manager = json!({
+    let mut manager = json!({
         "@type": type_url("envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager"),
         "stat_prefix": name,
         "codec_type": "HTTP1",
         "route_config": {"name": "self_admin_route", "virtual_hosts": [{"name": ADMIN, "domains": ["*"], "routes": routes}]},
         "http_filters": [{"name": "envoy.filters.http.router", "typedConfig": router}],
     });
+    if matcher.get("prefix").is_some() {
+        // Otherwise `/stats/../config_dump` would reveal the token.
+        manager["normalize_path"] = true.into();
+    }
     let filter = json!({"name": "envoy.filters.network.http_connection_manager", "typedConfig": manager});
     json!({"name": format!("{name}_listener"), "address": socket(address), "filter_chains": [{"filters": [filter]}]})
 }

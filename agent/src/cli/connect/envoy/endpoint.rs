@@ -32,7 +32,7 @@ impl Xds {
         let authorities = if own.is_empty() { options.ca_files() } else { &own };
         let url = match setting(matches, world, "grpc-addr", "CONSUL_GRPC_ADDR") {
             Some(url) => url,
-            None => discover(client, !authorities.is_empty())?,
+            None => discover(client, !authorities.is_empty(), !own.is_empty())?,
         };
         let (address, is_encrypted) = match url.split_once("://") {
             Some(("unix", path)) => (json!({"pipe": {"path": path}}), !own.is_empty()),
@@ -44,17 +44,18 @@ impl Xds {
 }
 
 /// Asks the agent. The port with TLS is preferred if its certificate can be verified.
-fn discover(client: &Client, has_authority: bool) -> Result<String, Failure> {
+fn discover(client: &Client, has_authority: bool, wants_tls: bool) -> Result<String, Failure> {
+    let host = client.ip().unwrap_or_else(|| [127, 0, 0, 1].into());
     let (plain, encrypted) = match client.get::<Value>("/v1/agent/self", &[]) {
         Ok(agent) => {
             let port = |name| agent["xDS"]["Ports"][name].as_u64();
             (port("Plaintext"), port("TLS"))
         }
-        // A service's token usually lacks `agent:read`.
-        Err(ClientError::Status { status: 403, .. }) => (Some(8502), None),
+        // A service's token usually lacks `agent:read`. It must not leave the machine without TLS.
+        Err(ClientError::Status { status: 403, .. }) if host.is_loopback() && !wants_tls => (Some(8502), None),
+        Err(ClientError::Status { status: 403, .. }) => (None, Some(8503)),
         Err(error) => return Err(Failure::doing("Error looking up the agent's gRPC port")(error)),
     };
-    let host = client.ip().unwrap_or_else(|| [127, 0, 0, 1].into());
     match (plain, encrypted) {
         (_, Some(port)) if has_authority || plain.is_none() => Ok(format!("https://{host}:{port}")),
         (Some(port), _) => Ok(format!("{host}:{port}")),
