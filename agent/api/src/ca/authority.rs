@@ -48,6 +48,10 @@ pub struct Key {
     pub private: Vec<u8>,
 }
 
+/// The serial number of a cluster's first root. That of earlier releases is 1, and keeps the name that they gave it.
+#[doc(hidden)]
+pub const FIRST_SERIAL: u64 = 2;
+
 /// The name of a cluster in certificates.
 #[must_use]
 pub fn trust_domain(id: Uuid) -> String {
@@ -75,7 +79,7 @@ pub(super) fn self_signed(
     let mut params = root(trust_domain)?;
     (params.not_before, params.not_after) = (date(not_before), date(not_after));
     params.serial_number = Some(serial.into());
-    if serial > 1 {
+    if serial > FIRST_SERIAL {
         // Some verifiers take a cross-signed root for self-signed if it has its issuer's name.
         params.distinguished_name.push(DnType::OrganizationalUnitName, format!("root {serial}"));
     }

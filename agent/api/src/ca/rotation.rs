@@ -76,7 +76,12 @@ fn describes(settings: &CaSettings, root: &Authority) -> Result<bool, RootError>
 }
 
 fn successor(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u64) -> Result<Successor, RootError> {
-    let root = root(active.trust_domain, settings, active.serial.saturating_add(1), unix_ms / 1000)?;
+    let root = root(
+        active.trust_domain,
+        settings,
+        active.serial.max(authority::FIRST_SERIAL).saturating_add(1),
+        unix_ms / 1000,
+    )?;
     let cross_signed = match path_length(active) {
         _ if forced => Bytes::new(),
         Some(0) => return Err(RootError::PathLength),

@@ -241,10 +241,10 @@ pub static ROUTES: &[Route] = &[
     get("/v1/discovery-chain/{service}", Read(R::Service), Catalog, mesh::chain).says(
         "The routers, splitters and resolvers through which a service is reached",
         &[p::READ, p::CHAIN],
-        one::<Document>(),
+        one::<m::DiscoveryChain>(),
     ),
     change(Method::Post, "/v1/discovery-chain/{service}", Read(R::Service), Body::Json, mesh::chain)
-        .says("The same, with the settings of one upstream", &[p::READ, p::CHAIN], one::<Document>())
+        .says("The same, with the settings of one upstream", &[p::READ, p::CHAIN], one::<m::DiscoveryChain>())
         .reads(json::<m::ChainOverrides>()),
     change(Method::Put, "/v1/config", Filtered, Body::Json, mesh::entries::write)
         .says("Creates or replaces a config entry", &[p::HERE, p::ENTRY_CAS], TRUE)

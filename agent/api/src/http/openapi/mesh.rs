@@ -1,4 +1,4 @@
-//! The bodies of the mesh's requests. `lictor_catalog::mesh` decodes them; here only their main fields are described.
+//! The documents of the mesh. `lictor_catalog::mesh` defines them; here only their main fields are described.
 
 #![expect(dead_code, reason = "only the schemas of these types are used")]
 
@@ -42,4 +42,73 @@ pub(in crate::http) struct ChainOverrides {
     override_protocol: Option<Value>,
     override_connect_timeout: Option<Value>,
     override_mesh_gateway: Option<Value>,
+}
+
+/// The routers, splitters and resolvers between the name of a service and its instances.
+#[derive(JsonSchema)]
+#[schemars(rename_all = "PascalCase")]
+pub(in crate::http) struct DiscoveryChain {
+    chain: Chain,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "PascalCase")]
+struct Chain {
+    service_name: String,
+    namespace: String,
+    partition: String,
+    datacenter: String,
+    /// No router, splitter or resolver has shaped it.
+    #[schemars(default)]
+    default: bool,
+    protocol: String,
+    start_node: String,
+    nodes: BTreeMap<String, ChainNode>,
+    targets: BTreeMap<String, ChainTarget>,
+    #[schemars(rename = "AutoVirtualIPs")]
+    auto_virtual_ips: Vec<String>,
+    #[schemars(rename = "ManualVirtualIPs")]
+    manual_virtual_ips: Vec<String>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "PascalCase")]
+struct ChainNode {
+    /// `router`, `splitter` or `resolver`.
+    r#type: String,
+    name: String,
+    routes: Option<Vec<Document>>,
+    splits: Option<Vec<Document>>,
+    resolver: Option<Resolver>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "PascalCase")]
+struct Resolver {
+    connect_timeout: String,
+    #[schemars(default)]
+    default: bool,
+    target: String,
+    failover: Option<Document>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "PascalCase")]
+struct ChainTarget {
+    connect_timeout: String,
+    #[schemars(rename = "ID")]
+    id: String,
+    service: String,
+    service_subset: Option<String>,
+    namespace: String,
+    partition: String,
+    #[schemars(default)]
+    datacenter: String,
+    mesh_gateway: Document,
+    subset: Document,
+    transparent_proxy: Document,
+    #[schemars(rename = "SNI", default)]
+    sni: String,
+    #[schemars(default)]
+    name: String,
 }

@@ -32,7 +32,7 @@ fn roots_are_shown_once_there_is_one() {
     world.apply(authority(8));
     let id = "00000000-0000-0000-0000-000000000007";
     let root = format!(
-        r#"{{"ID":"0a:ff","Name":"Consul CA Primary Cert","SerialNumber":1,"SigningKeyID":"01","ExternalTrustDomain":"{id}","NotBefore":"1970-01-01T00:00:00Z","NotAfter":"2027-01-15T08:00:00Z","RootCert":"{PEM}","IntermediateCerts":null,"Active":true,"PrivateKeyType":"ec","PrivateKeyBits":256,"CreateIndex":11,"ModifyIndex":11}}"#
+        r#"{{"ID":"0a:ff","Name":"Consul CA Root Cert","SerialNumber":1,"SigningKeyID":"01","ExternalTrustDomain":"{id}","NotBefore":"1970-01-01T00:00:00Z","NotAfter":"2027-01-15T08:00:00Z","RootCert":"{PEM}","IntermediateCerts":null,"Active":true,"PrivateKeyType":"ec","PrivateKeyBits":256,"CreateIndex":11,"ModifyIndex":11}}"#
     );
     let roots = format!(r#"200 {{"ActiveRootID":"0a:ff","TrustDomain":"{id}.consul","Roots":[{root}]}}"#);
     for path in ["/v1/connect/ca/roots", "/v1/agent/connect/ca/roots", "/v1/connect/ca/roots?pem=0"] {

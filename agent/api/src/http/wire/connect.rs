@@ -2,7 +2,7 @@
 
 use super::date::rfc3339;
 use super::{Encoded, go};
-use crate::ca::authority::{Certificate, trust_domain};
+use crate::ca::authority::{Certificate, FIRST_SERIAL, trust_domain};
 use crate::ca::pem;
 use crate::call::{Encoding, Form};
 use lictor_base::time::format_duration;
@@ -145,7 +145,7 @@ impl WireRoot {
         let (private_key_type, private_key_bits) = lictor_pki::key_kind(certificate).unwrap_or(("ec", 256));
         Self {
             id: hexadecimal(id),
-            name: "Consul CA Primary Cert",
+            name: if *serial < FIRST_SERIAL { "Consul CA Root Cert" } else { "Consul CA Primary Cert" },
             serial_number: *serial,
             signing_key_id: hexadecimal(key_id),
             external_trust_domain: *trust_domain,
@@ -181,13 +181,13 @@ pub(in crate::http) struct WireConfiguration {
 #[schemars(rename = "CertificateLives")]
 struct Lives {
     #[serde(rename = "IntermediateCertTTL")]
-    #[schemars(with = "Value", default)]
+    #[schemars(default)]
     intermediate: String,
     #[serde(rename = "LeafCertTTL")]
-    #[schemars(with = "Value", default)]
+    #[schemars(default)]
     leaf: String,
     #[serde(rename = "RootCertTTL")]
-    #[schemars(with = "Value", default)]
+    #[schemars(default)]
     root: String,
 }
 
@@ -195,11 +195,17 @@ impl WireConfiguration {
     fn of(authority: Option<&Authority>, rotation: Option<&Rotation>) -> Self {
         let Signing { leaf_life, intermediate_life, root_life, state } =
             authority.map_or_else(Signing::default, |authority| authority.signing.clone());
+        let lives =
+            json!(Lives { intermediate: life(intermediate_life), leaf: life(leaf_life), root: life(root_life) });
+        let written = rotation.and_then(|rotation| serde_json::from_str(&rotation.config).ok());
+        let mut config: Value = written.unwrap_or_else(|| lives.clone());
+        // Durations are always shown as text.
+        for (key, value) in config.as_object_mut().into_iter().flatten().filter(|(_, value)| !value.is_string()) {
+            lives.get(key).into_iter().for_each(|text| value.clone_from(text));
+        }
         Self {
             provider: "consul",
-            config: rotation.and_then(|rotation| serde_json::from_str(&rotation.config).ok()).unwrap_or_else(|| {
-                json!(Lives { intermediate: life(intermediate_life), leaf: life(leaf_life), root: life(root_life) })
-            }),
+            config,
             state: Some(state).filter(|state| !state.is_empty()),
             force_without_cross_signing: rotation.is_some_and(|rotation| rotation.forced),
             create_index: authority.map_or(0, |authority| authority.create_index.0),

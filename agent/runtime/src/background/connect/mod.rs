@@ -5,6 +5,7 @@ pub mod leaves;
 
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
+use lictor_api::ca::authority::FIRST_SERIAL;
 use lictor_api::ca::rotation;
 use lictor_api::forward::Host as _;
 use lictor_api::tasks;
@@ -31,7 +32,7 @@ pub(crate) async fn keep_with(dispatcher: Arc<Dispatcher>, founding: Founding, s
     let plain = CaSettings { signing: founding.signing, ..CaSettings::default() };
     let generate = || {
         let trust_domain = founding.trust_domain.unwrap_or_else(|| dispatcher.rng().uuid());
-        rotation::root(trust_domain, settings.as_ref().unwrap_or(&plain), 1, clock::unix_ms() / 1000)
+        rotation::root(trust_domain, settings.as_ref().unwrap_or(&plain), FIRST_SERIAL, clock::unix_ms() / 1000)
     };
     tasks::ca::maintain(&*dispatcher, settings.as_ref(), generate).await;
 }
