@@ -372,6 +372,7 @@ fn the_agent_speaks_of_itself() {
     check("GET /v1/agent/members?wan=1", world, &format!("200 [{}]", member.replace("n1", "n1.dc1")));
     let version = env!("CARGO_PKG_VERSION");
     let (arch, os) = (std::env::consts::ARCH, std::env::consts::OS);
+    let xds = r#"{"SupportedProxies":{"envoy":["1.36.2","1.35.6","1.34.10","1.33.12","1.32.13","1.31.10"]},"Port":8503,"Ports":{"Plaintext":-1,"TLS":8503}}"#;
     let cpus = std::thread::available_parallelism().expect("known");
     let stats = format!(
         r#"{{"agent":{{"check_monitors":"0","check_ttls":"2","checks":"2","services":"2"}},"build":{{"lictor":"{version}","version":"1.22.0"}},"consul":{{"bootstrap":"false","known_datacenters":"1","leader":"true","leader_addr":"127.0.0.1:8300","server":"true"}},"raft":{{"applied_index":"9","caught_up":"true","commit_index":"9","consensus":"none","fsm_pending":"0","last_contact":"0","last_log_index":"9","num_peers":"0","protocol_version":"3","state":"Leader","term":"0","voters":"1"}},"runtime":{{"arch":"{arch}","cpu_count":"{cpus}","os":"{os}"}},"serf_lan":{{"encrypted":"false","failed":"0","health_score":"0","left":"0","members":"1"}}}}"#
@@ -380,7 +381,7 @@ fn the_agent_speaks_of_itself() {
         "GET /v1/agent/self",
         world,
         &format!(
-            r#"200 {{"Config":{{"Datacenter":"dc1","PrimaryDatacenter":"dc1","NodeName":"n1","NodeID":"{ID}","Revision":"","Server":true,"Version":"1.22.0","BuildDate":"1970-01-01T00:00:01Z"}},"DebugConfig":{{"Secret":"hidden","TaggedAddresses":{{}}}},"Coord":null,"Member":{member},"Stats":{stats},"Meta":{{"consul-version":"1.22.0"}}}}"#
+            r#"200 {{"Config":{{"Datacenter":"dc1","PrimaryDatacenter":"dc1","NodeName":"n1","NodeID":"{ID}","Revision":"","Server":true,"Version":"1.22.0","BuildDate":"1970-01-01T00:00:01Z"}},"DebugConfig":{{"GRPCAddrs":[],"GRPCPort":-1,"GRPCTLSPort":8503,"Secret":"hidden","TaggedAddresses":{{}}}},"Coord":null,"Member":{member},"Stats":{stats},"Meta":{{"consul-version":"1.22.0"}},"xDS":{xds}}}"#
         ),
     );
     check("GET /v1/status/leader", world, r#"200 "127.0.0.1:8300""#);

@@ -39,8 +39,11 @@ pub(in crate::http) struct Intention {
 #[schemars(rename_all = "PascalCase")]
 #[schemars(example = json!({"OverrideProtocol": "http", "OverrideConnectTimeout": "2s"}))]
 pub(in crate::http) struct ChainOverrides {
+    #[schemars(example = &"http")]
     override_protocol: Option<Value>,
+    #[schemars(example = &"2s")]
     override_connect_timeout: Option<Value>,
+    #[schemars(example = json!({"Mode": "none"}))]
     override_mesh_gateway: Option<Value>,
 }
 
@@ -59,7 +62,7 @@ struct Chain {
     partition: String,
     datacenter: String,
     /// No router, splitter or resolver has shaped it.
-    #[schemars(default)]
+    #[schemars(skip_serializing_if = "std::ops::Not::not")]
     default: bool,
     protocol: String,
     start_node: String,
@@ -77,8 +80,11 @@ struct ChainNode {
     /// `router`, `splitter` or `resolver`.
     r#type: String,
     name: String,
+    #[schemars(skip_serializing_if = "Option::is_none")]
     routes: Option<Vec<Document>>,
+    #[schemars(skip_serializing_if = "Option::is_none")]
     splits: Option<Vec<Document>>,
+    #[schemars(skip_serializing_if = "Option::is_none")]
     resolver: Option<Resolver>,
 }
 
@@ -86,9 +92,10 @@ struct ChainNode {
 #[schemars(rename_all = "PascalCase")]
 struct Resolver {
     connect_timeout: String,
-    #[schemars(default)]
+    #[schemars(skip_serializing_if = "std::ops::Not::not")]
     default: bool,
     target: String,
+    #[schemars(skip_serializing_if = "Option::is_none")]
     failover: Option<Document>,
 }
 
@@ -99,16 +106,17 @@ struct ChainTarget {
     #[schemars(rename = "ID")]
     id: String,
     service: String,
+    #[schemars(skip_serializing_if = "Option::is_none")]
     service_subset: Option<String>,
     namespace: String,
     partition: String,
-    #[schemars(default)]
+    #[schemars(skip_serializing_if = "String::is_empty")]
     datacenter: String,
     mesh_gateway: Document,
     subset: Document,
     transparent_proxy: Document,
-    #[schemars(rename = "SNI", default)]
+    #[schemars(rename = "SNI", skip_serializing_if = "String::is_empty")]
     sni: String,
-    #[schemars(default)]
+    #[schemars(skip_serializing_if = "String::is_empty")]
     name: String,
 }

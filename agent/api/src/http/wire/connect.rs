@@ -181,13 +181,13 @@ pub(in crate::http) struct WireConfiguration {
 #[schemars(rename = "CertificateLives")]
 struct Lives {
     #[serde(rename = "IntermediateCertTTL")]
-    #[schemars(default)]
+    #[schemars(skip_serializing_if = "String::is_empty")]
     intermediate: String,
     #[serde(rename = "LeafCertTTL")]
-    #[schemars(default)]
+    #[schemars(skip_serializing_if = "String::is_empty")]
     leaf: String,
     #[serde(rename = "RootCertTTL")]
-    #[schemars(default)]
+    #[schemars(skip_serializing_if = "String::is_empty")]
     root: String,
 }
 
