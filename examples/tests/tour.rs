@@ -374,7 +374,9 @@ fn the_configurations_are_valid() {
     fs::write(&around, "data_dir = \"/var/lib/lictor\"\nbind_addr = \"10.0.0.11\"").unwrap();
     for (place, configuration) in found.into_iter().enumerate() {
         let file = folder.0.join(format!("{place}.hcl"));
-        fs::write(&file, configuration).unwrap();
+        let entry = configuration.starts_with("Kind = ");
+        let entry = entry.then(|| format!("config_entries {{\nbootstrap {{\n{configuration}\n}}\n}}"));
+        fs::write(&file, entry.as_deref().unwrap_or(configuration)).unwrap();
         let output = Command::new(lictor().unwrap()).arg("validate").args([&around, &file]).output().unwrap();
         assert!(output.status.success(), "{configuration}\n{}", String::from_utf8_lossy(&output.stderr));
     }
