@@ -251,14 +251,10 @@ pub static ROUTES: &[Route] = &[
         .reads(json::<m::ConfigEntry>())
         .or(&[SENSELESS]),
     get("/v1/config/{entry}", Filtered, Catalog, mesh::entries::read)
-        .says("One config entry, those of a kind, or all", &[p::READ, p::FILTER], one::<Value>())
+        .says("One config entry, those of a kind, or all", &[p::READ, p::FILTER], one::<m::ConfigEntries>())
         .or(&[ABSENT, SENSELESS]),
     change(Method::Delete, "/v1/config/{entry}", Filtered, Body::None, mesh::entries::delete)
-        .says(
-            "Deletes a config entry; the response is `{}`, or with `cas` a boolean",
-            &[p::HERE, p::ENTRY_CAS],
-            one::<Value>(),
-        )
+        .says("Deletes a config entry", &[p::HERE, p::ENTRY_CAS], one::<m::EntryDeletion>())
         .or(&[ABSENT, SENSELESS]),
     get("/v1/connect/intentions", Filtered, Catalog, intentions::list).says(
         "All intentions, the highest precedence first",

@@ -120,3 +120,19 @@ struct ChainTarget {
     #[schemars(skip_serializing_if = "String::is_empty")]
     name: String,
 }
+
+/// One config entry, or a list of them.
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+pub(in crate::http) enum ConfigEntries {
+    One(Document),
+    List(Vec<Document>),
+}
+
+/// `{}`, or with `cas` whether the entry was deleted.
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+pub(in crate::http) enum EntryDeletion {
+    Done(Document),
+    Matched(bool),
+}
