@@ -2,7 +2,7 @@
 
 use super::objects::AuthMethod;
 use super::show::{self, Show};
-use super::{delete as delete_row, find, is_on, put, required, text, word};
+use super::{delete as delete_row, is_on, put, required, text, word};
 use crate::cli::client::{self, escape};
 use crate::cli::data;
 use crate::cli::verb::{Failure, Output, World};
@@ -110,7 +110,9 @@ pub(crate) fn read_arguments(command: Command) -> Command {
 pub(crate) fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let show = Show::read(matches)?;
     let name = word(matches, "name").ok_or_else(unnamed)?;
-    let found: Option<AuthMethod> = find(&world.client(matches)?, &path(&name))
+    let found: Option<AuthMethod> = world
+        .client(matches)?
+        .find(&path(&name), &[])
         .map_err(Failure::doing(format!("Error reading auth method {name:?}")))?;
     let found = found.ok_or_else(|| Failure::Refused(format!("Auth method not found with name {name:?}")))?;
     Ok(show.output(&found))
@@ -130,7 +132,7 @@ pub(crate) fn update(matches: &ArgMatches, world: &World) -> Result<Output, Fail
     let name = word(matches, "name").ok_or_else(unnamed)?;
     let client = world.client(matches)?;
     let doing = format!("Error updating auth method {name:?}");
-    let old: Option<AuthMethod> = find(&client, &path(&name)).map_err(Failure::doing(doing.clone()))?;
+    let old: Option<AuthMethod> = client.find(&path(&name), &[]).map_err(Failure::doing(doing.clone()))?;
     let old = old.ok_or_else(|| Failure::Refused(format!("Auth method not found with name {name:?}")))?;
     let kept = if is_on(matches, "no-merge") {
         AuthMethod { name: old.name, kind: old.kind, ..AuthMethod::default() }

@@ -136,15 +136,6 @@ fn put<T: Serialize, U: DeserializeOwned>(
     send(client, reqwest::Method::PUT, path, value).map_err(Failure::doing(doing))
 }
 
-/// What is at this path; `None` if the agent knows nothing of that name.
-fn find<T: DeserializeOwned>(client: &Client, path: &str) -> Result<Option<T>, ClientError> {
-    match client.get(path, &[]) {
-        Ok(found) => Ok(Some(found)),
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
 /// The whole id of the built-in row called `start`, or of the one row that begins with it.
 /// `list` has the rows, and `field` their ids.
 fn whole_id(client: &Client, list: &str, field: &str, kind: &str, start: &str) -> Result<String, Failure> {

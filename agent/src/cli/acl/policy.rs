@@ -2,7 +2,7 @@
 
 use super::objects::Policy;
 use super::show::{self, Show};
-use super::{by_flags, delete as delete_row, find, is_on, put, required, text, texts, whole_id, word, words};
+use super::{by_flags, delete as delete_row, is_on, put, required, text, texts, whole_id, word, words};
 use crate::cli::client::{self, Client, escape};
 use crate::cli::data;
 use crate::cli::verb::{Failure, Output, World};
@@ -77,7 +77,7 @@ impl By {
     /// The policy, to be changed.
     fn current(&self, client: &Client) -> Result<Policy, Failure> {
         let doing = "Error determining policy ID";
-        let found = find(client, &self.path(client)?).map_err(Failure::doing(doing))?;
+        let found = client.find(&self.path(client)?, &[]).map_err(Failure::doing(doing))?;
         let (Self::Id(given) | Self::Name(given)) = self;
         let kind = if matches!(self, Self::Id(_)) { "ID" } else { "name" };
         found.ok_or_else(|| Failure::Refused(format!("{doing}: No such policy with {kind}: {given}")))
@@ -94,7 +94,7 @@ pub(crate) fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failur
     let client = world.client(matches)?;
     let (By::Id(given) | By::Name(given)) = &by;
     let found: Option<Policy> =
-        find(&client, &by.path(&client)?).map_err(Failure::doing(format!("Error reading policy {given:?}")))?;
+        client.find(&by.path(&client)?, &[]).map_err(Failure::doing(format!("Error reading policy {given:?}")))?;
     let found = found.ok_or_else(|| Failure::Refused(format!("Error policy not found: {given}")))?;
     Ok(show.output(&found))
 }

@@ -2,7 +2,7 @@
 
 use super::objects::Role;
 use super::show::{self, Show};
-use super::{by_flags, delete as delete_row, find, grants, is_on, put, required, text, whole_id, word};
+use super::{by_flags, delete as delete_row, grants, is_on, put, required, text, whole_id, word};
 use crate::cli::client::{self, Client, escape};
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
@@ -53,7 +53,7 @@ pub(crate) fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failur
         }
     };
     let found: Option<Role> =
-        find(&world.client(matches)?, &path).map_err(Failure::doing(format!("Error reading role {given:?}")))?;
+        world.client(matches)?.find(&path, &[]).map_err(Failure::doing(format!("Error reading role {given:?}")))?;
     let found = found.ok_or_else(|| Failure::Refused(format!("Role not found with {kind} {given:?}")))?;
     Ok(show.output(&found))
 }
@@ -109,7 +109,7 @@ pub(crate) fn delete(matches: &ArgMatches, world: &World) -> Result<Output, Fail
         (None, name) => {
             let (name, doing) = (name.unwrap_or_default(), "Error determining role ID");
             let found: Option<Role> =
-                find(&client, &format!("{ROLE}/name/{}", escape(&name))).map_err(Failure::doing(doing))?;
+                client.find(&format!("{ROLE}/name/{}", escape(&name)), &[]).map_err(Failure::doing(doing))?;
             found.ok_or_else(|| Failure::Refused(format!("{doing}: No such role with name {name}")))?.id
         }
     };

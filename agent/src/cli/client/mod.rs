@@ -267,6 +267,18 @@ impl Client {
         self.parse(&body)
     }
 
+    /// As [`Self::get`]; `None` if the agent knows nothing at this path.
+    pub(crate) fn find<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &[(&str, String)],
+    ) -> Result<Option<T>, ClientError> {
+        match self.get(path, query) {
+            Err(error) if error.is_not_found() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
     pub(crate) fn parse<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, ClientError> {
         serde_json::from_slice(body).map_err(|error| self.strange(&error))
     }

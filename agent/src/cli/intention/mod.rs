@@ -5,7 +5,6 @@ mod suggest;
 mod write;
 
 use super::Verb;
-use super::client::{Client, ClientError};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -62,16 +61,4 @@ fn pair_query(source: &str, destination: &str) -> [(&'static str, String); 2] {
 
 fn id_path(id: &str) -> String {
     format!("{PATH}/{}", super::client::escape(id))
-}
-
-/// `None` for 404.
-fn find<T: serde::de::DeserializeOwned>(
-    client: &Client,
-    path: &str,
-    query: &[(&str, String)],
-) -> Result<Option<T>, ClientError> {
-    match client.get(path, query) {
-        Err(error) if error.is_not_found() => Ok(None),
-        result => result.map(Some),
-    }
 }

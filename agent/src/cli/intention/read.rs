@@ -1,6 +1,6 @@
 //! `intention check`, `get`, `list` and `match`.
 
-use super::{EXACT_PATH, Intention, PATH, find, id_path, pair_query};
+use super::{EXACT_PATH, Intention, PATH, id_path, pair_query};
 use crate::cli::args::{is_on, operands, words};
 use crate::cli::verb::{Failure, Output, World};
 use crate::cli::{client, format, table};
@@ -47,7 +47,7 @@ pub(super) fn get(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         ),
         _ => return Err(Failure::Usage("command requires exactly 1 or 2 arguments".to_owned())),
     };
-    let found = find(&world.client(matches)?, &path, &query).map_err(Failure::doing("Error reading the intention"))?;
+    let found = world.client(matches)?.find(&path, &query).map_err(Failure::doing("Error reading the intention"))?;
     let intention = found.ok_or_else(|| Failure::Refused(format!("Intention not found with {selection}")))?;
     Ok(Output::text(details(intention)))
 }

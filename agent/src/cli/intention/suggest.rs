@@ -1,6 +1,5 @@
 //! `intention suggest`: `service-intentions` entries that allow the dependencies that the agents have observed.
 
-use super::find;
 use crate::cli::args::{operands, text, word, words};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::verb::{Failure, Output, World};
@@ -57,7 +56,7 @@ struct Entry {
 
 impl Entry {
     fn load(client: &Client, name: &str) -> Result<Self, ClientError> {
-        let stored = find(client, &format!("/v1/config/{KIND}/{}", client::escape(name)), &[])?;
+        let stored = client.find(&format!("/v1/config/{KIND}/{}", client::escape(name)), &[])?;
         Ok(stored.unwrap_or_else(|| Self { kind: KIND.to_owned(), name: name.to_owned(), ..Self::default() }))
     }
 

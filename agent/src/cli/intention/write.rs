@@ -1,6 +1,6 @@
 //! `intention create` and `delete`.
 
-use super::{EXACT_PATH, Intention, PATH, find, id_path, pair_query};
+use super::{EXACT_PATH, Intention, PATH, id_path, pair_query};
 use crate::cli::args::{is_on, operands, texts, words};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{Failure, Output, World};
@@ -55,7 +55,7 @@ fn store(client: &Client, intention: &Intention, body: &Value, replace: bool) ->
     let (query, body) = (pair_query(source, destination), body.to_string().into_bytes());
     let doing =
         |action| Failure::doing(format!("Error {action} with source {source:?} and destination {destination:?}"));
-    let previous = replace.then(|| find::<Intention>(client, EXACT_PATH, &query)).transpose();
+    let previous = replace.then(|| client.find::<Intention>(EXACT_PATH, &query)).transpose();
     let Some(previous) = previous.map_err(doing("looking up intention for replacement"))?.flatten() else {
         let doing = Failure::doing(format!("Error creating intention {:?}", intention.to_string()));
         return client.expect(Method::POST, PATH, &[], body).map(|_| true).map_err(doing);
