@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 
 const UPSTREAM: u16 = 5000;
 
-fn program() -> Option<String> {
+pub fn program() -> Option<String> {
     let program = std::env::var("ENVOY").ok();
     if program.is_none() {
         skipped("ENVOY names no Envoy");

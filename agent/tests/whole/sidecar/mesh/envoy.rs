@@ -1,7 +1,8 @@
 //! The built-in proxy with real Envoys, in both directions. `ENVOY` names the program.
 
 use super::{CLIENT, Mesh, echo_server, echoed, header, http_server, http2_client, large_payload};
-use crate::cluster::{Agent, LICTOR, skipped};
+use crate::cluster::{Agent, LICTOR};
+use crate::envoy::program;
 use crate::sidecar::Sidecar;
 use crate::sidecar::traffic::at;
 use serde_json::{Value, json};
@@ -9,10 +10,6 @@ use std::process::Command;
 
 /// Each is the name of a service, too. The client's port is 9000 plus its position.
 const PROTOCOLS: [&str; 3] = ["tcp", "http", "http2"];
-
-fn program() -> Option<String> {
-    std::env::var("ENVOY").inspect_err(|_| skipped("ENVOY names no Envoy")).ok()
-}
 
 fn envoy(mesh: &Mesh, program: &str, agent: &Agent, token: &str, host: u8, flags: &str) -> Sidecar {
     let mut command = Command::new(LICTOR);
