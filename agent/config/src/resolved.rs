@@ -162,6 +162,15 @@ pub struct AclConfig {
     pub tokens: AgentTokens,
 }
 
+impl AclConfig {
+    /// Whether what no rule covers is allowed, as everything is without access control.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn allows_by_default(&self) -> bool {
+        !self.enabled || self.open
+    }
+}
+
 /// What a client agent does about tokens while no server can be asked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DownPolicy {

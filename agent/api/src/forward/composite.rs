@@ -42,7 +42,7 @@ pub(super) fn with_default_policy<H: Host>(host: &H, way: &Way<'_>, mut reply: R
         return reply;
     }
     let config = &host.facts().config;
-    let by_acl = || reply.header(DEFAULT_POLICY).is_none().then_some(!config.acl.enabled || config.acl.open);
+    let by_acl = || reply.header(DEFAULT_POLICY).is_none().then(|| config.acl.allows_by_default());
     let Some(allows) = config.mesh().intentions_allow.or_else(by_acl) else { return reply };
     reply.headers.retain(|(name, _)| name != DEFAULT_POLICY);
     reply.with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })

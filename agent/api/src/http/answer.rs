@@ -205,7 +205,7 @@ fn decimal(number: u64) -> Cow<'static, str> {
 #[must_use]
 pub fn finish(mut reply: Reply, facts: &Facts) -> Reply {
     reply.headers.push((Cow::Borrowed("vary"), Cow::Borrowed("Accept-Encoding")));
-    let policy = if !facts.config.acl.enabled || facts.config.acl.open { "allow" } else { "deny" };
+    let policy = if facts.config.acl.allows_by_default() { "allow" } else { "deny" };
     reply.headers.push((Cow::Borrowed("x-consul-default-acl-policy"), Cow::Borrowed(policy)));
     for (name, value) in &facts.config.http_config.response_headers {
         reply.headers.push((Cow::Owned(name.to_ascii_lowercase()), Cow::Owned(value.clone())));

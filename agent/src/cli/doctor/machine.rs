@@ -125,7 +125,7 @@ fn advertised_address(config: &Resolved, report: &mut Report) {
 }
 
 fn agent_tokens(config: &Resolved, report: &mut Report) {
-    if !config.acl.enabled || config.acl.open {
+    if config.acl.allows_by_default() {
         return;
     }
     report.unexamined("Whether the servers accept the agent's tokens. A running agent reports that.");

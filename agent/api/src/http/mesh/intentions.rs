@@ -44,8 +44,7 @@ pub fn check(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
     if let Some(other) = call.params.get("source-type").filter(|name| !matches!(*name, "" | "consul")) {
         return Err(invalid(format!("unsupported SourceType: {other:?}")));
     }
-    let acl = &context.facts.config.acl;
-    let form = Form::Decision { default: !acl.enabled || acl.open };
+    let form = Form::Decision { default: context.facts.config.acl.allows_by_default() };
     let query = Query::Mesh(MeshQuery::Decision(source, destination));
     options::read_as(context, call, query, Encoding { form, ..Encoding::default() })
 }
