@@ -9,6 +9,7 @@ use crate::model::{
     Node, NodeCoordinate, NodeName, PreparedQuery, Sequencer, ServerState, Service, ServiceId, Session, Signing, Token,
     TokenSpelling,
 };
+use crate::replication::ReplicationCommand;
 use crate::txn::{Txn, TxnOp, TxnPut};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -21,8 +22,8 @@ use uuid::Uuid;
 /// Level 2 adds services with named ports, the log's clock, and with it the history of checks; level 3 access control; level 4
 /// the journal, and which services are asked for from where; level 5 drains that keep a minimum of instances;
 /// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments; level 8 the conditions of
-/// agents, and maintenance in the journal; level 9 the service mesh.
-pub const FEATURE_LEVEL: u32 = 9;
+/// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter.
+pub const FEATURE_LEVEL: u32 = 10;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
@@ -41,6 +42,9 @@ pub const CONDITIONS_LEVEL: u32 = 8;
 
 /// The feature level of [`Command::Mesh`], and of virtual addresses.
 pub const MESH_LEVEL: u32 = 9;
+
+/// The feature level of [`Command::Replication`].
+pub const REPLICATION_LEVEL: u32 = 10;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -128,6 +132,8 @@ pub enum Command {
     },
     /// Changes the service mesh.
     Mesh(MeshCommand),
+    /// Copies what the primary datacenter shares.
+    Replication(ReplicationCommand),
 }
 
 impl Command {
@@ -151,6 +157,7 @@ impl Command {
             Self::Drain { .. } => return DRAIN_LEVEL,
             Self::Conditions { .. } => return CONDITIONS_LEVEL,
             Self::Mesh(_) => return MESH_LEVEL,
+            Self::Replication(_) => return REPLICATION_LEVEL,
             _ => false,
         };
         if later { 2 } else { 0 }

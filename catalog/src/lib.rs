@@ -15,6 +15,7 @@ pub mod command;
 pub mod mesh;
 pub mod model;
 pub mod query;
+pub mod replication;
 mod splitmix;
 pub mod store;
 pub mod txn;

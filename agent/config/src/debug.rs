@@ -4,6 +4,7 @@ use super::grpc::GrpcConfig;
 use super::raw::{Raw, opened};
 use super::resolved::Resolved;
 use super::tls::TlsFace;
+use super::wan::WanConfig;
 use lictor_base::redact;
 use lictor_base::time::{format_duration, parse_duration};
 use serde::Serialize;
@@ -44,11 +45,11 @@ pub(crate) fn render(
     raw: &Raw,
     [services, checks]: [Definitions; 2],
     recursors: Vec<String>,
-    grpc: &GrpcConfig,
+    (grpc, wan): (&GrpcConfig, &WanConfig),
 ) -> String {
     let mut all = Map::from_iter([("DNSRecursors".to_owned(), recursors.into())]);
     for part in
-        [identity(resolved), addresses(resolved), behaviour(resolved), dns(resolved), tls(resolved), json!(grpc)]
+        [identity(resolved), addresses(resolved, wan), behaviour(resolved), dns(resolved), tls(resolved), json!(grpc)]
     {
         if let Value::Object(part) = part {
             all.extend(part);
@@ -218,7 +219,7 @@ fn identity(r: &Resolved) -> Value {
     })
 }
 
-fn addresses(r: &Resolved) -> Value {
+fn addresses(r: &Resolved, wan: &WanConfig) -> Value {
     let tcp = |address: SocketAddr| format!("tcp://{address}");
     let port = |port: Option<u16>| port.map_or(-1, i32::from);
     let advertised = |port: u16| SocketAddr::new(r.addresses.advertise, port);
@@ -234,10 +235,10 @@ fn addresses(r: &Resolved) -> Value {
         "ClientAddrs": r.addresses.client.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "TaggedAddresses": tagged,
         "BindAddr": r.addresses.bind.to_string(), "AdvertiseAddrLAN": r.addresses.advertise.to_string(),
-        "AdvertiseAddrWAN": r.addresses.advertise.to_string(),
+        "AdvertiseAddrWAN": wan.advertise.to_string(),
         "SerfAdvertiseAddrLAN": tcp(advertised(r.addresses.serf_lan.port())),
         "SerfBindAddrLAN": tcp(r.addresses.serf_lan),
-        "SerfAdvertiseAddrWAN": r.addresses.serf_wan.map(|address| tcp(advertised(address.port()))),
+        "SerfAdvertiseAddrWAN": r.addresses.serf_wan.map(|address| tcp(SocketAddr::new(wan.advertise, address.port()))),
         "SerfBindAddrWAN": r.addresses.serf_wan.map(tcp),
         "RPCBindAddr": tcp(r.addresses.server_rpc), "RPCAdvertiseAddr": tcp(advertised(r.addresses.server_rpc.port())),
         "HTTPAddrs": http.collect::<Vec<_>>(),

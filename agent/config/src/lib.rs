@@ -41,6 +41,7 @@ mod tree;
 mod ui;
 mod unbuilt;
 mod unix;
+mod wan;
 
 pub use address::{Flag, Host, HttpAddr, Interface};
 pub use audit::AuditFile;
@@ -60,6 +61,8 @@ pub use sources::{Reread, Sources};
 pub use tls::{AutoEncrypt, TlsConfig, TlsFace};
 pub use ui::UiConfig;
 pub use unix::UnixSockets;
+#[doc(hidden)]
+pub use wan::WanConfig;
 
 use error::Faults;
 use raw::Raw;

@@ -3,6 +3,7 @@
 use super::address::{Host, HttpAddr};
 use super::definition::{self, Defined, Spec};
 use super::entries::MeshBootstrap;
+use super::wan::WanConfig;
 use super::error::{ConfigError, Faults};
 use super::grpc::GrpcConfig;
 use super::raw::{Raw, opened};
@@ -475,7 +476,7 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
 
 /// Checks the settings together, and adds the warnings and the rendering.
 fn finish(
-    resolved: Resolved,
+    mut resolved: Resolved,
     settings: &Settings<'_>,
     host: &Host,
     (shown, recursors): ([debug::Definitions; 2], Vec<String>),
@@ -489,7 +490,11 @@ fn finish(
     warnings.extend(unbuilt::warnings(raw));
     warnings.extend(rules::idle(settings, &resolved));
     let grpc = GrpcConfig::read(settings, host, &resolved.ports, &mut warnings);
-    Ok(Resolved { debug: debug::render(&resolved, raw, shown, recursors, &grpc).into(), warnings, ..resolved })
+    let wan = WanConfig::read(settings, host, &resolved, &mut warnings);
+    for (tag, address) in &wan.tagged_addresses {
+        resolved.tagged_addresses.entry((*tag).to_owned()).or_insert_with(|| address.to_string());
+    }
+    Ok(Resolved { debug: debug::render(&resolved, raw, shown, recursors, (&grpc, &wan)).into(), warnings, ..resolved })
 }
 
 /// The configured tagged addresses, and those of `advertise_addr_ipv4` and `advertise_addr_ipv6`.

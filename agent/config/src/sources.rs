@@ -2,6 +2,8 @@
 
 use super::address::Host;
 use super::entries::MeshBootstrap;
+use super::settings::Settings;
+use super::wan::WanConfig;
 use super::error::{ConfigError, Faults};
 use super::flags::AgentArgs;
 use super::raw::{Packed, Prints, Raw};
@@ -17,6 +19,7 @@ pub struct Sources {
     /// The settings as they were at the start.
     started: Prints,
     mesh: MeshBootstrap,
+    wan: WanConfig,
 }
 
 /// What a second reading found.
@@ -43,14 +46,21 @@ impl Sources {
     /// As [`super::load`].
     pub fn load(args: AgentArgs, host: &Host) -> Result<(Self, Resolved), ConfigError> {
         let (files, merged, config) = super::read(&args, host).map_err(ConfigError::placed)?;
+        let wan = WanConfig::read(&Settings(&merged), host, &config, &mut Vec::new());
         let (mesh, merged) = (MeshBootstrap::read(&merged), merged.prints());
-        Ok((Self { args, files: packed(files), started: merged.clone(), merged, mesh }, config))
+        Ok((Self { args, files: packed(files), started: merged.clone(), merged, mesh, wan }, config))
     }
 
     /// What was configured at the start for a new cluster's mesh.
     #[doc(hidden)]
     pub const fn mesh_bootstrap(&self) -> &MeshBootstrap {
         &self.mesh
+    }
+
+    /// The settings for other datacenters, as they were at the start.
+    #[doc(hidden)]
+    pub const fn wan(&self) -> &WanConfig {
+        &self.wan
     }
 
     /// Adds settings that servers have given, a text in JSON. Those of files count more.

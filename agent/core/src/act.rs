@@ -46,4 +46,14 @@ pub enum Act {
     Resync,
     /// Sets the gossip tag `condition`; an empty value removes it.
     AnnounceConditions(String),
+    /// On a server: joins the WAN pool through these names. `configured`: as for [`Self::JoinConfigured`].
+    JoinWan {
+        names: Vec<String>,
+        configured: bool,
+    },
+    /// As [`Self::ForceLeave`], in the WAN pool.
+    ForceLeaveWan {
+        node: String,
+        prune: bool,
+    },
 }

@@ -16,6 +16,7 @@ use crate::server::tags::{Own, OwnServer};
 use crate::server::trust::GossipTrust;
 use crate::unserved::Unserved;
 use crate::view::LocalView;
+use crate::wan::WanPool;
 use lictor_base::metrics::Counts;
 use lictor_base::time::Instant;
 use lictor_config::facts::Facts;
@@ -47,6 +48,7 @@ pub struct Agent {
     /// Number of local views so far.
     views: u64,
     gossip: Gossip,
+    wan: Option<WanPool>,
     role: Option<Role>,
     owned: crate::owned::Owned,
     members: Arc<[Member]>,
@@ -102,6 +104,7 @@ impl Agent {
             views: 0,
             facts,
             gossip,
+            wan: None,
             role,
             owned,
             members,
@@ -121,11 +124,19 @@ impl Agent {
         }
     }
 
+    /// Adds the WAN pool of a server, before its first turn.
+    #[doc(hidden)]
+    pub fn set_wan(&mut self, wan: WanPool, now: Instant) {
+        self.wan = Some(wan);
+        self.retag(now);
+    }
+
     /// When [`Agent::finish`] has to be called even if nothing happens.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let parts = [
             self.gossip.deadline(),
+            self.wan.as_ref().and_then(WanPool::deadline),
             self.role.as_ref().map(Role::deadline),
             self.owned.deadline(),
             self.leaving.as_ref().map(|leaving| leaving.deadline),
@@ -199,6 +210,11 @@ impl Agent {
             Event::Fetched { ticket, rows } => self.owned.fetched(now, ticket, rows),
             Event::Pushed { ticket, result } => self.owned.pushed(now, ticket, result),
             Event::Held => self.owned.servers_away(),
+            Event::Wan(event) => {
+                if let Some(wan) = &mut self.wan {
+                    wan.step(now, event, effects);
+                }
+            }
         }
     }
 
@@ -234,6 +250,11 @@ impl Agent {
                 };
                 effects.push(Effect::Answer { ticket, answer });
             }
+            Act::ForceLeaveWan { node, prune } => {
+                let is_known = self.wan.as_mut().is_some_and(|wan| wan.force_leave(now, &node, prune));
+                let answer = if is_known { Answer::Done } else { Answer::UnknownMember(node) };
+                self.answers.push(Effect::Answer { ticket, answer });
+            }
             Act::Keys(order) => self.gossip.rekey(now, ticket, order),
             Act::Turn => effects.push(Effect::Answer { ticket, answer: Answer::Done }),
             Act::AnnounceConditions(names) => {
@@ -268,7 +289,7 @@ impl Agent {
                 effects.push(Effect::Answer { ticket, answer: Answer::Done });
             }
             // The host resolves names and sends `Event::Join` instead.
-            Act::Join(_) | Act::JoinConfigured(_) => {
+            Act::Join(_) | Act::JoinConfigured(_) | Act::JoinWan { .. } => {
                 effects.push(Effect::Answer { ticket, answer: Answer::Joined(Ok(0)) })
             }
         }
@@ -285,6 +306,7 @@ impl Agent {
         let waits = self.role.as_mut().is_some_and(|role| role.waits_to_leave(offer, now, effects));
         if !waits || now + FAREWELL_TIME >= leaving.deadline {
             self.gossip.leave(now);
+            self.wan.iter_mut().for_each(|wan| wan.leave(now));
         }
     }
 
@@ -326,6 +348,10 @@ impl Agent {
         }
         if self.leaving.is_some() {
             self.begin_to_leave(now, effects);
+            self.drain_gossip(now, effects);
+        }
+        if self.wan.as_mut().is_some_and(|wan| wan.finish(now, &self.members, effects)) {
+            self.retag(now);
             self.drain_gossip(now, effects);
         }
         if self.leaving.as_ref().is_some_and(|leaving| now >= leaving.deadline) {
@@ -381,7 +407,10 @@ impl Agent {
                         Answer::Keys { listed, holders: told.into_iter().map(|one| self.holder(one)).collect() };
                     effects.push(Effect::Answer { ticket, answer });
                 }
-                Output::Rekeyed(keys) => effects.push(Effect::KeepKeys(keys)),
+                Output::Rekeyed(keys) => {
+                    self.wan.iter_mut().for_each(|wan| wan.set_keys(&keys));
+                    effects.push(Effect::KeepKeys(keys));
+                }
                 Output::Gone => self.gone(effects),
             }
         }
@@ -466,6 +495,7 @@ impl Agent {
     /// Updates this agent's tags in gossip.
     fn retag(&mut self, now: Instant) {
         let mut tags = own_tags(&self.facts, self.role.as_ref());
+        tags.extend(self.wan.iter().flat_map(WanPool::lan_tags));
         if !self.announced.is_empty() {
             tags.insert(CONDITION_TAG.to_owned(), self.announced.clone());
         }

@@ -3,7 +3,7 @@
 
 use crate::order::{CannotOperate, CannotRecover, Prospect, Reloaded};
 use crate::unserved::Unserved;
-use crate::view::{LocalView, View};
+use crate::view::{LocalView, View, WanView};
 use bytes::Bytes;
 use lictor_catalog::model::{Condition, NodeName};
 use lictor_catalog::{Command, Index, Outcome, Store, Touched};
@@ -134,6 +134,17 @@ pub enum Effect {
     Conditions(Vec<Condition>),
     /// The agent must stop, for this reason.
     Exit(Ending),
+    /// Of the WAN pool.
+    Wan(WanEffect),
+}
+
+/// The effects of gossip, for the WAN pool and its port.
+#[derive(Debug)]
+pub enum WanEffect {
+    Packet { to: SocketAddr, bytes: Bytes },
+    Dial { to: SocketAddr, dial: u64, body: Bytes },
+    Response { ticket: Ticket, body: Bytes },
+    Publish(Arc<WanView>),
 }
 
 /// Why an agent stops by itself.

@@ -109,6 +109,17 @@ pub enum Event {
     },
     /// Anti-entropy could not reach any server; it keeps trying.
     Held,
+    /// For the WAN pool.
+    Wan(WanEvent),
+}
+
+/// The events of gossip, for the WAN pool.
+#[derive(Debug)]
+pub enum WanEvent {
+    Packet { from: SocketAddr, bytes: Bytes },
+    Request { ticket: Ticket, body: Bytes },
+    Response { dial: u64, answer: Result<Bytes, DialError> },
+    Join { addresses: Vec<SocketAddr>, ticket: Ticket },
 }
 
 /// The queues in which events wait, the most urgent first.

@@ -26,3 +26,4 @@ pub mod owned;
 pub mod server;
 pub mod unserved;
 pub mod view;
+pub mod wan;

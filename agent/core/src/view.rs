@@ -125,6 +125,14 @@ pub struct Health {
     pub since: Instant,
 }
 
+/// The WAN pool, as a server knows it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct WanView {
+    /// The servers of all datacenters, named `node.datacenter`. Empty without a pool.
+    pub members: Arc<[Member]>,
+    pub coordinates: BTreeMap<Uuid, Coordinate>,
+}
+
 /// What this agent knows about itself and the other members.
 #[derive(Clone, Debug, Default)]
 pub struct LocalView {

@@ -7,7 +7,7 @@ use super::diagnosis::Symptoms;
 use super::exchange::Dialing;
 use super::identity::{Codec, Identity};
 use super::join::Ticket;
-use super::keyring::BadKey;
+use super::keyring::{BadKey, Keyring};
 use super::member::{Member, MemberStatus, is_server};
 use super::merge::Merge;
 use super::output::{MemberEvent, Output, UnknownMember};
@@ -96,6 +96,7 @@ pub struct Gossip {
     pub(super) probing: Probing,
     pub(super) symptoms: Symptoms,
     pub(super) vivaldi: Vivaldi,
+    pub(super) coordinates: Option<BTreeMap<Uuid, Coordinate>>,
     pub(super) dials: BTreeMap<u64, Dialing>,
     pub(super) checks: BTreeMap<u64, Check>,
     /// Verdicts of checks on holders of a name or id: when, and whether the holder is alive.
@@ -153,6 +154,7 @@ impl Gossip {
             probing: Probing::default(),
             symptoms: Symptoms::default(),
             vivaldi: Vivaldi::new(rng.split()),
+            coordinates: None,
             dials: BTreeMap::new(),
             checks: BTreeMap::new(),
             verdicts: BTreeMap::new(),
@@ -186,6 +188,29 @@ impl Gossip {
     #[doc(hidden)]
     pub const fn allow_plaintext(&mut self, plaintext: Plaintext) {
         self.seal.plaintext = plaintext;
+    }
+
+    /// Replaces the keys, for a pool that shares those of another.
+    ///
+    /// # Errors
+    /// [`BadKey`]; the old keys stay.
+    #[doc(hidden)]
+    pub fn set_keys(&mut self, keys: &[super::keyring::Key]) -> Result<(), BadKey> {
+        *self.seal.keyring() = Keyring::new(keys)?;
+        Ok(())
+    }
+
+    /// Remembers the coordinates of other members from now on, for a pool that has no catalog to store them.
+    #[doc(hidden)]
+    pub fn record_coordinates(&mut self) {
+        self.coordinates.get_or_insert_default();
+    }
+
+    /// The coordinate that a member last reported, after [`Self::record_coordinates`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn coordinate_of(&self, id: Uuid) -> Option<Coordinate> {
+        if id == self.card.id { self.coordinate() } else { self.coordinates.as_ref()?.get(&id).copied() }
     }
 
     /// The current identity of this agent; the counter rises when it was declared dead and came back.
@@ -385,6 +410,7 @@ impl Gossip {
     fn reap(&mut self, now: Instant) {
         for id in self.table.expired(now, self.config.reconnect_timeout, self.config.left_timeout) {
             self.vivaldi.forget(id);
+            self.coordinates.as_mut().and_then(|coordinates| coordinates.remove(&id));
             if let Some(member) = self.table.remove(id) {
                 self.changed = true;
                 self.out.push(Output::Event(MemberEvent::Reaped(member)));

@@ -58,6 +58,17 @@ pub enum KeyOrder {
     Remove(Key),
 }
 
+impl KeyOrder {
+    /// Whether a member with these keys could carry it out.
+    ///
+    /// # Errors
+    /// [`KeyRefused`].
+    #[doc(hidden)]
+    pub fn check(&self, keys: &[Key]) -> Result<(), KeyRefused> {
+        Keyring::new(keys).or(Err(KeyRefused::Length))?.obey(self, true)
+    }
+}
+
 /// Why a member does not do it. Clients look for some of these words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum KeyRefused {

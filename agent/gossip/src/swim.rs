@@ -253,6 +253,7 @@ impl Gossip {
             && let Some(round_trip) = self.probing.round_trip(now, &src, *number)
         {
             self.vivaldi.observe(src.id, &place, round_trip);
+            self.coordinates.as_mut().and_then(|coordinates| coordinates.insert(src.id, place));
         }
         if let Message::Ack(number) | Message::ForwardedAck { probe_number: number, .. } = swim.header.message {
             self.probing.answered(number);

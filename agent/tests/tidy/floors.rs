@@ -14,6 +14,7 @@ const LAYERS: [(&str, &[&[&str]]); 2] = [
         &[
             &["lib"],
             &["agent"],
+            &["wan"],
             &["event"],
             &["act", "owned", "server"],
             &["effect"],

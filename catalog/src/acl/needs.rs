@@ -6,6 +6,7 @@ use crate::command::{Command, Deregister, KvCommand, MeshCommand, PreparedComman
 use crate::mesh::{Kind, Proxy};
 use crate::model::{Check, Node, PreparedQuery, Sequencer, Service, folded};
 use crate::query::{MeshQuery, Query};
+use crate::replication::ReplicationCommand;
 use crate::store::Store;
 use crate::txn::{Txn, TxnLook, TxnOp, TxnPut, TxnRow, TxnThing};
 
@@ -77,7 +78,8 @@ impl Command {
             Self::Depend { node, .. } | Self::Conditions { node, .. } => of_node(node, store, may)?,
             Self::Drain { node, service_id, .. } => of_check(node, &Check::maintenance(service_id, ""), store, may)?,
             Self::Mesh(command) => return mesh(command, store, may),
-            Self::Authority(_) | Self::FeatureLevel(_) | Self::Clock(_) | Self::Server { .. } => {
+            Self::Replication(ReplicationCommand::Start { .. }) => write(Resource::Acl, "")?,
+            Self::Authority(_) | Self::FeatureLevel(_) | Self::Clock(_) | Self::Server { .. } | Self::Replication(_) => {
                 return Err(Denied::Leader);
             }
         }

@@ -125,6 +125,15 @@ impl ConfigEntries {
         self.rows.insert(key, row);
     }
 
+    /// Writes or deletes an entry at this index, without any check.
+    pub(crate) fn set(&mut self, kind: Kind, name: &str, entry: Option<Arc<ConfigEntry>>, modify_index: Index) {
+        let create_index = self.get(kind, name).map_or(modify_index, |row| row.create_index);
+        match entry {
+            Some(entry) => self.insert(ConfigRow { entry, create_index, modify_index }),
+            None => self.remove(kind, name),
+        }
+    }
+
     pub(crate) fn remove(&mut self, kind: Kind, name: &str) {
         let key = row_key(kind, name);
         let Some(row) = self.rows.remove(&key) else { return };

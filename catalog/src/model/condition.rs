@@ -127,6 +127,12 @@ kinds! {
         "Start `lictor snapshot agent`, or read its log. If backups are no longer wanted, run `lictor kv delete consul-snapshot/lock`.";
     MeshRoot "mesh-root" Warning "Root of the mesh expires"
         "Replace the root with `lictor connect ca set-config`. Envoy refuses all certificates of an expired root.";
+    DatacenterLost "datacenter-lost" Critical "Datacenter unreachable"
+        "Start its servers, or open the server port between both datacenters. If it is gone for good, run `lictor force-leave -wan -prune` for each of its servers.";
+    ReplicationStalled "replication-stalled" Critical "Replication stalled"
+        "Restore the connection to the primary datacenter, and check that `acl.tokens.replication` has `acl = \"write\"` there. Until then, tokens that were deleted there still work here.";
+    ReplicationBlocked "replication-blocked" Critical "Replication would delete data"
+        "Create what is still needed in the primary datacenter, then run `lictor operator replication start` here. Until then, this datacenter keeps its own tokens and config entries.";
 }
 
 #[cfg(test)]

@@ -413,7 +413,7 @@ pub use dump::NodeDump;
 pub(crate) use endpoints::watches as endpoint_watches;
 pub use endpoints::{EndpointQuery, Origin, endpoints};
 pub use mesh::{MeshQuery, MeshRows, bare_name, qualified_name};
-pub use prepared::{Executed, Execution, execute, resolve};
+pub use prepared::{Executed, Execution, execute, failover, resolve};
 pub use standing::{Standing, Standings};
 pub use summary::{Summary, SummaryQuery};
 pub use troubles::{Cause, Trouble};

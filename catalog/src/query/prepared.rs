@@ -3,7 +3,7 @@
 use super::acl::without_token;
 use super::{Instance, Origin, health, order, services};
 use crate::acl::Authorizer;
-use crate::model::{Index, Node, PreparedQuery, Service, ServiceQuery, Status, Ttl, folded};
+use crate::model::{Failover, Index, Node, PreparedQuery, Service, ServiceQuery, Status, Ttl, folded};
 use crate::splitmix::SplitMix64;
 use crate::store::Store;
 use std::collections::BTreeMap;
@@ -74,8 +74,7 @@ pub fn resolve(store: &Store, name: &str) -> Option<PreparedQuery> {
     store.prepared.resolve(name)?.rendered(name).ok()
 }
 
-/// Runs a query; `None`: there is none of this name. There may be no instances left: failover to other datacenters is
-/// not built yet.
+/// Runs a query; `None`: there is none of this name. Failover is the caller's job: see [`failover`].
 #[must_use]
 pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Option<Executed> {
     let PreparedQuery { service: wanted, dns_ttl, .. } = resolve(store, &execution.name)?;
@@ -100,6 +99,14 @@ pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Op
         instances.truncate(execution.limit);
     }
     Some(Executed { service: wanted.service, instances, dns_ttl })
+}
+
+/// The query, if it finds no instance in this store and names other datacenters to try.
+#[must_use]
+pub fn failover(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Option<PreparedQuery> {
+    store.prepared.resolve(&execution.name).filter(|query| query.service.failover != Failover::default())?;
+    execute(store, execution, may).filter(|executed| executed.instances.is_empty())?;
+    resolve(store, &execution.name)
 }
 
 pub(super) fn execution_index(store: &Store, name: &str) -> Index {

@@ -13,11 +13,11 @@ use uuid::Uuid;
 /// Policies, roles, tokens, auth methods and binding rules, with what finds them.
 #[derive(Clone, Default, PartialEq)]
 pub struct Acl {
-    pub(super) policies: OrdMap<Uuid, Arc<AclPolicy>>,
+    pub(crate) policies: OrdMap<Uuid, Arc<AclPolicy>>,
     policy_names: OrdMap<Arc<str>, Uuid>,
-    pub(super) roles: OrdMap<Uuid, Arc<AclRole>>,
+    pub(crate) roles: OrdMap<Uuid, Arc<AclRole>>,
     role_names: OrdMap<Arc<str>, Uuid>,
-    pub(super) tokens: OrdMap<Uuid, Arc<Token>>,
+    pub(crate) tokens: OrdMap<Uuid, Arc<Token>>,
     pub(super) spellings: OrdMap<Uuid, Arc<TokenSpelling>>,
     digests: OrdMap<[u8; 32], Uuid>,
     /// Those that end, by when.
@@ -194,7 +194,7 @@ impl Acl {
         Rights::new(open, policies.iter().flat_map(|policy| &policy.rules))
     }
 
-    pub(super) fn insert(&mut self, row: AclRow) {
+    pub(crate) fn insert(&mut self, row: AclRow) {
         match row {
             AclRow::Policy(policy) => {
                 self.remove(&AclKey::Policy(policy.id));
@@ -222,16 +222,16 @@ impl Acl {
     }
 
     /// Returns whether it was there.
-    fn remove(&mut self, key: &AclKey) -> bool {
+    pub(super) fn remove(&mut self, key: &AclKey) -> bool {
         match key {
             AclKey::Policy(id) => {
                 let old = self.policies.remove(id);
-                old.as_ref().map(|policy| self.policy_names.remove(&*policy.name));
+                old.iter().for_each(|policy| release_name(&mut self.policy_names, &policy.name, *id));
                 old.is_some()
             }
             AclKey::Role(id) => {
                 let old = self.roles.remove(id);
-                old.as_ref().map(|role| self.role_names.remove(&*role.name));
+                old.iter().for_each(|role| release_name(&mut self.role_names, &role.name, *id));
                 old.is_some()
             }
             AclKey::Token(accessor) => {
@@ -252,7 +252,7 @@ impl Acl {
     }
 
     /// The row that a new one takes the place of.
-    fn get(&self, key: &AclKey) -> Option<AclRow> {
+    pub(super) fn get(&self, key: &AclKey) -> Option<AclRow> {
         match key {
             AclKey::Policy(id) => self.policy(*id).cloned().map(AclRow::Policy),
             AclKey::Role(id) => self.role(*id).cloned().map(AclRow::Role),
@@ -278,6 +278,13 @@ impl Acl {
             }
             _ => Ok(()),
         }
+    }
+}
+
+/// Replication may give a name to another row before it renames the one that had it.
+fn release_name(names: &mut OrdMap<Arc<str>, Uuid>, name: &str, holder: Uuid) {
+    if names.get(name) == Some(&holder) {
+        names.remove(name);
     }
 }
 
@@ -407,13 +414,15 @@ impl Store {
     }
 
     /// What a login gave goes with its auth method, as do the rules about it.
-    fn delete_acl(&mut self, key: &AclKey, change: &mut Change) -> bool {
+    pub(super) fn delete_acl(&mut self, key: &AclKey, change: &mut Change) -> bool {
         if !self.acl.remove(key) {
             return false;
         }
         if let AclKey::Method(name) = key {
-            let tokens =
-                self.acl.tokens().filter(|token| token.method == *name).map(|token| AclKey::Token(token.accessor));
+            // In a secondary, global tokens come from the primary's method of that name.
+            let is_own = |token: &Token| token.local || self.replication().is_none();
+            let tokens = self.acl.tokens().filter(|token| token.method == *name && is_own(token));
+            let tokens = tokens.map(|token| AclKey::Token(token.accessor));
             let bindings = self.acl.bindings().filter(|rule| rule.method == *name).map(|rule| AclKey::Binding(rule.id));
             let gone: Vec<AclKey> = tokens.chain(bindings).collect();
             for key in &gone {
@@ -424,7 +433,7 @@ impl Store {
         true
     }
 
-    fn acl_changed(&mut self, change: &mut Change) {
+    pub(super) fn acl_changed(&mut self, change: &mut Change) {
         self.acl.index = change.index;
         change.touch(Watch::Acl);
     }

@@ -60,6 +60,7 @@ impl Store {
         self.time_ms = self.time_ms.max(entry.time_ms);
         let mut change = Change { index: Index(index.0 + self.lift), watches: Vec::new(), all: false };
         let outcome = match &entry.command {
+            command if self.replication().is_some() && command.is_shared(self) => Outcome::Refused(Refusal::Secondary),
             Command::Register(register) => self.register(register, &mut change).into(),
             Command::Deregister(deregister) => self.deregister(deregister, &mut change),
             Command::Coordinate(placed) => {
@@ -94,6 +95,7 @@ impl Store {
             Command::Depend { node, on } => self.depend(node, on, &mut change).into(),
             Command::Conditions { node, conditions } => self.set_conditions(node, conditions, &mut change).into(),
             Command::Mesh(command) => self.apply_mesh(command, &mut change),
+            Command::Replication(command) => self.apply_replication(command, &mut change),
             Command::Drain { node, service_id, reason, min_available } => {
                 self.drain(node, Check::maintenance(service_id, reason), *min_available, &mut change).into()
             }

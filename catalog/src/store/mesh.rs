@@ -3,7 +3,7 @@
 use super::apply::Change;
 use super::{Outcome, Refusal, Store, Watch};
 use crate::command::{CaUpdate, MESH_LEVEL, MeshCommand};
-use crate::mesh::{ConfigEntries, ConfigEntry, ConfigRow, IntentionChange, Invalid, Kind, Proxy, WILDCARD};
+use crate::mesh::{ConfigEntries, ConfigEntry, IntentionChange, Invalid, Kind, Proxy, WILDCARD};
 use crate::model::{Authority, Index, RetiredRoot, Rotation, Service, ServiceKind, folded};
 use imbl::OrdMap;
 use std::net::Ipv4Addr;
@@ -137,15 +137,14 @@ impl Store {
             return Ok(());
         }
         let mut entries = self.mesh.entries.clone();
-        match entry {
-            Some(entry) => {
-                let create_index = old.map_or(change.index, |row| row.create_index);
-                entries.insert(ConfigRow { entry, create_index, modify_index: change.index });
-            }
-            None => entries.remove(kind, name),
-        }
+        entries.set(kind, name, entry, change.index);
         entries.check_change(&self.mesh.entries, kind, name)?;
         self.mesh.entries = entries;
+        self.entry_changed(kind, name, change);
+        Ok(())
+    }
+
+    pub(super) fn entry_changed(&mut self, kind: Kind, name: &str, change: &mut Change) {
         self.entries_changed(change);
         if matches!(kind, Kind::IngressGateway | Kind::TerminatingGateway) {
             change.touch(Watch::Gateways);
@@ -153,7 +152,6 @@ impl Store {
         if ADDRESSED_KINDS.contains(&kind) {
             self.update_address(&folded(name).into(), change);
         }
-        Ok(())
     }
 
     fn entries_changed(&mut self, change: &mut Change) {
@@ -225,7 +223,7 @@ impl Store {
         }
     }
 
-    fn set_ca(&mut self, authority: Authority, rotation: Rotation, change: &mut Change) {
+    pub(super) fn set_ca(&mut self, authority: Authority, rotation: Rotation, change: &mut Change) {
         self.authority = Some(Arc::new(Authority { modify_index: change.index, ..authority }));
         self.mesh.rotation = Some(Arc::new(rotation));
         self.entries_changed(change);

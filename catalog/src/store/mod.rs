@@ -24,6 +24,7 @@ mod part;
 mod prepared;
 mod range;
 mod register;
+mod replication;
 mod restore;
 mod rows;
 mod services;
@@ -59,6 +60,7 @@ use kv::Kv;
 use mesh::Mesh;
 use nodes::Nodes;
 use prepared::Prepared;
+use replication::Secondary;
 use services::Services;
 use sessions::Sessions;
 use staging::Staging;
@@ -95,6 +97,7 @@ pub struct Store {
     delays: Delays,
     autopilot: Autopilot,
     acl: Acl,
+    secondary: Secondary,
 }
 
 impl Store {
@@ -414,6 +417,8 @@ pub enum Refusal {
     },
     /// A change of the mesh contradicts its state; the text says how.
     Mesh(String),
+    /// Only the primary datacenter may write this.
+    Secondary,
 }
 
 /// What a batch of commands changed: the keys under which waiting reads are found.

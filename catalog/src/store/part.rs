@@ -3,10 +3,11 @@
 //! A part answers every query about what it covers exactly as the whole store would, index included.
 
 use super::delta::mix;
+use super::prepared::Prepared;
 use super::{NodeRange, Store, Watch};
 use crate::acl::Authorizer;
 use crate::command::MESH_LEVEL;
-use crate::model::{Index, NodeCoordinate, PreparedQuery, Service, folded, is_below};
+use crate::model::{Index, NodeCoordinate, PreparedQuery, Service, Template, folded, is_below};
 use crate::query::{self, Origin};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -86,6 +87,16 @@ impl Store {
     #[must_use]
     pub fn part(&self, scope: &Scope) -> Self {
         self.part_within(scope, &[NodeRange::ALL])
+    }
+
+    /// The part that another datacenter's prepared query selects here, under the `name` by which it was asked for.
+    #[must_use]
+    pub fn part_for_query(&self, name: &str, query: PreparedQuery) -> Self {
+        let mut store = self.clone();
+        store.prepared = Prepared::default();
+        let query = PreparedQuery { name: name.to_owned(), template: Template::default(), session: None, ..query };
+        store.prepared.insert(Arc::new(query));
+        store.part(&Scope::Prepared(name.to_owned()))
     }
 
     /// The part of a service or a prepared query, with the instances on these nodes only.

@@ -9,7 +9,7 @@ use super::apply::Change;
 use super::restore::Builder;
 use super::tables::TABLES;
 use super::{Damaged, Refusal, Store};
-use crate::command::{CONDITIONS_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, RestoreCommand, SEGMENTS_LEVEL};
+use crate::command::{CONDITIONS_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, REPLICATION_LEVEL, RestoreCommand, SEGMENTS_LEVEL};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -60,9 +60,10 @@ pub(crate) fn level_of(tables: &[Bytes]) -> u32 {
 /// Segments change nothing in the catalog, so a backup does not need their level, nor that of a table it never used.
 const fn needed_level(store: &Store) -> u32 {
     match store.feature_level {
-        MESH_LEVEL if store.mesh.is_used() => MESH_LEVEL,
-        SEGMENTS_LEVEL..=MESH_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
-        MESH_LEVEL => CONDITIONS_LEVEL,
+        REPLICATION_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
+        MESH_LEVEL..=REPLICATION_LEVEL if store.mesh.is_used() => MESH_LEVEL,
+        SEGMENTS_LEVEL..=REPLICATION_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
+        MESH_LEVEL..=REPLICATION_LEVEL => CONDITIONS_LEVEL,
         level => level,
     }
 }

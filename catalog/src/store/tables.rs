@@ -319,6 +319,29 @@ pub(super) static TABLES: &[Table] = &[
         },
         on_restore: None,
     },
+    Table {
+        number: 28,
+        name: "Replication",
+        format: 8,
+        header: &[field!(secondary.index.0)],
+        len: |store| store.secondary.replication.iter().len(),
+        encode: |store| sequence(store.secondary.replication.clone().into_iter()),
+        decode: |store, rows| {
+            store.secondary.replication = Some(Arc::new(one(rows)?));
+            Ok(1)
+        },
+        on_restore: None,
+    },
+    Table {
+        number: 29,
+        name: "ConnectCAIntermediate",
+        format: 8,
+        header: &[],
+        len: |store| store.secondary.intermediates.len(),
+        encode: |store| sequence(store.secondary.intermediates.clone().into_iter()),
+        decode: |store, rows| each(rows, |row| store.secondary.intermediates.push(row)),
+        on_restore: None,
+    },
 ];
 
 /// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.

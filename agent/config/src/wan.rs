@@ -1,0 +1,143 @@
+//! The settings for other datacenters.
+
+use super::address::Host;
+use super::error::ConfigError;
+use super::resolved::Resolved;
+use super::rules;
+use super::settings::Settings;
+use ipnet::IpNet;
+use lictor_gossip::GossipConfig;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// Stands for the datacenter in the WAN pool. Real names are in lower case, so no LAN accepts its members.
+const POOL: &str = "WAN";
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(72 * 3600);
+/// Shorter intervals would keep a server busy with gossip alone.
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+/// Not part of [`Resolved`], which cannot gain fields, and whose rendering lacks the credentials in `join`.
+#[derive(Clone, Debug)]
+pub struct WanConfig {
+    /// The address at which other datacenters reach this agent.
+    pub advertise: IpAddr,
+    /// `retry_join_wan` and `start_join_wan`.
+    pub join: Vec<String>,
+    pub retry_interval: Duration,
+    /// 0 is no limit.
+    pub retry_max: u32,
+    /// `translate_wan_addrs`
+    pub translate: bool,
+    /// The node's WAN addresses that are configured.
+    pub(crate) tagged_addresses: Vec<(&'static str, IpAddr)>,
+    allowed: Vec<IpNet>,
+    reconnect_timeout: Duration,
+    probes: Probes,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Probes {
+    gossip_interval: Duration,
+    interval: Duration,
+    timeout: Duration,
+    suspicion_mult: u32,
+}
+
+impl Probes {
+    const fn defaults(dev: bool) -> Self {
+        let (gossip, interval, timeout, suspicion_mult) = if dev { (100, 400, 200, 5) } else { (500, 5000, 3000, 6) };
+        Self {
+            gossip_interval: Duration::from_millis(gossip),
+            interval: Duration::from_millis(interval),
+            timeout: Duration::from_millis(timeout),
+            suspicion_mult,
+        }
+    }
+}
+
+/// A mistake is only a warning, because earlier releases started with any value.
+fn lenient<T>(value: Result<T, ConfigError>, warnings: &mut Vec<String>) -> Option<T> {
+    value.inspect_err(|error| warnings.push(format!("{error}; the setting is ignored"))).ok()
+}
+
+impl WanConfig {
+    /// The settings of an agent that has none for other datacenters.
+    #[must_use]
+    pub const fn defaults(config: &Resolved) -> Self {
+        Self {
+            advertise: config.addresses.advertise,
+            join: Vec::new(),
+            retry_interval: RETRY_INTERVAL,
+            retry_max: 0,
+            translate: false,
+            tagged_addresses: Vec::new(),
+            allowed: Vec::new(),
+            reconnect_timeout: RECONNECT_TIMEOUT,
+            probes: Probes::defaults(config.dev),
+        }
+    }
+
+    pub(crate) fn read(settings: &Settings<'_>, host: &Host, config: &Resolved, warnings: &mut Vec<String>) -> Self {
+        let mut wan = Self::defaults(config);
+        wan.read_addresses(settings, host, warnings);
+        for path in ["retry_join_wan", "start_join_wan"] {
+            let entries = rules::join(settings, path, host, warnings);
+            wan.join.extend(lenient(entries, warnings).unwrap_or_default());
+        }
+        if !wan.join.is_empty() && config.addresses.serf_wan.is_none() {
+            warnings.push("retry_join_wan has no effect: only servers with ports.serf_wan join other datacenters".to_owned());
+        }
+        let interval = |path, default| settings.duration(path, default).max(INTERVAL_MIN);
+        let defaults = wan.probes;
+        wan.probes = Probes {
+            gossip_interval: interval("gossip_wan.gossip_interval", defaults.gossip_interval),
+            interval: interval("gossip_wan.probe_interval", defaults.interval),
+            timeout: interval("gossip_wan.probe_timeout", defaults.timeout),
+            suspicion_mult: lenient(settings.number32("gossip_wan.suspicion_mult", defaults.suspicion_mult, 1), warnings)
+                .unwrap_or(defaults.suspicion_mult),
+        };
+        wan.retry_interval = interval("retry_interval_wan", RETRY_INTERVAL);
+        wan.retry_max = lenient(settings.limit("retry_max_wan", 0), warnings).unwrap_or(0);
+        wan.translate = settings.on("translate_wan_addrs");
+        wan.allowed = rules::networks(settings, "serf_wan_allowed_cidrs").unwrap_or_default();
+        let reconnect = settings.duration("reconnect_timeout_wan", Duration::ZERO);
+        wan.reconnect_timeout = if reconnect.is_zero() { RECONNECT_TIMEOUT } else { reconnect };
+        wan
+    }
+
+    fn read_addresses(&mut self, settings: &Settings<'_>, host: &Host, warnings: &mut Vec<String>) {
+        let mut address = |path| {
+            let address = settings.address(host, path).and_then(|address| match address {
+                Some(address) if address.is_unspecified() => settings.refuse(path, "is no address that can be reached"),
+                address => Ok(address),
+            });
+            lenient(address, warnings).flatten()
+        };
+        for (tag, path) in [("wan_ipv4", "advertise_addr_wan_ipv4"), ("wan_ipv6", "advertise_addr_wan_ipv6")] {
+            self.tagged_addresses.extend(address(path).map(|address| (tag, address)));
+        }
+        if let Some(advertise) = address("advertise_addr_wan") {
+            let family = if advertise.is_ipv4() { "wan_ipv4" } else { "wan_ipv6" };
+            self.tagged_addresses.extend([("wan", advertise), (family, advertise)]);
+            self.advertise = advertise;
+        }
+    }
+
+    /// The configuration of the WAN pool, without keys.
+    #[must_use]
+    pub fn gossip(&self, nonce_seed: [u8; 12]) -> GossipConfig {
+        let Probes { gossip_interval, interval, timeout, suspicion_mult } = self.probes;
+        GossipConfig {
+            allowed: self.allowed.clone(),
+            probe_period: interval,
+            // foca needs the rest of the period for indirect probes.
+            probe_timeout: timeout.min(interval.mul_f64(0.6)),
+            suspicion_min: interval.saturating_mul(suspicion_mult),
+            gossip_period: gossip_interval,
+            reconnect_timeout: self.reconnect_timeout,
+            members_max: 1024,
+            ..GossipConfig::lan(POOL, nonce_seed)
+        }
+    }
+}

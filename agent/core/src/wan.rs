@@ -1,0 +1,200 @@
+//! The WAN pool: a second membership, of the servers of all datacenters.
+//!
+//! A server announces its pool in its LAN tags, so that the servers of one datacenter join each other. It is then enough
+//! to join any two servers of different datacenters. Both pools use the same keys.
+
+use crate::effect::{Answer, Effect, Ticket, WanEffect};
+use crate::event::WanEvent;
+use crate::server::tags::Own;
+use crate::view::WanView;
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_config::facts::Facts;
+use lictor_gossip::{BadKey, Gossip, GossipConfig, Identity, Key, Member, MemberEvent, MemberStatus, Output};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// LAN tags: the port of a server's pool, and its address if that differs from the one on the LAN.
+const PORT_TAG: &str = "wan_join_port";
+const ADDRESS_TAG: &str = "wan_addr";
+/// A LAN tag of servers that know another datacenter.
+const FEDERATED_TAG: &str = "federated";
+/// The ticket of joins among this datacenter's servers. Those of requests count up from 1.
+const LOCAL_JOIN: Ticket = Ticket::MAX;
+const LOCAL_JOIN_INTERVAL: Duration = Duration::from_secs(30);
+const LOG: &str = "lictor_agent::agent";
+
+/// Whether this member of the LAN is a server in a WAN pool.
+#[must_use]
+pub fn has_pool(member: &Member) -> bool {
+    member.tags.contains_key(PORT_TAG)
+}
+
+/// Whether this member of the LAN is a live server that knows another datacenter.
+#[must_use]
+pub fn is_federated(member: &Member) -> bool {
+    member.is_live() && member.tags.contains_key(FEDERATED_TAG)
+}
+
+fn pool_address(member: &Member) -> Option<SocketAddr> {
+    let port = member.tags.get(PORT_TAG)?.parse().ok()?;
+    let address = member.tags.get(ADDRESS_TAG).and_then(|address| address.parse().ok());
+    Some(SocketAddr::new(address.unwrap_or(member.address.ip()), port))
+}
+
+/// See the module documentation.
+pub struct WanPool {
+    gossip: Gossip,
+    facts: Arc<Facts>,
+    view: Arc<WanView>,
+    /// The LAN's members when they were last joined, and when to look at them again.
+    lan: Arc<[Member]>,
+    next_join: Option<Instant>,
+}
+
+impl WanPool {
+    /// # Errors
+    /// [`BadKey`].
+    pub fn new(facts: Arc<Facts>, config: GossipConfig, me: Identity, rng: Rng, now: Instant) -> Result<Self, BadKey> {
+        let mut tags = Own { id: facts.node_id, datacenter: &facts.config.datacenter, server: None }.tags();
+        tags.insert("acls".to_owned(), u8::from(facts.config.acl.enabled).to_string());
+        tags.insert("role".to_owned(), "consul".to_owned());
+        tags.insert("port".to_owned(), facts.config.ports.server.to_string());
+        tags.insert("raft_vsn".to_owned(), "3".to_owned());
+        let name = format!("{}.{}", facts.node_name, facts.config.datacenter).into();
+        let config = GossipConfig { coordinates: !facts.config.disable_coordinates, ..config };
+        let mut gossip = Gossip::new(config, me, name, tags, rng, now)?;
+        gossip.allow_plaintext(facts.config.gossip_plaintext());
+        gossip.record_coordinates();
+        Ok(Self { gossip, facts, view: Arc::default(), lan: Arc::default(), next_join: None })
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.gossip.deadline().into_iter().chain(self.next_join).min()
+    }
+
+    pub(crate) fn step(&mut self, now: Instant, event: WanEvent, effects: &mut Vec<Effect>) {
+        match event {
+            WanEvent::Packet { from, bytes } => self.gossip.packet(now, from, &bytes),
+            WanEvent::Request { ticket, body } => {
+                effects.push(Effect::Wan(WanEffect::Response { ticket, body: self.gossip.request(now, &body) }));
+            }
+            WanEvent::Response { dial, answer } => self.gossip.answered(now, dial, answer),
+            WanEvent::Join { addresses, ticket } => self.gossip.join(now, addresses, ticket),
+        }
+    }
+
+    pub(crate) fn leave(&mut self, now: Instant) {
+        self.gossip.leave(now);
+    }
+
+    /// Returns whether a member has this name.
+    pub(crate) fn force_leave(&mut self, now: Instant, name: &str, prune: bool) -> bool {
+        self.gossip.force_leave(now, name, prune).is_ok()
+    }
+
+    pub(crate) fn set_keys(&mut self, keys: &[Key]) {
+        // The LAN has accepted the same keys.
+        let _ = self.gossip.set_keys(keys);
+    }
+
+    pub(crate) fn lan_tags(&self) -> BTreeMap<String, String> {
+        let address = self.gossip.me().address;
+        let mut tags = BTreeMap::from([(PORT_TAG.to_owned(), address.port().to_string())]);
+        if address.ip() != self.facts.config.addresses.advertise {
+            tags.insert(ADDRESS_TAG.to_owned(), address.ip().to_string());
+        }
+        if self.knows_others() {
+            tags.insert(FEDERATED_TAG.to_owned(), "1".to_owned());
+        }
+        tags
+    }
+
+    fn is_remote(&self, member: &Member) -> bool {
+        member.tags.get("dc") != Some(&self.facts.config.datacenter)
+    }
+
+    fn knows_others(&self) -> bool {
+        self.view.members.iter().any(|member| member.status != MemberStatus::Left && self.is_remote(member))
+    }
+
+    /// Ends a turn. Returns whether [`Self::lan_tags`] have changed.
+    pub(crate) fn finish(&mut self, now: Instant, lan: &Arc<[Member]>, effects: &mut Vec<Effect>) -> bool {
+        let is_due = self.gossip.deadline().is_some_and(|deadline| deadline <= now);
+        if is_due {
+            self.gossip.timer(now);
+        }
+        if !Arc::ptr_eq(lan, &self.lan) || self.next_join.is_some_and(|next| next <= now) {
+            self.join_local_servers(now, lan);
+        }
+        let (mut changed, mut answers) = (false, Vec::new());
+        for output in self.gossip.outputs() {
+            match output {
+                Output::Packet { to, bytes } => effects.push(Effect::Wan(WanEffect::Packet { to, bytes })),
+                Output::Dial { to, dial, body } => effects.push(Effect::Wan(WanEffect::Dial { to, dial, body })),
+                Output::Changed => changed = true,
+                Output::Joined { ticket, reached } => answers.push((ticket, Ok(reached))),
+                Output::JoinFailed { ticket, failures } => {
+                    let causes: Vec<_> = failures.iter().map(|(to, cause)| format!("{to}: {cause}")).collect();
+                    answers.push((ticket, Err(causes.join("; ").replace("serf_lan", "serf_wan"))));
+                }
+                other => self.log(other),
+            }
+        }
+        let was_federated = changed && self.knows_others();
+        if changed || is_due {
+            self.publish(changed, effects);
+        }
+        let answers = answers.into_iter().filter(|(ticket, _)| *ticket != LOCAL_JOIN);
+        effects.extend(answers.map(|(ticket, result)| Effect::Answer { ticket, answer: Answer::Joined(result) }));
+        changed && was_federated != self.knows_others()
+    }
+
+    fn publish(&mut self, new_members: bool, effects: &mut Vec<Effect>) {
+        let members = if new_members { self.gossip.members().into() } else { Arc::clone(&self.view.members) };
+        let coordinate = |member: &Member| Some((member.id, self.gossip.coordinate_of(member.id)?));
+        let view = WanView { coordinates: members.iter().filter_map(coordinate).collect(), members };
+        if view != *self.view {
+            self.view = Arc::new(view);
+            effects.push(Effect::Wan(WanEffect::Publish(Arc::clone(&self.view))));
+        }
+    }
+
+    /// Joins the servers of this datacenter that are missing in the pool, again and again until none is.
+    fn join_local_servers(&mut self, now: Instant, lan: &Arc<[Member]>) {
+        let missing = |lan: &[Member]| -> Vec<SocketAddr> {
+            let is_joined = |id| self.view.members.iter().any(|member| member.id == id && member.is_live());
+            let others = lan.iter().filter(|member| member.is_live() && member.id != self.facts.node_id);
+            others.filter(|member| member.is_server() && !is_joined(member.id)).filter_map(pool_address).collect()
+        };
+        let (before, addresses) = (missing(&self.lan), missing(lan));
+        self.lan = Arc::clone(lan);
+        if addresses.is_empty() {
+            self.next_join = None;
+        } else if addresses != before || self.next_join.is_none_or(|next| next <= now) {
+            self.next_join = Some(now + LOCAL_JOIN_INTERVAL);
+            self.gossip.join(now, addresses, LOCAL_JOIN);
+        }
+    }
+
+    fn log(&self, output: Output) {
+        let (word, member) = match output {
+            Output::Event(MemberEvent::Joined(member)) => ("joined", member),
+            Output::Event(MemberEvent::Left(member)) => ("left", member),
+            Output::Event(MemberEvent::Failed(member)) => ("failed", member),
+            Output::JoinWaits { to, reason, .. } => {
+                return tracing::warn!(target: LOG, "{to} does not admit this server to the WAN yet: {reason}");
+            }
+            Output::Conflict { name, first, second } => {
+                return tracing::warn!(target: LOG, "{name:?} is the name of two servers in the WAN, at {first} and {second}");
+            }
+            _ => return,
+        };
+        // The LAN reports this datacenter's servers.
+        if self.is_remote(&member) {
+            tracing::info!(target: LOG, "WAN member {} at {} {word}", member.name, member.address);
+        }
+    }
+}

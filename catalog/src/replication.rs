@@ -1,0 +1,252 @@
+//! What a primary datacenter shares with its secondaries: policies, roles, global tokens, config entries and the roots
+//! of the CA.
+//!
+//! The primary sends [`SharedRows::changes_since`] an earlier version, or since nothing. The secondary's leader proposes
+//! them as a [`ReplicationCommand`]. While a store has a [`Replication`], it refuses all other writes to these rows.
+
+use crate::command::{AclCommand, AclKey, AclRow, Command};
+use crate::mesh::{ConfigEntries, ConfigEntry, ConfigRow, Kind};
+use crate::model::{AclPolicy, Authority, Grants, Index, Rotation, Token};
+use crate::store::{Acl, Store};
+use bytes::Bytes;
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// Identifies one state of the primary's shared rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedVersion {
+    /// The primary's cluster.
+    pub cluster: Uuid,
+    /// Its [`Store::last_restore`]: a restore brings back earlier indexes.
+    pub restore: Option<u64>,
+    /// Its [`Store::shared_index`].
+    pub index: Index,
+}
+
+/// Marks a store as a secondary's.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replication {
+    /// The primary datacenter.
+    pub source: String,
+    /// What the rows equal; `None` until a full copy is complete.
+    pub version: Option<SharedVersion>,
+}
+
+/// A change of one shared row. The indexes in it are zero: each datacenter has its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SharedChange {
+    /// Removes a policy, a role or a global token.
+    DeleteAcl(AclKey),
+    /// Adds or replaces one.
+    PutAcl(AclRow),
+    /// Removes a config entry.
+    DeleteEntry(Kind, String),
+    /// Adds or replaces one.
+    PutEntry(Arc<ConfigEntry>),
+}
+
+/// The roots of a CA, without private keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roots {
+    /// The one that signs.
+    pub active: Authority,
+    /// The earlier ones, and the settings.
+    pub rotation: Rotation,
+}
+
+/// The CA of a secondary, signed by the primary's root.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Intermediate {
+    /// The [`Authority::id`] of that root.
+    pub root: Bytes,
+    /// Only the newest intermediate has its key.
+    pub authority: Arc<Authority>,
+}
+
+/// A step of replication, which only the secondary's leader proposes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicationCommand {
+    /// Makes this a secondary of `source`.
+    Start {
+        /// The primary datacenter.
+        source: String,
+        /// Only if [`Store::shared_index`] still equals this, so that no row is replaced unseen.
+        cas: Option<Index>,
+    },
+    /// Changes rows, unless the store has changed since the proposer compared them.
+    Apply {
+        /// The [`Store::last_restore`] that the proposer saw.
+        restore: Option<u64>,
+        /// The [`Replication::version`] that it saw.
+        base: Option<SharedVersion>,
+        /// The one from now on.
+        version: Option<SharedVersion>,
+        /// In order.
+        changes: Vec<SharedChange>,
+    },
+    /// Replaces the roots, together with the intermediate that belongs to them.
+    Ca {
+        /// See [`Store::merge_roots`].
+        roots: Box<Roots>,
+        /// `None` keeps the present one.
+        intermediate: Option<Intermediate>,
+    },
+    /// Makes this an independent datacenter, which keeps its rows.
+    Stop,
+}
+
+/// The shared rows of a store. A clone costs O(1).
+#[derive(Clone, Default)]
+pub struct SharedRows {
+    acl: Acl,
+    entries: ConfigEntries,
+}
+
+/// Without the rows, which hold secrets.
+impl std::fmt::Debug for SharedRows {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SharedRows").finish_non_exhaustive()
+    }
+}
+
+/// The old and the new value of each key that differs.
+fn differences<'a, K: Ord + Clone, V: PartialEq + Clone>(
+    old: &'a OrdMap<K, V>,
+    new: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = (Option<&'a V>, Option<&'a V>)> {
+    old.diff(new).map(|item| match item {
+        DiffItem::Add(_, new) => (None, Some(new)),
+        DiffItem::Update { old: (_, old), new: (_, new) } => (Some(old), Some(new)),
+        DiffItem::Remove(_, old) => (Some(old), None),
+    })
+}
+
+impl SharedRows {
+    /// The rows that these changes put.
+    #[must_use]
+    pub fn from_changes(changes: &[SharedChange]) -> Self {
+        let mut rows = Self::default();
+        for change in changes {
+            match change {
+                SharedChange::PutAcl(row) => rows.acl.insert(row.clone()),
+                SharedChange::PutEntry(entry) => {
+                    let entry = Arc::clone(entry);
+                    rows.entries.insert(ConfigRow { entry, create_index: Index(0), modify_index: Index(0) });
+                }
+                SharedChange::DeleteAcl(_) | SharedChange::DeleteEntry(..) => {}
+            }
+        }
+        rows
+    }
+
+    /// Whether they are of a datacenter with ACLs.
+    #[must_use]
+    pub fn has_acls(&self) -> bool {
+        self.acl.is_founded()
+    }
+
+    /// What turns `old` into these rows: deletions first, then each row after those that it links to. The work is
+    /// proportional to the changes if both are states of one store.
+    #[must_use]
+    pub fn changes_since(&self, old: &Self) -> Vec<SharedChange> {
+        let (before, after) = (&old.acl, &self.acl);
+        let global = |acl: &Acl, token: Option<&Arc<Token>>| {
+            token.filter(|token| !token.local).map(|token| acl.token_row(Arc::clone(token)))
+        };
+        let policies = differences(&before.policies, &after.policies)
+            .map(|(old, new)| [old, new].map(|row| row.cloned().map(AclRow::Policy)));
+        let roles =
+            differences(&before.roles, &after.roles).map(|(old, new)| [old, new].map(|row| row.cloned().map(AclRow::Role)));
+        let tokens = differences(&before.tokens, &after.tokens).map(|(old, new)| [global(before, old), global(after, new)]);
+        let acl = policies.chain(roles).chain(tokens).filter_map(|rows| {
+            match rows.map(|row| row.map(|row| row.at(Index(0), Index(0)))) {
+                [old, new] if old == new => None,
+                [_, Some(new)] => Some(SharedChange::PutAcl(new)),
+                [old, None] => Some(SharedChange::DeleteAcl(old?.key())),
+            }
+        });
+        let entries = differences(old.entries.rows(), self.entries.rows()).filter_map(|rows| match rows {
+            (Some(old), Some(new)) if old.entry == new.entry => None,
+            (_, Some(new)) => Some(SharedChange::PutEntry(Arc::clone(&new.entry))),
+            (old, None) => old.map(|old| SharedChange::DeleteEntry(old.entry.kind(), old.entry.name().to_owned())),
+        });
+        let mut changes: Vec<_> = acl.chain(entries).collect();
+        changes.sort_by_key(|change| !matches!(change, SharedChange::DeleteAcl(_)));
+        changes
+    }
+
+    /// Names the rows that a copy of `primary` would delete or change.
+    #[must_use]
+    pub fn lost_to(&self, primary: &Self) -> Vec<String> {
+        let entry = |kind: Kind, name: &str| self.entries.get(kind, name).map(|_| format!("{kind} {name:?}"));
+        let lost = |change: SharedChange| match change {
+            SharedChange::DeleteAcl(key) => self.describe(&key, primary),
+            SharedChange::PutAcl(row) => self.describe(&row.key(), primary),
+            SharedChange::DeleteEntry(kind, name) => entry(kind, &name),
+            SharedChange::PutEntry(new) => entry(new.kind(), new.name()),
+        };
+        primary.changes_since(self).into_iter().filter_map(lost).collect()
+    }
+
+    /// `None` if there is no such row, or nothing is lost with it.
+    fn describe(&self, key: &AclKey, primary: &Self) -> Option<String> {
+        match key {
+            AclKey::Policy(id) if AclPolicy::is_built_in(*id) => None,
+            AclKey::Policy(id) => Some(format!("policy {:?}", self.acl.policy(*id)?.name)),
+            AclKey::Role(id) => Some(format!("role {:?}", self.acl.role(*id)?.name)),
+            AclKey::Token(accessor) => {
+                let token = self.acl.token(*accessor)?;
+                let is_unused = *accessor == Token::ANONYMOUS && token.grants == Grants::default();
+                let has_twin = primary.acl.token_by(&token.digest).is_some_and(|twin| twin.grants == token.grants);
+                (!is_unused && !has_twin).then(|| format!("token {accessor}"))
+            }
+            AclKey::Method(_) | AclKey::Binding(_) => None,
+        }
+    }
+}
+
+impl Store {
+    /// The rows that this datacenter shares, or has copied.
+    #[must_use]
+    pub fn shared_rows(&self) -> SharedRows {
+        SharedRows { acl: self.acl().clone(), entries: self.mesh.entries.clone() }
+    }
+
+    /// Rises with every change of the shared rows and the roots.
+    #[must_use]
+    pub fn shared_index(&self) -> Index {
+        let ca = self.authority().map_or(Index(0), |authority| authority.modify_index);
+        self.acl().index().max(self.mesh.entries.index).max(ca)
+    }
+
+    /// Whether anything was written to the shared rows, beyond those that every datacenter has.
+    #[must_use]
+    pub fn has_shared_rows(&self) -> bool {
+        // All other rows of access control are written with a token that descends from the first.
+        self.acl().bootstrapped() != Index(0) || !self.mesh.entries.rows().is_empty()
+    }
+}
+
+impl Command {
+    /// Whether it writes something that only a primary datacenter may.
+    #[must_use]
+    pub fn is_shared(&self, store: &Store) -> bool {
+        let is_shared = |key: &AclKey| match key {
+            AclKey::Policy(_) | AclKey::Role(_) => true,
+            // The primary may know a token that has not arrived yet.
+            AclKey::Token(accessor) => store.acl().token(*accessor).is_none_or(|token| !token.local),
+            AclKey::Method(_) | AclKey::Binding(_) => false,
+        };
+        match self {
+            Self::Acl(AclCommand::Create(row) | AclCommand::Update(row)) => {
+                row.token().map_or_else(|| is_shared(&row.key()), |token| !token.local)
+            }
+            Self::Acl(AclCommand::Delete(key)) => is_shared(key),
+            Self::Acl(AclCommand::Bootstrap { .. }) | Self::Mesh(_) | Self::Authority(_) | Self::Signing(_) => true,
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! A secondary's copy of the shared rows, and its intermediate CA.
+
+use super::apply::Change;
+use super::{Outcome, Store, Watch};
+use crate::command::{AclKey, AclRow};
+use crate::mesh::{ConfigEntry, Kind};
+use crate::model::{Authority, Index, RetiredRoot};
+use crate::replication::{Intermediate, Replication, ReplicationCommand, Roots, SharedChange};
+use bytes::Bytes;
+use std::sync::Arc;
+
+/// Maximum number of intermediates. The earlier ones verify agents' certificates until those are renewed.
+const INTERMEDIATES_MAX: usize = 4;
+
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct Secondary {
+    pub(super) replication: Option<Arc<Replication>>,
+    /// The newest last. They outlive replication, since the datacenter has no key for its root.
+    pub(super) intermediates: Vec<Intermediate>,
+    /// The last change of either.
+    pub(super) index: Index,
+}
+
+fn without_key(authority: &Authority) -> Authority {
+    Authority { key: Bytes::new(), ..authority.clone() }
+}
+
+impl Store {
+    /// Present if this datacenter copies a primary.
+    #[must_use]
+    pub fn replication(&self) -> Option<&Replication> {
+        self.secondary.replication.as_deref()
+    }
+
+    /// The intermediate CAs of this datacenter, the newest last. Empty if it has the key of its root.
+    #[must_use]
+    pub fn intermediates(&self) -> &[Intermediate] {
+        if self.authority().is_some_and(|root| root.key.is_empty()) { &self.secondary.intermediates } else { &[] }
+    }
+
+    /// The CA that signs certificates here: the newest intermediate, or else the root.
+    #[must_use]
+    pub fn signer(&self) -> Option<&Arc<Authority>> {
+        self.intermediates().last().map(|intermediate| &intermediate.authority).or(self.authority())
+    }
+
+    /// The roots, as a secondary gets them.
+    #[must_use]
+    pub fn roots(&self) -> Option<Roots> {
+        let active = Authority { create_index: Index(0), modify_index: Index(0), ..without_key(self.authority()?) };
+        Some(Roots { active, rotation: self.rotation().map(|rotation| (**rotation).clone()).unwrap_or_default() })
+    }
+
+    /// The primary's roots, together with those that this datacenter has used and must trust for a while longer.
+    #[must_use]
+    pub fn merge_roots(&self, primary: &Roots, now_ms: u64) -> Roots {
+        let mut merged = primary.clone();
+        let Some(Roots { active, rotation }) = self.roots() else { return merged };
+        let life_ms = u64::try_from(active.signing.leaf_life.as_millis()).unwrap_or(u64::MAX);
+        let until_ms = now_ms.saturating_add(life_ms.saturating_mul(2));
+        let replaced = RetiredRoot { root: active, cross_signed: rotation.cross_signed, until_ms };
+        let is_shared = |id: &Bytes| {
+            *id == primary.active.id || primary.rotation.retired.iter().any(|retired| retired.root.id == *id)
+        };
+        let own = rotation.retired.into_iter().chain([replaced]);
+        merged.rotation.retired.extend(own.filter(|own| own.until_ms > now_ms && !is_shared(&own.root.id)));
+        merged
+    }
+
+    pub(super) fn apply_replication(&mut self, command: &ReplicationCommand, change: &mut Change) -> Outcome {
+        let replication = match (command, self.replication().cloned()) {
+            (ReplicationCommand::Start { source, cas }, None) if cas.is_none_or(|seen| seen == self.shared_index()) => {
+                Some(Replication { source: source.clone(), version: None })
+            }
+            (ReplicationCommand::Apply { restore, base, version, changes }, Some(current))
+                if *restore == self.restored && *base == current.version =>
+            {
+                changes.iter().for_each(|shared| self.copy_row(shared, change));
+                Some(Replication { version: *version, ..current })
+            }
+            (ReplicationCommand::Ca { roots, intermediate }, Some(current)) => {
+                self.copy_roots(roots, intermediate.as_ref(), change);
+                Some(current)
+            }
+            (ReplicationCommand::Stop, Some(current)) => {
+                // Otherwise anyone could ask for a first management token, although the copied ones exist.
+                if current.version.is_some() && self.acl.is_founded() && self.acl.bootstrapped == Index(0) {
+                    self.acl.bootstrapped = change.index;
+                }
+                None
+            }
+            _ => return Outcome::Matched(false),
+        };
+        (self.secondary.replication, self.secondary.index) = (replication.map(Arc::new), change.index);
+        Outcome::Matched(true)
+    }
+
+    fn copy_row(&mut self, shared: &SharedChange, change: &mut Change) {
+        match shared {
+            SharedChange::DeleteAcl(key) => _ = self.delete_acl(key, change),
+            SharedChange::PutAcl(row) => self.copy_acl(row, change),
+            SharedChange::DeleteEntry(kind, name) => self.copy_entry(*kind, name, None, change),
+            SharedChange::PutEntry(entry) => self.copy_entry(entry.kind(), entry.name(), Some(entry), change),
+        }
+    }
+
+    fn copy_acl(&mut self, row: &AclRow, change: &mut Change) {
+        // A secret belongs to one token, and the primary's wins.
+        if let Some(token) = row.token()
+            && let Some(twin) = self.acl.token_by(&token.digest).filter(|twin| twin.accessor != token.accessor)
+        {
+            self.delete_acl(&AclKey::Token(twin.accessor), change);
+        }
+        let created = self.acl.get(&row.key()).map_or(change.index, |old| old.indexes().0);
+        self.acl.remove(&row.key());
+        self.acl.insert(row.at(created, change.index));
+        self.acl_changed(change);
+    }
+
+    /// The primary has checked the entries against each other.
+    fn copy_entry(&mut self, kind: Kind, name: &str, entry: Option<&Arc<ConfigEntry>>, change: &mut Change) {
+        self.mesh.entries.set(kind, name, entry.cloned(), change.index);
+        self.entry_changed(kind, name, change);
+    }
+
+    fn copy_roots(&mut self, roots: &Roots, intermediate: Option<&Intermediate>, change: &mut Change) {
+        let same_root = self.authority().filter(|root| root.id == roots.active.id);
+        let create_index = same_root.map_or(change.index, |root| root.create_index);
+        self.set_ca(Authority { create_index, ..without_key(&roots.active) }, roots.rotation.clone(), change);
+        let all = &mut self.secondary.intermediates;
+        if let Some(new) = intermediate {
+            all.iter_mut().for_each(|old| old.authority = Arc::new(without_key(&old.authority)));
+            all.push(new.clone());
+            all.drain(..all.len().saturating_sub(INTERMEDIATES_MAX));
+        }
+        if let Some(newest) = all.last_mut() {
+            Arc::make_mut(&mut newest.authority).signing = roots.active.signing.clone();
+        }
+        change.touch(Watch::Authority);
+    }
+}
