@@ -158,9 +158,10 @@ impl SharedRows {
         };
         let policies = differences(&before.policies, &after.policies)
             .map(|(old, new)| [old, new].map(|row| row.cloned().map(AclRow::Policy)));
-        let roles =
-            differences(&before.roles, &after.roles).map(|(old, new)| [old, new].map(|row| row.cloned().map(AclRow::Role)));
-        let tokens = differences(&before.tokens, &after.tokens).map(|(old, new)| [global(before, old), global(after, new)]);
+        let roles = differences(&before.roles, &after.roles)
+            .map(|(old, new)| [old, new].map(|row| row.cloned().map(AclRow::Role)));
+        let tokens =
+            differences(&before.tokens, &after.tokens).map(|(old, new)| [global(before, old), global(after, new)]);
         let acl = policies.chain(roles).chain(tokens).filter_map(|rows| {
             match rows.map(|row| row.map(|row| row.at(Index(0), Index(0)))) {
                 [old, new] if old == new => None,

@@ -5,13 +5,13 @@
 
 use crate::answer::{Answer, Ask};
 use crate::message::Question;
+use crate::rows::{Key, Place};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::points_to;
 use futures_util::future::{Either, join_all, select};
 use hickory_proto::rr::{Name, RData};
 use lictor_catalog::Store;
-use lictor_catalog::store::Scope;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::pin::pin;
@@ -22,7 +22,7 @@ const FETCHES_MAX: usize = 64;
 /// A name in the domain that an answer points to.
 pub(crate) struct Alias {
     pub(crate) target: Name,
-    pub(crate) scope: Scope,
+    pub(crate) key: Key,
     pub(crate) ttl: u32,
     /// Number of CNAMEs that lead to it.
     pub(crate) level: u8,
@@ -49,13 +49,14 @@ pub(crate) struct Draft<'a> {
 impl<'a> Draft<'a> {
     pub(crate) fn new(
         question: &'a Question,
-        store: &Store,
+        (store, place): (&Store, Place<'_>),
         settings: &'a Settings,
         now_unix: u32,
         rng: &mut impl FnMut(u64) -> u64,
     ) -> Self {
         let aliases = RefCell::default();
-        let answer = question.context(store, settings, now_unix, &aliases).answer(&question.asked, rng);
+        let answer =
+            Ask { place, ..question.context(store, settings, now_unix, &aliases) }.answer(&question.asked, rng);
         let aliases = locate(aliases.into_inner(), &answer);
         Self { question, settings, now_unix, aliases, answer, stale: question.stale }
     }
@@ -69,8 +70,8 @@ impl<'a> Draft<'a> {
         let mut missing = Vec::new();
         while !self.is_complete() {
             for (alias, section) in std::mem::take(&mut self.aliases) {
-                match source.load(&alias.scope) {
-                    Ok(Some(rows)) => self.resolve(&alias, section, source, &rows),
+                match alias.key.load(source, self.settings) {
+                    Ok(Some(rows)) => self.resolve(&alias, section, source, rows),
                     Ok(None) | Err(Unavailable) => missing.push((alias, section)),
                 }
             }
@@ -99,10 +100,11 @@ impl<'a> Draft<'a> {
                 return Ok(());
             }
             budget -= aliases.len();
-            let fetches: Vec<_> = aliases.iter().map(|(alias, _)| source.fetch(alias.scope.clone())).collect();
-            for (rows, (alias, section)) in join_all(fetches).await.into_iter().zip(aliases) {
+            let fetches: Vec<_> = aliases.iter().map(|(alias, _)| alias.key.fetch(source, self.settings)).collect();
+            let fetched = join_all(fetches).await;
+            for (rows, (alias, section)) in fetched.into_iter().zip(aliases) {
                 match rows {
-                    Ok(rows) => self.resolve(&alias, section, source, &rows),
+                    Ok(rows) => self.resolve(&alias, section, source, rows),
                     Err(Unavailable) if section == Section::Answer => return Err(Unavailable),
                     Err(Unavailable) => {}
                 }
@@ -110,15 +112,14 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn resolve<S: Source>(&mut self, alias: &Alias, section: Section, source: &S, rows: &S::Held) {
+    fn resolve<S: Source>(&mut self, alias: &Alias, section: Section, source: &S, rows: Option<S::Held>) {
         // Rows of another scope would yield the same alias again.
-        if !rows.covers(&alias.scope) {
-            return;
-        }
+        let Some(rows) = &rows.filter(|rows| rows.covers(&alias.key.scope)) else { return };
         self.stale = self.stale || source.is_stale(rows);
         let nested = RefCell::default();
         let context = self.question.context(rows, self.settings, self.now_unix, &nested);
-        let records = Ask { level: alias.level, ..context }.follow(&alias.target, alias.ttl);
+        let records = Ask { level: alias.level, place: alias.key.place(source, rows), ..context }
+            .follow(&alias.target, alias.ttl);
         let is_used = |alias: &Alias| records.iter().any(|record| points_to(&record.data) == Some(&alias.target));
         self.aliases.extend(nested.into_inner().into_iter().filter(is_used).map(|alias| (alias, section)));
         match section {

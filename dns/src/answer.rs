@@ -3,6 +3,7 @@
 use crate::alias::Alias;
 use crate::message::Remark;
 use crate::name::{Asked, Subject};
+use crate::rows::{Key, Place};
 use crate::settings::Settings;
 use crate::{node, record, reverse, servers, service};
 use hickory_proto::op::{Query, ResponseCode};
@@ -54,6 +55,7 @@ pub struct Room {
 /// Everything that an answer is made from.
 pub(crate) struct Ask<'a> {
     pub(crate) store: &'a Store,
+    pub(crate) place: Place<'a>,
     pub(crate) settings: &'a Settings,
     /// The domain that was asked; the answer's own names lie in it.
     pub(crate) domain: &'a Name,
@@ -96,7 +98,19 @@ impl<'a> Ask<'a> {
         aliases: &'a RefCell<Vec<Alias>>,
     ) -> Self {
         let (domain, owner, kind) = (asked.domain(settings), query.name(), query.query_type());
-        Self { store, settings, domain, owner, kind, source, room, now_unix, level: 0, aliases }
+        Self {
+            store,
+            place: Place::default(),
+            settings,
+            domain,
+            owner,
+            kind,
+            source,
+            room,
+            now_unix,
+            level: 0,
+            aliases,
+        }
     }
 
     pub(crate) fn answer(&self, asked: &Asked, rng: &mut impl FnMut(u64) -> u64) -> Answer {
@@ -116,8 +130,8 @@ impl<'a> Ask<'a> {
             // An address written in the name is the same everywhere.
             Subject::Address(address) => self.address(*address),
             Subject::Virtual(name) => self.virtual_address(name, asked),
-            // Other datacenters cannot be asked yet, so they are unknown.
-            _ if asked.elsewhere.is_some() => self.not_found(),
+            // The datacenter is unknown.
+            _ if asked.elsewhere.as_deref() != self.place.asked => self.not_found(),
             Subject::Node(name) => node::node(self, name),
             Subject::Service { name, tag } => service::service(self, name, tag.as_deref(), rng),
             Subject::Connect(name) => service::endpoints(self, name, Origin::Mesh, rng),
@@ -134,6 +148,16 @@ impl<'a> Ask<'a> {
         let record =
             |address| record::address_record(self.owner.clone(), self.settings.node_ttl(), IpAddr::V4(address));
         Answer { answers: address.map(record).into_iter().collect(), ..self.nothing() }
+    }
+
+    /// The datacenter that the rows are from.
+    pub(crate) fn datacenter(&self) -> &'a str {
+        self.place.provenance.map_or(&self.settings.datacenter, |from| from.datacenter)
+    }
+
+    /// Whether the rows are shown with their WAN addresses.
+    pub(crate) fn translates(&self) -> bool {
+        self.place.provenance.is_some_and(|from| from.translate)
     }
 
     /// NXDOMAIN.
@@ -198,8 +222,9 @@ impl<'a> Ask<'a> {
         if matches!(asked.subject, Subject::Outside | Subject::Reverse(_)) {
             return Vec::new();
         }
-        if let Some(scope) = asked.scope(RecordType::ANY).filter(|scope| !self.store.covers(scope)) {
-            self.aliases.borrow_mut().push(Alias { target: target.clone(), scope, ttl, level: self.level });
+        let is_missing = |key: &Key| key.datacenter.as_deref() != self.place.asked || !self.store.covers(&key.scope);
+        if let Some(key) = asked.key(RecordType::ANY).filter(is_missing) {
+            self.aliases.borrow_mut().push(Alias { target: target.clone(), key, ttl, level: self.level });
             return Vec::new();
         }
         let inner = Ask {

@@ -16,6 +16,7 @@ mod node;
 mod record;
 pub mod recursion;
 mod reverse;
+mod rows;
 #[cfg(feature = "server")]
 pub mod server;
 mod servers;
@@ -27,7 +28,7 @@ mod wire;
 
 pub use ages::Ages;
 pub use settings::{Near, Recursors, Settings, Soa, Unhealthy, domain};
-pub use source::{Source, Unavailable};
+pub use source::{NoDatacenter, Provenance, Source, Unavailable};
 
 #[cfg(test)]
 mod tests;

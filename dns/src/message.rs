@@ -5,6 +5,7 @@ use crate::alias::{Alias, Draft};
 use crate::answer::{Answer, Ask};
 use crate::name::{Asked, Subject};
 use crate::recursion::Recursion;
+use crate::rows::{Key, Place};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::Fit;
@@ -135,7 +136,7 @@ pub fn respond<S: Source>(
 pub(crate) enum Inputs {
     /// At most those of [`Question::scope`].
     OwnScope,
-    /// Also those of other names.
+    /// Also those of other names or datacenters.
     Aliases,
 }
 
@@ -157,12 +158,17 @@ pub(crate) fn respond_traced<S: Source>(
         Read::Ask(question) => question,
     };
     let now_unix = source.now_unix();
-    let finished = match question.scope() {
+    let key = question.asked.key(question.query.query_type());
+    if key.as_ref().is_some_and(|key| key.datacenter.is_some()) {
+        inputs = Inputs::Aliases;
+    }
+    let finished = match key {
         None => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
-        Some(scope) => match source.load(&scope) {
-            Ok(Some(store)) => {
+        Some(key) => match key.load(source, settings) {
+            Ok(Some(None)) => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
+            Ok(Some(Some(store))) => {
                 question.report(source, &store);
-                let mut draft = Draft::new(&question, &store, settings, now_unix, rng);
+                let mut draft = Draft::new(&question, (&store, key.place(source, &store)), settings, now_unix, rng);
                 if !draft.is_complete() {
                     inputs = Inputs::Aliases;
                     draft.load(source);
@@ -170,11 +176,11 @@ pub(crate) fn respond_traced<S: Source>(
                 let (complete, Draft { answer, stale, .. }) = (draft.is_complete(), draft);
                 question.stale = stale;
                 if !complete {
-                    return (Outcome::Waits(question, Needs::Part(scope)), inputs);
+                    return (Outcome::Waits(question, Needs::Part(key.scope)), inputs);
                 }
                 question.conclude(answer, settings, out)
             }
-            Ok(None) => return (Outcome::Waits(question, Needs::Part(scope)), inputs),
+            Ok(None) => return (Outcome::Waits(question, Needs::Part(key.scope)), inputs),
             Err(unavailable) => finish(&question, Err(unavailable), settings, now_unix, rng, out),
         },
     };
@@ -198,14 +204,14 @@ pub async fn resolve<S: Source>(
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
 ) -> Result<(), Recursion> {
-    let rows = match source.load(&scope).transpose() {
-        Some(rows) => rows,
-        None => source.fetch(scope).await,
-    };
+    let datacenter = question.asked.key(question.query.query_type()).and_then(|key| key.datacenter);
+    let key = Key { datacenter, scope };
+    let rows = key.fetch(source, settings).await;
     let now_unix = source.now_unix();
     if let Ok(rows) = rows {
+        let Some(rows) = rows else { return finish(question, Ok(&Store::default()), settings, now_unix, rng, out) };
         question.report(source, &rows);
-        let mut draft = Draft::new(question, &rows, settings, now_unix, rng);
+        let mut draft = Draft::new(question, (&rows, key.place(source, &rows)), settings, now_unix, rng);
         if draft.fetch(source, additionals_timeout).await.is_ok() {
             let Draft { answer, stale, .. } = draft;
             question.stale = stale;
@@ -378,6 +384,12 @@ impl Question {
         }
     }
 
+    /// Whether the answer may have to wait for another datacenter.
+    #[cfg(feature = "server")]
+    pub(crate) const fn may_be_remote(&self) -> bool {
+        self.asked.elsewhere.is_some() || matches!(self.asked.subject, Subject::Prepared(_))
+    }
+
     /// The part of the catalog that the answer needs; `None` when it needs none.
     #[must_use]
     pub fn scope(&self) -> Option<Scope> {
@@ -393,7 +405,7 @@ impl Question {
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Result<(), Recursion> {
-        self.conclude(Draft::new(self, store, settings, now_unix, rng).answer, settings, out)
+        self.conclude(Draft::new(self, (store, Place::default()), settings, now_unix, rng).answer, settings, out)
     }
 
     /// The inputs for answering from `store`.

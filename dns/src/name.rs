@@ -1,5 +1,6 @@
 //! From a domain name to what is asked for. Knows the forms of names; looks nothing up.
 
+use crate::rows::Key;
 use crate::settings::Settings;
 use hickory_proto::rr::{Name, RecordType};
 use lictor_catalog::store::Scope;
@@ -73,13 +74,34 @@ impl Asked {
             Subject::Reverse(address) => Some(Scope::Address(*address)),
             _ if matches!(kind, RecordType::SOA | RecordType::NS) => Some(Scope::Servers),
             _ if self.elsewhere.is_some() => None,
-            Subject::Node(name) => Some(Scope::Node(name.clone())),
-            Subject::Service { name, .. } => Some(Scope::Service(name.clone())),
-            Subject::Connect(name) => Some(Scope::Connect(name.clone())),
-            Subject::Ingress(name) => Some(Scope::Ingress(name.clone())),
-            Subject::Virtual(name) => Some(Scope::Virtual(name.clone())),
-            Subject::Prepared(name) => Some(Scope::Prepared(name.clone())),
-            Subject::Above | Subject::Address(_) | Subject::Bad => None,
+            subject => subject.scope(),
+        }
+    }
+
+    /// As [`Asked::scope`], in whichever datacenter.
+    pub(crate) fn key(&self, kind: RecordType) -> Option<Key> {
+        let own = self.scope(kind).map(|scope| Key { datacenter: None, scope });
+        // Each datacenter has virtual addresses of its own.
+        let scope = || match self.subject {
+            Subject::Virtual(_) => None,
+            // It exists if the datacenter does, whatever its rows are.
+            Subject::Above => Some(Scope::Servers),
+            _ => self.subject.scope(),
+        };
+        own.or_else(|| Some(Key { datacenter: Some(self.elsewhere.clone()?), scope: scope()? }))
+    }
+}
+
+impl Subject {
+    fn scope(&self) -> Option<Scope> {
+        match self {
+            Self::Node(name) => Some(Scope::Node(name.clone())),
+            Self::Service { name, .. } => Some(Scope::Service(name.clone())),
+            Self::Connect(name) => Some(Scope::Connect(name.clone())),
+            Self::Ingress(name) => Some(Scope::Ingress(name.clone())),
+            Self::Virtual(name) => Some(Scope::Virtual(name.clone())),
+            Self::Prepared(name) => Some(Scope::Prepared(name.clone())),
+            Self::Above | Self::Address(_) | Self::Reverse(_) | Self::Bad | Self::Outside => None,
         }
     }
 }
@@ -155,9 +177,11 @@ fn inside(labels: &[&str], kind: RecordType, settings: &Settings) -> Option<(Sub
     let Some(at) = labels.iter().rposition(|label| is_word(label) || implied(label)) else {
         // Where, without a word on what: `dc1`, `dc1.dc`, and `_tcp` before them.
         let place = if is_tcp(labels[0]) { &labels[1..] } else { labels };
-        let above =
-            matches!(place, [dc] if dc.eq_ignore_ascii_case("dc")) || datacenter(place)?.filter(foreign).is_none();
-        return above.then_some((Subject::Above, None));
+        let other = match place {
+            [dc] if dc.eq_ignore_ascii_case("dc") => None,
+            _ => datacenter(place)?.filter(foreign),
+        };
+        return Some((Subject::Above, other.map(str::to_ascii_lowercase)));
     };
     let (parts, word, suffixes) = if is_word(labels[at]) {
         (&labels[..at], labels[at].to_ascii_lowercase(), &labels[at + 1..])

@@ -29,7 +29,7 @@ pub(crate) fn node(ask: &Ask<'_>, name: &str) -> Answer {
 }
 
 fn own_address(ask: &Ask<'_>, node: &Node, ttl: u32) -> Vec<Record> {
-    let own = address(ask.kind, node);
+    let own = address(ask, node);
     match own.parse::<IpAddr>() {
         Ok(address) if record::wants(ask.kind, address) => {
             vec![record::address_record(ask.owner.clone(), ttl, address)]
@@ -40,13 +40,13 @@ fn own_address(ask: &Ask<'_>, node: &Node, ttl: u32) -> Vec<Record> {
 }
 
 /// The node's address for a question of this kind.
-pub(crate) fn address(kind: RecordType, node: &Node) -> &str {
-    record::of_family(kind, &node.address, |network| node.tagged_addresses.get(network))
+pub(crate) fn address<'a>(ask: &Ask<'_>, node: &'a Node) -> &'a str {
+    record::of_family(ask, &node.address, |network| node.tagged_addresses.get(network))
 }
 
 /// The records that tell a node's address beside an answer that names it.
 pub(crate) fn glue(ask: &Ask<'_>, owner: &Name, node: &Node, ttl: u32) -> Vec<Record> {
-    let own = address(RecordType::ANY, node);
+    let own = address(&Ask { kind: RecordType::ANY, ..*ask }, node);
     match own.parse::<IpAddr>() {
         Ok(address) => vec![record::address_record(owner.clone(), ttl, address)],
         Err(_) => Ask { owner, ..*ask }.alias(own, ttl),

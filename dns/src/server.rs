@@ -129,6 +129,8 @@ struct Shared<S, F> {
     source: Arc<S>,
     settings: F,
     fetches: Arc<Semaphore>,
+    /// Apart from the others, which a datacenter that hangs must not crowd out.
+    remote_fetches: Arc<Semaphore>,
     recursions: Arc<Semaphore>,
     resolver: Resolver,
     limiter: Limiter,
@@ -146,9 +148,9 @@ impl Drop for StopOnDrop {
 impl<S: Source, F: CurrentSettings> Server<S, F> {
     pub fn new(settings: F, source: Arc<S>) -> Self {
         let (resolver, limiter) = (Resolver::default(), Limiter::default());
-        let fetches = Arc::new(Semaphore::new(FETCHES_MAX));
+        let [fetches, remote_fetches] = [(); 2].map(|()| Arc::new(Semaphore::new(FETCHES_MAX)));
         let recursions = Arc::new(Semaphore::new(RECURSIONS_MAX));
-        Self(Arc::new(Shared { source, settings, fetches, recursions, resolver, limiter }))
+        Self(Arc::new(Shared { source, settings, fetches, remote_fetches, recursions, resolver, limiter }))
     }
 
     /// The request handler, for use under another hickory server. It shares this server's recursion cache and its
@@ -196,8 +198,9 @@ fn rng() -> SplitMix64 {
 
 impl<S: Source, F: CurrentSettings> Shared<S, F> {
     /// A place among the questions that wait for the same; `None`: there are too many.
-    fn place(&self, needs: &Needs) -> Option<OwnedSemaphorePermit> {
+    fn place(&self, question: &Question, needs: &Needs) -> Option<OwnedSemaphorePermit> {
         let places = match needs {
+            Needs::Part(_) if question.may_be_remote() => &self.remote_fetches,
             Needs::Part(_) => &self.fetches,
             Needs::Recursion(_) => &self.recursions,
         };

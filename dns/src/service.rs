@@ -61,7 +61,8 @@ fn healthy(
 /// For how many seconds an answer about a service may be cached.
 fn ttl(ask: &Ask<'_>, service: &str) -> u32 {
     let ttl = ask.settings.service_ttl(service);
-    if ttl == 0 || !ask.settings.adaptive_ttl {
+    // Ages are recorded by name, for this datacenter.
+    if ttl == 0 || !ask.settings.adaptive_ttl || ask.place.provenance.is_some() {
         return ttl;
     }
     ttl.min(ask.settings.ages.of(service, query::service_index(ask.store, service), ask.now_unix))
@@ -139,8 +140,8 @@ enum Reach<'a> {
 fn reach<'a>(ask: &Ask<'_>, instance: &'a Instance) -> Reach<'a> {
     let (service, node) = (&*instance.service, &*instance.node);
     let tagged = |network: &str| service.tagged_addresses.get(network).map(|tagged| &tagged.address);
-    let own = record::of_family(ask.kind, &service.address, tagged);
-    let nodes = node::address(ask.kind, node);
+    let own = record::of_family(ask, &service.address, tagged);
+    let nodes = node::address(ask, node);
     match (own, own.parse::<IpAddr>(), nodes.parse::<IpAddr>()) {
         // The node's name resolves only to the node's own address.
         ("", _, Ok(address)) if nodes == node.address => Reach::Node(address),
@@ -199,13 +200,14 @@ fn by_name(ask: &Ask<'_>, instances: &mut [Instance], ttl: u32, rng: &mut impl F
             continue;
         }
         let Some((target, beside)) = target(ask, instance, ttl, &mut told) else { continue };
-        let data = SRV::new(1, instance.weight(), service.port, target);
+        let wan = service.tagged_addresses.get("wan").filter(|wan| ask.translates() && wan.port != 0);
+        let data = SRV::new(1, instance.weight(), wan.map_or(service.port, |wan| wan.port), target);
         answer.answers.push(Record::from_rdata(ask.owner.clone(), ttl, RData::SRV(data)));
         answer.additionals.extend(beside);
         if ask.settings.enable_additional_node_meta_txt
             && !instance.node.meta.is_empty()
             && told.meta.insert(&instance.node.name)
-            && let Some(owner) = record::node_name(&instance.node.name, &ask.settings.datacenter, ask.domain)
+            && let Some(owner) = record::node_name(&instance.node.name, ask.datacenter(), ask.domain)
         {
             answer.additionals.extend(record::meta_records(&owner, ttl, &instance.node.meta));
         }
@@ -224,7 +226,7 @@ struct Told<'a> {
 
 /// The name to connect to, and the records with its address unless they are already in the reply.
 fn target<'a>(ask: &Ask<'_>, instance: &'a Instance, ttl: u32, told: &mut Told<'a>) -> Option<(Name, Vec<Record>)> {
-    let datacenter = &ask.settings.datacenter;
+    let datacenter = ask.datacenter();
     match reach(ask, instance) {
         Reach::Node(_) => {
             let name = record::node_name(&instance.node.name, datacenter, ask.domain)?;

@@ -21,6 +21,28 @@ pub trait Source: Send + Sync + 'static {
     /// Fetches the store for this scope. Must end by itself, before a resolver times out (5 s).
     fn fetch(&self, scope: Scope) -> impl Future<Output = Result<Self::Held, Unavailable>> + Send;
 
+    /// As [`Source::load`], for another datacenter. For this one, the rows of the datacenter that a prepared query fails over to.
+    ///
+    /// # Errors
+    /// [`NoDatacenter`].
+    fn load_remote(&self, _datacenter: &str, _scope: &Scope) -> Result<Option<Self::Held>, NoDatacenter> {
+        Err(NoDatacenter)
+    }
+
+    /// As [`Source::fetch`], for [`Source::load_remote`]. `None`: there is no such datacenter.
+    fn fetch_remote(
+        &self,
+        _datacenter: &str,
+        _scope: &Scope,
+    ) -> impl Future<Output = Result<Option<Self::Held>, Unavailable>> + Send {
+        std::future::ready(Ok(None))
+    }
+
+    /// Where a store is from, if that is another datacenter.
+    fn provenance<'a>(&self, _held: &'a Self::Held) -> Option<Provenance<'a>> {
+        None
+    }
+
     /// Whether a store may be out of date, because no server could be asked: clients that take remarks are told. Called once
     /// for each answer, which may be counted.
     fn is_stale(&self, _held: &Self::Held) -> bool {
@@ -50,6 +72,18 @@ pub trait Source: Send + Sync + 'static {
     /// Reports the number of messages that were answered, and the [`Source::moment`] at which they had arrived.
     fn answered(&self, _messages: usize, _since: u64) {}
 }
+
+/// The other datacenter that rows are from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Provenance<'a> {
+    pub datacenter: &'a str,
+    /// Whether they are shown with their WAN addresses.
+    pub translate: bool,
+}
+
+/// No datacenter of that name is known. The client gets NXDOMAIN.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NoDatacenter;
 
 /// The catalog cannot be asked now. The client gets SERVFAIL, never an answer from an empty catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -30,6 +30,7 @@ pub enum Source {
     Reload,
     Backups,
     MeshRoot,
+    Wan,
 }
 
 /// An active condition.
@@ -112,7 +113,7 @@ const fn delay(kind: ConditionKind) -> Duration {
         Kind::DiskLow | Kind::ClockSkew => 15,
         Kind::NoServers | Kind::ServerConnection | Kind::ServerRefused | Kind::NoCluster | Kind::NoLeader => 8,
         Kind::AgentToken | Kind::UnknownToken | Kind::RegistrationRefused => 5,
-        Kind::NameConflict | Kind::JoinerRefused => 3,
+        Kind::NameConflict | Kind::JoinerRefused | Kind::DatacenterLost => 3,
         _ => 0,
     })
 }

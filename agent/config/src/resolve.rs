@@ -3,7 +3,6 @@
 use super::address::{Host, HttpAddr};
 use super::definition::{self, Defined, Spec};
 use super::entries::MeshBootstrap;
-use super::wan::WanConfig;
 use super::error::{ConfigError, Faults};
 use super::grpc::GrpcConfig;
 use super::raw::{Raw, opened};
@@ -14,6 +13,7 @@ use super::resolved::{
 use super::settings::Settings;
 use super::tls::TlsConfig;
 use super::unix::UnixSockets;
+use super::wan::WanConfig;
 use super::{audit, auto_config, debug, dns, rules, tls, ui, unbuilt};
 use crate::signing::{BadSigning, CaSettings, provided_by};
 use lictor_base::json::Object;

@@ -2,12 +2,12 @@
 
 use super::address::Host;
 use super::entries::MeshBootstrap;
-use super::settings::Settings;
-use super::wan::WanConfig;
 use super::error::{ConfigError, Faults};
 use super::flags::AgentArgs;
 use super::raw::{Packed, Prints, Raw};
 use super::resolved::Resolved;
+use super::settings::Settings;
+use super::wan::WanConfig;
 use super::{file, merge, resolved, schema};
 use std::collections::BTreeMap;
 

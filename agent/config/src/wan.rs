@@ -86,7 +86,9 @@ impl WanConfig {
             wan.join.extend(lenient(entries, warnings).unwrap_or_default());
         }
         if !wan.join.is_empty() && config.addresses.serf_wan.is_none() {
-            warnings.push("retry_join_wan has no effect: only servers with ports.serf_wan join other datacenters".to_owned());
+            warnings.push(
+                "retry_join_wan has no effect: only servers with ports.serf_wan join other datacenters".to_owned(),
+            );
         }
         let interval = |path, default| settings.duration(path, default).max(INTERVAL_MIN);
         let defaults = wan.probes;
@@ -94,8 +96,11 @@ impl WanConfig {
             gossip_interval: interval("gossip_wan.gossip_interval", defaults.gossip_interval),
             interval: interval("gossip_wan.probe_interval", defaults.interval),
             timeout: interval("gossip_wan.probe_timeout", defaults.timeout),
-            suspicion_mult: lenient(settings.number32("gossip_wan.suspicion_mult", defaults.suspicion_mult, 1), warnings)
-                .unwrap_or(defaults.suspicion_mult),
+            suspicion_mult: lenient(
+                settings.number32("gossip_wan.suspicion_mult", defaults.suspicion_mult, 1),
+                warnings,
+            )
+            .unwrap_or(defaults.suspicion_mult),
         };
         wan.retry_interval = interval("retry_interval_wan", RETRY_INTERVAL);
         wan.retry_max = lenient(settings.limit("retry_max_wan", 0), warnings).unwrap_or(0);

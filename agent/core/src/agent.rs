@@ -244,6 +244,9 @@ impl Agent {
                 self.begin_to_leave(now, effects);
             }
             Act::ForceLeave { node, prune } => {
+                if let Some(wan) = &mut self.wan {
+                    wan.force_leave(now, &format!("{node}.{}", self.facts.config.datacenter), prune);
+                }
                 let answer = match self.gossip.force_leave(now, &node, prune) {
                     Ok(()) => Answer::Done,
                     Err(unknown) => Answer::UnknownMember(unknown.0),

@@ -24,7 +24,7 @@ const FEDERATED_TAG: &str = "federated";
 /// The ticket of joins among this datacenter's servers. Those of requests count up from 1.
 const LOCAL_JOIN: Ticket = Ticket::MAX;
 const LOCAL_JOIN_INTERVAL: Duration = Duration::from_secs(30);
-const LOG: &str = "lictor_agent::agent";
+const LOG: &str = "lictor_core::agent";
 
 /// Whether this member of the LAN is a server in a WAN pool.
 #[must_use]

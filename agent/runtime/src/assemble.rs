@@ -19,6 +19,7 @@ use crate::http::server as http;
 use crate::net::dns::Rows;
 use crate::net::gossip::{self, Answers};
 use crate::net::sockets::Sockets;
+use crate::net::wan::Wan;
 use crate::os::limits::OpenFiles;
 use crate::os::{clock, manager};
 use crate::storage::datadir::{self, DataDir};
@@ -32,14 +33,14 @@ use crate::telemetry::log::SetLevel;
 use crate::telemetry::monitor::Monitor;
 use crate::telemetry::{meter, statsd};
 use lictor_api::forward;
-use lictor_api::tasks::registration;
+use lictor_api::tasks::{registration, replication};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::Node;
 use lictor_catalog::model::NodeName;
-use lictor_config::Resolved;
 use lictor_config::entries::MeshBootstrap;
 use lictor_config::facts::Facts;
+use lictor_config::{Resolved, WanConfig};
 use lictor_consensus::store::Storage;
 use lictor_consensus::{self as consensus, Algorithm};
 use lictor_core::agent::{self, Agent, Parts};
@@ -93,6 +94,10 @@ impl Running {
         {
             tracing::warn!("members are not forgotten in {}: {error}", dir.path().display());
         }
+        if let Some(dir) = &self.data_dir {
+            // Most agents have no such file.
+            let _ = std::fs::remove_file(dir.path().join(datadir::WAN_PEERS));
+        }
     }
 
     /// Stops at once: everything acknowledged is on the disk already.
@@ -142,13 +147,14 @@ fn identify(config: &Resolved) -> Result<Own, String> {
 /// # Errors
 /// A sentence that names the cause and the remedy.
 pub async fn start(config: &Resolved, log: (Arc<Monitor>, SetLevel)) -> Result<Running, String> {
-    start_with(config, MeshBootstrap::default(), log).await
+    start_with(config, MeshBootstrap::default(), None, log).await
 }
 
-/// As [`start`], with what a new cluster's mesh begins with.
+/// As [`start`], with what a new cluster's mesh begins with, and the settings for other datacenters.
 pub(crate) async fn start_with(
     config: &Resolved,
     mesh: MeshBootstrap,
+    wan_config: Option<WanConfig>,
     (monitor, log_level): (Arc<Monitor>, SetLevel),
 ) -> Result<Running, String> {
     let programs = OpenFiles::raise();
@@ -173,10 +179,13 @@ pub(crate) async fn start_with(
     let (records, kept) = open_records(data_dir.as_ref())?;
     let owned =
         Owned::start_with(owned_settings(config, node_id), Some(config.mesh().sidecar_ports), kept, rng.split(), now);
-    let gossip = gossip_value(config, keys, &facts, role.as_ref(), (starts, rng.split(), now))?;
+    let gossip = gossip_value(config, keys.clone(), &facts, role.as_ref(), (starts, rng.split(), now))?;
     let cluster = role.as_ref().and_then(Role::cluster);
     let engine = role.as_ref().map(|role| role.tags().engine);
     let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
+    let wan_config = wan_config.unwrap_or_else(|| WanConfig::defaults(config));
+    client.servers.wan.configure(&wan_config);
+    let wan = Wan::open(&mut agent, &facts, wan_config, keys, (starts, rng.split(), now))?;
 
     // The first answers include the registrations kept on disk.
     let handle = Arc::new(Handle::new(Arc::clone(&facts), Arc::new(agent.local_view())));
@@ -218,6 +227,7 @@ pub(crate) async fn start_with(
     start_tasks(&mut tasks, config, mesh, &dispatcher, &live.tls);
     serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
     grpc.serve(&mut tasks, &dispatcher, &live.tls);
+    wan.map(|wan| wan.serve(&mut tasks, &dispatcher, &answers)).transpose()?;
     threads.push(start_core(agent, world, &handle, endings.clone())?);
     tasks.spawn(manager::show_life(Arc::clone(&handle)));
     join_cluster(&mut tasks, config, &dispatcher, remembered, endings);
@@ -436,6 +446,8 @@ fn start_tasks(
     if config.server {
         let host = Arc::clone(dispatcher);
         tasks.spawn(async move { lictor_api::tasks::mesh::bootstrap(&*host, mesh.entries).await });
+        let host = Arc::clone(dispatcher);
+        tasks.spawn(async move { replication::run(&*host, lictor_api::ca::intermediate::generate).await });
     }
 }
 

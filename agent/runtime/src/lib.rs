@@ -125,10 +125,10 @@ impl Started {
         if let Some(introduction) = config.auto_config.introduction.clone() {
             config = sources.complete(enrol::settings(&config, &introduction).await?)?;
         }
-        let mesh = sources.mesh_bootstrap();
+        let (mesh, wan) = (sources.mesh_bootstrap(), sources.wan());
         // Before the files are loaded, so that a change during the start is noticed.
         let mut reloader = Reloader::new(&config, sources);
-        let running = assemble::start_with(&config, mesh, log).await?;
+        let running = assemble::start_with(&config, mesh, wan, log).await?;
         reloader.started(&config, LocalApi::new(Arc::clone(&running.live.dispatcher)));
         let pid_file = PidFile::write(config.pid_file.as_deref());
         Ok(Self { config: config.without_definitions(), running, reloader, _pid_file: pid_file })

@@ -50,6 +50,12 @@ pub trait Configured: Send {
         lictor_config::entries::MeshBootstrap::default()
     }
 
+    /// The settings for other datacenters; `None` for the defaults.
+    #[doc(hidden)]
+    fn wan(&self) -> Option<lictor_config::WanConfig> {
+        None
+    }
+
     /// Called once, when the agent begins to serve requests.
     #[doc(hidden)]
     fn started(&mut self, _config: &Resolved, _api: LocalApi) {}

@@ -3,11 +3,11 @@
 use super::host::Desk;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
-use lictor_api::forward::Host as _;
 use lictor_api::forward::lookup::Staleness;
+use lictor_api::forward::{Host as _, wan};
 use lictor_catalog::{Scope, Status, Store, query};
 use lictor_dns::message::{self, Asker, Needs, Outcome, Transport};
-use lictor_dns::{Settings, Source, Unavailable};
+use lictor_dns::{NoDatacenter, Settings, Source, Unavailable};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -32,6 +32,14 @@ impl Source for CacheSource {
         self.desk.cache.fetch(&*self.desk, &scope, self.max_age).await.map(|held| held.store).ok_or(Unavailable)
     }
 
+    fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<Arc<Store>>, NoDatacenter> {
+        Ok(wan::cached(&*self.desk, datacenter, scope, self.max_age).or(Err(NoDatacenter))?.map(|rows| rows.store))
+    }
+
+    async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<Arc<Store>>, Unavailable> {
+        wan::fetch(&*self.desk, datacenter, scope, self.max_age).await.map(|rows| Some(rows.store)).or(Err(Unavailable))
+    }
+
     fn now_unix(&self) -> u32 {
         u32::try_from(self.desk.unix_ms() / 1000).unwrap_or(u32::MAX)
     }
@@ -43,13 +51,18 @@ impl Source for CacheSource {
 
 /// Looks up a service; `None` for SERVFAIL.
 pub(super) async fn look_up(desk: Arc<Desk>, service: &str) -> Option<Instances> {
-    let name = Name::from_ascii(format!("{service}.service.consul.")).expect("a valid name");
+    look_up_name(desk, &format!("{service}.service.consul.")).await
+}
+
+pub(super) async fn look_up_name(desk: Arc<Desk>, name: &str) -> Option<Instances> {
+    let name = Name::from_ascii(name).expect("a valid name");
+    let settings = Settings { datacenter: desk.facts().config.datacenter.clone(), ..Settings::default() };
     let mut request = Message::new(1, MessageType::Query, OpCode::Query);
     request.add_query(Query::query(name, RecordType::SRV));
     let request = request.to_vec().expect("a valid query");
     let source = CacheSource { max_age: Staleness::of(&desk.facts().config.dns_config).max_age(), desk };
     let client = Asker { address: Some(Ipv4Addr::LOCALHOST.into()), ..Transport::Tcp.into() };
-    let (settings, mut response) = (Settings::default(), Vec::new());
+    let mut response = Vec::new();
     let outcome = message::respond(&request, client, &settings, &source, &mut |_| 0, &mut response);
     if let Outcome::Waits(mut question, Needs::Part(scope)) = outcome {
         let resolved =

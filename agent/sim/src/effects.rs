@@ -3,9 +3,10 @@
 
 use super::bug;
 use super::call::Message;
+use super::federation::WAN_DIAL;
 use super::history::Sight;
 use super::host::Given;
-use super::node::{DATACENTER, Process};
+use super::node::{Process, WAN_PORT};
 use super::task::{End, Origin};
 use super::world::{Happening, MS, SECOND, World, kind};
 use bytes::Bytes;
@@ -18,8 +19,7 @@ use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::store::WriteError;
 use lictor_consensus::{EngineId, Envelope, News, Write};
 use lictor_core::effect::{Effect, Ending, Job, ServerClaim, Ticket};
-use lictor_core::event::Event;
-use lictor_core::event::Lane;
+use lictor_core::event::{Event, Lane, WanEvent};
 use lictor_core::view::{LocalView, View};
 use lictor_gossip::{DialError, MemberStatus};
 use lictor_local::{Credential, SyncTicket, Ticket as RecordTicket, Write as Record};
@@ -99,6 +99,7 @@ impl World {
                     desk.conditions.set(Source::StateMachine, found, self.nodes[node].local_now(self.now));
                 }
             }
+            Effect::Wan(effect) => self.carry_out_wan(node, effect),
             Effect::Exit(ending) => {
                 let why = match ending {
                     Ending::Left => "left".to_owned(),
@@ -109,23 +110,26 @@ impl World {
         }
     }
 
-    fn packet(&mut self, node: usize, to: SocketAddr, bytes: Bytes) {
+    pub(super) fn packet(&mut self, node: usize, to: SocketAddr, bytes: Bytes) {
         let Some(bytes) = bug::packet(self.setup.bug, bytes) else { return };
         self.trace.mix(&[u64::from(crc32c::crc32c(&bytes))]);
-        let from = self.nodes[node].gossip_address();
+        let from = SocketAddr::new(self.nodes[node].ip, to.port());
         let Some(target) = self.owner(to.ip()).filter(|target| !self.firewalled.contains(target)) else { return };
         let copies = 1 + u64::from(self.net.doubled(&mut self.rng));
         for _ in 0..copies {
             let lost = self.net.lost(&mut self.rng) || !self.net.reaches(node, target);
-            let way = self.net.way(&mut self.rng);
+            let way = self.way(node, Some(target));
             if !lost {
-                let event = Event::Packet { from, bytes: bytes.clone() };
+                let event = match to.port() {
+                    WAN_PORT => Event::Wan(WanEvent::Packet { from, bytes: bytes.clone() }),
+                    _ => Event::Packet { from, bytes: bytes.clone() },
+                };
                 self.at_any(self.now + way, target, Happening::Take(Lane::Gossip, Box::new(event)));
             }
         }
     }
 
-    fn dial(&mut self, node: usize, to: SocketAddr, dial: u64, body: Bytes) {
+    pub(super) fn dial(&mut self, node: usize, to: SocketAddr, dial: u64, body: Bytes) {
         let body = bug::body(self.setup.bug, body);
         let life = self.nodes[node].life;
         let open =
@@ -142,7 +146,10 @@ impl World {
     }
 
     fn dial_answer(&mut self, node: usize, life: u64, wait: u64, dial: u64, answer: Result<Bytes, DialError>) {
-        let event = Event::GossipAnswered { dial, answer };
+        let event = match dial & WAN_DIAL {
+            0 => Event::GossipAnswered { dial, answer },
+            _ => Event::Wan(WanEvent::Response { dial: dial & !WAN_DIAL, answer }),
+        };
         self.at_life(self.now + wait, node, life, Happening::Take(Lane::Gossip, Box::new(event)));
     }
 
@@ -150,10 +157,14 @@ impl World {
         let Some(process) = self.running(node) else { return };
         let ticket = process.desk.number();
         process.dials.insert(ticket, (from, life, dial));
-        self.take(node, Lane::Gossip, Event::GossipAsked { ticket, body });
+        let event = match dial & WAN_DIAL {
+            0 => Event::GossipAsked { ticket, body },
+            _ => Event::Wan(WanEvent::Request { ticket, body }),
+        };
+        self.take(node, Lane::Gossip, event);
     }
 
-    fn gossip_answer(&mut self, node: usize, ticket: Ticket, body: Bytes) {
+    pub(super) fn gossip_answer(&mut self, node: usize, ticket: Ticket, body: Bytes) {
         let Some(process) = self.running(node) else { return };
         let Some((from, life, dial)) = process.dials.remove(&ticket) else { return };
         if self.net.reaches(node, from) {
@@ -388,7 +399,7 @@ impl World {
         }
         if let Some(process) = self.running(node) {
             let old = std::mem::replace(&mut process.local, Arc::clone(&local));
-            let other_servers = forward::other_servers(&old, &local, DATACENTER);
+            let other_servers = forward::other_servers(&old, &local, &process.facts.config.datacenter);
             if hub::is_news_of_own(&old, &local) {
                 self.tell_hub(node, Message::Told(local));
             }

@@ -3,10 +3,10 @@
 //! While a task is polled, its requests are collected here. The world carries them out (`sim/src/task.rs`), puts the
 //! results here, and polls again.
 
-use super::node::{DATACENTER, Process};
+use super::node::Process;
 use super::rpc::Request;
 use super::stream::Outbox;
-use super::tls::Tls;
+use super::tls::{self, Tls};
 use bytes::Bytes;
 use lictor_api::acl::Speakers;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
@@ -19,7 +19,7 @@ use lictor_api::rpc::{self, Answered, AskedPart, Failed, Forwarded, Submission, 
 use lictor_api::tasks::dependencies::Dependencies;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::{Command, Index, Scope, Store};
+use lictor_catalog::{Authority, Command, Index, Scope, Store};
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::event::Event;
@@ -103,7 +103,7 @@ impl Desk {
             wakers: BTreeMap::new(),
             numbers: 0,
         };
-        let speakers = Speakers::new(&facts.config.acl, DATACENTER, &facts.node_name);
+        let speakers = Speakers::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
         let (recent, servers, cache, dependencies, conditions, tls, outbox) = Default::default();
         Self {
             facts,
@@ -205,6 +205,10 @@ impl ClusterMember for Desk {
     fn cluster(&self) -> Option<Uuid> {
         self.state().cluster
     }
+
+    fn sign_intermediate(&self, root: &Authority, _: &str, _: &[u8]) -> Result<Authority, String> {
+        Ok(tls::intermediate(root, self.secret(), self.unix_ms()))
+    }
 }
 
 pub(super) fn decoded<T: DeserializeOwned>(answer: &Bytes) -> Result<T, Failed> {
@@ -288,7 +292,7 @@ impl Host for Desk {
     }
 
     fn find(&self, view: &Arc<View>, read: &Read) -> (Found, bool) {
-        self.recent.find(view, &self.local(), read, DATACENTER)
+        self.recent.find(view, &self.local(), read, &self.facts.config.datacenter)
     }
 
     async fn wait(&self, read: &Read, until: Instant) -> Result<Found, Unheard> {

@@ -21,6 +21,7 @@ mod disk;
 mod dns;
 mod effects;
 mod fault;
+mod federation;
 mod history;
 mod host;
 mod invariant;

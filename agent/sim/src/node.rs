@@ -38,7 +38,7 @@ use uuid::Uuid;
 /// The ports of gossip and of the internal RPC, the same on all nodes.
 pub(super) const GOSSIP_PORT: u16 = 8301;
 pub(super) const RPC_PORT: u16 = 8300;
-pub(super) const DATACENTER: &str = "dc1";
+pub(super) const WAN_PORT: u16 = 8302;
 /// The wall clock at the world's time 0, in ms.
 const EPOCH_MS: u64 = 1_700_000_000_000;
 /// As `runtime/src/assemble.rs`.
@@ -82,6 +82,10 @@ pub struct Node {
     pub process: Option<Process>,
     /// Whether its DNS staleness settings depend on its number, instead of being the defaults.
     pub(super) varies_dns: bool,
+    /// Its number, in a world with several.
+    pub(super) datacenter: Option<usize>,
+    /// As `peers`, in other datacenters.
+    pub(super) wan_peers: Vec<SocketAddr>,
     pub(super) bug: Option<Bug>,
     pub(super) cache_file: Arc<Mutex<Option<Vec<u8>>>>,
 }
@@ -164,7 +168,7 @@ impl Node {
         let (role, storage) = if self.server {
             let (found, store, log) = self.recover(rng.number())?;
             logs.recovered(at, found.snapshot.as_ref().map(|snapshot| snapshot.index.0), &found.log);
-            let role = Role::start(self.role_config(), &found, store, rng.split(), now);
+            let role = Role::start(self.role_config(&facts), &found, store, rng.split(), now);
             (Some(role.map_err(|error| error.to_string())?), Some(bug::storage(self.bug, log)))
         } else {
             (None, None)
@@ -176,24 +180,25 @@ impl Node {
         seed[..8].copy_from_slice(&rng.number().to_le_bytes());
         let me = Identity { id: self.id, counter: self.starts, address: self.gossip_address() };
         let tags = agent::own_tags(&facts, role.as_ref());
-        let config = GossipConfig::lan(DATACENTER, seed);
+        let config = GossipConfig::lan(&facts.config.datacenter, seed);
         let gossip = Gossip::new(config, me, facts.node_name.clone(), tags, rng.split(), now)
             .map_err(|error| error.to_string())?;
         let hello = Hello {
             version: VERSION,
-            datacenter: DATACENTER.to_owned(),
+            datacenter: facts.config.datacenter.clone(),
             cluster: role.as_ref().and_then(Role::cluster),
             node: self.id,
             name: self.name.clone(),
         };
         let engine = role.as_ref().map(|role| role.tags().engine);
-        let agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
+        let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
+        self.wan_pool(&facts, &mut rng, now).into_iter().for_each(|pool| agent.set_wan(pool, now));
         let view = Arc::new(View::default());
         let thresholds = call::thresholds(seed[0]);
         let desk = Arc::new(Desk::new(Arc::clone(&facts), thresholds, rng));
         let process = Process {
             agent,
-            hub: Hub::offloading(DATACENTER.to_owned(), Arc::clone(&view), thresholds),
+            hub: Hub::offloading(facts.config.datacenter.clone(), Arc::clone(&view), thresholds),
             view,
             local: Arc::new(LocalView { node: Arc::new(node), ..LocalView::default() }),
             facts,
@@ -243,13 +248,14 @@ impl Node {
         }
         config.addresses.advertise = self.ip;
         config.http_config.session_ttl_exact = self.session_ttl_exact;
+        self.federate(&mut config);
         Facts::new(self.id, config)
     }
 
-    fn role_config(&self) -> RoleConfig {
+    fn role_config(&self, facts: &Facts) -> RoleConfig {
         RoleConfig {
             me: self.id,
-            datacenter: DATACENTER.to_owned(),
+            datacenter: facts.config.datacenter.clone(),
             rpc: self.rpc_address(),
             expect: self.expect,
             algorithm: self.algorithm,

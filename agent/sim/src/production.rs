@@ -97,26 +97,32 @@ impl World {
     /// A running production cluster, with the tokens of all its nodes and services.
     #[doc(hidden)]
     pub fn production(setup: Setup) -> Self {
-        let clients = setup.servers..setup.servers + setup.clients;
         let mut world = Self::new(setup);
-        world.production = true;
-        (0..world.nodes.len()).for_each(|node| world.start(node));
-        world.create("token", &Token::Expiring.definition(json!({"ExpirationTTL": "1m"})));
+        world.start_production();
+        world
+    }
+
+    pub(super) fn start_production(&mut self) {
+        self.production = true;
+        (0..self.nodes.len()).for_each(|node| self.start(node));
+        self.create("token", &Token::Expiring.definition(json!({"ExpirationTTL": "1m"})));
         for (name, _) in SERVICES {
-            world.create(
+            self.create(
                 "token",
                 &Token::of_service(name).definition(json!({"ServiceIdentities": [{"ServiceName": name}]})),
             );
         }
-        for node in clients {
-            let name = world.nodes[node].name.clone();
+        for node in 0..self.nodes.len() {
+            if self.nodes[node].server {
+                continue;
+            }
+            let name = self.nodes[node].name.clone();
             // The prefix covers the names that the fault `rename` gives it.
             let rules =
                 format!(r#"node "{name}" {{ policy = "write" }} node_prefix "node-{node}-" {{ policy = "write" }}"#);
-            world.create("policy", &json!({"Name": name, "Rules": rules}).to_string());
-            world.create("token", &Token::Agent(node).definition(json!({"Policies": [{"Name": name}]})));
+            self.create("policy", &json!({"Name": name, "Rules": rules}).to_string());
+            self.create("token", &Token::Agent(node).definition(json!({"Policies": [{"Name": name}]})));
         }
-        world
     }
 
     /// Creates an ACL object, as soon as the cluster has its management token.

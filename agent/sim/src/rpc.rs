@@ -10,7 +10,7 @@ use super::world::{Happening, MS, SECOND, World};
 use bytes::Bytes;
 use lictor_api::forward::port::{self, Endpoint};
 use lictor_api::forward::views;
-use lictor_api::rpc::{AskedCertificate, Failed};
+use lictor_api::rpc::{AskedCertificate, Failed, wan};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 
@@ -52,11 +52,12 @@ impl World {
     /// Sends a request. Its answer or an error arrives within `timeout` ns.
     pub(super) fn request(&mut self, node: usize, id: u64, to: SocketAddr, request: Request, timeout: u64) {
         let target = self.owner(to.ip());
-        let way = self.net.way(&mut self.rng) + if self.net.lost(&mut self.rng) { 200 * MS } else { 0 };
+        let way = self.way(node, target) + if self.net.lost(&mut self.rng) { 200 * MS } else { 0 };
         let (now, life) = (self.now, self.nodes[node].life);
         // Across a partition a new connection fails, while TCP repeats a request on an existing one.
         let stood = self.rng.below(2) == 0;
-        let refusal = target.and_then(|target| self.not_admitted(node, target));
+        let is_remote = matches!(request, Request::Unary { path, .. } if wan::is_remote(path));
+        let refusal = target.filter(|_| !is_remote).and_then(|target| self.not_admitted(node, target));
         let answered = |answer| Happening::Answered { id, answer };
         match (refusal, target) {
             (Some(reason), _) => self.at(now + 2 * way, node, answered(Err(Failed::Refused(reason)))),
@@ -105,7 +106,7 @@ impl World {
 
     /// A request arrives.
     pub(super) fn asked(&mut self, node: usize, asker: Asker, request: Request) {
-        let (origin, caller) = (Origin::Remote(asker), self.caller(asker.node));
+        let (origin, caller) = (Origin::Remote(asker), self.caller(asker.node, node));
         match request {
             Request::Certificate(request) => {
                 self.spawn(node, origin, async move |desk| response(tls::sign(&desk, &request)))
@@ -133,9 +134,9 @@ impl World {
     }
 
     pub(super) fn respond(&mut self, node: usize, asker: Asker, response: Result<Bytes, Failed>) {
-        let way = self.net.way(&mut self.rng);
+        let way = self.way(node, Some(asker.node));
         if self.net.reaches(node, asker.node) {
-            if response.is_ok() {
+            if response.is_ok() && self.nodes[node].datacenter == self.nodes[asker.node].datacenter {
                 self.report_leader(node, asker.node);
             }
             let answered = Happening::Answered { id: asker.id, answer: response };

@@ -16,8 +16,8 @@ use lictor_api::rpc::Failed;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_core::effect::Answer;
-use lictor_core::event::Event;
 use lictor_core::event::Lane;
+use lictor_core::event::{Event, WanEvent};
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -186,6 +186,10 @@ impl World {
             Ask::Act(Act::Join(names) | Act::JoinConfigured(names), deadline) => {
                 let addresses = names.iter().filter_map(|name| name.parse().ok()).take(JOIN_ADDRESSES_MAX).collect();
                 self.ask_agent(node, id, deadline, Event::Join { addresses, ticket: id });
+            }
+            Ask::Act(Act::JoinWan { names, .. }, deadline) => {
+                let addresses = names.iter().filter_map(|name| name.parse().ok()).collect();
+                self.ask_agent(node, id, deadline, Event::Wan(WanEvent::Join { addresses, ticket: id }));
             }
             Ask::Act(act, deadline) => self.ask_agent(node, id, deadline, Event::Act { ticket: id, act }),
             Ask::Reach(_, deadline) => self.due_at(node, id, deadline),

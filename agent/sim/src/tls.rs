@@ -1,5 +1,6 @@
 //! Certificates without cryptography, which would not be deterministic: one names its root and its expiry.
 
+use super::federation;
 use super::host::{Desk, decoded, lock};
 use super::node::unix_ms;
 use super::rpc::{CONNECT_TIMEOUT, Request};
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use lictor_api::ca::identity::AgentIdentity;
 use lictor_api::forward::port::{Caller, Peer};
 use lictor_api::forward::{Host as _, NotEnrolled, enrol};
+use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{self, AskedCertificate, Failed, Hello, VERSION};
 use lictor_api::tasks::enrol::AgentCertificate;
 use lictor_catalog::command::{CaUpdate, Successor};
@@ -41,6 +43,15 @@ pub(super) struct Tls {
 
 pub(super) fn root(trust_domain: Uuid) -> Authority {
     Authority { trust_domain, id: Bytes::copy_from_slice(trust_domain.as_bytes()), ..Authority::default() }
+}
+
+/// Stands for the private key of an intermediate CA.
+pub(super) const KEY: &[u8] = b"key";
+
+/// Short-lived, so that every run renews it.
+pub(super) fn intermediate(parent: &Authority, id: Uuid, unix_ms: u64) -> Authority {
+    let (not_before, not_after) = (unix_ms / 1000, (unix_ms + 3 * LIFE_MS) / 1000);
+    Authority { trust_domain: parent.trust_domain, not_before, not_after, ..root(id) }
 }
 
 pub(super) fn sign(server: &Desk, request: &AskedCertificate) -> Result<Bytes, NotEnrolled> {
@@ -96,8 +107,16 @@ impl World {
     }
 
     /// An agent as the server port sees it. Every other client agent counts as having a shared certificate.
-    pub(super) fn caller(&self, agent: usize) -> Caller {
+    pub(super) fn caller(&self, agent: usize, server: usize) -> Caller {
         let process = self.process(agent);
+        if let [Some(from), Some(to)] = [agent, server].map(|node| self.nodes[node].datacenter.map(federation::name))
+            && from != to
+        {
+            let (caller, name) = (Caller::new(Peer::Client, true), self.nodes[agent].name.clone());
+            let from = Hello { version: VERSION, datacenter: from, cluster: None, node: Uuid::nil(), name };
+            let _ = caller.greet_remote(&to.clone(), Greeting { from, to }, self.nodes[agent].server);
+            return caller;
+        }
         let peer = match process.filter(|process| process.facts.config.tls.auto_encrypt.take) {
             Some(_) if agent.is_multiple_of(2) => Peer::Client,
             Some(process) => Peer::Agent(lock(&process.desk.tls).certificate.identity.clone()),

@@ -376,6 +376,7 @@ impl World {
             self.see(node, Sight::Cluster(cluster));
         }
         self.next_turn(node);
+        self.start_wan_tasks(node);
         self.start_tasks(node);
         let (remembered, named) = (self.nodes[node].peers.clone(), self.named(node));
         self.rejoin(node, remembered);
@@ -427,6 +428,7 @@ impl World {
         node.disk.wipe();
         node.records.clear();
         node.peers.clear();
+        node.wan_peers.clear();
         node.cache_file = Arc::default();
         (node.id, node.starts) = (id, 0);
     }
@@ -455,7 +457,8 @@ impl World {
     /// The current addresses of the servers that ought to run, as an operator would list them.
     fn named(&self, node: usize) -> Vec<SocketAddr> {
         let others = self.nodes.iter().enumerate().filter(|(at, other)| *at != node && other.server && other.wanted);
-        others.map(|(_, other)| other.gossip_address()).collect()
+        let nearby = others.filter(|(_, other)| other.datacenter == self.nodes[node].datacenter);
+        nearby.map(|(_, other)| other.gossip_address()).collect()
     }
 
     /// Moves a dead machine to another address.
@@ -505,7 +508,7 @@ impl World {
     }
 }
 
-fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng) -> Node {
+pub(super) fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng) -> Node {
     let whole = 2 * setup.drift + 1;
     let drift = i64::try_from(rng.below(whole)).unwrap_or(0) - i64::try_from(setup.drift).unwrap_or(0);
     Node {
@@ -528,6 +531,8 @@ fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng)
         wanted: true,
         process: None,
         varies_dns: true,
+        datacenter: None,
+        wan_peers: Vec::new(),
         bug: setup.bug,
         cache_file: Arc::default(),
     }
@@ -592,5 +597,6 @@ pub(super) const fn kind(effect: &Effect) -> u64 {
         Effect::KeepKeys(_) => 19,
         Effect::ConfirmServer(_) => 20,
         Effect::Conditions(_) => 21,
+        Effect::Wan(_) => 22,
     }
 }

@@ -73,6 +73,10 @@ impl Configured for Followed {
         self.sources.mesh_bootstrap().clone()
     }
 
+    fn wan(&self) -> Option<lictor_config::WanConfig> {
+        Some(self.sources.wan().clone())
+    }
+
     fn started(&mut self, config: &Resolved, api: LocalApi) {
         if let Err(failure) = self.watches.insert(Watches::new(api)).follow(config) {
             tracing::error!("{failure}");

@@ -40,14 +40,14 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         query[0].1.clone_from(segment);
     }
     if matches.get_one::<bool>("wan") == Some(&true) {
-        return Err(super::verb::no_wan());
+        query.push(("wan", "1".to_owned()));
     }
     query.extend(matches.get_one::<String>("filter").map(|filter| ("filter", filter.clone())));
     let format = Format::read(matches)?;
     let client = world.client(matches)?;
-    let found: Vec<Member> =
+    let found: Option<Vec<Member>> =
         client.get("/v1/agent/members", &query).map_err(Failure::doing("Error retrieving members"))?;
-    let found = sorted(found, &status);
+    let found = sorted(found.unwrap_or_default(), &status);
     let code = if found.is_empty() { NOBODY } else { 0 };
     if format == Format::Json {
         return Ok(Output { code, ..format::json(&found) });

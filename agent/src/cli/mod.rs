@@ -205,6 +205,24 @@ const VERBS: &[Verb] = &[
                 ],
             ),
             Verb::Group(
+                "replication",
+                "How this datacenter copies its primary",
+                &[
+                    Verb::Leaf(
+                        "start",
+                        "Starts replication although it deletes this datacenter's own ACLs and config entries",
+                        operator::replication::start_arguments,
+                        operator::replication::start,
+                    ),
+                    Verb::Leaf(
+                        "status",
+                        "Shows how far replication is, and what keeps it from starting",
+                        operator::replication::status_arguments,
+                        operator::replication::status,
+                    ),
+                ],
+            ),
+            Verb::Group(
                 "usage",
                 "How much the catalog holds",
                 &[Verb::Leaf(

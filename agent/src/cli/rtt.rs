@@ -30,6 +30,13 @@ struct Placed {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
+struct Datacenter {
+    datacenter: String,
+    coordinates: Vec<Placed>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
 struct Numbers {
     vec: [f64; DIMENSIONS],
     error: f64,
@@ -47,30 +54,41 @@ struct Agent {
 #[serde(rename_all = "PascalCase")]
 struct Config {
     node_name: String,
+    datacenter: String,
 }
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
-    if matches.get_one::<bool>("wan") == Some(&true) {
-        return Err(super::verb::no_wan());
-    }
+    let wan = matches.get_one::<bool>("wan") == Some(&true);
     let nodes: Vec<&String> = matches.get_many("nodes").into_iter().flatten().collect();
     let (from, to) = match nodes[..] {
         [from] => (from, None),
         [from, to] => (from, Some(to)),
         _ => return Err(Failure::Usage("One or two node names must be specified".to_owned())),
     };
+    if wan && nodes.iter().any(|node| !node.contains('.')) {
+        return Err(Failure::Usage("Node names must be specified as <node name>.<datacenter> with -wan".to_owned()));
+    }
     let client = world.client(matches)?;
-    let to = to.cloned().map_or_else(|| own_name(&client), Ok)?;
-    let placed: Vec<Placed> =
-        client.get("/v1/coordinate/nodes", &[]).map_err(Failure::doing("Error getting coordinates"))?;
-    let seconds = place(&placed, from)?.distance(&place(&placed, &to)?);
-    Ok(Output::line(format_args!("Estimated {from} <-> {to} rtt: {:.3} ms (using LAN coordinates)", seconds * 1000.0)))
+    let to = to.cloned().map_or_else(|| own_name(&client, wan), Ok)?;
+    let placed = if wan { servers(&client) } else { client.get("/v1/coordinate/nodes", &[]) };
+    let placed = placed.map_err(Failure::doing("Error getting coordinates"))?;
+    let (ms, pool) = (place(&placed, from)?.distance(&place(&placed, &to)?) * 1000.0, if wan { "WAN" } else { "LAN" });
+    Ok(Output::line(format_args!("Estimated {from} <-> {to} rtt: {ms:.3} ms (using {pool} coordinates)")))
 }
 
-fn own_name(client: &Client) -> Result<String, Failure> {
+/// The servers of all datacenters, as `node.datacenter`.
+fn servers(client: &Client) -> Result<Vec<Placed>, client::ClientError> {
+    let datacenters: Vec<Datacenter> = client.get("/v1/coordinate/datacenters", &[])?;
+    let named = |Datacenter { datacenter, coordinates }| {
+        Vec::into_iter(coordinates).map(move |one: Placed| Placed { node: format!("{}.{datacenter}", one.node), ..one })
+    };
+    Ok(datacenters.into_iter().flat_map(named).collect())
+}
+
+fn own_name(client: &Client, wan: bool) -> Result<String, Failure> {
     let doing = Failure::doing("Unable to look up agent info");
-    let Agent { config: Config { node_name } } = client.get("/v1/agent/self", &[]).map_err(doing)?;
-    Ok(node_name)
+    let Agent { config: Config { node_name, datacenter } } = client.get("/v1/agent/self", &[]).map_err(doing)?;
+    Ok(if wan { format!("{node_name}.{datacenter}") } else { node_name })
 }
 
 /// The coordinate of a node. Names are compared without regard to case, as in the agent.

@@ -108,11 +108,6 @@ impl Failure {
     }
 }
 
-/// The error of commands that in Consul can query other datacenters.
-pub(crate) fn no_wan() -> Failure {
-    Failure::Usage("several datacenters are not here yet: leave -wan out to ask about this one".to_owned())
-}
-
 /// What a command may know of its environment.
 pub(crate) struct World {
     pub(crate) env: fn(&str) -> Option<String>,

@@ -79,7 +79,11 @@ impl Command {
             Self::Drain { node, service_id, .. } => of_check(node, &Check::maintenance(service_id, ""), store, may)?,
             Self::Mesh(command) => return mesh(command, store, may),
             Self::Replication(ReplicationCommand::Start { .. }) => write(Resource::Acl, "")?,
-            Self::Authority(_) | Self::FeatureLevel(_) | Self::Clock(_) | Self::Server { .. } | Self::Replication(_) => {
+            Self::Authority(_)
+            | Self::FeatureLevel(_)
+            | Self::Clock(_)
+            | Self::Server { .. }
+            | Self::Replication(_) => {
                 return Err(Denied::Leader);
             }
         }

@@ -44,6 +44,14 @@ impl Store {
         self.intermediates().last().map(|intermediate| &intermediate.authority).or(self.authority())
     }
 
+    /// The certificates that follow a leaf, in DER: the intermediate, and the root as signed by its predecessor.
+    #[must_use]
+    pub fn signer_chain(&self) -> Vec<&[u8]> {
+        let intermediate = self.intermediates().last().map(|newest| &*newest.authority.certificate);
+        let cross_signed = self.rotation().map(|rotation| &*rotation.cross_signed);
+        intermediate.into_iter().chain(cross_signed).filter(|certificate| !certificate.is_empty()).collect()
+    }
+
     /// The roots, as a secondary gets them.
     #[must_use]
     pub fn roots(&self) -> Option<Roots> {

@@ -75,7 +75,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         peer: Peer,
         out: &mut Vec<u8>,
     ) -> bool {
-        let Some(place) = self.shared.place(&needs) else {
+        let Some(place) = self.shared.place(&question, &needs) else {
             question.give_up(needs, settings, out);
             return true;
         };

@@ -20,7 +20,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 /// Allowed clock difference between two machines, in seconds.
-const SKEW: u64 = 60;
+pub(super) const SKEW: u64 = 60;
 /// Maximum length of a common name in characters (X.520).
 const COMMON_NAME_MAX: usize = 64;
 
@@ -107,14 +107,14 @@ pub(super) fn cross_sign(old: &Authority, new: &Authority) -> Result<Bytes, Erro
     Ok(Bytes::copy_from_slice(&issuer(old)?.cross_sign(params, &issuer(new)?)?))
 }
 
-fn issuer(authority: &Authority) -> Result<Issuer, Error> {
+pub(super) fn issuer(authority: &Authority) -> Result<Issuer, Error> {
     let key = PrivateKey::from_pkcs8(&authority.key).or(Err(Error::CouldNotParseKeyPair))?;
     Issuer::new(&authority.certificate, &key).or(Err(Error::CouldNotParseCertificate))
 }
 
 /// A serial number from the hash of something that is signed only once. The top bit is cleared because DER would need
 /// another byte for it.
-fn serial_of(unique: &[u8]) -> Vec<u8> {
+pub(super) fn serial_of(unique: &[u8]) -> Vec<u8> {
     let mut serial = digest::digest(&digest::SHA256, unique).as_ref()[..16].to_vec();
     serial[0] = serial[0] & 0x7f | 0x40;
     serial
@@ -157,11 +157,11 @@ pub fn der(pem: &str) -> Bytes {
     lictor_pki::certificates(pem.as_bytes()).first().map(|der| Bytes::copy_from_slice(der)).unwrap_or_default()
 }
 
-fn fingerprint(certificate: &[u8]) -> Bytes {
+pub(super) fn fingerprint(certificate: &[u8]) -> Bytes {
     Bytes::copy_from_slice(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, certificate).as_ref())
 }
 
-fn root(trust_domain: Uuid) -> Result<CertificateParams, Error> {
+pub(super) fn root(trust_domain: Uuid) -> Result<CertificateParams, Error> {
     let uri = format!("spiffe://{}", self::trust_domain(trust_domain));
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri)?)];

@@ -4,5 +4,6 @@
 pub mod agents;
 pub mod authority;
 pub mod identity;
+pub mod intermediate;
 pub mod pem;
 pub mod rotation;

@@ -148,7 +148,7 @@ impl Reply {
         let reply = match source {
             // Several JSON objects in a row are not valid JSON.
             Source::Log { .. } | Source::Figures(_) => reply.with("content-type", "text/plain; charset=utf-8"),
-            Source::Backup(..) => reply.with("content-type", "application/x-gzip"),
+            Source::Backup(..) | Source::RemoteBackup(..) => reply.with("content-type", "application/x-gzip"),
             Source::Restore(_) => reply,
             Source::Watch(_) => reply.with("content-type", "text/event-stream").with("cache-control", "no-cache"),
         };
@@ -375,6 +375,8 @@ pub enum Source {
     /// Restores the archive in the call's body, which is read as a stream, with this token. The reply follows when it is
     /// done.
     Restore(Secret),
+    /// As [`Self::Backup`], of another datacenter.
+    RemoteBackup(String, Consistency, Secret),
 }
 
 /// The two reports on the servers.
@@ -439,6 +441,21 @@ pub enum Composite {
     Proxy { read: Box<Read>, required: bool },
     /// Whether one service may connect to another.
     Authorization { source: String, destination: String },
+    /// It needs the WAN pool, or other datacenters.
+    Wan(WanTopic),
+}
+
+/// A response about several datacenters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WanTopic {
+    Members,
+    /// `agent/self`
+    Identity,
+    Datacenters,
+    Coordinates,
+    Replication,
+    Usage,
+    Keys,
 }
 
 /// What a handler decides to do with a call.

@@ -4,6 +4,8 @@
 use super::host::Host;
 use super::timing::{sleep, unless};
 use super::walk::{self, Way};
+use super::{Attempt, wan};
+use crate::acl::Speaker;
 use crate::call::{Blocking, Call, Composite, Method, Params, Read, Reply, Subject};
 use crate::http::connect::verdict;
 use crate::http::{self, answer, wire};
@@ -26,13 +28,19 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before central defaults are read again after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) async fn respond<H: Host>(host: &H, way: &Way<'_>, composite: Composite) -> Reply {
-    match composite {
+pub(super) async fn respond<H: Host>(
+    host: &H,
+    way: &Way<'_>,
+    speaker: &Speaker,
+    composite: Composite,
+) -> Attempt<Reply> {
+    Attempt::Done(match composite {
+        Composite::Wan(topic) => return wan::respond(host, way, speaker, topic).await,
         Composite::Proxy { read, required } => proxy(host, way, *read, required).await,
         Composite::Authorization { source, destination } => {
             authorization(host, way, &source, &destination).await.unwrap_or_else(|failure| failure)
         }
-    }
+    })
 }
 
 /// Adds [`DEFAULT_POLICY`] where it belongs. The setting of the agent nearest to the client decides, and without any

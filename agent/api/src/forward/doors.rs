@@ -277,6 +277,8 @@ pub(super) fn admit_act<H: Host>(host: &H, act: &Act, speaker: &Speaker, permiss
         | Act::Reload { .. }
         | Act::Leave
         | Act::ForceLeave { .. }
+        | Act::JoinWan { .. }
+        | Act::ForceLeaveWan { .. }
         | Act::Keys(_)
         | Act::TransferLeadership(_)
         | Act::RemoveServer(_)

@@ -80,7 +80,7 @@ pub fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<(Arc<Author
     if asked.datacenter != config.datacenter {
         return Err(NotEnrolled::Elsewhere);
     }
-    let authority = view.store.authority().filter(|_| view.caught_up).ok_or(Unserved::NotCaughtUp)?;
+    let authority = view.store.signer().filter(|_| view.caught_up).ok_or(Unserved::NotCaughtUp)?;
     // Its root may have been replaced by a restore, and the agent's token deleted.
     if view.is_outdated(host.now()) {
         return Err(Unserved::NoLeader.into());

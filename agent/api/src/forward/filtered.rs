@@ -28,8 +28,16 @@ impl<T> Deref for Filtered<T> {
 
 impl Filtered<Store> {
     pub(super) fn rows(store: &Store, scope: &Scope, may: &May) -> Self {
-        let rows = store.part(scope);
-        Self(if *may == May::default() { rows } else { rows.seen_by(may) })
+        Self::part(store.part(scope), may)
+    }
+
+    pub(super) fn part(part: Store, may: &May) -> Self {
+        Self(if *may == May::default() { part } else { part.seen_by(may) })
+    }
+
+    /// Rows that another server has filtered for the same token.
+    pub(super) const fn received(rows: Store) -> Self {
+        Self(rows)
     }
 
     pub(super) fn in_first_layout(self) -> Self {

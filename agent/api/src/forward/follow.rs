@@ -3,7 +3,7 @@
 use super::blocking::Wait;
 use super::host::Host;
 use super::walk::{Way, ask_each, pass_to, servers, servers_from_leader};
-use super::{Attempt, doors};
+use super::{Attempt, doors, wan};
 use crate::acl::May;
 use crate::call::{Consistency, Method, Plan, Read, Reply, Subject};
 use crate::http::Context;
@@ -72,8 +72,8 @@ pub(super) async fn ask_servers<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Rep
     };
     // A follower moves a blocking query on after an election. This agent would notice a silent leader much later.
     let any_server = way.call.params.has("stale") || way.call.params.has("max_stale") || Wait::of(host, way).is_some();
-    let asked =
-        ask_each(if any_server { servers(host) } else { servers_from_leader(host) }, way.operation(), ask).await;
+    let local = || if any_server { servers(host) } else { servers_from_leader(host) };
+    let asked = ask_each(wan::prefer_federated(host, way.call).unwrap_or_else(local), way.operation(), ask).await;
     let is_stale = way.call.params.has("stale") || way.call.params.has("cached");
     // A server without a leader also hands a stale blocking query back, after it has accepted the token.
     let needs_leader = !is_stale || Wait::of(host, way).is_some();

@@ -43,23 +43,39 @@ pub async fn rejoin<H: Host>(host: &H, members: &[SocketAddr], interval: Duratio
 /// # Errors
 /// The error of the last attempt.
 pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries: u32) -> Result<(), String> {
+    let joined = repeat(host, Act::JoinConfigured(names.to_vec()), "join", interval, tries).await;
+    let count = joined.map_err(|problem| format!("retry_join gave up after {tries} tries (retry_max): {problem}"))?;
+    tracing::info!("joined the cluster through {count} of {:?}", redacted(names));
+    Ok(())
+}
+
+/// As [`join`], for the WAN pool. A server that gives up serves its own datacenter.
+pub async fn join_wan<H: Host>(host: &H, names: &[String], interval: Duration, tries: u32) {
+    match repeat(host, Act::JoinWan { names: names.to_vec(), configured: true }, "WAN join", interval, tries).await {
+        Ok(count) => tracing::info!("joined the WAN through {count} of {:?}", redacted(names)),
+        Err(problem) => tracing::error!("the WAN is not joined, after {tries} tries: {problem}"),
+    }
+}
+
+fn redacted(names: &[String]) -> Vec<String> {
+    names.iter().map(|name| lictor_base::redact::join_entry(name)).collect()
+}
+
+/// Returns how many members were reached, or the problem of the last attempt.
+async fn repeat<H: Host>(host: &H, join: Act, what: &str, interval: Duration, tries: u32) -> Result<usize, String> {
     let mut pause = FIRST_PAUSE.min(interval);
     let mut tried = 0;
     loop {
-        let problem = match host.act(Act::JoinConfigured(names.to_vec()), host.now() + ATTEMPT_TIMEOUT).await {
-            Answer::Joined(Ok(count)) => {
-                let names: Vec<String> = names.iter().map(|name| lictor_base::redact::join_entry(name)).collect();
-                tracing::info!("joined the cluster through {count} of {names:?}");
-                return Ok(());
-            }
+        let problem = match host.act(join.clone(), host.now() + ATTEMPT_TIMEOUT).await {
+            Answer::Joined(Ok(count)) => return Ok(count),
             Answer::Joined(Err(problem)) => problem,
             _ => "the agent did not answer in time".to_owned(),
         };
         tried += 1;
         if tries > 0 && tried >= tries {
-            return Err(format!("retry_join gave up after {tried} tries (retry_max): {problem}"));
+            return Err(problem);
         }
-        tracing::warn!("join failed, trying again in {pause:?}: {problem}");
+        tracing::warn!("{what} failed, trying again in {pause:?}: {problem}");
         host.pause(pause, host.leadership()).await;
         pause = (pause * 2).min(interval);
     }

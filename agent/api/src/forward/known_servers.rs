@@ -2,6 +2,7 @@
 //!
 //! Servers name their leader with each response. It is only a hint: any server still forwards what it cannot serve.
 
+use super::wan::Federation;
 use lictor_base::time::Instant;
 use lictor_gossip::Member;
 use std::net::SocketAddr;
@@ -17,7 +18,11 @@ const SILENCE_MAX: Duration = Duration::from_millis(300);
 
 /// See the module documentation.
 #[derive(Debug, Default)]
-pub struct KnownServers(Mutex<State>);
+pub struct KnownServers {
+    state: Mutex<State>,
+    /// The servers of other datacenters.
+    pub wan: Arc<Federation>,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -78,7 +83,7 @@ impl KnownServers {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -31,12 +31,13 @@ pub mod troubles;
 mod verify;
 pub mod views;
 pub mod walk;
+pub mod wan;
 
 pub(crate) use doors::resolve;
 pub use doors::{identify, identify_here, may_save};
 pub use enrol::{NotEnrolled, certificate, settings};
 pub use host::Host;
-pub use join::{join, rejoin};
+pub use join::{join, join_wan, rejoin};
 pub use known_servers::KnownServers;
 pub use parts::{Held, Parts, STALE, ToSave};
 pub(crate) use parts::{Position, Relation};

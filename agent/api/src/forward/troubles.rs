@@ -36,9 +36,11 @@ pub async fn serve<H: Host>(
     conditions: &Conditions,
     call: &Call,
 ) -> (Reply, Option<&'static Route>) {
+    // This agent's own conditions are not those of another datacenter.
+    let is_local = || http::options::remote_datacenter(host.facts(), call).is_none();
     match call.path.as_str() {
         // Boxed, so that it does not make every waiting query larger.
-        PATH if call.method == Method::Get => Box::pin(complete(host, conditions, call)).await,
+        PATH if call.method == Method::Get && is_local() => Box::pin(complete(host, conditions, call)).await,
         _ => walk::serve_with(host, issuers, call).await,
     }
 }
@@ -90,8 +92,7 @@ fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireT
 /// The leader's response, or else that of any server; `None` if none responds.
 async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static Route>) {
     let (config, view, params) = (&host.facts().config, host.view(), &call.params);
-    let is_remote = ["dc", "datacenter"].iter().any(|name| params.get(name).is_some_and(|dc| dc != config.datacenter));
-    let is_strict = params.has("consistent") || is_remote;
+    let is_strict = params.has("consistent");
     let has_leader = if config.server { view.leader.is_some() } else { !servers(host).is_empty() };
     let has_state = if config.server { view.caught_up || has_leader } else { has_leader };
     let within = async |timeout, call| unless(sleep(host, timeout), Box::pin(walk::serve(host, call))).await;

@@ -4,6 +4,7 @@ use super::host::Host;
 use super::walk::current;
 use super::{doors, rows};
 use crate::acl::May;
+use crate::ca::intermediate;
 use crate::call::{Blocking, Consistency, Encoding, Read, Subject};
 use crate::hub::{Found, Unheard};
 use crate::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use futures_util::future::{AbortHandle, Abortable, Either, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use lictor_catalog::{Index, Scope};
+use lictor_catalog::{Authority, Index, Scope};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use std::collections::HashMap;
@@ -34,6 +35,11 @@ pub const WATCHES_MAX: usize = 8192;
 pub trait ClusterMember: Host {
     /// `None` on client agents, and on servers that have not joined one. A recovery changes it.
     fn cluster(&self) -> Option<Uuid>;
+
+    /// Signs the CA of a secondary datacenter. The simulator does so without cryptography.
+    fn sign_intermediate(&self, root: &Authority, datacenter: &str, key: &[u8]) -> Result<Authority, String> {
+        intermediate::sign(root, datacenter, key, self.unix_ms() / 1000).map_err(|error| error.to_string())
+    }
 }
 
 fn stamp<H: ClusterMember>(host: &H, view: &View, age: Duration) -> Stamp {
@@ -42,7 +48,7 @@ fn stamp<H: ClusterMember>(host: &H, view: &View, age: Duration) -> Stamp {
 }
 
 /// This server's state and its age. One older than `max_age` is confirmed with a quorum, if there is any.
-async fn recent_view<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>, Duration), Unserved> {
+pub(super) async fn recent_view<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>, Duration), Unserved> {
     let view = host.view();
     if !view.caught_up {
         return Err(Unserved::NotCaughtUp);

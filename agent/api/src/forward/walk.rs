@@ -5,7 +5,7 @@ use super::execute::{Grant, execute};
 use super::filtered::Filtered;
 use super::host::Host;
 use super::{Attempt, Journey, Next, Operation, Where, acted, given_up, outcome_unknown, place, still_leads};
-use super::{composite, doors, follow, verify};
+use super::{composite, doors, follow, verify, wan};
 use crate::acl::{self, Issuers, Speaker, Who};
 use crate::call::{Act, Call, Consistency, Plan, Read, Reply, Subject, WriteAnswer};
 use crate::http::answer::{self, Freshness};
@@ -76,6 +76,12 @@ impl<'a> Way<'a> {
         if self.route.only_reads() { Operation::Read } else { Operation::Write }
     }
 
+    /// Until when another server may take for it.
+    pub(super) fn remote_deadline<H: Host>(&self, host: &H) -> Instant {
+        let longest_wait = host.facts().config.http_config.max_query_time * 2;
+        if self.call.params.has("index") { host.now() + longest_wait } else { self.deadline }
+    }
+
     /// The refusal of a call about the catalog, if there are too many.
     fn over_rate<H: Host>(&self, host: &H) -> Option<Reply> {
         (self.route.served_by == ServedBy::Catalog).then(|| host.over_rate(self.operation())).flatten()
@@ -100,12 +106,13 @@ pub async fn serve_with<H: Host>(host: &H, issuers: Option<&Issuers>, call: &Cal
     match routes::find(host.facts(), call) {
         Found::Answer(reply) => (reply, None),
         Found::Route(route, rest) => {
-            let way = Way { issuers, ..Way::new(host, call, route, rest) };
+            let rewritten = wan::rewritten(host, route, call);
+            let way = Way { issuers, ..Way::new(host, rewritten.as_deref().unwrap_or(call), route, rest) };
             let reply = match way.over_rate(host) {
                 Some(refusal) => refusal,
                 None => walk(host, &way).await.unwrap_or_else(given_up),
             };
-            (reply, Some(route))
+            (wan::translated(host, call, reply), Some(route))
         }
     }
 }
@@ -126,9 +133,10 @@ pub(super) async fn serve_forwarded_with<H: Host>(
     if batched && call.params.has("index") {
         return Answered::Unserved(Unserved::Busy);
     }
+    let rewritten;
     let way = match routes::find(host.facts(), &call) {
         Found::Answer(reply) => return Answered::Reply(reply),
-        Found::Route(route, _) if route.served_by == ServedBy::Agent => {
+        Found::Route(route, _) if route.served_by == ServedBy::Agent && !wan::accepts_forwarded(host, route) => {
             return Answered::Reply(Reply::text(403, NOT_FORWARDED));
         }
         Found::Route(route, _) if !accepts_body(host, &call, route.body) => {
@@ -140,7 +148,18 @@ pub(super) async fn serve_forwarded_with<H: Host>(
         Found::Route(route, rest) => {
             let secret = call.secret().to_owned();
             let (begun, deadline) = (host.now(), deadline(host, budget_ms));
-            Way { call: &call, route, rest, secret, hops, begun, deadline, issuers, batched }
+            rewritten = wan::rewritten(host, route, &call);
+            Way {
+                call: rewritten.as_deref().unwrap_or(&call),
+                route,
+                rest,
+                secret,
+                hops,
+                begun,
+                deadline,
+                issuers,
+                batched,
+            }
         }
     };
     if let Some(refusal) = way.over_rate(host) {
@@ -291,6 +310,9 @@ pub(super) const fn not_applied<T>(answer: &Answer) -> Attempt<T> {
 }
 
 async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
+    if let Some(destination) = wan::destination(host, way) {
+        return Box::pin(wan::forward(host, way, destination)).await;
+    }
     if way.route.served_by == ServedBy::Catalog && !host.facts().config.server {
         if let Some(reply) = follow::answer(host, way, false) {
             return Attempt::Done(reply);
@@ -328,7 +350,7 @@ async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
         Plan::Composite(plan) => {
             // A waiting query must not keep an old catalog in memory.
             drop(view);
-            Attempt::Done(Box::pin(composite::respond(host, way, *plan)).await)
+            Box::pin(composite::respond(host, way, &speaker, *plan)).await
         }
         Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, way.call, &view)).await),
         Plan::Leaf(read) => Attempt::Done(host.leaf(&read).await),
@@ -362,6 +384,9 @@ pub(super) async fn write<H: Host>(
     how: WriteAnswer,
     (speaker, way): (&Speaker, &Way<'_>),
 ) -> Attempt<Reply> {
+    if let Some(reply) = wan::write_at_primary(host, way, &command).await {
+        return Attempt::Done(reply);
+    }
     if let Command::Acl(command) = &mut command {
         if let Err(refusal) = doors::reset(host, command) {
             return Attempt::Done(refusal);
@@ -416,8 +441,7 @@ pub(super) async fn pass<H: Host>(host: &H, way: &Way<'_>, servers: Vec<SocketAd
 }
 
 pub(super) async fn pass_to<H: Host>(host: &H, way: &Way<'_>, server: SocketAddr) -> Result<Attempt<Reply>, Failed> {
-    let waiting = way.call.params.has("index");
-    let deadline = if waiting { host.now() + host.facts().config.http_config.max_query_time * 2 } else { way.deadline };
+    let (waiting, deadline) = (way.call.params.has("index"), way.remote_deadline(host));
     let mut forwarded = Forwarded::of(way.call, &host.facts().node_name, way.hops + 1, budget_ms(host, deadline));
     forwarded.call.token.clone_from(&way.secret);
     let wait = Wait::of(host, way);
@@ -481,7 +505,14 @@ async fn read<H: Host>(
     // A quorum has just confirmed the leader, even if that took longer than a lease lasts.
     freshness.known_leader |= read.blocking.is_none() && read.consistency != Consistency::Stale;
     let filtered = found.filtered && speaker.hears_of_filters();
-    let reply = answer::read_reply(&read, found.index, &found.encoded, freshness, filtered);
+    let failover = match &read.subject {
+        Subject::Catalog(Query::Execute(_)) if wan::federated(host).is_some() => {
+            Box::pin(wan::failover_response(host, &found.view, &read, &way.secret)).await
+        }
+        _ => None,
+    };
+    let reply =
+        answer::read_reply(&read, found.index, failover.as_ref().unwrap_or(&found.encoded), freshness, filtered);
     let asks = way.call.params.has("cached");
     // What was cached is dropped when the state changes.
     let age = cached.then_some(Duration::ZERO);

@@ -1,15 +1,17 @@
 //! `/v1/catalog/...`: nodes and services, and their registration by external tools.
 
 use super::openapi::body as b;
-use super::{Context, body, named, options, registration, wire};
+use super::{Context, body, named, options, registration, wan, wire};
 use crate::call::filter::shape;
-use crate::call::{Call, Encoding, Form, Plan, Reply, WriteAnswer};
+use crate::call::{Call, Encoding, Form, Plan, Reply, WanTopic, WriteAnswer};
 use lictor_catalog::query::Origin;
 use lictor_catalog::{Command, Query};
 use std::sync::Arc;
 
-/// The known datacenters: only this one, as there are no links to others.
 pub fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    if wan::is_federated(context) {
+        return Ok(wan::topic(WanTopic::Datacenters));
+    }
     Ok(Plan::Answer(wire::reply(context, call, &[context.facts.config.datacenter.as_str()])))
 }
 

@@ -132,14 +132,12 @@ pub fn signed(certificate: &Certificate, index: Index, life: Duration) -> Reply 
     signed_with(certificate, &[], index, life)
 }
 
-/// As [`signed`]. The certificate is followed by this intermediate one in DER, unless that is empty.
+/// As [`signed`]. The certificate is followed by these intermediate ones in DER.
 #[doc(hidden)]
 #[must_use]
-pub fn signed_with(certificate: &Certificate, intermediate: &[u8], index: Index, life: Duration) -> Reply {
+pub fn signed_with(certificate: &Certificate, chain: &[&[u8]], index: Index, life: Duration) -> Reply {
     let mut leaf = wire::Leaf::of(certificate, index.0);
-    if !intermediate.is_empty() {
-        leaf.cert_pem.push_str(&pem::certificate(intermediate));
-    }
+    leaf.cert_pem.extend(chain.iter().map(|intermediate| pem::certificate(intermediate)));
     Reply::json(wire::shown(&leaf, false)).with("cache-control", format!("max-age={}", life.as_secs()))
 }
 

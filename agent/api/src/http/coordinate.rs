@@ -1,12 +1,14 @@
 //! `/v1/coordinate/...`: reads and writes the network coordinates of nodes.
 
 use super::openapi::body::CoordinateUpdate;
+use super::wan::{self, WanStatus};
 use super::wire::{self, WirePlace};
 use super::{Context, body, named, options, undecodable};
-use crate::call::{Call, Encoding, Plan, Reply, WriteAnswer};
+use crate::call::{Call, Encoding, Plan, Reply, WanTopic, WriteAnswer};
 use lictor_base::json::Object;
 use lictor_catalog::model::DIMENSIONS;
 use lictor_catalog::{Command, Coordinate, NodeCoordinate, Query};
+use lictor_gossip::MemberStatus;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -35,13 +37,38 @@ fn in_segment(call: &Call) -> Encoding {
     Encoding { form: options::unless_in(call, "segment"), ..Encoding::default() }
 }
 
-/// The coordinates of the servers. There is no network across datacenters yet.
+/// The coordinates of the servers. Those of a datacenter that is alone are their places on the LAN.
 pub fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
+    if wan::is_federated(context) {
+        return Ok(wan::topic(WanTopic::Coordinates));
+    }
+    if context.facts.config.ports.serf_wan.is_none() {
+        return Ok(Plan::Answer(wire::reply(context, call, &[(); 0])));
+    }
     let datacenter = context.facts.config.datacenter.as_str();
     let servers = context.view.servers.iter().filter_map(|server| context.view.store.coordinate(&server.name));
     let coordinates = servers.map(|placed| WirePlace::from(&**placed)).collect();
     Ok(Plan::Answer(wire::reply(context, call, &[Datacenter { datacenter, area_id: "wan", coordinates }])))
+}
+
+pub(crate) fn in_wan(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
+    let servers = |datacenter: &str| -> Vec<NodeCoordinate> {
+        let placed =
+            status.view.members.iter().filter(|member| member.status != MemberStatus::Left).filter_map(|member| {
+                let node = member.name.strip_suffix(datacenter)?.strip_suffix('.')?.into();
+                Some(NodeCoordinate { node, coordinate: *status.view.coordinates.get(&member.id)? })
+            });
+        placed.collect()
+    };
+    let all: Vec<_> =
+        status.names(&context.facts.config.datacenter).into_iter().map(|name| (name, servers(name))).collect();
+    let shown = all.iter().map(|(datacenter, servers)| Datacenter {
+        datacenter,
+        area_id: "wan",
+        coordinates: servers.iter().map(WirePlace::from).collect(),
+    });
+    wire::reply(context, call, &shown.collect::<Vec<_>>())
 }
 
 pub fn nodes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {

@@ -2,8 +2,8 @@
 
 use super::handler::body;
 use super::openapi::body::GossipKey;
-use super::{Context, options, wire};
-use crate::call::{Act, Call, Method, Plan, Reply};
+use super::{Context, options, wan, wire};
+use crate::call::{Act, Call, Method, Plan, Reply, WanTopic};
 use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine as _};
 use lictor_base::json::Object;
@@ -13,6 +13,9 @@ use lictor_gossip::{Key, KeyOrder};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
+
+/// What Consul calls the servers of all datacenters.
+const WAN: &str = "WAN";
 
 /// The keys of the servers or of all members of a datacenter, with how many have them.
 #[derive(JsonSchema, Serialize)]
@@ -29,32 +32,40 @@ pub(super) struct Ring {
     num_nodes: usize,
 }
 
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    options::here(context, call)?;
-    relay_factor(call)?;
-    Ok(Plan::Act(Act::Keys(KeyOrder::List)))
+pub fn list(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+    change(context, call, rest)
 }
 
-/// Installs a key (POST), seals with it (PUT), or removes it (DELETE).
+/// Lists the keys (GET), installs one (POST), seals with it (PUT), or removes it (DELETE).
 pub fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    if wan::is_federated(context) && !call.params.has("local-only") {
+        return Ok(wan::topic(WanTopic::Keys));
+    }
     options::here(context, call)?;
+    Ok(Plan::Act(Act::Keys(order(call, std::slice::from_ref(&context.facts.config.datacenter))?)))
+}
+
+/// What a call asks the members of these datacenters to do.
+pub(crate) fn order(call: &Call, datacenters: &[String]) -> Result<KeyOrder, Reply> {
     relay_factor(call)?;
+    if call.method == Method::Get {
+        return Ok(KeyOrder::List);
+    }
     if call.params.has("local-only") {
         return Err(Reply::text(400, "Invalid use of local-only: local-only can only be set for list requests"));
     }
     let value = body::<GossipKey>(call)?;
     let text = Object::of(&value).and_then(|object| object.string("Key")).map_err(super::handler::undecodable)?;
     let key = lictor_config::encoding::base64(&text).map(Key::from).map_err(|error| {
-        let problem = format!("illegal base64 data at input byte {}", place(&error));
-        let pools =
-            [true, false].map(|wan| format!("{} error: {problem}", pool(wan, &context.facts.config.datacenter)));
-        failed(&pools)
+        let problem = |pool| format!("{pool} error: illegal base64 data at input byte {}", place(&error));
+        let pools = std::iter::once(WAN.to_owned()).chain(datacenters.iter().map(|datacenter| lan(datacenter)));
+        failed(&pools.map(problem).collect::<Vec<_>>())
     })?;
-    Ok(Plan::Act(Act::Keys(match call.method {
+    Ok(match call.method {
         Method::Post => KeyOrder::Install(key),
         Method::Delete => KeyOrder::Remove(key),
         _ => KeyOrder::Use(key),
-    })))
+    })
 }
 
 /// Where Go finds the mistake.
@@ -77,9 +88,9 @@ fn relay_factor(call: &Call) -> Result<(), Reply> {
     }
 }
 
-/// What Consul calls the servers of all datacenters, and the members of one.
-fn pool(wan: bool, datacenter: &str) -> String {
-    if wan { "WAN".to_owned() } else { format!("{datacenter} (LAN)") }
+/// What Consul calls the members of a datacenter.
+fn lan(datacenter: &str) -> String {
+    format!("{datacenter} (LAN)")
 }
 
 fn failed(problems: &[String]) -> Reply {
@@ -87,50 +98,73 @@ fn failed(problems: &[String]) -> Reply {
     Reply::text(500, format!("{} errors occurred:{lines}\n\n", problems.len()))
 }
 
+/// What the members of one datacenter said to an order, or why it could not be asked.
+pub(crate) struct Pool {
+    pub(crate) datacenter: String,
+    pub(crate) holders: Result<Vec<Holder>, String>,
+}
+
+impl Pool {
+    pub(crate) fn is_complete(&self) -> bool {
+        self.holders.as_ref().is_ok_and(|holders| holders.iter().all(|holder| holder.keys.is_ok()))
+    }
+}
+
 /// The answer to an order: the keys of a list, nothing, or who did not do it.
 #[must_use]
 pub fn told(holders: &[Holder], listed: bool, facts: &Facts, call: &Call) -> Reply {
-    let datacenter = &facts.config.datacenter;
-    let pools: &[bool] = if call.params.has("local-only") { &[false] } else { &[true, false] };
-    let members = |wan: bool| holders.iter().filter(move |holder| !wan || holder.is_server);
-    let mut problems = Vec::new();
-    for wan in pools {
-        let refused: Vec<String> = members(*wan)
-            .filter_map(|holder| {
-                let place = if *wan { format!(".{datacenter}") } else { String::new() };
-                holder.keys.as_ref().err().map(|why| format!("{}{place}: {why}", holder.name))
-            })
-            .collect();
-        if !refused.is_empty() {
-            let (some, all) = (refused.len(), members(*wan).count());
-            problems.push(format!("{} error: {some}/{all} nodes reported failure", pool(*wan, datacenter)));
-            problems.extend(refused);
-        }
-    }
+    let own = Pool { datacenter: facts.config.datacenter.clone(), holders: Ok(holders.to_vec()) };
+    of_datacenters(&[own], listed, facts, call)
+}
+
+/// As [`told`]. A list leaves out the datacenters that could not be asked, and names them in a header.
+pub(crate) fn of_datacenters(pools: &[Pool], listed: bool, facts: &Facts, call: &Call) -> Reply {
+    let asked = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().ok()?)));
+    let servers = asked.clone().flat_map(|(datacenter, holders)| {
+        let in_wan =
+            move |holder: &Holder| Holder { name: format!("{}.{datacenter}", holder.name).into(), ..holder.clone() };
+        holders.iter().filter(|holder| holder.is_server).map(in_wan)
+    });
+    let servers: Vec<Holder> = servers.collect();
+    let has_wan = !call.params.has("local-only") && (!facts.config.server || facts.config.ports.serf_wan.is_some());
+    let wan = has_wan.then_some((true, facts.config.datacenter.as_str(), &servers));
+    let rings: Vec<_> =
+        wan.into_iter().chain(asked.map(|(datacenter, holders)| (false, datacenter, holders))).collect();
+    let mut problems: Vec<_> =
+        rings.iter().flat_map(|(wan, datacenter, holders)| refusals(*wan, datacenter, holders)).collect();
+    let missing = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().err()?)));
+    problems.extend(
+        missing.clone().filter(|_| !listed).map(|(datacenter, why)| format!("{} error: {why}", lan(datacenter))),
+    );
     if !problems.is_empty() {
         return failed(&problems);
     }
     if !listed {
         return Reply::empty(200);
     }
-    let ring = |wan: &bool| {
-        let mut ring = Ring {
-            wan: *wan,
-            datacenter: datacenter.clone(),
-            segment: "",
-            keys: BTreeMap::new(),
-            primary_keys: BTreeMap::new(),
-            num_nodes: members(*wan).count(),
-        };
-        for keys in members(*wan).filter_map(|holder| holder.keys.as_ref().ok()) {
-            let mut names = keys.iter().map(|key| STANDARD.encode(key.reveal()));
-            if let Some(first) = names.next() {
-                *ring.primary_keys.entry(first.clone()).or_default() += 1;
-                *ring.keys.entry(first).or_default() += 1;
-            }
-            names.for_each(|name| *ring.keys.entry(name).or_default() += 1);
+    let rings: Vec<_> = rings.into_iter().map(|(wan, datacenter, holders)| ring(wan, datacenter, holders)).collect();
+    let reply = Reply::json(wire::shown(&rings, super::pretty(facts, call)));
+    wan::with_missing(reply, missing.map(|(datacenter, _)| datacenter))
+}
+
+fn refusals(wan: bool, datacenter: &str, holders: &[Holder]) -> Vec<String> {
+    let mut lines: Vec<_> =
+        holders.iter().filter_map(|holder| Some(format!("{}: {}", holder.name, holder.keys.as_ref().err()?))).collect();
+    if !lines.is_empty() {
+        let pool = if wan { WAN.to_owned() } else { lan(datacenter) };
+        lines.insert(0, format!("{pool} error: {}/{} nodes reported failure", lines.len(), holders.len()));
+    }
+    lines
+}
+
+fn ring(wan: bool, datacenter: &str, holders: &[Holder]) -> Ring {
+    let (mut keys, mut primary_keys) = (BTreeMap::new(), BTreeMap::new());
+    for (place, key) in holders.iter().flat_map(|holder| holder.keys.iter().flatten().enumerate()) {
+        let name = STANDARD.encode(key.reveal());
+        if place == 0 {
+            *primary_keys.entry(name.clone()).or_default() += 1;
         }
-        ring
-    };
-    Reply::json(wire::shown(&pools.iter().map(ring).collect::<Vec<_>>(), super::pretty(facts, call)))
+        *keys.entry(name).or_default() += 1;
+    }
+    Ring { wan, datacenter: datacenter.to_owned(), segment: "", keys, primary_keys, num_nodes: holders.len() }
 }

@@ -38,6 +38,7 @@ mod tests;
 pub mod txn;
 pub mod ui;
 pub mod usage;
+pub mod wan;
 pub mod watch;
 pub mod wire;
 

@@ -59,7 +59,7 @@ fn at_once(context: &Context<'_>, call: &Call, query: Query, encoding: Encoding)
     Ok(Read { subject, encoding, consistency, blocking: None, may: May::default() })
 }
 
-/// Refuses a call that names another datacenter.
+/// Refuses a call that names another datacenter. One for a known datacenter is forwarded before it reaches a handler.
 pub fn here(context: &Context<'_>, call: &Call) -> Result<(), Reply> {
     own_datacenter(context, datacenter(call))
 }
@@ -84,6 +84,15 @@ pub fn here_by(context: &Context<'_>, call: &Call, body: &Object<'_>) -> Result<
 fn datacenter(call: &Call) -> &str {
     let named = ["datacenter", "dc"].into_iter().filter_map(|name| call.params.get(name));
     named.into_iter().find(|name| !name.is_empty()).unwrap_or_default()
+}
+
+/// The datacenter in the query string, if that is not the agent's own.
+pub(crate) fn remote_datacenter<'a>(facts: &Facts, call: &'a Call) -> Option<&'a str> {
+    Some(datacenter(call)).filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case(&facts.config.datacenter))
+}
+
+pub(crate) fn without_datacenter(call: &Call) -> Call {
+    Call { params: call.params.without("dc").without("datacenter"), ..call.clone() }
 }
 
 /// Refuses any other datacenter than the agent's own; an empty name means that one.

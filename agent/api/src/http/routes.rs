@@ -25,7 +25,7 @@ use super::wire::{
 };
 use super::{
     acl, agent, autopilot, catalog, changes, connect, coordinate, event, health, keyring, kv, lock, mesh, operator,
-    prepared, servers, session, snapshot, status, txn, ui, usage, watch,
+    prepared, servers, session, snapshot, status, txn, ui, usage, wan, watch,
 };
 use crate::call::Method;
 use lictor_catalog::acl::Resource;
@@ -646,8 +646,14 @@ pub static ROUTES: &[Route] = &[
         .may_read(json::<Option<a::BootstrapRequest>>())
         .or(&[OFF, words(403, "There has been a first token."), SENSELESS]),
     get("/v1/acl/replication", Open, Catalog, acl::replication)
-        .says("How far this datacenter has copied another one: it has not", &[], one::<acl::Replication>())
+        .says("How far this datacenter has copied its primary", &[p::HERE], one::<wan::Replication<'_>>())
         .or(&[OFF]),
+    get("/v1/operator/replication", Read(R::Operator), Catalog, wan::replication)
+        .says("The same with or without ACLs; an addition to Consul's API", &[p::HERE], one::<wan::Replication<'_>>())
+        .or(&[SENSELESS]),
+    change(Method::Put, "/v1/operator/replication", Write(R::Acl), Body::None, wan::start_replication)
+        .says("Starts replication, which deletes the `Conflicts`; an addition to Consul's API", &[p::HERE], &[])
+        .or(&[SENSELESS]),
     change(Method::Post, "/v1/acl/login", Open, Body::Json, acl::login::login)
         .says("Creates a token for a client that an auth method knows", &[], one::<WireToken<'_>>())
         .reads(json::<a::LoginRequest>())

@@ -2,15 +2,25 @@
 //! fetches the archive from a server, or reads it and stages its rows through the log, so that no large body is
 //! forwarded as a whole.
 
-use super::{Context, options};
+use super::{Context, options, wan};
 use crate::call::{Call, Consistency, Plan, Reply, Source};
 
 pub fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    options::here(context, call)?;
-    Ok(Plan::Stream(Source::Backup(options::consistency(context, call)?, call.secret().to_owned().into())))
+    let remote = options::remote_datacenter(context.facts, call).filter(|_| wan::is_federated(context));
+    if remote.is_none() {
+        options::here(context, call)?;
+    }
+    let (consistency, token) = (options::consistency(context, call)?, call.secret().to_owned().into());
+    Ok(Plan::Stream(match remote {
+        Some(datacenter) => Source::RemoteBackup(datacenter.to_owned(), consistency, token),
+        None => Source::Backup(consistency, token),
+    }))
 }
 
 pub fn restore(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    if let Some(other) = options::remote_datacenter(context.facts, call).filter(|_| wan::is_federated(context)) {
+        return Err(Reply::text(500, format!("a snapshot is restored in its own datacenter: ask an agent of {other}")));
+    }
     options::here(context, call)?;
     if options::consistency(context, call)? == Consistency::Stale {
         return Err(Reply::text(400, "stale not allowed for restores"));

@@ -1,11 +1,13 @@
 //! `/v1/operator/usage`: the number of objects in the catalog.
 
-use super::{Context, answer, options};
-use crate::call::{Call, Consistency, Plan, Reply};
+use super::{Context, answer, options, wan, wire};
+use crate::call::{Call, Consistency, Plan, Reply, WanTopic};
 use lictor_catalog::Store;
 use lictor_catalog::model::ServiceKind;
+use lictor_config::facts::Facts;
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 #[derive(JsonSchema, Serialize)]
@@ -81,13 +83,31 @@ impl From<&Store> for Usage {
     }
 }
 
-/// There is only one datacenter, so `?global` makes no difference.
 pub fn usage(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
+    let is_global = call.params.get("global").is_some_and(|value| options::go_bool(value) != Some(false));
+    if is_global && wan::is_federated(context) {
+        return Ok(wan::topic(WanTopic::Usage));
+    }
     if !context.view.leading && !call.params.has("stale") {
         return Ok(Plan::Leader);
     }
     let usage = BTreeMap::from([(context.facts.config.datacenter.as_str(), Usage::from(&context.view.store))]);
     let consistency = if call.params.has("stale") { Consistency::Stale } else { Consistency::Default };
     Ok(Plan::Answer(answer::told(context, call, consistency, Report { usage })))
+}
+
+/// Adds the usage of the other datacenters that have responded to that of this one, which comes first.
+pub(crate) fn merge(mut replies: Vec<(&str, Reply)>, facts: &Facts, call: &Call) -> Reply {
+    let read = |reply: &Reply| serde_json::from_slice::<Value>(&reply.body).ok().filter(|_| reply.status == 200);
+    let (_, own) = replies.remove(0);
+    let Some(mut report) = read(&own) else { return own };
+    let mut missing = Vec::new();
+    for (datacenter, reply) in replies {
+        match read(&reply).and_then(|other| other.get("Usage")?.get(datacenter).cloned()) {
+            Some(usage) => report["Usage"][datacenter] = usage,
+            None => missing.push(datacenter),
+        }
+    }
+    wan::with_missing(own.body(wire::shown(&report, super::pretty(facts, call))), missing.into_iter())
 }

@@ -29,7 +29,7 @@
 //! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
 //! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
 //!
-//! `forward::port` decides which caller may use which path.
+//! The paths for other datacenters are in [`wan`]. `forward::port` decides which caller may use which path.
 //!
 //! A message never changes: a new format gets a new path. An agent uses it if the answer to `/hello` lists it, and the
 //! old one otherwise, so that servers can be upgraded in any order. Agents that know no tokens count as clients without one.
@@ -40,6 +40,7 @@ mod answered;
 mod bounded;
 pub mod status;
 pub mod views;
+pub mod wan;
 
 pub use answered::{Message, decode_answered};
 pub use bounded::decode_request;
@@ -152,7 +153,7 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        Self([&PATHS[..], &views::PATHS, &[CALLS]].concat().join("\n"))
+        Self([&PATHS[..], &views::PATHS, &wan::PATHS, &[CALLS]].concat().join("\n"))
     }
 
     /// Parses an answer to `/hello`.

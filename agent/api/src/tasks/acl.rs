@@ -1,13 +1,15 @@
-//! The leader's work for ACLs: creates the built-in rows and the configured tokens, and deletes expired tokens.
+//! The leader's work for ACLs: creates the built-in rows and the configured tokens, and deletes expired tokens. A
+//! secondary datacenter leaves global tokens to its primary.
 
 use super::{LOG, leader};
 use crate::acl::{Speakers, digest, draw, rules};
-use crate::forward::Host;
+use crate::forward::{Host, wan};
 use lictor_catalog::acl::PolicyTemplate;
 use lictor_catalog::model::{AclPolicy, Grants, Secret, TemplatedPolicy, Token};
 use lictor_catalog::store::Acl;
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command};
 use std::sync::Arc;
+use uuid::Uuid;
 
 /// The policy of the servers' agent token.
 const SERVERS_POLICY: &str = "servers";
@@ -48,6 +50,10 @@ pub async fn run<H: Host>(host: &H) {
         if !acl.is_founded() {
             return Some(Command::Acl(AclCommand::Found { anonymous: digest("anonymous"), now_ms }));
         }
+        if wan::is_secondary(host, &view.store) {
+            let is_local = |accessor: &Uuid| acl.token(*accessor).is_some_and(|token| token.local);
+            return acl.ended(now_ms).find(is_local).map(delete);
+        }
         // A configured token that is deleted stays deleted until the next election or restore.
         let period = Some((view.epoch, view.store.last_restore()));
         if configured_in != period
@@ -61,9 +67,13 @@ pub async fn run<H: Host>(host: &H) {
         }
         configured_in = period;
         warn_of_deletions(host.speakers(), acl, &mut present);
-        acl.ended(now_ms).next().map(|accessor| Command::Acl(AclCommand::Delete(AclKey::Token(accessor))))
+        acl.ended(now_ms).next().map(delete)
     })
     .await;
+}
+
+const fn delete(accessor: Uuid) -> Command {
+    Command::Acl(AclCommand::Delete(AclKey::Token(accessor)))
 }
 
 /// Warns once of each configured token that was `present` at the last call, and no longer is.

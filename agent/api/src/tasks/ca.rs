@@ -1,7 +1,7 @@
 //! The servers' work for the cluster's CA. A restore can remove or replace its root at any time.
 
 use super::{LOG, leader};
-use crate::forward::Host;
+use crate::forward::{Host, wan};
 use lictor_catalog::command::{CaUpdate, MESH_LEVEL};
 use lictor_catalog::model::Authority;
 use lictor_catalog::{Command, MeshCommand, Store};
@@ -16,6 +16,9 @@ pub async fn maintain<H: Host, E: Display>(
     generate: impl Fn() -> Result<Authority, E>,
 ) {
     leader::maintain(host, |view| {
+        if wan::is_secondary(host, &view.store) {
+            return None;
+        }
         if let Some(root) = view.store.authority() {
             return next_change(&view.store, root, settings, host.unix_ms()).map(Command::Mesh);
         }
@@ -38,15 +41,26 @@ fn next_change(store: &Store, root: &Authority, settings: Option<&CaSettings>, n
     Some(MeshCommand::ConfigureCa(Box::new(update)))
 }
 
-/// Calls `trust` with the active and the retired roots whenever they change, so that the server port accepts the agents
+/// The CAs that sign, or have signed, for this datacenter's agents. Those of the primary's agents are not among them.
+fn issuers(store: &Store) -> Vec<&Authority> {
+    let Some(root) = store.authority() else { return Vec::new() };
+    let retired = store.rotation().into_iter().flat_map(|rotation| &rotation.retired).map(|retired| &retired.root);
+    match store.intermediates() {
+        [] => std::iter::once(&**root).chain(retired).collect(),
+        intermediates => {
+            let from_before_replication = retired.filter(|retired| retired.trust_domain != root.trust_domain);
+            intermediates.iter().rev().map(|one| &*one.authority).chain(from_before_replication).collect()
+        }
+    }
+}
+
+/// Calls `trust` with the active and the earlier CAs whenever they change, so that the server port accepts the agents
 /// that they signed.
 pub async fn trust_roots<H: Host, E: Display>(host: &H, trust: impl Fn(&[&Authority]) -> Result<(), E>) {
     let mut trusted = Vec::new();
     loop {
         let view = host.view();
-        let retired =
-            view.store.rotation().into_iter().flat_map(|rotation| &rotation.retired).map(|retired| &retired.root);
-        let roots: Vec<_> = view.store.authority().map(|root| &**root).into_iter().chain(retired).collect();
+        let roots = issuers(&view.store);
         if !roots.is_empty() && !roots.iter().map(|root| &root.id).eq(&trusted) {
             match trust(&roots) {
                 Ok(()) => trusted = roots.iter().map(|root| root.id.clone()).collect(),

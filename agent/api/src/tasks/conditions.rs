@@ -8,7 +8,8 @@ use crate::acl::Stranger;
 use crate::call::Act;
 use crate::conditions::{self, BackupSchedule, Conditions, Source, isolates, no_leader};
 use crate::forward::timing::sleep;
-use crate::forward::{self, By, Host, status};
+use crate::forward::{self, By, Host, status, wan};
+use crate::http::wan::WanStatus;
 use crate::http::wire::rfc3339;
 use crate::rpc::status::{Digest, STATUS, ServerStatus};
 use crate::rpc::{self, Failed};
@@ -32,6 +33,10 @@ const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(4);
 const HEALTHY_INTERVALS: u32 = 5;
 const SERVERS_MAX: usize = 7;
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Longer than an election in the primary datacenter.
+const REPLICATION_LAG_MAX: Duration = Duration::from_secs(15);
+const BLOCKED: &str = "this datacenter has policies, roles, global tokens or config entries that its primary lacks; \
+                       `lictor operator replication status` lists them";
 /// Differences between clocks, in seconds. Only the step is reported, so that drift causes no writes.
 const SKEW_STEPS: [(u64, &str); 4] = [(86_400, "a day"), (3_600, "an hour"), (60, "a minute"), (10, "10 seconds")];
 
@@ -51,6 +56,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             }
             conditions.set(Source::Backups, overdue_backup(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::MeshRoot, expiring_root(&host.view(), host.unix_ms()), host.now());
+            conditions.set(Source::Wan, of_federation(host), host.now());
             conditions.log_changes(host.now());
             announce(host, conditions, &mut announced).await;
             sleep(host, INTERVAL).await;
@@ -82,6 +88,23 @@ fn expiring_root(view: &View, unix_ms: u64) -> Option<Condition> {
     let is_due = unix_ms / 1000 >= root.not_after - (root.not_after - root.not_before) / 10;
     let detail = || format!("it is valid until {}", rfc3339(root.not_after.saturating_mul(1000)));
     is_due.then(|| Condition::new(ConditionKind::MeshRoot, detail()))
+}
+
+/// The leader reports lost datacenters and its own replication.
+fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
+    let Some(federation) = wan::federation(host).filter(|_| host.view().leading) else { return Vec::new() };
+    let WanStatus { datacenters, replication, .. } = federation.status(host.now());
+    let mut lost: Vec<_> = datacenters.into_iter().filter_map(|(_, error)| error).collect();
+    lost.sort_unstable();
+    let lost = (!lost.is_empty()).then(|| Condition::new(ConditionKind::DatacenterLost, lost.join("; ")));
+    let is_stalled = replication.lag(host.now()) > Some(REPLICATION_LAG_MAX);
+    let error =
+        replication.error.map_or_else(|| "the primary datacenter does not respond".to_owned(), |(_, error)| error);
+    let replication = match replication.conflicts.is_empty() {
+        true => is_stalled.then(|| Condition::new(ConditionKind::ReplicationStalled, error)),
+        false => Some(Condition::new(ConditionKind::ReplicationBlocked, BLOCKED)),
+    };
+    lost.into_iter().chain(replication).collect()
 }
 
 /// The problems of the tokens that DNS and requests without a token use. `None` while no server can tell.

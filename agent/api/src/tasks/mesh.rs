@@ -1,8 +1,8 @@
 //! Writes the entries of `config_entries.bootstrap`.
 
 use super::{LOG, leader};
-use crate::forward::Host;
 use crate::forward::walk::CALL_TIMEOUT;
+use crate::forward::{Host, wan};
 use crate::http::mesh::entries::prepare;
 use crate::http::refusal;
 use lictor_catalog::command::MESH_LEVEL;
@@ -11,7 +11,8 @@ use lictor_catalog::{Command, Index, MeshCommand, Outcome};
 use lictor_core::effect::Answer;
 use std::sync::Arc;
 
-/// Writes the entries that do not exist, the first time that this server leads. They may be in any order.
+/// Writes the entries that do not exist, the first time that this server leads. They may be in any order. A
+/// secondary datacenter has those of its primary instead.
 pub async fn bootstrap<H: Host>(host: &H, entries: Vec<ConfigEntry>) {
     let report = |entry: &ConfigEntry, cause: &str| {
         tracing::error!(target: LOG, "config_entries.bootstrap: {}/{} is not written: {cause}", entry.kind(), entry.name());
@@ -40,7 +41,8 @@ async fn create<H: Host>(host: &H, entry: &Arc<ConfigEntry>) -> Result<(), Strin
     loop {
         let view = host.view();
         let (applied, can_write) = (view.applied, view.leading && view.store.feature_level() >= MESH_LEVEL);
-        if can_write && view.store.config_entries().get(entry.kind(), entry.name()).is_some() {
+        let exists = || view.store.config_entries().get(entry.kind(), entry.name()).is_some();
+        if can_write && (exists() || wan::is_secondary(host, &view.store)) {
             return Ok(());
         }
         drop(view);

@@ -231,6 +231,19 @@ impl Dispatcher {
         }
     }
 
+    async fn join_wan(&self, names: Vec<String>, configured: bool, deadline: Instant) -> Answer {
+        let facts = &self.handle.facts;
+        let resolve = async {
+            let names = if configured { join::discover(&names, facts, &self.neighbours).await? } else { names };
+            // As in Consul, an address without a port gets this server's own.
+            join::resolve(&names, facts.config.ports.serf_wan.unwrap_or_default()).await
+        };
+        match resolve.await {
+            Ok(addresses) => self.handle.join_wan(addresses, deadline).await,
+            Err(problem) => Answer::Joined(Err(problem)),
+        }
+    }
+
     /// Applies a command through the leader, wherever it is. The command must be safe to repeat, as those of
     /// anti-entropy are.
     pub async fn submit(&self, command: Command, by: By<'_>) -> Pushed {
@@ -379,6 +392,7 @@ impl Host for Dispatcher {
         let addresses = match act {
             Act::Join(names) => join::resolve(&names, port).await,
             Act::JoinConfigured(names) => join::resolve_configured(&names, &self.handle.facts, &self.neighbours).await,
+            Act::JoinWan { names, configured } => return Box::pin(self.join_wan(names, configured, deadline)).await,
             Act::Reload { report } => return self.reload(report).await,
             Act::SetToken { which, secret } => return self.set_token(which, secret, deadline).await,
             Act::Leave => return self.handle.leave(deadline).await,
@@ -416,14 +430,16 @@ impl Host for Dispatcher {
     }
 
     fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply> {
-        let Some(root) = view.store.authority() else { return Attempt::Unserved(Unserved::NotCaughtUp) };
+        let Some(root) = view.store.signer() else { return Attempt::Unserved(Unserved::NotCaughtUp) };
         let (Certify { service, key }, now) = (request, clock::unix_ms() / 1000);
         let signed = authority::certify(root, &self.handle.facts.config.datacenter, service, key, now);
-        let intermediate = view.store.rotation().map_or(&[][..], |rotation| &rotation.cross_signed);
         let reply = match signed {
-            Ok(certificate) => {
-                http::connect::signed_with(&certificate, intermediate, view.applied, root.signing.leaf_life)
-            }
+            Ok(certificate) => http::connect::signed_with(
+                &certificate,
+                &view.store.signer_chain(),
+                view.applied,
+                root.signing.leaf_life,
+            ),
             Err(error) => Reply::text(500, format!("no certificate can be signed for {service:?}: {error}")),
         };
         Attempt::Done(reply)

@@ -3,6 +3,7 @@
 //! Reading is wait-free. A request is an event with a ticket; its answer comes back through a one-shot channel.
 
 use crate::driver::mailbox::{Lane, Mailbox};
+use crate::net::wan::WanPort;
 use crate::os::clock;
 use crate::telemetry::meter::{self, Meter};
 use crate::tls::Tls;
@@ -15,14 +16,14 @@ use lictor_base::time::Instant;
 use lictor_catalog::{Command, SessionCommand};
 use lictor_config::facts::Facts;
 use lictor_core::effect::{Answer, Ticket};
-use lictor_core::event::Event;
+use lictor_core::event::{Event, WanEvent};
 use lictor_core::owned::Settings;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
 use lictor_gossip::Key;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
@@ -45,6 +46,8 @@ pub struct Handle {
     pub gossip_key: ArcSwapOption<Key>,
     /// The TLS configuration with which members are confirmed as servers.
     pub(crate) probe_tls: ArcSwapOption<Tls>,
+    /// The port of a server's WAN pool.
+    pub(crate) wan: OnceLock<WanPort>,
     /// Rises with every applied index, for reads that wait for their read index.
     pub applied: watch::Sender<u64>,
     /// Signals that the agent is about to stop.
@@ -66,6 +69,7 @@ impl Handle {
         Self {
             telemetry: ArcSwap::from_pointee(facts.config.telemetry.clone()),
             probe_tls: ArcSwapOption::empty(),
+            wan: OnceLock::new(),
             gossip_key: ArcSwapOption::new(facts.config.encrypt.clone().map(Arc::new)),
             facts,
             mailbox: Mailbox::default(),
@@ -175,6 +179,11 @@ impl Handle {
     /// Joins through these addresses.
     pub async fn join(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
         self.ask(deadline, |ticket| Event::Join { addresses, ticket }).await
+    }
+
+    /// Joins the WAN pool through these addresses.
+    pub(crate) async fn join_wan(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
+        self.ask(deadline, |ticket| Event::Wan(WanEvent::Join { addresses, ticket })).await
     }
 }
 

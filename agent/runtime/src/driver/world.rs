@@ -110,6 +110,11 @@ impl World {
             }
             Effect::Told { after } => self.handle.meter.took(Figure::ToCatalog, after),
             Effect::Conditions(found) => self.handle.meter.conditions.set(Source::StateMachine, found, clock::now()),
+            Effect::Wan(effect) => {
+                if let Some(port) = self.handle.wan.get() {
+                    port.carry_out(effect, self);
+                }
+            }
             Effect::Exit(ending) => drop(self.endings.send(ending)),
         }
     }

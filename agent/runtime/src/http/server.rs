@@ -356,8 +356,13 @@ async fn open(
         }
         Source::Backup(consistency, token) => {
             let (saved, archive) = Box::pin(dispatcher.save(consistency, token.reveal())).await?;
-            let empty = std::mem::replace(reply, Reply::empty(200));
-            *reply = answer::read_headers(empty, saved.index, saved.known_leader, saved.last_contact_ms);
+            describe_backup(reply, saved);
+            Ok(archive.boxed_unsync())
+        }
+        Source::RemoteBackup(datacenter, consistency, token) => {
+            let token = dispatcher.speakers.secret_for(token.reveal());
+            let (saved, archive) = Box::pin(dispatcher.save_remote(&datacenter, consistency, &token)).await?;
+            describe_backup(reply, saved);
             Ok(archive.boxed_unsync())
         }
         Source::Restore(token) => Err(match streamed {
@@ -365,6 +370,11 @@ async fn open(
             None => Reply::text(400, "the archive to restore is missing"),
         }),
     }
+}
+
+fn describe_backup(reply: &mut Reply, saved: lictor_api::rpc::Saved) {
+    let empty = std::mem::replace(reply, Reply::empty(200));
+    *reply = answer::read_headers(empty, saved.index, saved.known_leader, saved.last_contact_ms);
 }
 
 /// The body, or the reply to one that is too long, broken or late.

@@ -9,13 +9,15 @@ use crate::os::clock;
 use crate::telemetry::meter::Event;
 use arc_swap::{ArcSwap, Guard};
 use lictor_api::acl::May;
+use lictor_api::forward::wan::{self, RemoteRows};
 use lictor_api::forward::{self, STALE};
+use lictor_api::rpc::wan::WanError;
 use lictor_base::time::Instant;
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Index, Store};
 use lictor_config::{DnsConfig, Resolved};
 use lictor_core::view::View;
-use lictor_dns::{Source, Unavailable};
+use lictor_dns::{NoDatacenter, Provenance, Source, Unavailable};
 use std::collections::HashMap;
 use std::hash::RandomState;
 use std::net::IpAddr;
@@ -117,6 +119,7 @@ pub struct Held {
 enum Shown {
     View(Guard<Arc<View>>),
     Part(Arc<Store>),
+    Remote(RemoteRows),
 }
 
 impl Deref for Held {
@@ -126,6 +129,7 @@ impl Deref for Held {
         match &self.rows {
             Shown::View(view) => &view.store,
             Shown::Part(part) => part,
+            Shown::Remote(remote) => &remote.store,
         }
     }
 }
@@ -133,6 +137,12 @@ impl Deref for Held {
 impl From<forward::Held> for Held {
     fn from(forward::Held { store, age, version }: forward::Held) -> Self {
         Self { rows: Shown::Part(store), age, version }
+    }
+}
+
+impl From<RemoteRows> for Held {
+    fn from(remote: RemoteRows) -> Self {
+        Self { age: if remote.is_stale { STALE } else { Duration::ZERO }, rows: Shown::Remote(remote), version: 0 }
     }
 }
 
@@ -219,6 +229,25 @@ impl Source for Rows {
             return held.map(Held::from).ok_or(Unavailable);
         }
         tokio::time::timeout(FRESH_TIMEOUT, self.fresh_view(&scope)).await.unwrap_or(Err(Unavailable))
+    }
+
+    fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<Held>, NoDatacenter> {
+        let rows = wan::cached(&*self.dispatcher, datacenter, scope, self.max_age());
+        rows.map(|rows| rows.map(Held::from)).or(Err(NoDatacenter))
+    }
+
+    async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<Held>, Unavailable> {
+        match Box::pin(wan::fetch(&*self.dispatcher, datacenter, scope, self.max_age())).await {
+            Ok(rows) => Ok(Some(rows.into())),
+            Err(WanError::Unknown) => Ok(None),
+            Err(_) => Err(Unavailable),
+        }
+    }
+
+    fn provenance<'a>(&self, held: &'a Held) -> Option<Provenance<'a>> {
+        let Shown::Remote(RemoteRows { datacenter, .. }) = &held.rows else { return None };
+        let translate = self.dispatcher.client.servers.wan.translates();
+        (**datacenter != self.dispatcher.handle.facts.config.datacenter).then_some(Provenance { datacenter, translate })
     }
 
     fn version(&self, held: &Held) -> Option<u64> {

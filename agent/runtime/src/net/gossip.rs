@@ -5,7 +5,7 @@ use crate::driver::handle::Handle;
 use crate::driver::mailbox::Lane;
 use crate::telemetry::meter::Event as Figure;
 use bytes::Bytes;
-use lictor_core::event::Event;
+use lictor_core::event::{Event, WanEvent};
 use lictor_gossip::DialError;
 use std::collections::HashMap;
 use std::io;
@@ -24,6 +24,36 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const REQUESTS_MAX: usize = 256;
 /// Longer than any packet that lictor sends, so that foreign ones are recognised by their length.
 const PACKET_MAX: usize = 2048;
+
+/// The membership that a socket belongs to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Pool {
+    Lan,
+    Wan,
+}
+
+impl Pool {
+    const fn packet(self, from: SocketAddr, bytes: Bytes) -> Event {
+        match self {
+            Self::Lan => Event::Packet { from, bytes },
+            Self::Wan => Event::Wan(WanEvent::Packet { from, bytes }),
+        }
+    }
+
+    const fn request(self, ticket: u64, body: Bytes) -> Event {
+        match self {
+            Self::Lan => Event::GossipAsked { ticket, body },
+            Self::Wan => Event::Wan(WanEvent::Request { ticket, body }),
+        }
+    }
+
+    const fn response(self, dial: u64, answer: Result<Bytes, DialError>) -> Event {
+        match self {
+            Self::Lan => Event::GossipAnswered { dial, answer },
+            Self::Wan => Event::Wan(WanEvent::Response { dial, answer }),
+        }
+    }
+}
 
 /// Requests that wait for the agent's answer.
 #[derive(Debug, Default)]
@@ -50,18 +80,26 @@ impl Answers {
 
 /// Passes every packet to the agent.
 pub async fn receive(socket: UdpSocket, handle: Arc<Handle>) {
+    receive_in(Pool::Lan, socket, handle).await;
+}
+
+pub(crate) async fn receive_in(pool: Pool, socket: UdpSocket, handle: Arc<Handle>) {
     let mut buffer = vec![0; PACKET_MAX];
     loop {
         // Such an error reports the closed port of another member; this socket still works.
         let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
         handle.meter.count(Figure::UdpReceived, length);
         let bytes = Bytes::copy_from_slice(&buffer[..length]);
-        let _ = handle.mailbox.push(Lane::Gossip, Event::Packet { from, bytes });
+        let _ = handle.mailbox.push(Lane::Gossip, pool.packet(from, bytes));
     }
 }
 
 /// Serves requests until the task is dropped.
 pub async fn serve(listener: TcpListener, handle: Arc<Handle>, answers: Arc<Answers>) {
+    serve_in(Pool::Lan, listener, handle, answers).await;
+}
+
+pub(crate) async fn serve_in(pool: Pool, listener: TcpListener, handle: Arc<Handle>, answers: Arc<Answers>) {
     let places = Arc::new(Semaphore::new(REQUESTS_MAX));
     loop {
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
@@ -69,17 +107,17 @@ pub async fn serve(listener: TcpListener, handle: Arc<Handle>, answers: Arc<Answ
         handle.meter.count(Figure::TcpAccept, 1);
         let (handle, answers) = (Arc::clone(&handle), Arc::clone(&answers));
         tokio::spawn(async move {
-            let _ = tokio::time::timeout(TIMEOUT, request(stream, &handle, &answers)).await;
+            let _ = tokio::time::timeout(TIMEOUT, request(pool, stream, &handle, &answers)).await;
             drop(place);
         });
     }
 }
 
-async fn request(mut stream: TcpStream, handle: &Handle, answers: &Answers) -> io::Result<()> {
+async fn request(pool: Pool, mut stream: TcpStream, handle: &Handle, answers: &Answers) -> io::Result<()> {
     let body = read_frame(&mut stream).await?;
     let ticket = handle.ticket();
     let answer = answers.expect(ticket);
-    if handle.mailbox.push(Lane::Gossip, Event::GossipAsked { ticket, body }).is_ok()
+    if handle.mailbox.push(Lane::Gossip, pool.request(ticket, body)).is_ok()
         && let Ok(Ok(answer)) = tokio::time::timeout(TIMEOUT, answer).await
     {
         handle.meter.count(Figure::TcpSent, answer.len());
@@ -91,12 +129,16 @@ async fn request(mut stream: TcpStream, handle: &Handle, answers: &Answers) -> i
 
 /// Sends a request to a member over TCP and passes the answer to the agent.
 pub async fn dial(to: SocketAddr, dial: u64, body: Bytes, handle: Arc<Handle>) {
+    dial_in(Pool::Lan, to, dial, body, handle).await;
+}
+
+pub(crate) async fn dial_in(pool: Pool, to: SocketAddr, dial: u64, body: Bytes, handle: Arc<Handle>) {
     let connected = || {
         handle.meter.count(Figure::TcpConnect, 1);
         handle.meter.count(Figure::TcpSent, body.len());
     };
     let answer = exchange(to, &body, TIMEOUT, connected).await;
-    let _ = handle.mailbox.push(Lane::Gossip, Event::GossipAnswered { dial, answer });
+    let _ = handle.mailbox.push(Lane::Gossip, pool.response(dial, answer));
 }
 
 /// Sends one request to a member's gossip port, and reads the response.

@@ -59,6 +59,15 @@ pub async fn resolve_configured(
     facts: &Arc<Facts>,
     neighbours: &Neighbours,
 ) -> Result<Vec<SocketAddr>, String> {
+    resolve(&discover(names, facts, neighbours).await?, facts.config.ports.serf_lan).await
+}
+
+/// Replaces programs and providers by the names that they find.
+pub(crate) async fn discover(
+    names: &[String],
+    facts: &Arc<Facts>,
+    neighbours: &Neighbours,
+) -> Result<Vec<String>, String> {
     let (mut known, mut problems) = (Vec::new(), Vec::new());
     for name in names {
         match name.strip_prefix("exec=") {
@@ -84,7 +93,7 @@ pub async fn resolve_configured(
         return Err(problems.join("; "));
     }
     problems.iter().for_each(|problem| tracing::warn!("joining without {problem}"));
-    resolve(&known, facts.config.ports.serf_lan).await
+    Ok(known)
 }
 
 /// Turns `host`, `host:port`, `ip`, `ip:port` and `[v6]:port` into addresses.

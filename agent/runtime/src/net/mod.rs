@@ -8,3 +8,4 @@ pub mod join;
 pub mod listener;
 pub mod mdns;
 pub mod sockets;
+pub(crate) mod wan;

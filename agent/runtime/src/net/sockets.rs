@@ -67,7 +67,7 @@ impl Sockets {
         let bind_dns = |address: &SocketAddr| lictor_dns::server::bind(*address, DNS_SOCKETS).map_err(BindError::Dns);
         let dns = config.addresses.dns.iter().map(bind_dns).collect::<Result<_, _>>()?;
         let gossip_tcp = tcp("gossip (TCP)", config.addresses.serf_lan, GOSSIP)?;
-        let gossip_udp = udp(config.addresses.serf_lan)?;
+        let gossip_udp = udp(config.addresses.serf_lan, GOSSIP)?;
         let rpc = match config.server {
             true => Some(tcp(
                 "server RPC",
@@ -86,6 +86,12 @@ pub(crate) fn grpc(address: SocketAddr, encrypted: bool) -> Result<TcpListener, 
         false => tcp("gRPC", address, Keys { port: "ports.grpc", address: "addresses.grpc" }),
         true => tcp("gRPC with TLS", address, Keys { port: "ports.grpc_tls", address: "addresses.grpc_tls" }),
     }
+}
+
+/// Binds the port of the WAN pool.
+pub(crate) fn wan(address: SocketAddr) -> Result<(TcpListener, UdpSocket), BindError> {
+    let keys = Keys { port: "ports.serf_wan", address: "serf_wan" };
+    Ok((tcp("WAN gossip", address, keys)?, udp(address, keys)?))
 }
 
 /// The configuration keys to change for another port or address.
@@ -129,7 +135,7 @@ fn tcp(what: &'static str, address: SocketAddr, keys: Keys) -> Result<TcpListene
     bound().map_err(|cause| BindError::Port { what, address, remedy: remedy(&cause, keys), cause })
 }
 
-fn udp(address: SocketAddr) -> Result<UdpSocket, BindError> {
+fn udp(address: SocketAddr, keys: Keys) -> Result<UdpSocket, BindError> {
     let bound = || -> io::Result<UdpSocket> {
         let socket = socket2::Socket::new(
             socket2::Domain::for_address(address),
@@ -142,7 +148,7 @@ fn udp(address: SocketAddr) -> Result<UdpSocket, BindError> {
         socket.set_nonblocking(true)?;
         Ok(socket.into())
     };
-    bound().map_err(|cause| BindError::Port { what: "gossip (UDP)", address, remedy: remedy(&cause, GOSSIP), cause })
+    bound().map_err(|cause| BindError::Port { what: "gossip (UDP)", address, remedy: remedy(&cause, keys), cause })
 }
 
 /// A socket file without a listener is left over from an earlier agent, and is replaced.
@@ -172,7 +178,7 @@ mod tests {
         let text = tcp("HTTP", address, GOSSIP).expect_err("taken").to_string();
         assert!(text.contains(&address.to_string()) && text.contains("another process"), "{text}");
         let foreign = SocketAddr::from(([192, 0, 2, 1], 8301));
-        let text = udp(foreign).expect_err("a documentation address").to_string();
+        let text = udp(foreign, GOSSIP).expect_err("a documentation address").to_string();
         assert!(text.contains("192.0.2.1:8301") && text.contains("correct bind_addr"), "{text}");
     }
 

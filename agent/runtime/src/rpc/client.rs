@@ -10,7 +10,7 @@ use crate::http::budget::Budget;
 use crate::http::pieces::Pieces;
 use crate::http::slices::SLICE_MAX;
 use crate::os::clock;
-use crate::tls::Tls;
+use crate::tls::{self, Tls};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full, combinators::UnsyncBoxBody};
@@ -18,7 +18,9 @@ use hyper::body::{Body, Frame, Incoming};
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use lictor_api::forward::KnownServers;
+use lictor_api::forward::walk::CALL_TIMEOUT;
 use lictor_api::hub::BULK;
+use lictor_api::rpc::wan::{self, Greeting};
 use lictor_api::rpc::{
     self, Answered, AskedCertificate, AskedPart, AskedSettings, AskedToSave, CALL_MAX, Failed, Forwarded, Hello, Paths,
     Saved, Signature, Submission, Submitted, Told,
@@ -153,11 +155,24 @@ impl Client {
     }
 
     pub(super) async fn connect(&self, to: SocketAddr) -> Result<Link, Failed> {
-        let mut sender = self.open(to, false).await?;
+        let mut sender = Self::open(self.tls.connect(to, false)).await?;
         let hello = rpc::encode(&self.hello());
         let answer = asked_early(&mut sender, request("/hello", full(hello)), CONNECT_TIMEOUT).await;
         let answer = answer.inspect_err(|_why| self.hello_failed.notify_one())?;
         Ok(Link { sender, paths: Arc::new(Paths::read(&answer)) })
+    }
+
+    /// Connects to a server of another datacenter.
+    async fn connect_remote(&self, to: SocketAddr) -> Result<Link, Failed> {
+        let datacenter = self.servers.wan.datacenter_at(to).ok_or(Failed::NotSent)?;
+        let mut sender = Self::open(self.tls.connect_remote(to, &datacenter)).await?;
+        let greeting = rpc::encode(&Greeting { from: self.hello(), to: datacenter });
+        let answer = asked_early(&mut sender, request(wan::HELLO, full(greeting)), CONNECT_TIMEOUT).await?;
+        Ok(Link { sender, paths: Arc::new(Paths::read(&answer)) })
+    }
+
+    async fn connect_for(&self, to: SocketAddr, class: Class) -> Result<Link, Failed> {
+        if class == Class::Remote { self.connect_remote(to).await } else { self.connect(to).await }
     }
 
     /// Asks for a certificate, which an agent may do before it has one.
@@ -165,8 +180,8 @@ impl Client {
     /// # Errors
     /// [`Failed`].
     pub async fn certificate(&self, to: SocketAddr, asked: &AskedCertificate) -> Result<Bytes, Failed> {
-        asked_early(&mut self.open(to, true).await?, request("/certificate", full(rpc::encode(asked))), GIVING_TIMEOUT)
-            .await
+        let mut sender = Self::open(self.tls.connect(to, true)).await?;
+        asked_early(&mut sender, request("/certificate", full(rpc::encode(asked))), GIVING_TIMEOUT).await
     }
 
     /// Asks for the settings that an agent lacks.
@@ -188,13 +203,15 @@ impl Client {
         if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
             request.headers_mut().insert(rpc::MACHINE, machine);
         }
-        let answer = asked_early(&mut self.open(to, true).await?, request, GIVING_TIMEOUT).await?;
+        let answer = asked_early(&mut Self::open(self.tls.connect(to, true)).await?, request, GIVING_TIMEOUT).await?;
         String::from_utf8(answer.into()).or(Err(Failed::Lost))
     }
 
-    /// `unnamed`: without the agent's certificate.
-    async fn open(&self, to: SocketAddr, unnamed: bool) -> Result<Sender, Failed> {
-        let stream = match tokio::time::timeout(CONNECT_TIMEOUT, self.tls.connect(to, unnamed)).await {
+    /// Begins HTTP/2 on a new connection.
+    async fn open(
+        connect: impl Future<Output = Result<Option<Box<dyn tls::Stream>>, String>>,
+    ) -> Result<Sender, Failed> {
+        let stream = match tokio::time::timeout(CONNECT_TIMEOUT, connect).await {
             Ok(Ok(Some(stream))) => stream,
             Ok(Ok(None)) | Err(_) => return Err(Failed::NotSent),
             Ok(Err(distrust)) => return Err(Failed::Refused(distrust)),
@@ -246,7 +263,7 @@ impl Client {
         // Held until the answer has arrived: its references count the calls on the connection.
         let line = self.lines.line(to, class);
         // Boxed, since it is rare and large.
-        let link = line.get_or_init(|| Box::pin(self.connect(to))).await;
+        let link = line.get_or_init(|| Box::pin(self.connect_for(to, class))).await;
         let Link { mut sender, paths: served } = link.clone().inspect_err(note)?;
         let Some((path, body)) = requests.iter().find(|(path, _)| served.serve(path)) else {
             let paths: Vec<_> = requests.iter().map(|(path, _)| *path).collect();
@@ -265,7 +282,9 @@ impl Client {
                 return Err(refusal(response).await);
             }
             let leader = response.headers().get(rpc::LEADER).and_then(|leader| leader.to_str().ok()?.parse().ok());
-            self.servers.responded(to, leader);
+            if class != Class::Remote {
+                self.servers.responded(to, leader);
+            }
             receive(response.into_body()).await
         };
         tokio::time::timeout(timeout, asked).await.unwrap_or(Err(Failed::Lost)).inspect_err(note)
@@ -288,11 +307,12 @@ impl Client {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Option<Bytes>, Failed> {
-        let line = self.lines.line(to, Class::Short);
-        if !line.get_or_init(|| self.connect(to)).await.clone()?.paths.serve(path) {
+        let class = class_of(path);
+        let line = self.lines.line(to, class);
+        if !line.get_or_init(|| Box::pin(self.connect_for(to, class))).await.clone()?.paths.serve(path) {
             return Ok(None);
         }
-        self.ask(to, Class::Short, &[(path, &|| body.clone())], timeout).await.map(Some)
+        self.ask(to, class, &[(path, &|| body.clone())], timeout).await.map(Some)
     }
 
     /// Forwards a call.
@@ -339,23 +359,18 @@ impl Client {
         asked: &AskedToSave,
         token: &str,
     ) -> Result<Result<(Saved, Pieces), Unserved>, Failed> {
-        let Link { mut sender, paths } = self.connect(to).await?;
-        let begun = async {
-            let (path, body) = if paths.serve("/save/2") {
-                ("/save/2", rpc::encode(&(asked, token)))
-            } else {
-                ("/save", rpc::encode(asked))
-            };
-            let response = post(&mut sender, path, full(body)).await.or(Err(Failed::Lost))?;
-            if response.status() != StatusCode::OK {
-                return Err(refusal(response).await);
-            }
-            let mut frames = Frames::new(response.into_body(), 4096);
-            let head = frames.next().await.ok().flatten().ok_or(Failed::Lost)?;
-            let head: Result<Saved, Unserved> = rpc::decode(&head).or(Err(Failed::Lost))?;
-            Ok(head.map(|saved| (saved, Pieces::relayed(frames))))
+        let Link { sender, paths } = self.connect(to).await?;
+        let (path, body) = if paths.serve("/save/2") {
+            ("/save/2", rpc::encode(&(asked, token)))
+        } else {
+            ("/save", rpc::encode(asked))
         };
-        tokio::time::timeout(Duration::from_millis(asked.budget_ms), begun).await.unwrap_or(Err(Failed::Lost))
+        begin_backup(sender, path, body, Duration::from_millis(asked.budget_ms)).await
+    }
+
+    /// As [`Client::save`], for the paths that lead to another datacenter.
+    pub(crate) async fn save_by(&self, to: SocketAddr, path: &'static str, body: Bytes) -> Result<Backup, Failed> {
+        begin_backup(self.connect_for(to, class_of(path)).await?.sender, path, body, CALL_TIMEOUT).await
     }
 
     /// Fetches a part of the catalog; `None` if it is the one that is known by this fingerprint.
@@ -459,6 +474,31 @@ impl Client {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
+}
+
+fn class_of(path: &str) -> Class {
+    if wan::is_remote(path) { Class::Remote } else { Class::Short }
+}
+
+type Backup = Result<(Saved, Pieces), Unserved>;
+
+async fn begin_backup(
+    mut sender: Sender,
+    path: &'static str,
+    body: Bytes,
+    timeout: Duration,
+) -> Result<Backup, Failed> {
+    let begun = async {
+        let response = post(&mut sender, path, full(body)).await.or(Err(Failed::Lost))?;
+        if response.status() != StatusCode::OK {
+            return Err(refusal(response).await);
+        }
+        let mut frames = Frames::new(response.into_body(), 4096);
+        let head = frames.next().await.ok().flatten().ok_or(Failed::Lost)?;
+        let head: Result<Saved, Unserved> = rpc::decode(&head).or(Err(Failed::Lost))?;
+        Ok(head.map(|saved| (saved, Pieces::relayed(frames))))
+    };
+    tokio::time::timeout(timeout, begun).await.unwrap_or(Err(Failed::Lost))
 }
 
 /// The answer to the first request on a connection.

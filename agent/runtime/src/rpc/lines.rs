@@ -17,6 +17,8 @@ pub(super) const CALLS_MAX: usize = 8192;
 pub(super) enum Class {
     Short,
     Waiting,
+    /// To another datacenter. Probes and calls share it, so that a probe shows whether calls get through.
+    Remote,
 }
 
 /// An open connection, and what the server at its end serves.

@@ -10,7 +10,7 @@ use crate::net::listener;
 use crate::telemetry::meter::Event as Figure;
 use crate::telemetry::throttle::throttled;
 use crate::tls::Tls;
-use crate::tls::session::CHECK_INTERVAL;
+use crate::tls::session::{CHECK_INTERVAL, Session};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::Either;
@@ -19,8 +19,10 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use lictor_api::forward::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
 use lictor_api::forward::{self, NotEnrolled, enrol};
+use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
-    self, AskedSettings, ENVELOPE_MAX, Failed, LEADER, MACHINE, Malformed, Message, Paths, Saved, Signature,
+    self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, MACHINE, Malformed, Message, Paths, Saved,
+    Signature,
 };
 use lictor_catalog::store::Restore;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
@@ -60,6 +62,7 @@ const DRAIN: Duration = Duration::from_secs(60);
 pub(super) struct Connection {
     dispatcher: Arc<Dispatcher>,
     caller: Caller,
+    session: Session,
     /// What is left of [`BYTES_MAX`].
     bytes: Arc<Semaphore>,
     /// Room for calls in batches.
@@ -88,7 +91,8 @@ async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls, b
     let caller = Caller::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
-    let connection = Arc::new(Connection { dispatcher, caller, bytes, batched });
+    let connection = Arc::new(Connection { dispatcher, caller, session, bytes, batched });
+    let Connection { caller, session, .. } = &*connection;
     let service = service_fn({
         let connection = Arc::clone(&connection);
         move |request: Request<Incoming>| {
@@ -119,7 +123,7 @@ async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls, b
         }
     });
     tokio::select! {
-        () = unless_silent(drained, || connection.caller.hello().is_some(), GREETING_TIMEOUT) => {}
+        () = unless_silent(drained, || caller.hello().is_some() || caller.remote().is_some(), GREETING_TIMEOUT) => {}
         () = session.ended(tls) => {}
         () = connection.revoked() => {}
     }
@@ -206,6 +210,21 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
             greeted.inspect_err(|refusal| throttled!(warn, "refused an RPC connection: {refusal}"))?;
             reply(StatusCode::OK, Paths::of_this_release())
         }
+        Endpoint::RemoteHello => {
+            let greeting: Greeting = connection.message(body, MESSAGE_MAX).await?;
+            let is_server = connection.session.is_server_of(&greeting.from.datacenter);
+            let greeted = caller.greet_remote(&dispatcher.handle.facts.config.datacenter, greeting, is_server);
+            greeted.inspect_err(|refusal| throttled!(warn, "refused another datacenter: {refusal}"))?;
+            reply(StatusCode::OK, Paths::of_this_release())
+        }
+        Endpoint::RelaySave => {
+            let (asked, token, datacenter): (AskedToSave, String, String) =
+                connection.message(body, MESSAGE_MAX).await?;
+            match Box::pin(dispatcher.save_remote(&datacenter, asked.consistency, &token)).await {
+                Ok(backup) => archive(backup),
+                Err(failure) => reply(StatusCode::FORBIDDEN, failure.body),
+            }
+        }
         Endpoint::Unary(request) => {
             connection.with_leader(Either::Left(Slices(connection.unary(request, body).await?.0)))
         }
@@ -261,14 +280,21 @@ async fn settings(asked: AskedSettings, machine: Option<Uuid>, dispatcher: &Disp
     }
 }
 
+fn backup_head(head: Result<Saved, Unserved>) -> Bytes {
+    frame(&rpc::encode(&head))
+}
+
+fn archive((saved, archive): (Saved, Pieces)) -> Answer {
+    Response::new(Either::Right(archive.after(backup_head(Ok(saved)))))
+}
+
 async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Answer, PortError> {
     let (body, _permit) = connection.read(body, MESSAGE_MAX).await?.ok_or(Unserved::Busy)?;
     let (asked, token) = port::with_token(&body, token)?;
-    let head = |head: &Result<Saved, Unserved>| frame(&rpc::encode(head));
     Ok(match connection.dispatcher.save_forwarded(asked, &token).await {
-        Ok(Ok((saved, archive))) => Response::new(Either::Right(archive.after(head(&Ok(saved))))),
+        Ok(Ok(backup)) => archive(backup),
         Ok(Err(refused)) => reply(StatusCode::FORBIDDEN, refused),
-        Err(why) => reply(StatusCode::OK, head(&Err(why))),
+        Err(why) => reply(StatusCode::OK, backup_head(Err(why))),
     })
 }
 

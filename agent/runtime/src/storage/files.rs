@@ -1,7 +1,7 @@
 //! The thread that stores local state on disk. All queued writes go into one transaction, and are acknowledged when it
 //! is synced.
 
-use super::datadir::DataDir;
+use super::datadir::{DataDir, WAN_PEERS, write_peers};
 use super::records::Records;
 use crate::driver::handle::Handle;
 use crate::driver::mailbox::Lane;
@@ -21,6 +21,7 @@ struct Waiting {
     /// Requests that wait for these writes. Their number is limited by the local state.
     tickets: Vec<Ticket>,
     peers: Option<Vec<SocketAddr>>,
+    wan_peers: Option<Vec<SocketAddr>>,
     /// No more writes will come.
     closed: bool,
 }
@@ -33,7 +34,7 @@ impl Waiting {
     }
 
     fn is_empty(&self) -> bool {
-        self.writes.is_empty() && self.tickets.is_empty() && self.peers.is_none()
+        self.writes.is_empty() && self.tickets.is_empty() && self.peers.is_none() && self.wan_peers.is_none()
     }
 }
 
@@ -79,7 +80,7 @@ impl Files {
         let queue = Arc::new(Queue::default());
         let own = Arc::clone(&queue);
         std::thread::Builder::new().name("files".to_owned()).spawn(move || {
-            while let Some(Waiting { writes, tickets, peers, closed: _ }) = own.take() {
+            while let Some(Waiting { writes, tickets, peers, wan_peers, closed: _ }) = own.take() {
                 let failed = if writes.is_empty() { None } else { records.write(writes.values()).err() };
                 if let Some(cause) = &failed {
                     tracing::warn!("registrations and the status of checks are not written: {cause}");
@@ -93,6 +94,9 @@ impl Files {
                 {
                     tracing::warn!("peers are not remembered in {}: {error}", dir.display());
                 }
+                if let Some(Err(error)) = wan_peers.map(|peers| write_peers(&dir.join(WAN_PEERS), &peers)) {
+                    tracing::warn!("other datacenters are not remembered in {}: {error}", dir.display());
+                }
             }
         })?;
         Ok(Self(Some(queue)))
@@ -102,6 +106,13 @@ impl Files {
     pub fn persist(&self, ticket: Option<Ticket>, writes: Vec<Write>) {
         if let Some(queue) = &self.0 {
             queue.put(|waiting| waiting.add(ticket, writes));
+        }
+    }
+
+    /// Stores the gossip addresses of other datacenters' servers.
+    pub(crate) fn keep_wan_peers(&self, peers: Vec<SocketAddr>) {
+        if let Some(queue) = &self.0 {
+            queue.put(|waiting| waiting.wan_peers = Some(peers));
         }
     }
 

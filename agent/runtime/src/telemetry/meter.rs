@@ -184,6 +184,7 @@ pub struct Meter {
     kept: Mutex<Kept>,
     /// The agent's certificates, once they are read.
     pub tls: OnceLock<Arc<Tls>>,
+    pub(crate) wan: OnceLock<Arc<lictor_api::forward::wan::Federation>>,
     pub(crate) conditions: Conditions,
 }
 
@@ -206,6 +207,7 @@ impl Default for Meter {
                 ..Kept::default()
             }),
             tls: OnceLock::new(),
+            wan: OnceLock::new(),
             conditions: Conditions::default(),
         }
     }
@@ -369,6 +371,12 @@ impl Meter {
             datacenter(Row::new("members.servers", alive("consul") as f64)),
             datacenter(Row::new("members.clients", alive("node") as f64)),
         ];
+        if let Some(wan) = self.wan.get().map(|federation| federation.status(*now)) {
+            gauges.extend(wan.datacenters.iter().map(|(name, error)| {
+                Row::new("lictor.wan.reachable", f64::from(u8::from(error.is_none()))).with("datacenter", name.clone())
+            }));
+            gauges.extend(wan.replication.lag(*now).map(|lag| Row::new("lictor.replication.lag", lag.as_secs_f64())));
+        }
         let active = self.conditions.active(*now);
         gauges.push(Row::new("lictor.conditions.active", active.len() as f64));
         gauges.extend(active.iter().map(|one| Row::new("lictor.condition", 1.0).with("condition", one.kind.name())));

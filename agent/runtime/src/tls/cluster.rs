@@ -32,8 +32,12 @@ impl ClientCertVerifier for ClusterTrust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verifier = if Identity::of(certificate) == Identity::External { &self.configured } else { &self.extended };
-        verifier.verify_client_cert(certificate, intermediates, now)
+        let configured = || self.configured.verify_client_cert(certificate, intermediates, now);
+        if Identity::of(certificate) == Identity::External {
+            return configured();
+        }
+        // Without intermediates, or the agents of a secondary datacenter could pass for those of the primary.
+        self.extended.verify_client_cert(certificate, &[], now).or_else(|error| configured().or(Err(error)))
     }
 
     fn verify_tls12_signature(

@@ -50,6 +50,14 @@ pub struct Trusted {
 }
 
 impl Faces {
+    /// As [`Self::server_name`], in another datacenter. `None` also if that makes no valid name.
+    pub(super) fn server_name_in(&self, datacenter: &str) -> Option<ServerName<'static>> {
+        let own = self.server_name.as_ref()?.to_str();
+        let labels: Vec<_> =
+            own.split('.').enumerate().map(|(at, label)| if at == 1 { datacenter } else { label }).collect();
+        ServerName::try_from(labels.join(".")).ok()
+    }
+
     /// Who is at the other end of the server port, by the certificate that the handshake has verified.
     pub(super) fn peer(&self, certificate: Option<&CertificateDer<'_>>) -> Peer {
         if self.rpc_clients.is_none() {

@@ -261,6 +261,25 @@ impl Tls {
     /// `Ok(None)` if there is no answer; a sentence if there is no trust.
     pub async fn connect(&self, to: SocketAddr, unnamed: bool) -> Result<Option<Box<dyn Stream>>, String> {
         let faces = self.faces.load_full();
+        Self::connect_as(&faces, faces.server_name.clone(), to, unnamed).await
+    }
+
+    /// As [`Tls::connect`], to a server of another datacenter, whose certificate must name that one.
+    pub(crate) async fn connect_remote(
+        &self,
+        to: SocketAddr,
+        datacenter: &str,
+    ) -> Result<Option<Box<dyn Stream>>, String> {
+        let faces = self.faces.load_full();
+        Self::connect_as(&faces, faces.server_name_in(datacenter), to, false).await
+    }
+
+    async fn connect_as(
+        faces: &Faces,
+        name: Option<ServerName<'static>>,
+        to: SocketAddr,
+        unnamed: bool,
+    ) -> Result<Option<Box<dyn Stream>>, String> {
         let Some(stream) = open(to).await else { return Ok(None) };
         let Some(ToServers { named, unnamed: without, required }) = &faces.to_servers else {
             return match unnamed {
@@ -268,7 +287,7 @@ impl Tls {
                 false => Ok(Some(Box::new(stream))),
             };
         };
-        let name = faces.server_name.clone().unwrap_or_else(|| ServerName::from(to.ip()));
+        let name = name.unwrap_or_else(|| ServerName::from(to.ip()));
         match if unnamed { without } else { named }.connect(name, stream).await {
             Ok(stream) => Ok(Some(Box::new(stream))),
             Err(error) if *required || unnamed => Err(format!(

@@ -42,6 +42,17 @@ impl Session {
         self.faces.peer(self.chain.first())
     }
 
+    /// Whether the client may be a server of this other datacenter.
+    pub(crate) fn is_server_of(&self, datacenter: &str) -> bool {
+        match (self.peer(), self.chain.first()) {
+            (Peer::Unverified | Peer::Agent(_), _) => false,
+            (_, Some(leaf)) if self.faces.server_name.is_some() => {
+                self.faces.server_name_in(datacenter).is_some_and(|name| lictor_pki::verify_name(leaf, &name).is_ok())
+            }
+            _ => true,
+        }
+    }
+
     /// Time until the client's certificate expires.
     pub(crate) fn remaining(&self) -> Duration {
         Duration::from_millis(self.expires_ms.saturating_sub(clock::unix_ms()))

@@ -2,4 +2,5 @@
 
 pub(crate) mod autopilot;
 pub(crate) mod raft;
+pub(crate) mod replication;
 pub(crate) mod usage;

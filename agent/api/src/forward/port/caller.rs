@@ -5,6 +5,7 @@ use crate::acl::May;
 use crate::ca::identity::AgentIdentity;
 use crate::forward::filtered::Filtered;
 use crate::forward::{Host, doors, rows};
+use crate::rpc::wan::Greeting;
 use crate::rpc::{AskedPart, Hello};
 use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
@@ -31,6 +32,8 @@ pub struct Caller {
     pub peer: Peer,
     pub(super) encrypted: bool,
     hello: OnceLock<Hello>,
+    /// Its datacenter, if it has greeted as a server of another one.
+    remote: OnceLock<String>,
     pub(super) subscribed: AtomicBool,
     /// The token with which the caller last wrote its node. Earlier releases send none when they read it.
     node_token: Mutex<String>,
@@ -42,6 +45,7 @@ impl Caller {
             peer,
             encrypted,
             hello: OnceLock::new(),
+            remote: OnceLock::new(),
             subscribed: AtomicBool::new(false),
             node_token: Mutex::new(String::new()),
         }
@@ -57,6 +61,24 @@ impl Caller {
         self.speaks_for(&theirs.name)?;
         let _ = self.hello.set(theirs);
         Ok(())
+    }
+
+    /// Records the greeting of another datacenter. `is_server`: its certificate may be that of a server there.
+    pub fn greet_remote(&self, datacenter: &str, greeting: Greeting, is_server: bool) -> Result<(), PortError> {
+        let Greeting { from, to } = greeting;
+        if to != datacenter || from.datacenter == datacenter {
+            return Err(PortError::OtherDatacenter { ours: datacenter.to_owned(), meant: to });
+        }
+        if !is_server {
+            return Err(PortError::NotRemoteServer(from.datacenter));
+        }
+        let _ = self.remote.set(from.datacenter);
+        Ok(())
+    }
+
+    /// The datacenter of a server that has greeted from another one.
+    pub fn remote(&self) -> Option<&str> {
+        self.remote.get().map(String::as_str)
     }
 
     /// The node that the certificate names.

@@ -10,12 +10,13 @@ pub use caller::{Caller, Peer};
 
 use super::views::{self, ClusterMember};
 use super::walk::serve_forwarded_with;
-use super::{Host, current, status};
+use super::{Host, current, status, wan};
 use crate::acl::Issuers;
 use crate::acl::Stranger;
 use crate::http::registration;
 use crate::rpc::status::STATUS;
 use crate::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
+use crate::rpc::wan as remote;
 use crate::rpc::{
     self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
 };
@@ -52,6 +53,10 @@ pub enum Endpoint {
     Letters,
     State,
     Bootstrap,
+    /// The greeting of another datacenter.
+    RemoteHello,
+    /// A backup of another datacenter.
+    RelaySave,
 }
 
 /// A request with one response.
@@ -70,6 +75,10 @@ pub enum Unary {
     View,
     Registration,
     Status,
+    /// From another datacenter.
+    Remote,
+    /// Rows of another datacenter.
+    RelayPart,
 }
 
 /// The formats of a request for rows, oldest first. Those without a token count as anonymous.
@@ -104,7 +113,11 @@ impl Endpoint {
             "/follow" => Self::Follow,
             SUBSCRIBE => Self::Subscribe,
             "/save" => Self::Save { token: false },
-            "/save/2" => Self::Save { token: true },
+            "/save/2" | remote::SAVE => Self::Save { token: true },
+            remote::HELLO => Self::RemoteHello,
+            remote::REQUEST => Self::Unary(Unary::Remote),
+            remote::RELAY_PART => Self::Unary(Unary::RelayPart),
+            remote::RELAY_SAVE => Self::RelaySave,
             "/letters" => Self::Letters,
             "/state" => Self::State,
             "/bootstrap" => Self::Bootstrap,
@@ -116,7 +129,7 @@ impl Endpoint {
 impl Unary {
     /// Maximum size of the request, in bytes.
     pub const fn body_max(self) -> usize {
-        if matches!(self, Self::Call | Self::Submit { .. }) { COMMAND_BYTES_MAX } else { MESSAGE_MAX }
+        if matches!(self, Self::Call | Self::Submit { .. } | Self::Remote) { COMMAND_BYTES_MAX } else { MESSAGE_MAX }
     }
 
     /// The response to a request that this server has no room for.
@@ -145,6 +158,12 @@ pub enum PortError {
     Unverified,
     #[error("only servers take part in consensus, and the certificate of this agent does not name one")]
     NotServer,
+    #[error("this server is of datacenter {ours:?}, and the caller meant {meant:?}: correct advertise_addr_wan there")]
+    OtherDatacenter { ours: String, meant: String },
+    #[error(
+        "the caller's certificate is not that of a server of datacenter {0:?}: it needs the name server.{0}.<domain>"
+    )]
+    NotRemoteServer(String),
     #[error("say hello first: this is lictor's internal RPC port")]
     NoHello,
     #[error(transparent)]
@@ -182,6 +201,8 @@ pub fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint,
             }
         }
         Endpoint::Hello
+        | Endpoint::RemoteHello
+        | Endpoint::RelaySave
         | Endpoint::Unary(_)
         | Endpoint::Calls
         | Endpoint::Follow
@@ -194,7 +215,10 @@ pub fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint,
     if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe) && caller.subscribed.swap(true, Ordering::Relaxed) {
         return Err(Unserved::Busy.into());
     }
-    (endpoint == Endpoint::Hello || caller.hello().is_some()).then_some(endpoint).ok_or(PortError::NoHello)
+    let has_greeted = if remote::is_remote(path) { caller.remote().is_some() } else { caller.hello().is_some() };
+    (has_greeted || matches!(endpoint, Endpoint::Hello | Endpoint::RemoteHello))
+        .then_some(endpoint)
+        .ok_or(PortError::NoHello)
 }
 
 /// Serves a request that [`admit`] has accepted, and encodes the response.
@@ -221,6 +245,15 @@ pub async fn serve<H: ClusterMember>(
             rpc::encode(&host.speakers().look_up(view.store.acl(), &secret, host.unix_ms()))
         }
         Unary::Part(format) => part(host, caller, format, &body).await?,
+        Unary::Remote => {
+            let (from, request) = (caller.remote().ok_or(PortError::NoHello)?, decode_request(&body)?);
+            drop(body);
+            return Ok(Box::pin(wan::serve(host, issuers, from, request)).await);
+        }
+        Unary::RelayPart => {
+            let (datacenter, request): (String, _) = decode_request(&body)?;
+            Box::pin(wan::relay_part(host, &datacenter, request)).await
+        }
         Unary::View => views::fetch(host, decode_request(&body)?).await?,
         Unary::Registration => rpc::encode(&views::registration(host, caller.node(&host.view().store))?),
         Unary::Status => rpc::encode(&status::of(host, caller.node(&host.view().store))),

@@ -31,7 +31,7 @@ pub const FILTERED: &str = "x-consul-results-filtered-by-acls";
 pub const MISSING_RULE: &str = "x-lictor-missing-rule";
 
 /// The time that Go's clients send where they mean none.
-const NEVER: &str = "0001-01-01T00:00:00Z";
+pub(super) const NEVER: &str = "0001-01-01T00:00:00Z";
 /// Ids that begin like this are those of what every datacenter has.
 const RESERVED: &str = "00000000-0000-0000-0000-0000000000";
 
@@ -130,42 +130,7 @@ fn is_plain(name: &str, max: usize) -> bool {
     (1..=max).contains(&name.len()) && name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'_'))
 }
 
-/// One datacenter copies nothing from another.
-pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub fn replication(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     enabled(context)?;
-    Ok(Plan::Answer(super::wire::reply(context, call, &Replication::default())))
-}
-
-/// How far a datacenter has copied another one.
-#[derive(JsonSchema, serde::Serialize)]
-#[schemars(rename = "AclReplication")]
-#[serde(rename_all = "PascalCase")]
-pub(in crate::http) struct Replication {
-    enabled: bool,
-    running: bool,
-    source_datacenter: &'static str,
-    replication_type: &'static str,
-    replicated_index: u64,
-    replicated_role_index: u64,
-    replicated_token_index: u64,
-    last_success: &'static str,
-    last_error: &'static str,
-    last_error_message: &'static str,
-}
-
-impl Default for Replication {
-    fn default() -> Self {
-        Self {
-            enabled: false,
-            running: false,
-            source_datacenter: "",
-            replication_type: "",
-            replicated_index: 0,
-            replicated_role_index: 0,
-            replicated_token_index: 0,
-            last_success: NEVER,
-            last_error: NEVER,
-            last_error_message: "",
-        }
-    }
+    super::wan::replication(context, call, rest)
 }

@@ -1,8 +1,9 @@
 //! `agent/self` and `agent/version`: the identity and configuration of this agent.
 
-use super::stats::{Stats, stats};
-use crate::call::{Call, Plan, Reply};
+use super::stats::{Stats, stats_with};
+use crate::call::{Call, Plan, Reply, WanTopic};
 use crate::http::Context;
+use crate::http::wan::{self, WanStatus};
 use crate::http::wire::{self, WireCoordinate, WireMember};
 use lictor_config::Ports;
 use lictor_core::view::{CONSUL_LEVEL, VERSION};
@@ -117,6 +118,13 @@ pub(in crate::http) struct Version {
 }
 
 pub fn show(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    Ok(match wan::has_pool(context) {
+        true => wan::topic(WanTopic::Identity),
+        false => Plan::Answer(with_wan(context, call, &WanStatus::default())),
+    })
+}
+
+pub(crate) fn with_wan(context: &Context<'_>, call: &Call, wan: &WanStatus) -> Reply {
     let facts = context.facts;
     let identity = Identity {
         config: Config {
@@ -135,11 +143,11 @@ pub fn show(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
         },
         coord: context.local.coordinate.as_ref().map(WireCoordinate::from),
         member: context.local.members.iter().find(|member| member.id == facts.node_id).map(WireMember::from),
-        stats: stats(context),
+        stats: stats_with(context, wan),
         meta: &context.local.node.meta,
         xds: Xds::of(facts.config.ports),
     };
-    Ok(Plan::Answer(wire::reply(context, call, &identity)))
+    wire::reply(context, call, &identity)
 }
 
 pub fn version(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {

@@ -1,31 +1,41 @@
 //! Members of the gossip pool: list, join, leave, and force-leave.
 
 use crate::call::filter::shape;
-use crate::call::{Act, Call, Plan, Reply};
+use crate::call::{Act, Call, Plan, Reply, WanTopic};
+use crate::http::wan::{self, WanStatus};
 use crate::http::wire::{self, WireMember};
 use crate::http::{Context, options};
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::Noting;
 use lictor_gossip::Member;
-use std::borrow::Cow;
 
 /// The parameter `wan` of `agent/members` and `agent/join`, which counts only if it has a value.
 fn wan(call: &Call) -> bool {
     call.params.get("wan").is_some_and(|value| !value.is_empty())
 }
 
-/// All members. The pool across datacenters contains only servers, and so far only those of this datacenter.
+/// The members of the LAN, or of the WAN pool, which only servers have.
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let shown = shown(context, call, if wan(call) { &[] } else { &context.local.members })?;
+    Ok(match wan(call) {
+        false => Plan::Answer(shown),
+        true if wan::has_pool(context) => wan::topic(WanTopic::Members),
+        true => Plan::Answer(wire::reply(context, call, &())),
+    })
+}
+
+pub(crate) fn in_wan(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
+    shown(context, call, &status.view.members).unwrap_or_else(|refusal| refusal)
+}
+
+fn shown(context: &Context<'_>, call: &Call, members: &[Member]) -> Result<Reply, Reply> {
     let filter = options::filter(call, shape::MEMBER)?;
     if !matches!(call.params.get("segment"), None | Some("" | "_all")) {
         return Err(Reply::text(500, "Network segments are not supported in this version of Consul"));
     }
-    let members: Cow<'_, [Member]> =
-        if wan(call) { servers(context).collect() } else { Cow::Borrowed(&context.local.members) };
     let seen = Noting::new(&context.speaker.may);
-    let own = |name: &str| name.strip_suffix(&format!(".{}", context.facts.config.datacenter)).map(str::to_owned);
-    let is_seen = |member: &&Member| match own(&member.name).filter(|_| wan(call)) {
-        Some(name) => seen.node_read(&name),
+    let is_seen = |member: &&Member| match member.name.rsplit_once('.').filter(|_| wan(call)) {
+        Some((node, _datacenter)) => seen.node_read(node),
         None => seen.node_read(&member.name),
     };
     let shown: Vec<_> = members
@@ -34,24 +44,18 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
         .map(WireMember::from)
         .filter(|member| filter.as_ref().is_none_or(|filter| filter.keeps(member)))
         .collect();
-    Ok(Plan::Answer(context.filtered(wire::reply(context, call, &shown), &seen)))
+    Ok(context.filtered(wire::reply(context, call, &shown), &seen))
 }
 
-/// The servers, with the names that they have in other datacenters.
-fn servers<'a>(context: &Context<'a>) -> impl Iterator<Item = Member> + use<'a> {
-    let datacenter = &context.facts.config.datacenter;
-    let servers = context.local.members.iter().filter(|member| member.is_server());
-    servers.map(move |member| Member { name: format!("{}.{datacenter}", &*member.name).into(), ..member.clone() })
-}
-
-pub fn join(_: &Context<'_>, call: &Call, address: &str) -> Result<Plan, Reply> {
-    if wan(call) {
-        return Err(Reply::text(500, "joining across datacenters is not supported by this release of lictor yet"));
+pub fn join(context: &Context<'_>, call: &Call, address: &str) -> Result<Plan, Reply> {
+    let names = vec![address.to_owned()];
+    match wan(call) {
+        true if !context.facts.config.server => Err(Reply::text(500, "Must be a server to join WAN cluster")),
+        true if !wan::has_pool(context) => Err(Reply::text(500, "WAN Federation is disabled")),
+        _ if address.is_empty() => Err(Reply::text(400, "Missing address")),
+        true => Ok(Plan::Act(Act::JoinWan { names, configured: false })),
+        false => Ok(Plan::Act(Act::Join(names))),
     }
-    if address.is_empty() {
-        return Err(Reply::text(400, "Missing address"));
-    }
-    Ok(Plan::Act(Act::Join(vec![address.to_owned()])))
 }
 
 pub fn leave(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
@@ -68,6 +72,9 @@ pub fn force_leave(context: &Context<'_>, call: &Call, name: &str) -> Result<Pla
     let suffix = format!(".{}", context.facts.config.datacenter);
     let node = if call.params.has("wan") { name.strip_suffix(&suffix).unwrap_or(name) } else { name };
     if !context.local.members.iter().any(|member| member.name.eq_ignore_ascii_case(node)) {
+        if wan::has_pool(context) {
+            return Ok(Plan::Act(Act::ForceLeaveWan { node: name.to_owned(), prune: call.params.has("prune") }));
+        }
         return Err(Reply::text(500, format!("agent: No node found with name '{name}'")));
     }
     Ok(Plan::Act(Act::ForceLeave { node: node.to_owned(), prune: call.params.has("prune") }))

@@ -1,10 +1,11 @@
 //! `Stats` of `agent/self`, which `info` shows on the command line: sections with keys and values, all of them text.
 
 use crate::http::Context;
+use crate::http::wan::WanStatus;
 use lictor_base::time::format_duration;
 use lictor_consensus::Algorithm;
 use lictor_core::view::{CONSUL_LEVEL, VERSION};
-use lictor_gossip::MemberStatus;
+use lictor_gossip::{Member, MemberStatus};
 use std::collections::BTreeMap;
 
 pub type Stats = BTreeMap<&'static str, BTreeMap<&'static str, String>>;
@@ -15,8 +16,23 @@ fn section<const N: usize>(pairs: [(&'static str, String); N]) -> BTreeMap<&'sta
 
 #[must_use]
 pub fn stats(context: &Context<'_>) -> Stats {
+    stats_with(context, &WanStatus::default())
+}
+
+fn pool(members: &[Member], is_encrypted: bool) -> BTreeMap<&'static str, String> {
+    let count = |status| members.iter().filter(|member| member.status == status).count().to_string();
+    section([
+        ("encrypted", is_encrypted.to_string()),
+        ("failed", count(MemberStatus::Dead)),
+        ("left", count(MemberStatus::Left)),
+        ("members", members.len().to_string()),
+    ])
+}
+
+pub(super) fn stats_with(context: &Context<'_>, wan: &WanStatus) -> Stats {
     let Context { view, local, facts, now: _, unix_ms: _, speaker: _ } = context;
-    let count = |status| local.members.iter().filter(|member| member.status == status).count().to_string();
+    let mut lan = pool(&local.members, facts.config.encrypt.is_some());
+    lan.insert("health_score", local.health_score.to_string());
     let (ttls, others): (Vec<_>, Vec<_>) = local.checks.values().partition(|check| check.kind == "ttl");
     let (ttls, run) = (ttls.len(), others.iter().filter(|check| !check.id.is_maintenance()).count());
     let mut stats = Stats::from([
@@ -38,22 +54,16 @@ pub fn stats(context: &Context<'_>) -> Stats {
                 ("os", std::env::consts::OS.to_owned()),
             ]),
         ),
-        (
-            "serf_lan",
-            section([
-                ("encrypted", facts.config.encrypt.is_some().to_string()),
-                ("failed", count(MemberStatus::Dead)),
-                ("health_score", local.health_score.to_string()),
-                ("left", count(MemberStatus::Left)),
-                ("members", local.members.len().to_string()),
-            ]),
-        ),
+        ("serf_lan", lan),
     ]);
+    if !wan.view.members.is_empty() {
+        stats.insert("serf_wan", pool(&wan.view.members, facts.config.encrypt.is_some()));
+    }
     let mut consul = section([("server", facts.config.server.to_string())]);
     if facts.config.server {
         let leader = view.leader.as_ref().map(|leader| leader.rpc.to_string()).unwrap_or_default();
         consul.insert("bootstrap", facts.config.bootstraps().to_string());
-        consul.insert("known_datacenters", "1".to_owned());
+        consul.insert("known_datacenters", (wan.datacenters.len() + 1).to_string());
         consul.insert("leader", view.leading.to_string());
         consul.insert("leader_addr", leader);
         stats.insert("raft", raft(context));

@@ -125,8 +125,7 @@ use Kind::{
     Address, Boolean, Datacenter, Filter, Flag, Id, Integer, Number, Pair, Regex, Sequencer, Span, Switch, Text, Word,
 };
 
-const DC: Param =
-    Param::new("dc", Datacenter, "The datacenter; by default the agent's own. No other is known yet.").refused(500);
+const DC: Param = Param::new("dc", Datacenter, "The datacenter; by default the agent's own.").refused(500);
 const DATACENTER: Param =
     Param::new("datacenter", Datacenter, "Another name for `dc`; it takes precedence.").refused(500);
 const STALE: Param =
@@ -334,8 +333,7 @@ pub const LOG: &[Param] = &[
     .refused(400),
     Param::new("logjson", Flag, "Each line is a JSON object."),
 ];
-pub const WAN: &[Param] =
-    &[Param::new("wan", Text, "If it has a value: the pool across datacenters, which has the servers of this one.")];
+pub const WAN: &[Param] = &[Param::new("wan", Text, "If it has a value: the pool of the servers of all datacenters.")];
 pub const MEMBERS: &[Param] =
     &[Param::new("segment", Word(&["", "_all"]), "There are no segments, so that all members are in each of these.")
         .refused(500)];

@@ -183,7 +183,9 @@ fn watch(context: &Context<'_>, common: &Call, kind: &str, value: &str) -> Resul
     }
     let path = format!("{endpoint}{}", utf8_percent_encode(value, NON_ALPHANUMERIC));
     let read = Call { path, params, ..common.clone() };
-    match plan(context, &read) {
+    // Another datacenter has the same handlers.
+    let local = super::wan::is_federated(context).then(|| super::options::without_datacenter(&read));
+    match plan(context, local.as_ref().unwrap_or(&read)) {
         Plan::Read(_) => Ok(Watch { name, shape, read }),
         // What does not block is looked at again and again.
         Plan::Answer(Reply { status: 200, .. }) | Plan::Leader if shape.is_polled() => Ok(Watch { name, shape, read }),

@@ -69,6 +69,7 @@ pub(super) use kv::{WireKv, WireSequencer};
 pub(super) use mesh::Allowed;
 pub use metrics::{Metrics, dump, prometheus};
 pub(super) use node::WireNode;
+pub(crate) use prepared::failed_over;
 pub(super) use prepared::{WireExecuted, WireExplained, WireQuery};
 pub use rows::encode;
 pub(super) use rows::{HealthEntry, NodeList, NodeMap};

@@ -178,7 +178,7 @@ pub(in crate::http) struct WireExecuted<'a> {
     dns: WireDns<'a>,
     datacenter: &'a str,
     peer_name: &'static str,
-    /// Number of other datacenters that were asked. Unknown ones do not count, and none is known yet.
+    /// Number of other datacenters that were asked. Unknown ones do not count.
     failovers: u32,
 }
 
@@ -188,6 +188,15 @@ impl<'a> WireExecuted<'a> {
         let dns = WireDns { ttl: &dns_ttl.text };
         Self { service, nodes: HealthEntries { instances, datacenter }, dns, datacenter, peer_name: "", failovers: 0 }
     }
+}
+
+/// The response to a query after it has tried this many other datacenters.
+pub(crate) fn failed_over(executed: &Executed, datacenter: &str, failovers: u32, pretty: bool) -> super::Encoded {
+    super::Encoded::json(super::go::to_vec(
+        &WireExecuted { failovers, ..WireExecuted::of(executed, datacenter) },
+        pretty,
+        1024,
+    ))
 }
 
 shown_as!(HealthEntries<'_>, Vec<HealthEntry<'_>>);

@@ -7,10 +7,11 @@ use crate::os::clock;
 use hyper::body::Incoming;
 use lictor_api::call::{Consistency, Reply};
 use lictor_api::forward::walk::{CALL_TIMEOUT, ask_each, budget_ms, deadline, elsewhere, repeat, trusted};
-use lictor_api::forward::{self, Attempt, Host as _, Operation};
+use lictor_api::forward::{self, Attempt, Host as _, Operation, wan};
 use lictor_api::http::answer::Freshness;
 use lictor_api::http::wire;
-use lictor_api::rpc::{AskedToSave, Failed, Saved};
+use lictor_api::rpc::wan::{RELAY_SAVE, SAVE, WanError};
+use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_core::archive::{self, ARCHIVE_MAX};
@@ -48,6 +49,42 @@ impl Dispatcher {
             Ok(None) => Err(forward::given_up(Unserved::Unreachable)),
             Err(why) => Err(forward::given_up(why)),
         }
+    }
+
+    /// The catalog of another datacenter as an archive. `token` is that of the client, after this agent's default.
+    pub(crate) async fn save_remote(
+        &self,
+        datacenter: &str,
+        consistency: Consistency,
+        token: &str,
+    ) -> Result<(Saved, Pieces), Reply> {
+        let seat = self.seat().ok_or_else(crowded)?;
+        let asked = AskedToSave { consistency, hops: 0, budget_ms: budget_ms(self, clock::now() + CALL_TIMEOUT) };
+        let failed = |error: WanError| Reply::text(500, error.to_string());
+        let is_server = self.facts().config.server;
+        let servers = match is_server {
+            true => self.client.servers.wan.servers(datacenter, clock::now()).map_err(failed)?,
+            false => wan::federated_servers(self),
+        };
+        let mut failure = failed(self.client.servers.wan.unreachable(datacenter));
+        for server in servers {
+            let response = if is_server {
+                let body = rpc::encode(&(asked, wan::outgoing_token(self, token)));
+                wan::unless_silent(self, server, self.client.save_by(server, SAVE, body)).await
+            } else {
+                Some(self.client.save_by(server, RELAY_SAVE, rpc::encode(&(asked, token, datacenter))).await)
+            };
+            match response {
+                Some(Ok(Ok((saved, archive)))) => return Ok((saved, archive.seated(seat))),
+                Some(Ok(Err(why))) => failure = forward::given_up(why),
+                Some(Err(Failed::Refused(why))) => {
+                    let is_denied = why.starts_with("Permission denied") || why.ends_with("ACL not found");
+                    failure = Reply::text(if is_denied { 403 } else { 500 }, why);
+                }
+                Some(Err(Failed::NotSent | Failed::Lost)) | None => {}
+            }
+        }
+        Err(failure)
     }
 
     /// Saves the committed state that this server has recovered from its disk. Without a majority it cannot catch up,

@@ -1,0 +1,49 @@
+//! The CA of a secondary datacenter. Its key is generated there, and never leaves its servers.
+
+use super::authority::{PublicKey, SKEW, date, fingerprint, issuer, root, serial_of};
+use bytes::Bytes;
+use lictor_catalog::Authority;
+use rcgen::{BasicConstraints, DnType, Error, IsCa, KeyIdMethod, KeyPair, PKCS_ECDSA_P256_SHA256, SerialNumber};
+use ring::digest;
+
+/// A key for an intermediate CA.
+pub struct IntermediateKey {
+    /// A point on P-256, uncompressed.
+    pub public: Vec<u8>,
+    /// PKCS #8, DER.
+    pub private: Bytes,
+}
+
+/// # Errors
+/// When the system gives no randomness.
+pub fn generate() -> Result<IntermediateKey, Error> {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    Ok(IntermediateKey { public: key.public_key_raw().to_vec(), private: key.serialize_der().into() })
+}
+
+/// The intermediate CA for a public key, signed by `parent`. It can sign no further CA.
+///
+/// # Errors
+/// When the parent's private key is invalid.
+pub fn sign(parent: &Authority, datacenter: &str, key: &[u8], unix_s: u64) -> Result<Authority, Error> {
+    // It is renewed at half its life, and must outlast the last leaf that it signs.
+    let life = parent.signing.intermediate_life.max(parent.signing.leaf_life.saturating_mul(3));
+    let (not_before, not_after) = (unix_s.saturating_sub(SKEW), unix_s.saturating_add(life.as_secs()));
+    let key_id = digest::digest(&digest::SHA256, key).as_ref()[..20].to_vec();
+    let mut params = root(parent.trust_domain)?;
+    params.distinguished_name.push(DnType::OrganizationalUnitName, format!("datacenter {datacenter}"));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    (params.not_before, params.not_after) = (date(not_before), date(not_after));
+    params.serial_number = Some(SerialNumber::from_slice(&serial_of(key)));
+    params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.clone());
+    let certificate = issuer(parent)?.sign(params, &PublicKey(key))?;
+    Ok(Authority {
+        trust_domain: parent.trust_domain,
+        id: fingerprint(&certificate),
+        key_id: key_id.into(),
+        not_before,
+        not_after,
+        certificate: Bytes::copy_from_slice(&certificate),
+        ..Authority::default()
+    })
+}

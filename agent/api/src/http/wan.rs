@@ -1,0 +1,157 @@
+//! Responses about other datacenters. A handler cannot see the WAN pool, so it plans a [`WanTopic`], and is called again
+//! with a [`WanStatus`].
+
+use super::{Context, acl, options, wire};
+use crate::call::{Call, Composite, Plan, Reply, WanTopic, WriteAnswer};
+use lictor_base::time::Instant;
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::replication::ReplicationCommand;
+use lictor_catalog::{Authorizer as _, Command};
+use lictor_core::view::WanView;
+use lictor_core::wan;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// On a response about all datacenters: those that are left out because they did not respond, separated by commas.
+pub const MISSING: &str = "x-lictor-missing-datacenters";
+/// A secondary hears from its primary more often than this.
+const HEARTBEAT_MAX: Duration = Duration::from_secs(3);
+
+/// What a server knows about other datacenters.
+#[derive(Clone, Debug, Default)]
+pub struct WanStatus {
+    pub view: Arc<WanView>,
+    /// The nearest first, each with the reason if it is unreachable.
+    pub datacenters: Vec<(String, Option<String>)>,
+    pub replication: ReplicationStatus,
+}
+
+impl WanStatus {
+    /// This datacenter, and then the others.
+    pub(crate) fn names<'a>(&'a self, own: &'a str) -> Vec<&'a str> {
+        std::iter::once(own).chain(self.datacenters.iter().map(|(name, _)| name.as_str())).collect()
+    }
+}
+
+/// How replication goes, on the leader of a secondary.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicationStatus {
+    /// When the copy was last known to be complete, or else when this leader began; `None` while it does not replicate.
+    pub(crate) confirmed: Option<Instant>,
+    pub(crate) success_unix_ms: Option<u64>,
+    /// The last one, with its Unix time in ms.
+    pub(crate) error: Option<(u64, String)>,
+    /// This datacenter's own rows that keep replication from starting.
+    pub(crate) conflicts: Vec<String>,
+}
+
+impl ReplicationStatus {
+    /// For how long changes in the primary may have been missed; `None` while this server does not replicate.
+    #[must_use]
+    pub fn lag(&self, now: Instant) -> Option<Duration> {
+        let silence = now.since(self.confirmed?);
+        Some(if silence < HEARTBEAT_MAX { Duration::ZERO } else { silence })
+    }
+}
+
+pub(super) fn with_missing<'a>(reply: Reply, datacenters: impl Iterator<Item = &'a str>) -> Reply {
+    let names = datacenters.collect::<Vec<_>>().join(",");
+    if names.is_empty() { reply } else { reply.with(MISSING, names) }
+}
+
+pub(super) fn topic(topic: WanTopic) -> Plan {
+    Plan::Composite(Box::new(Composite::Wan(topic)))
+}
+
+/// Whether this agent is a server in a WAN pool, alone or not.
+pub(super) fn has_pool(context: &Context<'_>) -> bool {
+    let facts = context.facts;
+    facts.config.server
+        && context.local.members.iter().any(|member| member.id == facts.node_id && wan::has_pool(member))
+}
+
+/// Whether this server, or a server of this client agent, knows another datacenter.
+pub(super) fn is_federated(context: &Context<'_>) -> bool {
+    let facts = context.facts;
+    let mut members = context.local.members.iter().filter(|member| !facts.config.server || member.id == facts.node_id);
+    members.any(wan::is_federated)
+}
+
+pub(crate) fn datacenters(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
+    wire::reply(context, call, &status.names(&context.facts.config.datacenter))
+}
+
+/// The leader knows how replication goes.
+pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let config = &context.facts.config;
+    Ok(match config.primary_datacenter == config.datacenter {
+        true => Plan::Answer(replication_status(context, call, &WanStatus::default())),
+        false if context.view.leading => topic(WanTopic::Replication),
+        false => Plan::Leader,
+    })
+}
+
+/// Starts replication although it deletes this datacenter's own shared rows.
+pub fn start_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    let source = context.facts.config.primary_datacenter.clone();
+    if source == context.facts.config.datacenter {
+        return Err(Reply::text(
+            400,
+            format!("{source} is a primary datacenter: set primary_datacenter on its servers"),
+        ));
+    }
+    Ok(Plan::Write(Command::Replication(ReplicationCommand::Start { source, cas: None }), WriteAnswer::Empty))
+}
+
+/// How far a datacenter has copied its primary.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "AclReplication")]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Replication<'a> {
+    enabled: bool,
+    running: bool,
+    source_datacenter: &'a str,
+    replication_type: &'static str,
+    /// The primary's index. Policies, roles and tokens are copied together, so all three are equal.
+    replicated_index: u64,
+    replicated_role_index: u64,
+    replicated_token_index: u64,
+    last_success: String,
+    last_error: String,
+    last_error_message: &'a str,
+    /// For how long changes may have been missed; an addition to Consul's API.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_seconds: Option<u64>,
+    /// This datacenter's own rows that replication would delete or change; an addition to Consul's API.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    conflicts: &'a [String],
+}
+
+pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
+    let ReplicationStatus { confirmed, success_unix_ms, error, conflicts } = &status.replication;
+    let copy = context.view.store.replication();
+    let index = copy.and_then(|copy| copy.version).map_or(0, |version| version.index.0);
+    let time = |unix_ms: Option<u64>| unix_ms.map_or_else(|| acl::NEVER.to_owned(), wire::rfc3339);
+    let enabled = confirmed.is_some();
+    // `/v1/acl/replication` needs no token, and these name policies and tokens.
+    let may_read =
+        call.path.starts_with("/v1/operator/") && context.speaker.may.allows(Access::Read, Resource::Acl, "");
+    let shown = Replication {
+        enabled,
+        running: enabled && copy.is_some(),
+        source_datacenter: if enabled { &context.facts.config.primary_datacenter } else { "" },
+        replication_type: if enabled { "tokens" } else { "" },
+        replicated_index: index,
+        replicated_role_index: index,
+        replicated_token_index: index,
+        last_success: time(*success_unix_ms),
+        last_error: time(error.as_ref().map(|(unix_ms, _)| *unix_ms)),
+        last_error_message: error.as_ref().map_or("", |(_, message)| message),
+        lag_seconds: status.replication.lag(context.now).map(|lag| lag.as_secs()),
+        conflicts: if may_read { conflicts } else { &[] },
+    };
+    wire::reply(context, call, &shown)
+}

@@ -1,0 +1,226 @@
+//! The leader of a secondary datacenter copies the primary's shared rows and roots, and renews its intermediate CA.
+//!
+//! Replication starts only if it would lose none of this datacenter's own rows, or an operator has asked for it.
+
+use super::LOG;
+use crate::ca::intermediate::IntermediateKey;
+use crate::forward::Host;
+use crate::forward::timing::sleep;
+use crate::forward::walk::CALL_TIMEOUT;
+use crate::forward::wan::{self, Federation, POLL_TIME};
+use crate::http::wan::ReplicationStatus;
+use crate::rpc;
+use crate::rpc::wan::{Request, SharedUpdate, WanError};
+use lictor_base::backoff::Backoff;
+use lictor_catalog::command::REPLICATION_LEVEL;
+use lictor_catalog::replication::{Intermediate, ReplicationCommand, Roots, SharedChange, SharedRows, SharedVersion};
+use lictor_catalog::{Authority, Command, Outcome, Store};
+use lictor_core::effect::Answer;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
+/// How often a server that does not replicate checks whether it should.
+const IDLE: Duration = Duration::from_secs(2);
+/// Size from which changes are split into several entries of the log, in bytes.
+const BATCH: usize = 1 << 20;
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("the primary datacenter refuses acl.tokens.replication: {0}")]
+    Token(String),
+    #[error("no server of the primary datacenter is known: check retry_join_wan")]
+    NoPrimary,
+    #[error(transparent)]
+    Wan(WanError),
+    #[error("ACLs are enabled here, but not in the primary datacenter")]
+    NoAcls,
+    #[error(
+        "this datacenter has {0} policies, roles, global tokens or config entries that replication would delete or change"
+    )]
+    Conflicts(usize),
+    #[error("no key can be generated: {0}")]
+    Key(String),
+    /// This server no longer leads, or a state has changed meanwhile.
+    #[error("the copy could not be written")]
+    Outdated,
+}
+
+impl From<WanError> for Error {
+    fn from(error: WanError) -> Self {
+        match error {
+            WanError::Denied(why) => Self::Token(why),
+            WanError::Unknown => Self::NoPrimary,
+            other => Self::Wan(other),
+        }
+    }
+}
+
+/// `generate` makes the key of an intermediate CA.
+pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<IntermediateKey, E>) {
+    let Some(federation) = wan::federation(host) else { return };
+    let generate = || generate().map_err(|error| Error::Key(error.to_string()));
+    let mut backoff = RETRY;
+    loop {
+        let leadership = host.leadership();
+        if !should_replicate(host).await {
+            *federation.replication() = ReplicationStatus::default();
+            let has_state = host.view().store.feature_level() >= REPLICATION_LEVEL;
+            host.pause(if has_state || !host.view().leading { IDLE } else { IDLE / 20 }, leadership).await;
+            continue;
+        }
+        federation.replication().confirmed.get_or_insert(host.now());
+        match copy(host, federation, &generate).await {
+            Ok(()) => backoff = RETRY,
+            Err(error) => {
+                if !matches!(error, Error::Outdated) {
+                    federation.replication().error = Some((host.unix_ms(), error.to_string()));
+                }
+                // A primary that joins ends the pause.
+                host.pause(backoff.delay(&mut host.rng()), leadership).await;
+            }
+        }
+    }
+}
+
+/// Also ends replication from a datacenter that is no longer the primary.
+async fn should_replicate<H: Host>(host: &H) -> bool {
+    let (view, config) = (host.view(), &host.facts().config);
+    if !view.leading || view.store.feature_level() < REPLICATION_LEVEL {
+        return false;
+    }
+    let Some(source) = view.store.replication().map(|replication| replication.source.clone()) else {
+        return wan::expects_primary(host);
+    };
+    drop(view);
+    if source == config.primary_datacenter && source != config.datacenter {
+        return true;
+    }
+    if write(host, ReplicationCommand::Stop).await.is_ok() {
+        tracing::warn!(target: LOG, "replication from {source} has stopped: it is not the primary_datacenter of a secondary");
+    }
+    false
+}
+
+async fn write<H: Host>(host: &H, command: ReplicationCommand) -> Result<(), Error> {
+    match host.write(Command::Replication(command), host.now() + CALL_TIMEOUT).await {
+        Answer::Applied(Outcome::Matched(true)) => Ok(()),
+        _ => Err(Error::Outdated),
+    }
+}
+
+/// Sends a request with the replication token.
+async fn request<H: Host, T: serde::de::DeserializeOwned>(
+    host: &H,
+    make: impl FnOnce(String) -> Request,
+) -> Result<T, Error> {
+    let request = make(host.speakers().tokens().replication.reveal().to_owned());
+    Ok(wan::request(host, &host.facts().config.primary_datacenter, request, POLL_TIME + CALL_TIMEOUT).await?)
+}
+
+fn version(store: &Store) -> Option<SharedVersion> {
+    store.replication()?.version
+}
+
+/// Waits for the primary's next changes, and applies them.
+async fn copy<H: Host>(
+    host: &H,
+    federation: &Federation,
+    generate: &impl Fn() -> Result<IntermediateKey, Error>,
+) -> Result<(), Error> {
+    let (restore, known) = (host.view().store.last_restore(), version(&host.view().store));
+    let SharedUpdate { version, is_full, mut changes, roots } =
+        request(host, |token| Request::Shared { known, token }).await?;
+    if is_full {
+        let primary = SharedRows::from_changes(&changes);
+        start(host, federation, &primary).await?;
+        changes = primary.changes_since(&host.view().store.shared_rows());
+        if !changes.is_empty() {
+            tracing::info!(target: LOG, "copying {} changes from the primary datacenter", changes.len());
+        }
+    }
+    if is_full || known != Some(version) {
+        apply(host, restore, known, version, changes).await?;
+    }
+    if let Some(roots) = roots {
+        copy_roots(host, &roots, generate).await?;
+    }
+    let mut status = federation.replication();
+    (status.confirmed, status.success_unix_ms) = (Some(host.now()), Some(host.unix_ms()));
+    status.conflicts.clear();
+    Ok(())
+}
+
+/// Makes this datacenter a secondary, unless it is one, or would lose rows.
+async fn start<H: Host>(host: &H, federation: &Federation, primary: &SharedRows) -> Result<(), Error> {
+    if host.speakers().enabled() && !primary.has_acls() {
+        return Err(Error::NoAcls);
+    }
+    let view = host.view();
+    if view.store.replication().is_some() {
+        return Ok(());
+    }
+    let (conflicts, cas) = (view.store.shared_rows().lost_to(primary), Some(view.store.shared_index()));
+    drop(view);
+    let count = conflicts.len();
+    federation.replication().conflicts = conflicts;
+    if count > 0 {
+        // Each attempt transfers all rows.
+        sleep(host, IDLE).await;
+        return Err(Error::Conflicts(count));
+    }
+    let source = host.facts().config.primary_datacenter.clone();
+    write(host, ReplicationCommand::Start { source: source.clone(), cas }).await?;
+    tracing::info!(target: LOG, "replication from the primary datacenter {source} has started");
+    Ok(())
+}
+
+/// Writes changes in batches. Between them the copy has no version, so that another leader would ask for all rows.
+async fn apply<H: Host>(
+    host: &H,
+    restore: Option<u64>,
+    mut base: Option<SharedVersion>,
+    version: SharedVersion,
+    all: Vec<SharedChange>,
+) -> Result<(), Error> {
+    let (mut changes, mut size) = (Vec::new(), 0);
+    for change in all {
+        if size >= BATCH {
+            let (base, changes) = (base.take(), std::mem::take(&mut changes));
+            write(host, ReplicationCommand::Apply { restore, base, version: None, changes }).await?;
+            size = 0;
+        }
+        size += rpc::encode(&change).len();
+        changes.push(change);
+    }
+    write(host, ReplicationCommand::Apply { restore, base, version: Some(version), changes }).await
+}
+
+async fn copy_roots<H: Host>(
+    host: &H,
+    primary: &Roots,
+    generate: &impl Fn() -> Result<IntermediateKey, Error>,
+) -> Result<(), Error> {
+    let (view, now_ms) = (host.view(), host.unix_ms());
+    let roots = view.store.merge_roots(primary, now_ms);
+    let is_usable = |Intermediate { root, authority }: &Intermediate| {
+        *root == primary.active.id && now_ms / 1000 < authority.not_before.midpoint(authority.not_after)
+    };
+    let has_intermediate = view.store.intermediates().last().is_some_and(is_usable);
+    if has_intermediate && view.store.roots().as_ref() == Some(&roots) {
+        return Ok(());
+    }
+    drop(view);
+    let intermediate = if has_intermediate { None } else { Some(new_intermediate(host, primary, generate()?).await?) };
+    write(host, ReplicationCommand::Ca { roots: Box::new(roots), intermediate }).await
+}
+
+async fn new_intermediate<H: Host>(host: &H, primary: &Roots, key: IntermediateKey) -> Result<Intermediate, Error> {
+    let Intermediate { root, authority } =
+        request(host, |token| Request::Intermediate { key: key.public, token }).await?;
+    if root != primary.active.id {
+        return Err(Error::Outdated);
+    }
+    Ok(Intermediate { root, authority: Arc::new(Authority { key: key.private, ..Arc::unwrap_or_clone(authority) }) })
+}

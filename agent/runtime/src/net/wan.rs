@@ -1,0 +1,108 @@
+//! A server's WAN pool in the running program: its port, the tasks around it, and its effects.
+
+use super::gossip::{self, Answers, Pool};
+use super::sockets;
+use crate::driver::dispatch::Dispatcher;
+use crate::driver::world::World;
+use crate::os::clock;
+use crate::storage::datadir::{self, WAN_PEERS};
+use lictor_api::{forward, tasks};
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_config::WanConfig;
+use lictor_config::facts::Facts;
+use lictor_core::agent::Agent;
+use lictor_core::effect::WanEffect;
+use lictor_core::wan::WanPool;
+use lictor_gossip::{GossipConfig, Identity, Key, MemberStatus};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::sync::Arc;
+use tokio::task::JoinSet;
+
+/// Maximum number of remembered servers that are joined at the start.
+const REMEMBERED_MAX: usize = 64;
+
+/// A pool that the agent has, and that is not served yet.
+pub(crate) struct Wan {
+    tcp: TcpListener,
+    udp: UdpSocket,
+    config: WanConfig,
+}
+
+impl Wan {
+    /// Gives a server its pool. A port that is taken only costs the pool, because earlier releases did not open it.
+    pub(crate) fn open(
+        agent: &mut Agent,
+        facts: &Arc<Facts>,
+        config: WanConfig,
+        keys: Vec<Key>,
+        (starts, rng, now): (u64, Rng, Instant),
+    ) -> Result<Option<Self>, String> {
+        let Some(address) = facts.config.addresses.serf_wan else { return Ok(None) };
+        let bound = sockets::wan(address)
+            .inspect_err(|error| tracing::warn!("this server reaches no other datacenter: {error}"));
+        let Ok((tcp, udp)) = bound else { return Ok(None) };
+        let nonce_seed = datadir::random().map_err(|error| format!("the system gives no randomness: {error}"))?;
+        let me =
+            Identity { id: facts.node_id, counter: starts, address: SocketAddr::new(config.advertise, address.port()) };
+        let pool = WanPool::new(Arc::clone(facts), GossipConfig { keys, ..config.gossip(nonce_seed) }, me, rng, now);
+        agent.set_wan(pool.map_err(|bad| format!("encrypt: {bad}"))?, now);
+        Ok(Some(Self { tcp, udp, config }))
+    }
+
+    /// Serves the port, probes the other datacenters, and joins them.
+    pub(crate) fn serve(
+        self,
+        tasks: &mut JoinSet<()>,
+        dispatcher: &Arc<Dispatcher>,
+        answers: &Arc<Answers>,
+    ) -> Result<(), String> {
+        let unusable = |error: std::io::Error| format!("a socket cannot be used: {error}");
+        let (Self { tcp, udp, config }, handle) = (self, &dispatcher.handle);
+        let _ = handle.wan.set(WanPort(udp.try_clone().map_err(unusable)?));
+        let _ = handle.meter.wan.set(Arc::clone(&dispatcher.client.servers.wan));
+        let udp = tokio::net::UdpSocket::from_std(udp).map_err(unusable)?;
+        let tcp = tokio::net::TcpListener::from_std(tcp).map_err(unusable)?;
+        tasks.spawn(gossip::receive_in(Pool::Wan, udp, Arc::clone(handle)));
+        tasks.spawn(gossip::serve_in(Pool::Wan, tcp, Arc::clone(handle), Arc::clone(answers)));
+        let host = Arc::clone(dispatcher);
+        tasks.spawn(async move { tasks::wan::probe(&*host).await });
+        let file = handle.facts.config.data_dir.as_ref().map(|dir| dir.join(WAN_PEERS));
+        let remembered = file.iter().flat_map(|file| datadir::read_peers(file)).take(REMEMBERED_MAX);
+        let remembered: Vec<_> = remembered.map(|address| address.to_string()).collect();
+        // Those that are remembered may all be gone; if not, they join this server when they start.
+        for (names, tries) in [(config.join, config.retry_max), (remembered, 8)] {
+            if !names.is_empty() {
+                let host = Arc::clone(dispatcher);
+                tasks.spawn(async move { forward::join_wan(&*host, &names, config.retry_interval, tries).await });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Where the packets of the pool leave.
+#[derive(Debug)]
+pub(crate) struct WanPort(UdpSocket);
+
+impl WanPort {
+    pub(crate) fn carry_out(&self, effect: WanEffect, world: &World) {
+        match effect {
+            // Gossip tolerates lost packets.
+            WanEffect::Packet { to, bytes } => _ = self.0.send_to(&bytes, to),
+            WanEffect::Dial { to, dial, body } => {
+                tokio::spawn(gossip::dial_in(Pool::Wan, to, dial, body, Arc::clone(&world.handle)));
+            }
+            WanEffect::Response { ticket, body } => world.answers.give(ticket, body),
+            WanEffect::Publish(view) => {
+                let own = &world.handle.facts.config.datacenter;
+                if world.client.servers.wan.publish(Arc::clone(&view), own, clock::now()) {
+                    world.handle.leadership.send_modify(|changes| *changes += 1);
+                    let others = view.members.iter().filter(|member| member.tags.get("dc") != Some(own));
+                    let present = others.filter(|member| member.status != MemberStatus::Left);
+                    world.files.keep_wan_peers(present.map(|member| member.address).collect());
+                }
+            }
+        }
+    }
+}

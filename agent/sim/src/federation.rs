@@ -1,0 +1,150 @@
+//! Several production datacenters in one world. The first is the primary.
+
+use super::node::{Node, WAN_PORT};
+use super::production::Token;
+use super::task::{End, Origin};
+use super::world::{MS, Setup, World};
+use super::{dns, tls};
+use bytes::Bytes;
+use lictor_api::ca::intermediate::IntermediateKey;
+use lictor_api::call::{Call, Method};
+use lictor_api::forward;
+use lictor_api::tasks::{replication, wan};
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::model::Secret;
+use lictor_config::facts::Facts;
+use lictor_config::{Resolved, WanConfig};
+use lictor_core::effect::WanEffect;
+use lictor_core::wan::WanPool;
+use lictor_gossip::Identity;
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+/// The delay that a message gains between two datacenters, in ns.
+const DISTANCE: u64 = 40 * MS;
+
+/// The name of the datacenter with this number.
+pub(super) fn name(datacenter: usize) -> String {
+    format!("dc{}", datacenter + 1)
+}
+
+impl Node {
+    pub(super) fn federate(&self, config: &mut Resolved) {
+        let Some(datacenter) = self.datacenter else { return };
+        (config.datacenter, config.primary_datacenter) = (name(datacenter), name(0));
+        config.acl.tokens.replication = Secret::from(Token::Management.secret());
+    }
+
+    pub(super) fn wan_pool(&self, facts: &Arc<Facts>, rng: &mut Rng, now: Instant) -> Option<WanPool> {
+        self.datacenter.filter(|_| self.server)?;
+        let me = Identity { id: self.id, counter: self.starts, address: SocketAddr::new(self.ip, WAN_PORT) };
+        let config = WanConfig::defaults(&facts.config).gossip([0; 12]);
+        WanPool::new(Arc::clone(facts), config, me, rng.split(), now).ok()
+    }
+}
+
+impl World {
+    /// Running datacenters, each of the size in `setup`, with the tokens of all their nodes and services.
+    #[doc(hidden)]
+    pub fn federated(setup: Setup, datacenters: usize) -> Self {
+        let (servers, size) = (setup.servers, setup.servers + setup.clients);
+        let mut world = Self::new(Setup { servers: 0, clients: 0, ..setup });
+        for at in 0..datacenters * size {
+            let is_server = at % size < servers;
+            let mut node =
+                super::world::machine(&world.setup, at, is_server, if is_server { servers } else { 0 }, &mut world.rng);
+            (node.datacenter, node.varies_dns) = (Some(at / size), false);
+            world.nodes.push(node);
+        }
+        world.start_production();
+        world
+    }
+
+    /// The machines of a datacenter, its servers first.
+    #[doc(hidden)]
+    pub fn nodes_of(&self, datacenter: usize) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|node| self.nodes[*node].datacenter == Some(datacenter)).collect()
+    }
+
+    /// As [`World::leader`], in one datacenter.
+    #[doc(hidden)]
+    pub fn leader_of(&self, datacenter: usize) -> Option<usize> {
+        let epoch =
+            |node: &usize| self.process(*node).filter(|process| process.view.leading).map(|process| process.view.epoch);
+        self.nodes_of(datacenter).into_iter().filter(|node| epoch(node).is_some()).max_by_key(epoch)
+    }
+
+    /// As [`World::call`], with this token.
+    #[doc(hidden)]
+    pub fn call_with(&mut self, token: &str, node: usize, method: Method, target: &str) -> usize {
+        self.operate(node, super::Kind::Other, Call { token: token.to_owned(), ..super::call(method, target, "") })
+    }
+
+    /// The nodes that a client agent's DNS names for a service of another datacenter; `None` for SERVFAIL.
+    #[doc(hidden)]
+    pub fn look_up_remote(&mut self, client: usize, service: &str, datacenter: usize) -> Option<Vec<String>> {
+        let (result, name) = (Arc::new(Mutex::new(None)), format!("{service}.service.{}.consul.", name(datacenter)));
+        let slot = Arc::clone(&result);
+        self.spawn_own(client, async move |desk| {
+            let found = dns::look_up_name(desk, &name).await;
+            *super::host::lock(&slot) = Some(found);
+        });
+        self.run_until(5_000 * MS, |_| super::host::lock(&result).is_some());
+        let instances = super::host::lock(&result).take()??;
+        Some(instances.into_iter().map(|(node, _)| node).collect())
+    }
+
+    /// The time that a message takes between two machines, in ns.
+    pub(super) fn way(&mut self, from: usize, to: Option<usize>) -> u64 {
+        let is_far = to.is_some_and(|to| self.nodes[from].datacenter != self.nodes[to].datacenter);
+        self.net.way(&mut self.rng) + if is_far { DISTANCE } else { 0 }
+    }
+
+    /// As `runtime/src/net/wan.rs`. The servers of a secondary have those of the primary in `retry_join_wan`.
+    pub(super) fn start_wan_tasks(&mut self, node: usize) {
+        let Some(process) = self.process(node).filter(|_| self.nodes[node].server) else { return };
+        let Some(datacenter) = self.nodes[node].datacenter else { return };
+        let mut config = WanConfig::defaults(&process.facts.config);
+        let primary = self.nodes.iter().filter(|other| datacenter > 0 && other.server && other.datacenter == Some(0));
+        config.join = primary.map(|server| SocketAddr::new(server.ip, WAN_PORT).to_string()).collect();
+        process.desk.servers.wan.configure(&config);
+        self.spawn_own(node, async |desk| wan::probe(&*desk).await);
+        self.spawn_own(node, async |desk| {
+            let key =
+                || Ok::<_, Infallible>(IntermediateKey { public: Vec::new(), private: Bytes::from_static(tls::KEY) });
+            replication::run(&*desk, key).await;
+        });
+        let remembered = self.nodes[node].wan_peers.iter().map(SocketAddr::to_string).collect();
+        for (names, tries) in [(config.join, 0), (remembered, 8)] {
+            if !Vec::is_empty(&names) {
+                self.spawn(node, Origin::Own, async move |desk| {
+                    forward::join_wan(&*desk, &names, config.retry_interval, tries).await;
+                    End::Nothing
+                });
+            }
+        }
+    }
+
+    pub(super) fn carry_out_wan(&mut self, node: usize, effect: WanEffect) {
+        match effect {
+            WanEffect::Packet { to, bytes } => self.packet(node, to, bytes),
+            WanEffect::Dial { to, dial, body } => self.dial(node, to, dial | WAN_DIAL, body),
+            WanEffect::Response { ticket, body } => self.gossip_answer(node, ticket, body),
+            WanEffect::Publish(view) => {
+                let now = self.nodes[node].local_now(self.now);
+                let Some(process) = self.process(node) else { return };
+                let own = process.facts.config.datacenter.clone();
+                if process.desk.servers.wan.publish(Arc::clone(&view), &own, now) {
+                    let others = view.members.iter().filter(|member| member.tags.get("dc") != Some(&own));
+                    self.nodes[node].wan_peers = others.map(|member| member.address).collect();
+                    self.leadership_changed(node);
+                }
+            }
+        }
+    }
+}
+
+/// Marks the numbers of the WAN pool's dials while they are in the network.
+pub(super) const WAN_DIAL: u64 = 1 << 63;

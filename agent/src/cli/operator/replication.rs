@@ -1,0 +1,81 @@
+//! `operator replication`: how a secondary datacenter copies its primary.
+
+use crate::cli::client;
+use crate::cli::format::{self, Format};
+use crate::cli::verb::{Failure, Output, World};
+use clap::{ArgMatches, Command};
+use serde::Deserialize;
+use serde_json::Value;
+
+const PATH: &str = "/v1/operator/replication";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Status {
+    enabled: bool,
+    running: bool,
+    source_datacenter: String,
+    replicated_index: u64,
+    last_success: String,
+    last_error: String,
+    last_error_message: String,
+    #[serde(default)]
+    lag_seconds: u64,
+    #[serde(default)]
+    conflicts: Vec<String>,
+}
+
+pub(crate) fn status_arguments(command: Command) -> Command {
+    client::server_options(command.arg(format::flag()))
+}
+
+pub(crate) fn status(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let (format, client, doing) =
+        (Format::read(matches)?, world.client(matches)?, "Error reading the replication status");
+    let answer: Value = client.get(PATH, &[]).map_err(Failure::doing(doing))?;
+    match format {
+        Format::Json => Ok(format::json(&answer)),
+        Format::Pretty => Status::deserialize(&answer)
+            .map(|status| Output::text(show(&status)))
+            .map_err(|error| Failure::doing(doing)(client.strange(&error))),
+    }
+}
+
+fn show(status: &Status) -> String {
+    if !status.enabled {
+        return "This datacenter copies no other.\n".to_owned();
+    }
+    let state = match status.lag_seconds {
+        _ if !status.running => "not started".to_owned(),
+        0 => "up to date".to_owned(),
+        lag => format!("unconfirmed for {lag} s"),
+    };
+    let mut lines = vec![format!("Primary:      {}", status.source_datacenter), format!("State:        {state}")];
+    if status.replicated_index > 0 {
+        lines.push(format!("Index:        {}", status.replicated_index));
+    }
+    if status.running && status.lag_seconds == 0 {
+        lines.push(format!("Last success: {}", status.last_success));
+    }
+    if !status.last_error_message.is_empty() {
+        lines.push(format!("Last error:   {} {}", status.last_error, status.last_error_message));
+    }
+    if !status.conflicts.is_empty() {
+        lines.push("\n`lictor operator replication start` would delete or replace:".to_owned());
+        lines.extend(status.conflicts.iter().map(|row| format!("  {row}")));
+    }
+    lines.join("\n") + "\n"
+}
+
+pub(crate) fn start_arguments(command: Command) -> Command {
+    client::server_options(command.after_help(
+        "Replication starts by itself unless this datacenter has policies, roles, global tokens or config\n\
+         entries that its primary lacks. This command deletes them; `status` lists them. Save a snapshot first.",
+    ))
+}
+
+pub(crate) fn start(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let started = world.client(matches)?.expect(reqwest::Method::PUT, PATH, &[], Vec::new());
+    started.map_err(Failure::doing("Error starting replication"))?;
+    Ok(Output::line("Replication is started"))
+}
