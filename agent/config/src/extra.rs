@@ -5,7 +5,14 @@
 use super::{GrpcConfig, Resolved};
 use lictor_gossip::Plaintext;
 use serde::Deserialize;
+use std::cell::RefCell;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+thread_local! {
+    /// The last result of [`Resolved::mesh`], with the text that it was parsed from.
+    static MESH: RefCell<Option<(Arc<str>, MeshOptions)>> = const { RefCell::new(None) };
+}
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -60,8 +67,16 @@ impl Resolved {
         serde_json::from_str(&self.debug).unwrap_or_default()
     }
 
+    /// Request handlers need these, so each thread parses them only once.
     #[doc(hidden)]
     pub fn mesh(&self) -> MeshOptions {
+        MESH.with_borrow_mut(|last| {
+            last.take_if(|(text, _)| !Arc::ptr_eq(text, &self.debug));
+            last.get_or_insert_with(|| (Arc::clone(&self.debug), self.parse_mesh())).1.clone()
+        })
+    }
+
+    fn parse_mesh(&self) -> MeshOptions {
         let Extra { sidecar_min_port, sidecar_max_port, central_defaults, intention_policy, .. } = self.extra();
         let port = |port: Option<i64>, default| port.map_or(default, |port| u16::try_from(port).unwrap_or(0));
         MeshOptions {
