@@ -6,6 +6,7 @@ use crate::mesh::{ConfigEntry, ConfigRow, GatewayService, Kind, Named, WILDCARD}
 use crate::model::{Index, Service, ServiceAddress, ServiceKind, Status, folded};
 use crate::store::{NodeRange, Store, Watch};
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// The tagged address that shows the virtual address of an instance's service.
@@ -47,13 +48,16 @@ impl EndpointQuery {
             return (index, Vec::new());
         }
         let wanted = Wanted { native: false, tags: &self.tags, meta: &self.meta, range: NodeRange::ALL };
+        // All rows but gateways serve this service, so their settings need not be parsed for its name.
+        let address = store.virtual_address(&self.service);
+        let address_of = |kind| address.filter(|_| matches!(kind, ServiceKind::Typical | ServiceKind::ConnectProxy));
         let instances = rows
             .into_iter()
             .filter_map(|service| Some(health::instance(store, store.node(&service.node)?, service)))
             .filter(|found| wanted.is(&found.node, &found.service) && may_read_instance(may, &found.service))
             .filter(|found| !self.passing || found.status() == Status::Passing)
             .map(|found| Instance { checks: if self.with_checks { found.checks } else { Vec::new() }, ..found })
-            .map(|found| with_virtual_address(store, found));
+            .map(|found| with_address(address_of(found.service.kind), found));
         (index, instances.collect())
     }
 }
@@ -65,8 +69,12 @@ pub(crate) fn watches(service: &str) -> Vec<Watch> {
 }
 
 /// Adds the address when a row is read, so that agents find their rows as they wrote them.
-pub(super) fn with_virtual_address(store: &Store, mut instance: Instance) -> Instance {
-    if let Some(address) = instance.service.mesh_name().and_then(|name| store.virtual_address(&name)) {
+pub(super) fn with_virtual_address(store: &Store, instance: Instance) -> Instance {
+    with_address(instance.service.mesh_name().and_then(|name| store.virtual_address(&name)), instance)
+}
+
+fn with_address(address: Option<Ipv4Addr>, mut instance: Instance) -> Instance {
+    if let Some(address) = address {
         let service = Arc::make_mut(&mut instance.service);
         let address = ServiceAddress { address: address.to_string(), port: service.port };
         service.tagged_addresses.insert(VIRTUAL_TAG.to_owned(), address);
