@@ -3,9 +3,11 @@
 //! bodies and for blocks of configuration files.
 
 mod decode;
+mod members;
 
 pub use decode::{DecodeError, GoDuration};
 pub use lictor_notation::same;
+pub use members::Members;
 
 use crate::time::parse_duration;
 use serde_json::{Map, Value};

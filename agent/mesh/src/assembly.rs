@@ -4,14 +4,12 @@ use crate::data::{Data, Instances, Leaf, Registration, Roots};
 use crate::resource::Resource;
 use crate::snapshot::{Inbound, Ingress, Linked, Outbound, Role, Sidecar, Snapshot};
 use lictor_catalog::mesh::{
-    Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension, GatewayService,
-    SignedDuration, Upstream, UpstreamConfig,
+    CONNECT_TIMEOUT, Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension,
+    GatewayService, SignedDuration, Upstream, UpstreamConfig,
 };
 use lictor_catalog::model::ServiceKind;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-
-const CONNECT_TIMEOUT_MS: i64 = 5000;
 
 /// Where a proxy's registration comes from.
 #[derive(Clone, Debug)]
@@ -280,8 +278,10 @@ fn direct(
     instances: Instances,
     origin: &Origin<'_>,
 ) -> Outbound {
-    let timeout_ms = if settings.connect_timeout_ms > 0 { settings.connect_timeout_ms } else { CONNECT_TIMEOUT_MS };
-    let connect_timeout = SignedDuration(timeout_ms.saturating_mul(1_000_000));
+    let connect_timeout = match settings.connect_timeout_ms {
+        ms @ 1.. => SignedDuration(ms.saturating_mul(1_000_000)),
+        _ => CONNECT_TIMEOUT,
+    };
     let (service, datacenter) = (service.to_owned(), origin.datacenter.to_owned());
     let resolver = ChainResolver { connect_timeout, target: name.clone(), ..ChainResolver::default() };
     let node = ChainNode { node_type: "resolver".to_owned(), resolver: Some(resolver), ..ChainNode::default() };

@@ -4,10 +4,10 @@ use super::args::{is_on, operands, text, word, words};
 use super::verb::{Failure, Output, World};
 use super::{Verb, client, data, format, table};
 use clap::{Arg, ArgMatches, Command, value_parser};
+use lictor_base::json::Members;
 use lictor_config::flags::switch;
 use reqwest::Method;
 use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::fmt;
@@ -112,36 +112,12 @@ fn read_arguments(command: Command) -> Command {
 fn read(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let id = EntryId::from_flags(matches)?;
     let doing = Failure::doing(format!("Error reading config entry {id}"));
-    let Fields(mut fields) = world.client(matches)?.get(&id.path(), &[]).map_err(doing)?;
+    let Members::<Box<RawValue>>(mut fields) = world.client(matches)?.get(&id.path(), &[]).map_err(doing)?;
     // Consul's command prints the durations of a resolver first.
     fields.sort_by_key(|(key, _)| !key.ends_with("Timeout"));
     let shown = fields.iter().filter(|(key, _)| key != "Hash");
     let shown: Vec<String> = shown.map(|(key, value)| format!("{}:{value}", Value::from(key.as_str()))).collect();
     Ok(Output::line(format::indented(&format!("{{{}}}", shown.join(",")), "    ")))
-}
-
-/// The fields of a JSON object, in their order.
-struct Fields(Vec<(String, Box<RawValue>)>);
-
-impl<'de> Deserialize<'de> for Fields {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Self(Vec::new()))
-    }
-}
-
-impl<'de> Visitor<'de> for Fields {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a config entry")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some(field) = map.next_entry()? {
-            self.0.push(field);
-        }
-        Ok(self)
-    }
 }
 
 fn list_arguments(command: Command) -> Command {

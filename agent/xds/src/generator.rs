@@ -1,6 +1,7 @@
 //! Turns a snapshot into resources. The modules beside this one add the parts.
 
 use crate::resources::{Kind, Resources};
+use lictor_catalog::mesh::or;
 use lictor_mesh::{Role, Snapshot, TaggedAddress};
 use lictor_notation::weak;
 use serde::Deserialize;
@@ -106,11 +107,6 @@ impl<'a> Generator<'a> {
         }
         addresses
     }
-}
-
-/// `text`, or the fallback if it is empty.
-pub(crate) const fn or<'a>(text: &'a str, fallback: &'a str) -> &'a str {
-    if text.is_empty() { fallback } else { text }
 }
 
 /// `None` for the default value, which in config entries means that the setting is absent.

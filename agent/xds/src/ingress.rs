@@ -1,7 +1,7 @@
 //! The resources of an ingress gateway.
 
 use crate::clusters::Protection;
-use crate::generator::{Generator, given, or};
+use crate::generator::{Generator, given};
 use crate::listeners::{OUTBOUND, upstream_stats};
 use crate::proto::listener::{FilterChain, FilterChainMatch};
 use crate::proto::route::{RouteAction, VirtualHost};
@@ -10,7 +10,7 @@ use crate::routes::{chain_routes, modify_headers, only_cluster};
 use crate::tls;
 use lictor_catalog::mesh::{
     IngressDefaults, IngressListener, IngressService, PassiveHealthCheck, SdsSource, TlsParameters, UpstreamLimits,
-    WILDCARD, is_http,
+    WILDCARD, is_http, or,
 };
 use lictor_mesh::{Ingress, Outbound};
 use std::collections::BTreeSet;

@@ -154,7 +154,7 @@ fn route_match(http: &HttpMatch) -> RouteMatch {
     } else if !http.path_regex.is_empty() {
         matcher.safe_regex = Some(RegexMatcher { regex: http.path_regex.clone() });
     } else {
-        matcher.prefix = Some(crate::generator::or(&http.path_prefix, "/").to_owned());
+        matcher.prefix = Some(mesh::or(&http.path_prefix, "/").to_owned());
     }
     matcher
 }

@@ -1,7 +1,7 @@
 //! The resources of a `connect-proxy`.
 
 use crate::clusters::{Protection, STATIC, STRICT_DNS, is_ip};
-use crate::generator::{Generator, given, is_http2, or};
+use crate::generator::{Generator, given, is_http2};
 use crate::listeners::{INBOUND, OUTBOUND, upstream_stats};
 use crate::proto::Named as _;
 use crate::proto::cluster::{
@@ -11,7 +11,7 @@ use crate::proto::core::Address;
 use crate::proto::listener::{ConnectionLimit, Filter, FilterChain};
 use crate::proto::route::{Route, RouteAction, RouteMatch, VirtualHost};
 use crate::routes::{chain_routes, only_cluster};
-use lictor_catalog::mesh::{ExposePath, Upstream, UpstreamConfig, is_http};
+use lictor_catalog::mesh::{ExposePath, Upstream, UpstreamConfig, is_http, or};
 use lictor_mesh::{Inbound, Leaf, Outbound, Sidecar};
 use std::sync::Arc;
 use std::time::Duration;

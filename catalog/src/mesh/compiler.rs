@@ -8,7 +8,8 @@ use super::{
 };
 use std::collections::BTreeMap;
 
-const CONNECT_TIMEOUT: TextDuration = SignedDuration(5_000_000_000);
+/// The connect timeout of a target unless one is set.
+pub const CONNECT_TIMEOUT: TextDuration = SignedDuration(5_000_000_000);
 
 /// Maximum nesting of splitters, and maximum number of redirects in a row.
 const DEPTH_MAX: usize = 32;

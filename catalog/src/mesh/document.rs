@@ -106,7 +106,8 @@ pub(super) fn first_repeat<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -
 }
 
 /// `text`, or the fallback if it is empty.
-pub(super) const fn or<'a>(text: &'a str, fallback: &'a str) -> &'a str {
+#[must_use]
+pub const fn or<'a>(text: &'a str, fallback: &'a str) -> &'a str {
     if text.is_empty() { fallback } else { text }
 }
 

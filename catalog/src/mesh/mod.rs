@@ -20,9 +20,9 @@ mod intention;
 mod proxy;
 
 pub use chain::{Chain, ChainFailover, ChainNode, ChainOverrides, ChainResolver, ChainRoute, ChainSplit, ChainTarget};
-pub use compiler::ChainRequest;
+pub use compiler::{CONNECT_TIMEOUT, ChainRequest};
 pub use defaults::CentralDefaults;
-pub use document::{Invalid, Meta, NanoDuration, Opaque, SignedDuration, TextDuration, Weight};
+pub use document::{Invalid, Meta, NanoDuration, Opaque, SignedDuration, TextDuration, Weight, or};
 pub use entries::{ConfigEntries, ConfigRow};
 pub use entry::api_gateway::*;
 pub use entry::defaults::*;

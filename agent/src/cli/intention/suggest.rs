@@ -5,6 +5,7 @@ use crate::cli::client::{self, Client, ClientError};
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
+use lictor_catalog::mesh::WILDCARD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 const KIND: &str = "service-intentions";
-const WILDCARD: &str = "*";
 /// The origins of a dependency that show use. Others are derived from intentions.
 const EVIDENCE: [&str; 2] = ["asked-for", "proxy-registration"];
 /// Fields of a source that the servers set.

@@ -2,15 +2,14 @@
 
 use super::{Encoded, connect, go, ui};
 use crate::call::{Encoding, Form};
+use lictor_base::json::Members;
 use lictor_catalog::mesh::{ConfigRow, Intention};
 use lictor_catalog::{MeshQuery, MeshRows, Query};
 use schemars::JsonSchema;
-use serde::de::{MapAccess, Visitor};
 use serde::ser::Error as _;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use std::fmt;
 
 /// `connect/intentions/check`.
 #[derive(JsonSchema, Serialize)]
@@ -75,7 +74,7 @@ impl Serialize for Verbatim<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0.as_bytes().first() {
             Some(b'{') => {
-                let Members(members) = serde_json::from_str(self.0).map_err(S::Error::custom)?;
+                let Members::<&RawValue>(members) = serde_json::from_str(self.0).map_err(S::Error::custom)?;
                 serializer.collect_map(members.iter().map(|(key, value)| (key, Verbatim(value.get()))))
             }
             Some(b'[') => {
@@ -84,30 +83,6 @@ impl Serialize for Verbatim<'_> {
             }
             _ => serde_json::from_str::<Value>(self.0).map_err(S::Error::custom)?.serialize(serializer),
         }
-    }
-}
-
-/// The members of an object, in order.
-struct Members<'a>(Vec<(String, &'a RawValue)>);
-
-impl<'de> Deserialize<'de> for Members<'de> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Self(Vec::new()))
-    }
-}
-
-impl<'de> Visitor<'de> for Members<'de> {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut members: A) -> Result<Self, A::Error> {
-        while let Some(member) = members.next_entry()? {
-            self.0.push(member);
-        }
-        Ok(self)
     }
 }
 
