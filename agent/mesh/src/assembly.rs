@@ -139,7 +139,8 @@ impl<'a> Assembly<'a> {
             (Err(_), Some(Role::Sidecar(previous))) => Arc::clone(&previous.upstreams),
             (Err(failure), _) => return Err(failure),
         };
-        Ok(Sidecar { inbound, upstreams })
+        let exposed = if is_denied { Arc::default() } else { own.proxy.expose.paths.as_slice().into() };
+        Ok(Sidecar { inbound, upstreams, exposed })
     }
 
     fn upstream(

@@ -3,7 +3,7 @@
 use crate::data::{Instances, Leaf, Registration, Roots};
 use crate::intentions::Intentions;
 use lictor_catalog::mesh::{
-    Chain, GatewayService, IngressGateway, MeshSettings, ServiceResolver, Upstream, UpstreamConfig,
+    Chain, ExposePath, GatewayService, IngressGateway, MeshSettings, ServiceResolver, Upstream, UpstreamConfig,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +35,8 @@ pub struct Sidecar {
     pub inbound: Inbound,
     /// In the order of the registration. After a change, the previous ones stay until the new ones are complete.
     pub upstreams: Arc<[(Upstream, UpstreamConfig, Outbound)]>,
+    /// The paths that are served without TLS and intentions.
+    pub exposed: Arc<[ExposePath]>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -148,7 +148,7 @@ impl Api {
 
 /// Whether `db` may connect, and the ports of the first upstream.
 fn summary(snapshot: Result<Snapshot, Incomplete>) -> (bool, Vec<u16>) {
-    let Role::Sidecar(Sidecar { inbound, upstreams }) = snapshot.unwrap().role else { panic!("no sidecar") };
+    let Role::Sidecar(Sidecar { inbound, upstreams, .. }) = snapshot.unwrap().role else { panic!("no sidecar") };
     let ports = upstreams[0].2.instances.values().flat_map(|instances| instances.iter().map(|one| one.port));
     (inbound.intentions.allows_connection("db"), ports.collect())
 }
@@ -176,6 +176,21 @@ fn a_required_extension_denies_both_directions() {
     let snapshot = ready(&mut pin!(api.follow())).remove(0);
     assert!(snapshot.as_ref().unwrap().warnings[0].contains("builtin/lua"));
     assert_eq!(summary(snapshot), (false, vec![]));
+}
+
+#[test]
+fn a_required_extension_closes_exposed_paths() {
+    let exposed = |required: bool| {
+        let (api, path) = (Api::new(), json!({"Path": "/health", "ListenerPort": 1, "LocalPathPort": 2}));
+        api.register(json!({
+            "Expose": {"Paths": [path]},
+            "EnvoyExtensions": [{"Name": "builtin/lua", "Required": required}],
+        }));
+        let snapshot = ready(&mut pin!(api.follow())).remove(0).unwrap();
+        let Role::Sidecar(sidecar) = snapshot.role else { panic!("no sidecar") };
+        sidecar.exposed.len()
+    };
+    assert_eq!((exposed(false), exposed(true)), (1, 0));
 }
 
 #[test]

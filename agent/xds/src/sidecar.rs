@@ -20,7 +20,7 @@ const LOCAL_APP: &str = "local_app";
 const PUBLIC_LISTENER: &str = "public_listener";
 
 impl<'a> Generator<'a> {
-    pub(crate) fn sidecar(&mut self, Sidecar { inbound, upstreams }: &Sidecar) {
+    pub(crate) fn sidecar(&mut self, Sidecar { inbound, upstreams, exposed }: &Sidecar) {
         let (settings, proxy) = (self.settings, &self.snapshot.registration.proxy);
         if settings.envoy_public_listener_json.is_empty() && settings.envoy_local_cluster_json.is_empty() {
             self.public_listener(inbound);
@@ -34,9 +34,7 @@ impl<'a> Generator<'a> {
         for (upstream, config, outbound) in upstreams.iter() {
             self.upstream(upstream, config, outbound, &inbound.leaf);
         }
-        if !proxy.envoy_extensions.iter().any(|extension| extension.required) {
-            proxy.expose.paths.iter().for_each(|path| self.expose(path));
-        }
+        exposed.iter().for_each(|path| self.expose(path));
         if proxy.expose.checks {
             self.warn("Expose.Checks is ignored, and checks go directly to the service; list them in Expose.Paths");
         }

@@ -133,7 +133,7 @@ fn snapshot(config: &Value, upstream: Value, instances: &[Instance]) -> Snapshot
         registration: parse(json!({"Kind": "connect-proxy", "Port": 21000, "Proxy": {"Config": config}})),
         roots: Arc::new(roots()),
         mesh: Arc::default(),
-        role: Role::Sidecar(Sidecar { inbound, upstreams: [upstream].into() }),
+        role: Role::Sidecar(Sidecar { inbound, upstreams: [upstream].into(), exposed: Arc::default() }),
         warnings: Arc::default(),
     }
 }

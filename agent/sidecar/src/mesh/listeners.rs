@@ -100,7 +100,7 @@ impl<'a> Listeners<'a> {
                 let config = self.inbound_config(snapshot, &sidecar.inbound.intentions, address, &settings);
                 warnings.extend(config.policy.problems());
                 handlers.insert(address, self.inbound_handler(snapshot.registration.identity(), config));
-                self.expose(&snapshot.registration, address.ip(), &mut handlers, warnings);
+                self.expose(&snapshot.registration, sidecar, address.ip(), &mut handlers, warnings);
             }
             Err(problem) => {
                 self.deny_inbound();
@@ -201,6 +201,7 @@ impl<'a> Listeners<'a> {
     fn expose(
         &mut self,
         registration: &Registration,
+        sidecar: &Sidecar,
         ip: IpAddr,
         handlers: &mut BTreeMap<SocketAddr, Handler>,
         warnings: &mut Vec<String>,
@@ -211,10 +212,7 @@ impl<'a> Listeners<'a> {
                 "Expose.Checks is ignored, and checks go directly to the service; list them in Expose.Paths".to_owned(),
             );
         }
-        if proxy.envoy_extensions.iter().any(|extension| extension.required) {
-            return;
-        }
-        for path in &proxy.expose.paths {
+        for path in sidecar.exposed.iter() {
             let address = SocketAddr::new(ip, path.listener_port);
             if address.port() == 0 || handlers.contains_key(&address) {
                 warnings.push(format!("the path {:?} is not exposed: give it a ListenerPort of its own", path.path));
