@@ -292,8 +292,15 @@ impl Hub {
 
     /// Takes a newer view of the agent's own data.
     pub fn told(&mut self, local: Arc<LocalView>, answers: &mut Vec<(WaitId, Found)>) {
-        self.local = local;
-        for name in self.by_own.clone() {
+        let old = std::mem::replace(&mut self.local, local);
+        let has_changed = |name: &u64| match self.keys.get(name) {
+            Some((Subject::Service { id }, ..)) => {
+                old.services.get(id.as_str()) != self.local.services.get(id.as_str())
+            }
+            _ => !Arc::ptr_eq(&old.events, &self.local.events),
+        };
+        let woken: Vec<u64> = self.by_own.iter().copied().filter(has_changed).collect();
+        for name in woken {
             self.wake(name, answers);
         }
     }

@@ -409,7 +409,9 @@ fn who_waits_for_an_own_service_is_answered_by_any_other_hash() {
     bench.publish(&Touched { all: true, ..Touched::default() });
     bench.hub.told(local(&[("a", 1), ("b", 1)]), &mut bench.answers);
     assert_eq!(bench.answered(), [0; 0], "neither the catalog nor an equal registration is a change");
+    let evaluations = bench.hub.counters.evaluations;
     bench.hub.told(local(&[("a", 2), ("b", 1)]), &mut bench.answers);
+    assert_eq!(bench.hub.counters.evaluations, evaluations + 1, "only the changed service is evaluated");
     assert_eq!(bench.answers[0].1.index, Index(hash(2)));
     assert_eq!(bench.answered(), [1]);
     wait(&mut bench, 4, "a", hash(2));
