@@ -412,6 +412,7 @@ fn start_tasks(
     let host = Arc::clone(dispatcher);
     tasks.spawn(async move { registration::run(&*host, &host.dependencies).await });
     tasks.spawn(dependencies::run(Arc::clone(dispatcher)));
+    tasks.spawn(connect::leaves::watch_roots(Arc::clone(dispatcher)));
     tasks.spawn(conditions::run(Arc::clone(dispatcher), Arc::clone(tls)));
     if !config.server {
         follow::restore(dispatcher);
