@@ -61,6 +61,17 @@ struct Mesh {
 }
 
 impl Mesh {
+    /// Servers and a client agent, with HTTP as the protocol of all services.
+    async fn with_client(program: String, servers: u8) -> (Self, Agent) {
+        let secure = Secure::new(servers).await;
+        let settings = "-hcl=ports { grpc = 8502 } acl { token_ttl = \"1s\" }";
+        let client = secure.agent(10, "client", &secure.invited("client"), &[settings]);
+        secure.joined(&client).await;
+        let mesh = Self { secure, program, grpc: Vec::new() };
+        mesh.entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})).await;
+        (mesh, client)
+    }
+
     async fn entry(&self, entry: Value) {
         self.secure.order("PUT", "/v1/config", entry).await;
     }
@@ -147,12 +158,7 @@ impl Mesh {
 
 /// `web` calls `api` over HTTP, through a client agent.
 async fn sidecars(program: String) -> (Mesh, Agent, Envoy, Envoy) {
-    let secure = Secure::new(3).await;
-    let settings = "-hcl=ports { grpc = 8502 } acl { token_ttl = \"1s\" }";
-    let client = secure.agent(10, "client", &secure.invited("client"), &[settings]);
-    secure.joined(&client).await;
-    let mesh = Mesh { secure, program, grpc: Vec::new() };
-    mesh.entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})).await;
+    let (mesh, client) = Mesh::with_client(program, 3).await;
     let api = mesh.service(&client, 20, "api", &[]).await;
     let web = mesh.service(&client, 21, "web", &["api"]).await;
     mesh.expect(&web, UPSTREAM, "/", "RBAC: access denied").await;
@@ -320,6 +326,43 @@ async fn gateways_lead_into_and_out_of_the_mesh_with_xds_over_tls() {
     mesh.expect(&ingress, 8001, "/", "closed").await;
     assert_eq!(mesh.fetch(&ingress, 8000, "/").await, "shop");
     assert!(!server.log().contains("Envoy rejected"), "{}", server.log());
+}
+
+#[tokio::test]
+async fn an_ingress_gateway_shows_a_certificate_for_its_hosts() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    let _shop = mesh.service(&client, 20, "shop", &[]).await;
+    mesh.intention("in", "shop", json!({"Action": "allow"})).await;
+    let entry = |host: &str| {
+        let listeners = json!([
+            {"Port": 8000, "Protocol": "http", "Services": [{"Name": "shop", "Hosts": [host, format!("{host}:8000")]}]},
+            {"Port": 8001, "Protocol": "http", "Services": [{"Name": "shop"}]},
+        ]);
+        json!({"Kind": "ingress-gateway", "Name": "in", "TLS": {"Enabled": true}, "Listeners": listeners})
+    };
+    mesh.entry(entry("shop.example")).await;
+    let ip = mesh.secure.cluster.ip(21);
+    let arguments = ["-gateway", "ingress", "-register", "-service", "in", "-address", &format!("{ip}:8443")];
+    let _ingress = mesh.envoy(&client, ip, mesh.token(&["in"]).await, &arguments);
+
+    let roots = mesh.secure.order("GET", "/v1/connect/ca/roots?pem", Value::Null).await;
+    let fetch = async |host: &str, port: u16| {
+        let root = reqwest::Certificate::from_pem(roots.as_bytes()).unwrap();
+        let client = reqwest::Client::builder().no_proxy().tls_certs_only([root]).resolve(host, (ip, port).into());
+        let response = async { client.build()?.get(format!("https://{host}:{port}/")).send().await?.text().await };
+        response.await.unwrap_or_else(|error| format!("{error:?}"))
+    };
+    for (host, port) in [("shop.example", 8000), ("shop.ingress.consul", 8001), ("shop.ingress.dc1.consul", 8001)] {
+        until(host, async || (fetch(host, port).await == "shop").then_some(())).await;
+    }
+    assert!(fetch("store.example", 8000).await.contains("NotValidForName"));
+    mesh.entry(entry("store.example")).await;
+    until("the new host", async || (fetch("store.example", 8000).await == "shop").then_some(())).await;
+    assert!(fetch("shop.example", 8000).await.contains("NotValidForName"));
+
+    let (_, other) = mesh.token(&["shop"]).await;
+    assert_eq!(mesh.secure.ask(&client, &other, "GET", "/v1/agent/connect/ca/leaf/in", Value::Null).await.0, 403);
 }
 
 #[tokio::test]

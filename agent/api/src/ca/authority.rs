@@ -183,10 +183,28 @@ pub fn certify(
     key: &[u8],
     unix_s: u64,
 ) -> Result<Certificate, Error> {
+    certify_with_names(authority, datacenter, (service, &[]), key, unix_s)
+}
+
+/// As [`certify`], for a service that also has these DNS names.
+///
+/// # Errors
+/// Also when a name cannot stand in a certificate.
+#[doc(hidden)]
+pub fn certify_with_names(
+    authority: &Authority,
+    datacenter: &str,
+    (service, dns_names): (&str, &[String]),
+    key: &[u8],
+    unix_s: u64,
+) -> Result<Certificate, Error> {
     let (domain, name) = (trust_domain(authority.trust_domain), utf8_percent_encode(service, SEGMENT));
     let uri = format!("spiffe://{domain}/ns/default/dc/{datacenter}/svc/{name}");
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri.as_str())?)];
+    for name in dns_names {
+        params.subject_alt_names.push(SanType::DnsName(Ia5String::try_from(name.as_str())?));
+    }
     params.distinguished_name = named(&service.chars().take(COMMON_NAME_MAX).collect::<String>());
     let signed = sign(authority, params, key, unix_s)?;
     let Signed { serial, der, not_before, not_after } = signed;

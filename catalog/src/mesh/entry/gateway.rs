@@ -3,6 +3,7 @@
 use super::settings::validate_tls;
 use crate::mesh::document::{count_set, first_repeat, is_default, is_domain_name};
 use crate::mesh::{HeaderModifiers, Invalid, Meta, PassiveHealthCheck, WILDCARD, is_http};
+use std::collections::BTreeSet;
 
 document! {
     /// Offers services of the mesh to clients outside it.
@@ -119,6 +120,15 @@ impl IngressGateway {
     /// Each service with its listener.
     pub fn services(&self) -> impl Iterator<Item = (&IngressListener, &IngressService)> {
         self.listeners.iter().flat_map(|listener| listener.services.iter().map(move |service| (listener, service)))
+    }
+
+    /// The `Hosts` of all listeners, without ports. `None` if no listener shows the gateway's own certificate.
+    #[must_use]
+    pub fn certificate_hosts(&self) -> Option<BTreeSet<String>> {
+        let mut settings = self.listeners.iter().flat_map(|listener| &listener.tls).chain([&self.tls]);
+        let hosts = self.services().flat_map(|(_, service)| service.hosts()).filter_map(|host| host.split(':').next());
+        let hosts = hosts.filter(|host| host.is_ascii() && !matches!(*host, "" | WILDCARD));
+        settings.any(|tls| tls.enabled).then(|| hosts.map(str::to_owned).collect())
     }
 
     pub(super) fn normalize(&mut self) {

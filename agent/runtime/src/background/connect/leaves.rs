@@ -4,6 +4,7 @@
 //! A certificate is cached until two thirds of its lifetime have passed, or until shortly after a write to the CA. One
 //! watch of the roots serves all of them: any token may read the roots.
 
+use super::ingress::{EntryWatch, Hosts};
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
 use lictor_api::ca::authority;
@@ -21,8 +22,8 @@ use tokio::sync::{Notify, watch};
 
 /// Maximum number of services whose certificates one agent caches.
 const LEAVES_MAX: usize = 1024;
-/// Pause after a failed read of the roots.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Pause after a failed read.
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
 /// The renewals after a write to the CA are spread over this time, so that they do not all reach the leader at once.
 const RENEWAL_SPREAD: Duration = Duration::from_secs(5);
 /// How long one read waits for a change.
@@ -43,6 +44,8 @@ struct Kept {
     leaf: Leaf,
     /// As read before it was signed.
     roots: RootsVersion,
+    /// Those of an ingress gateway, also as read before it was signed.
+    hosts: Option<Hosts>,
     made: Instant,
     renew_at: Instant,
     expires: Instant,
@@ -104,7 +107,7 @@ impl Leaves {
         let mut leaves = self.lock();
         let name = new.leaf.service.clone();
         if let Some(old) = leaves.get(&name) {
-            if old.roots.index == new.roots.index && new.roots.seen < old.made {
+            if old.roots.index == new.roots.index && old.hosts == new.hosts && new.roots.seen < old.made {
                 return Arc::clone(old);
             }
             let index = new.leaf.modify_index.max(old.leaf.modify_index + 1);
@@ -124,13 +127,15 @@ impl Leaves {
         let min_index = read.blocking.map_or(0, |blocking| blocking.min_index.0);
         let until = clock::now() + read.blocking.map_or(Duration::ZERO, |blocking| blocking.wait);
         let (mut hit, mut watched) = (true, self.roots.subscribe());
+        let mut entry = EntryWatch::start(dispatcher, read).await;
         loop {
             let roots = *watched.borrow_and_update();
             let cached = self.good(&read.service, roots, clock::now());
+            let cached = cached.filter(|kept| entry.hosts.is_none() || kept.hosts == entry.hosts);
             hit &= cached.is_some();
             let current = match cached {
                 Some(kept) => kept,
-                None => match self.renew(dispatcher, read).await {
+                None => match self.renew(dispatcher, read, entry.hosts.clone()).await {
                     Ok(kept) => kept,
                     // Without servers, a certificate that is due for renewal still serves.
                     Err(refused) => match self.valid(&read.service) {
@@ -147,12 +152,13 @@ impl Leaves {
             tokio::select! {
                 () = tokio::time::sleep(current.due(roots).min(until).since(now)) => {}
                 _ = watched.changed() => {}
+                () = entry.next() => {}
             }
         }
     }
 
     /// Generates a key and has the leader sign it.
-    async fn renew(&self, dispatcher: &Dispatcher, read: &LeafRead) -> Result<Arc<Kept>, Reply> {
+    async fn renew(&self, dispatcher: &Dispatcher, read: &LeafRead, hosts: Option<Hosts>) -> Result<Arc<Kept>, Reply> {
         let seen = clock::now();
         let roots = RootsVersion { index: roots(dispatcher, None).await?, seen };
         let key = authority::generate().map_err(|error| Reply::text(500, error.to_string()))?;
@@ -163,7 +169,15 @@ impl Leaves {
         // Renewal is up to an eighth earlier, at random, so that agents that started together do not all renew at once.
         let renew_at = made + renewed_after - rng.span(renewed_after / 8);
         self.is_used.notify_one();
-        Ok(self.keep(Kept { leaf, roots, made, renew_at, expires: made + life, delay: rng.span(RENEWAL_SPREAD) }))
+        Ok(self.keep(Kept {
+            leaf,
+            roots,
+            hosts,
+            made,
+            renew_at,
+            expires: made + life,
+            delay: rng.span(RENEWAL_SPREAD),
+        }))
     }
 }
 
@@ -176,7 +190,7 @@ async fn roots(dispatcher: &Dispatcher, known: Option<u64>) -> Result<u64, Reply
     }
 }
 
-fn blocking_get(path: &str, index: Option<u64>) -> Call {
+pub(super) fn blocking_get(path: &str, index: Option<u64>) -> Call {
     let mut call = Call::new(Method::Get, path, Params::default());
     if let Some(index) = index {
         call.params.push("index", index.to_string());
@@ -205,7 +219,7 @@ mod tests {
     fn kept(service: &str, index: u64, asked: u64) -> Kept {
         let leaf = Leaf { service: service.to_owned(), create_index: 5, modify_index: 5, ..Leaf::default() };
         let [made, renew_at, expires] = [2, 100, 150].map(|later| Instant(asked + later));
-        Kept { leaf, roots: roots(index, asked), made, renew_at, expires, delay: Duration::from_nanos(7) }
+        Kept { leaf, roots: roots(index, asked), hosts: None, made, renew_at, expires, delay: Duration::from_nanos(7) }
     }
 
     #[test]
