@@ -2,7 +2,7 @@
 
 mod backup;
 
-use crate::background::connect::leaves::Leaves;
+use crate::background::connect::{ingress, leaves::Leaves};
 use crate::background::dependencies::Dependencies;
 use crate::background::follow::Followed;
 use crate::driver::handle::{Handle, time_until};
@@ -418,7 +418,9 @@ impl Host for Dispatcher {
     fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply> {
         let Some(root) = view.store.authority() else { return Attempt::Unserved(Unserved::NotCaughtUp) };
         let (Certify { service, key }, now) = (request, clock::unix_ms() / 1000);
-        let signed = authority::certify(root, &self.handle.facts.config.datacenter, service, key, now);
+        let config = &self.handle.facts.config;
+        let names = ingress::dns_names(&view.store, config, service);
+        let signed = authority::certify_with_names(root, &config.datacenter, (service, &names), key, now);
         let intermediate = view.store.rotation().map_or(&[][..], |rotation| &rotation.cross_signed);
         let reply = match signed {
             Ok(certificate) => {
