@@ -4,6 +4,7 @@
 
 use super::{GrpcConfig, Resolved};
 use lictor_gossip::Plaintext;
+use lictor_local::PortRanges;
 use serde::Deserialize;
 use std::cell::RefCell;
 use std::ops::RangeInclusive;
@@ -27,6 +28,10 @@ struct Extra {
     sidecar_min_port: Option<i64>,
     #[serde(rename = "ConnectSidecarMaxPort")]
     sidecar_max_port: Option<i64>,
+    #[serde(rename = "ExposeMinPort")]
+    expose_min_port: Option<i64>,
+    #[serde(rename = "ExposeMaxPort")]
+    expose_max_port: Option<i64>,
     #[serde(rename = "EnableCentralServiceConfig")]
     central_defaults: Option<bool>,
     #[serde(rename = "DefaultIntentionPolicy")]
@@ -36,8 +41,8 @@ struct Extra {
 /// An agent's settings for the mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeshOptions {
-    /// `ports.sidecar_min_port` to `ports.sidecar_max_port`.
-    pub sidecar_ports: RangeInclusive<u16>,
+    /// `ports.sidecar_min_port`, `ports.expose_min_port`, and their maximums.
+    pub ports: PortRanges,
     /// `enable_central_service_config`
     pub central_defaults: bool,
     /// `default_intention_policy`, if it is set. Any word but `allow` denies.
@@ -77,12 +82,16 @@ impl Resolved {
     }
 
     fn parse_mesh(&self) -> MeshOptions {
-        let Extra { sidecar_min_port, sidecar_max_port, central_defaults, intention_policy, .. } = self.extra();
-        let port = |port: Option<i64>, default| port.map_or(default, |port| u16::try_from(port).unwrap_or(0));
+        let (extra, defaults) = (self.extra(), PortRanges::default());
+        let port = |port: Option<i64>, default: &u16| port.map_or(*default, |port| u16::try_from(port).unwrap_or(0));
+        let range = |min, max, default: RangeInclusive<u16>| port(min, default.start())..=port(max, default.end());
         MeshOptions {
-            sidecar_ports: port(sidecar_min_port, 21000)..=port(sidecar_max_port, 21255),
-            central_defaults: central_defaults != Some(false),
-            intentions_allow: intention_policy.filter(|word| !word.is_empty()).map(|word| word == "allow"),
+            ports: PortRanges {
+                sidecars: range(extra.sidecar_min_port, extra.sidecar_max_port, defaults.sidecars),
+                checks: range(extra.expose_min_port, extra.expose_max_port, defaults.checks),
+            },
+            central_defaults: extra.central_defaults != Some(false),
+            intentions_allow: extra.intention_policy.filter(|word| !word.is_empty()).map(|word| word == "allow"),
         }
     }
 

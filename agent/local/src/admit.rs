@@ -55,7 +55,7 @@ impl Local {
             Change::ServiceMaintenance(id, reason) => self.admit_maintenance(id, reason.as_deref()),
             Change::Drain(drain) => self.admit_drain(now, drain),
             Change::EndDrain(id) => self.admit_end_of_drain(id),
-            Change::UpdateCheck { .. } => Ok(Admitted::Writes(Vec::new())),
+            Change::UpdateCheck { .. } | Change::InheritExposedChecks { .. } => Ok(Admitted::Writes(Vec::new())),
         }
     }
 

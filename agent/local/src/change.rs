@@ -37,6 +37,11 @@ pub enum Change {
         spec: ServiceSpec,
         replace_checks: bool,
     },
+    /// Says whether the central defaults give a proxy `Expose.Checks`. No client can send it.
+    InheritExposedChecks {
+        proxy: ServiceId,
+        is_enabled: bool,
+    },
 }
 
 impl Change {

@@ -62,6 +62,10 @@ impl Local {
                 self.remove_check(&CheckId::maintenance_of(&id).folded(), effects);
                 Ok(())
             }
+            Change::InheritExposedChecks { proxy, is_enabled } => {
+                self.exposure.inherit(proxy.folded(), is_enabled);
+                Ok(())
+            }
             // Reports of TTL checks need no disk and never wait.
             Change::UpdateCheck { .. } => Ok(()),
         }
@@ -99,6 +103,7 @@ impl Local {
         let old = self.services.get(&key).map(|owned| Arc::clone(&owned.row));
         let same = old.as_ref().is_some_and(|old| **old == service);
         let row = old.filter(|_| same).unwrap_or_else(|| Arc::new(service));
+        self.exposure.define(&key, Some(&row));
         let from_file = origin == Origin::File;
         let old_credential = self.credential_of(&key);
         self.services.insert(Arc::clone(&key), OwnedService { row, token, from_file, is_sidecar: false });
@@ -154,6 +159,7 @@ impl Local {
             kind: spec.kind.word().to_owned(),
             interval: spec.interval,
             timeout: spec.timeout,
+            exposed_port: self.exposure.ports.get(&key).copied().unwrap_or_default(),
             definition: placement.marker(&spec.service_id),
             ..Check::default()
         });
@@ -165,6 +171,7 @@ impl Local {
         let owned =
             OwnedCheck { row, spec: Some(Arc::clone(&spec)), from_file: origin == Origin::File, critical_since, flaps };
         self.insert_check(key.clone(), owned);
+        self.exposure.is_stale = true;
         if let Some(target) = target_of(&spec) {
             self.moved.insert(Arc::clone(&target));
             self.aliases.insert((target, Arc::clone(&key)));
@@ -215,6 +222,7 @@ impl Local {
         let checks: Vec<Key> = self.checks_of(key).cloned().collect();
         checks.iter().for_each(|check| self.remove_check(check, effects));
         if self.services.remove(key).is_some() {
+            self.exposure.define(key, None);
             self.touch_service(key);
         }
     }
@@ -222,6 +230,7 @@ impl Local {
     pub(super) fn remove_check(&mut self, key: &Key, effects: &mut Vec<Effect>) {
         let Some(old) = self.checks.remove(key) else { return };
         self.forget_alias(key, &old);
+        self.exposure.is_stale = true;
         self.flapping.remove(key);
         self.drains.remove(key);
         effects.extend(self.runs.end(key).map(Effect::Stop));

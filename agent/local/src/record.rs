@@ -3,6 +3,7 @@
 //! A record is a line of text with the format number and a CRC32C, then a line of JSON. The runtime writes it
 //! atomically and durably.
 
+use super::ports::AssignedPorts;
 use crate::checks::{CheckSpec, Placement};
 use lictor_catalog::model::folded;
 use lictor_catalog::{Service, Status};
@@ -18,6 +19,8 @@ pub enum RecordKind {
     Check,
     /// The last status of a check. Losing it costs a flap, not a registration.
     CheckState,
+    /// The ports that the agent has assigned.
+    Ports,
 }
 
 /// Identifies a record by its kind and id.
@@ -41,6 +44,7 @@ impl RecordKey {
             RecordKind::Service => "service",
             RecordKind::Check => "check",
             RecordKind::CheckState => "state",
+            RecordKind::Ports => "ports",
         };
         format!("{kind}/{}", self.id)
     }
@@ -72,6 +76,8 @@ pub(super) enum Record {
         drain: Option<DrainEnd>,
     },
     State(State),
+    /// Earlier releases skip it with a warning.
+    Ports(AssignedPorts),
 }
 
 /// When a drain ends.
@@ -176,6 +182,18 @@ mod tests {
             assert_eq!(serde_json::to_string(&record).unwrap(), stored);
             assert_eq!(serde_json::from_str::<Record>(stored).unwrap(), record);
         }
+    }
+
+    #[test]
+    fn stored_ports_still_read() {
+        let stored = r#"{"Ports":{"sidecars":{"p":21000},"checks":{"c":21500},"inheriting":["p"]}}"#;
+        let record = Record::Ports(AssignedPorts {
+            sidecars: [("p".into(), 21000)].into(),
+            checks: [("c".into(), 21500)].into(),
+            inheriting: ["p".into()].into(),
+        });
+        assert_eq!(serde_json::to_string(&record).unwrap(), stored);
+        assert_eq!(serde_json::from_str::<Record>(stored).unwrap(), record);
     }
 
     #[test]

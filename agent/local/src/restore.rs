@@ -97,6 +97,7 @@ impl Local {
         let persisted = match kind {
             RecordKind::Service => self.services.get(key).is_some_and(|owned| !owned.from_file),
             RecordKind::Check | RecordKind::CheckState => self.checks.get(key).is_some_and(|owned| !owned.from_file),
+            RecordKind::Ports => false,
         };
         if persisted && self.options.persist {
             let writes = vec![Write::Remove(RecordKey::new(kind, key))];
@@ -127,13 +128,15 @@ impl Local {
                 Ok(Record::Check { spec, placement }) => checks.push((*spec, placement)),
                 Ok(Record::Maintenance { service_id, reason, drain }) => maintained.push((service_id, reason, drain)),
                 Ok(Record::State(state)) => states.push(state),
+                // `set_ports` has read it.
+                Ok(Record::Ports(_)) => {}
                 Err(bad) => {
                     damaged = true;
                     effects.push(Effect::Warn(format!("the record {name} is skipped and left in place: {bad}")));
                 }
             }
         }
-        self.sidecar_ports.reserved.clear();
+        (self.ports.reserved, self.exposure.is_stale) = (None, true);
         for (spec, placement) in checks {
             self.restore_check(now, spec, placement, &mut writes, &mut orphans, effects);
         }

@@ -1,35 +1,20 @@
 //! Sidecar proxies that are registered with their service (`Connect.SidecarService`): their defaults and their ports.
 
 use super::change::Refused;
-use super::record::{Record, RecordKey, RecordKind};
+use super::record::{RecordKey, RecordKind};
 use super::spec::ServiceSpec;
 use super::state::{Key, Local};
-use crate::checks::{Kind, SpecError};
+use crate::checks::{Kind, SpecError, host_and_port};
 use crate::meta::InvalidService;
 use lictor_base::json::{Object, same};
 use lictor_catalog::Service;
-use lictor_catalog::mesh::Proxy;
+use lictor_catalog::mesh::{Proxy, or};
 use lictor_catalog::model::{ServiceKind, folded};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 
 const SUFFIX: &str = "-sidecar-proxy";
 const LISTENING: &str = "Connect Sidecar Listening";
-
-/// The ports that sidecars get unless they name one.
-#[derive(Debug)]
-pub(super) struct SidecarPorts {
-    range: RangeInclusive<u16>,
-    /// Those of stored sidecars, until they are restored.
-    pub(super) reserved: BTreeSet<u16>,
-}
-
-impl Default for SidecarPorts {
-    fn default() -> Self {
-        Self { range: 21000..=21255, reserved: BTreeSet::new() }
-    }
-}
 
 impl ServiceSpec {
     /// The sidecar in the definition that this service was read from. Its port is 0 if one is to be assigned.
@@ -85,18 +70,18 @@ impl ServiceSpec {
             .map(Proxy::with_upstream_types)
             .map_err(|error| invalid(format!("Proxy.{}: {}", error.path.unwrap_or_default(), error.cause)))?;
         let parent = &self.service;
-        let or = |text: &mut String, default: &str| {
+        let fill = |text: &mut String, default: &str| {
             if text.is_empty() {
                 default.clone_into(text);
             }
         };
-        or(&mut proxy.destination_service_name, &parent.name);
-        or(&mut proxy.destination_service_id, &parent.id);
+        fill(&mut proxy.destination_service_name, &parent.name);
+        fill(&mut proxy.destination_service_id, &parent.id);
         if proxy.local_service_address.is_empty() && proxy.local_service_port == 0 {
-            or(&mut proxy.local_service_socket_path, &parent.socket_path);
+            fill(&mut proxy.local_service_socket_path, &parent.socket_path);
         }
         if proxy.local_service_socket_path.is_empty() {
-            or(&mut proxy.local_service_address, "127.0.0.1");
+            fill(&mut proxy.local_service_address, "127.0.0.1");
             if proxy.local_service_port == 0 {
                 proxy.local_service_port = parent.port;
             }
@@ -134,11 +119,12 @@ fn is_unset(value: &Value) -> bool {
 }
 
 fn listening_address(sidecar: &Service) -> String {
-    match &*sidecar.address {
-        "" => format!("127.0.0.1:{}", sidecar.port),
-        host if host.contains(':') && !host.starts_with('[') => format!("[{host}]:{}", sidecar.port),
-        host => format!("{host}:{}", sidecar.port),
-    }
+    host_and_port(or(&sidecar.address, "127.0.0.1"), sidecar.port)
+}
+
+/// Whether the record with this name may be that of a sidecar.
+pub(super) fn is_record(name: &str) -> bool {
+    name.contains(SUFFIX) && name.contains(&RecordKey::new(RecordKind::Service, "").name())
 }
 
 /// The key of the sidecar that the service with this key may have.
@@ -152,23 +138,12 @@ pub(super) fn is_sidecar(service: &Service) -> bool {
 }
 
 impl Local {
-    /// Sets the ports for sidecars. Those in these records are kept free, as files are applied before records.
-    pub fn set_sidecar_ports(&mut self, range: RangeInclusive<u16>, records: &[(String, Vec<u8>)]) {
-        let prefix = RecordKey::new(RecordKind::Service, "").name();
-        let candidates = records.iter().filter(|(name, _)| name.contains(&prefix) && name.contains(SUFFIX));
-        let port = |(_, content): &(String, Vec<u8>)| match Record::decode(content) {
-            Ok(Record::Service { service, .. }) => Some(service.port),
-            _ => None,
-        };
-        self.sidecar_ports = SidecarPorts { range, reserved: candidates.filter_map(port).collect() };
-    }
-
-    /// Gives a sidecar the port that it has already, or else the lowest free one.
+    /// Gives a sidecar the port that it has already or had before a restart, or else the lowest free one.
     pub(super) fn assign_port(&self, sidecar: &mut ServiceSpec) -> Result<(), Refused> {
         if !sidecar.needs_port() {
             return Ok(());
         }
-        let SidecarPorts { range, reserved } = &self.sidecar_ports;
+        let range = &self.ports.ranges.sidecars;
         if *range.start() == 0 || range.is_empty() {
             return Err(Refused::SidecarPortsDisabled);
         }
@@ -176,9 +151,11 @@ impl Local {
         let staged = self.staged.values().filter_map(|change| Some(&change.service_spec()?.service));
         let services = self.services.values().map(|owned| &*owned.row).chain(staged);
         let (own, others): (Vec<_>, Vec<_>) = services.partition(|service| service.id.folded() == key);
-        let taken: BTreeSet<u16> = others.iter().map(|service| service.port).chain(reserved.iter().copied()).collect();
-        let kept = own.last().map(|service| service.port).filter(|port| range.contains(port));
-        let port = kept.or_else(|| range.clone().find(|port| !taken.contains(port)));
+        let taken: BTreeSet<u16> = others.iter().map(|service| service.port).collect();
+        let stored = self.ports.stored.sidecars.get(&key).copied().filter(|port| !taken.contains(port));
+        let kept = own.last().map(|service| service.port).or(stored).filter(|port| range.contains(port));
+        let is_reserved = |port: &u16| self.ports.reserved.as_ref().is_some_and(|reserved| reserved.contains(port));
+        let port = kept.or_else(|| range.clone().find(|port| !taken.contains(port) && !is_reserved(port)));
         sidecar.set_port(port.ok_or_else(|| Refused::NoSidecarPort(*range.start(), *range.end()))?);
         Ok(())
     }

@@ -11,8 +11,9 @@
 use super::admit::Admitted;
 use super::change::{Change, Refused};
 use super::effect::{Effect, Ticket, Write};
+use super::expose::Exposure;
+use super::ports::Ports;
 use super::record::{Record, RecordKey, RecordKind, State};
-use super::sidecar::SidecarPorts;
 use crate::checks::{CheckSpec, Checks, Flaps, Judged, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId, folded};
@@ -128,7 +129,8 @@ pub struct Local {
     pub(super) flapping: BTreeSet<Key>,
     /// The maintenance checks that are drains, and when each ends by itself.
     pub(super) drains: BTreeMap<Key, Option<Instant>>,
-    pub(super) sidecar_ports: SidecarPorts,
+    pub(super) ports: Ports,
+    pub(super) exposure: Exposure,
     changed: bool,
     published: Published,
     pub(super) reap_at: Option<Instant>,
@@ -158,7 +160,8 @@ impl Local {
             moved: BTreeSet::new(),
             flapping: BTreeSet::new(),
             drains: BTreeMap::new(),
-            sidecar_ports: SidecarPorts::default(),
+            ports: Ports::default(),
+            exposure: Exposure::default(),
             changed: false,
             published: Published::default(),
             reap_at: None,
@@ -176,6 +179,7 @@ impl Local {
         };
         let changed = *self.node != node;
         self.node = Arc::new(node);
+        self.exposure.is_stale |= changed;
         changed
     }
 
@@ -186,6 +190,7 @@ impl Local {
             Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. } => spec.service.id.folded(),
             Change::DeregisterService(id) | Change::ServiceMaintenance(id, _) | Change::EndDrain(id) => id.folded(),
             Change::Drain(drain) => drain.service_id.folded(),
+            Change::InheritExposedChecks { proxy, .. } => proxy.folded(),
             Change::RegisterCheck(spec) => spec.service_id.folded(),
             Change::DeregisterCheck(id) | Change::UpdateCheck { id, .. } => {
                 self.checks.get(&id.folded()).map(|owned| owned.row.service_id.folded()).unwrap_or_default()
@@ -296,7 +301,9 @@ impl Local {
     pub fn view(&mut self) -> (Services, ChecksById) {
         let (services, checks) = (&self.services, &self.checks);
         let services = self.published.services.get_or_insert_with(|| {
-            Arc::new(services.values().map(|owned| (owned.row.id.clone(), Arc::clone(&owned.row))).collect())
+            let shown =
+                |(key, owned): (&Key, &OwnedService)| (owned.row.id.clone(), self.exposure.shown(key, &owned.row));
+            Arc::new(services.iter().map(shown).collect())
         });
         let checks = self.published.checks.get_or_insert_with(|| {
             Arc::new(checks.values().map(|owned| (owned.row.id.clone(), Arc::clone(&owned.row))).collect())
@@ -312,6 +319,10 @@ impl Local {
 
     pub(super) fn touch_service(&mut self, key: &Key) {
         self.touch(key);
+        self.republish_services();
+    }
+
+    pub(super) fn republish_services(&mut self) {
         self.published.services = None;
         self.changed = true;
     }
@@ -332,6 +343,7 @@ impl Local {
     /// Starts the checks that may run, and reports if the view has changed.
     #[doc(hidden)]
     pub fn settle(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        self.route_checks(effects);
         self.follow(now, effects);
         for start in self.runs.start_due(now, self.options.output_max) {
             let check = self.checks.get(&start.key).map_or_else(CheckId::default, |check| check.row.id.clone());

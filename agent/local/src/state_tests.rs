@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+mod mesh;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A local state with a disk that writes at once.
@@ -34,6 +36,7 @@ impl Bench {
     fn restart(&self, away: Duration, options: LocalOptions, services: Vec<ServiceSpec>) -> Self {
         let mut next = Self::with(options);
         (next.disk, next.now) = (self.disk.clone(), self.now + away);
+        next.local.set_ports(self.local.ports.ranges.clone(), &Vec::from_iter(next.disk.clone()));
         assert_eq!(next.local.define(next.now, services, Vec::new(), &mut next.effects), []);
         next.local.restore(next.now, next.disk.clone().into_iter().collect(), &mut next.effects);
         next.obey();

@@ -2,13 +2,14 @@
 
 use crate::data::{Data, Instances, Leaf, Registration, Roots};
 use crate::resource::Resource;
-use crate::snapshot::{Inbound, Ingress, Linked, Outbound, Role, Sidecar, Snapshot};
+use crate::snapshot::{ExposedPath, Inbound, Ingress, Linked, Network, Outbound, Role, Sidecar, Snapshot};
 use lictor_catalog::mesh::{
-    CONNECT_TIMEOUT, Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension,
-    GatewayService, SignedDuration, Upstream, UpstreamConfig,
+    CONNECT_TIMEOUT, Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension, ExposePath,
+    GatewayService, Proxy, SignedDuration, Upstream, UpstreamConfig,
 };
 use lictor_catalog::model::ServiceKind;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 /// Where a proxy's registration comes from.
@@ -139,7 +140,7 @@ impl<'a> Assembly<'a> {
             (Err(_), Some(Role::Sidecar(previous))) => Arc::clone(&previous.upstreams),
             (Err(failure), _) => return Err(failure),
         };
-        let exposed = if is_denied { Arc::default() } else { own.proxy.expose.paths.as_slice().into() };
+        let exposed = if is_denied { Arc::default() } else { exposed_paths(&own.proxy) };
         Ok(Sidecar { inbound, upstreams, exposed })
     }
 
@@ -260,6 +261,19 @@ impl<'a> Assembly<'a> {
         let instances = all(instances)?;
         Ok(Linked { link: link.clone(), inbound: inbound?, protocol: chain?.protocol.clone(), resolver, instances })
     }
+}
+
+/// Those of `Expose.Paths`, then those of checks.
+fn exposed_paths(proxy: &Proxy) -> Arc<[ExposedPath]> {
+    let checks = proxy.exposed_checks.clone().unwrap_or_default();
+    let agent = checks.agent_address.parse::<IpAddr>().ok().filter(|address| !address.is_loopback());
+    let agent = agent.map(|address| Network(address, if address.is_ipv4() { 32 } else { 128 }));
+    let loopback = [Network(Ipv4Addr::new(127, 0, 0, 0).into(), 8), Network(Ipv6Addr::LOCALHOST.into(), 128)];
+    let exposed = |definition: ExposePath| {
+        let clients = loopback.into_iter().chain(agent).filter(|_| definition.parsed_from_check).collect();
+        ExposedPath { definition, clients }
+    };
+    proxy.expose.paths.iter().cloned().chain(checks.paths).map(exposed).collect()
 }
 
 /// Collects results without stopping at the first failure.

@@ -27,5 +27,5 @@ pub use data::{Data, Health, Instance, Instances, Leaf, Registration, Roots, Tag
 pub use follow::follow;
 pub use intentions::Intentions;
 pub use resource::Resource;
-pub use snapshot::{Inbound, Ingress, Linked, Outbound, Role, Sidecar, Snapshot};
+pub use snapshot::{ExposedPath, Inbound, Ingress, Linked, Network, Outbound, Role, Sidecar, Snapshot};
 pub use watch::watch;

@@ -6,6 +6,7 @@ use lictor_catalog::mesh::{
     Chain, ExposePath, GatewayService, IngressGateway, MeshSettings, ServiceResolver, Upstream, UpstreamConfig,
 };
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The complete configuration of a proxy. It is cheap to clone.
@@ -36,7 +37,29 @@ pub struct Sidecar {
     /// In the order of the registration. After a change, the previous ones stay until the new ones are complete.
     pub upstreams: Arc<[(Upstream, UpstreamConfig, Outbound)]>,
     /// The paths that are served without TLS and intentions.
-    pub exposed: Arc<[ExposePath]>,
+    pub exposed: Arc<[ExposedPath]>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ExposedPath {
+    pub definition: ExposePath,
+    /// The networks that may connect, or none if any may. The path of a check is only for the agent.
+    pub clients: Vec<Network>,
+}
+
+/// An address with the length of its prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Network(pub IpAddr, pub u32);
+
+impl Network {
+    pub fn contains(self, address: IpAddr) -> bool {
+        let common_bits = match (self.0, address.to_canonical()) {
+            (IpAddr::V4(own), IpAddr::V4(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
+            (IpAddr::V6(own), IpAddr::V6(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
+            _ => return false,
+        };
+        common_bits >= self.1
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -184,13 +184,27 @@ fn a_required_extension_closes_exposed_paths() {
         let (api, path) = (Api::new(), json!({"Path": "/health", "ListenerPort": 1, "LocalPathPort": 2}));
         api.register(json!({
             "Expose": {"Paths": [path]},
+            "ExposedChecks": {"Paths": [path]},
             "EnvoyExtensions": [{"Name": "builtin/lua", "Required": required}],
         }));
         let snapshot = ready(&mut pin!(api.follow())).remove(0).unwrap();
         let Role::Sidecar(sidecar) = snapshot.role else { panic!("no sidecar") };
         sidecar.exposed.len()
     };
-    assert_eq!((exposed(false), exposed(true)), (1, 0));
+    assert_eq!((exposed(false), exposed(true)), (2, 0));
+}
+
+#[test]
+fn the_path_of_a_check_is_only_for_the_agent() {
+    let api = Api::new();
+    let checks = json!({"AgentAddress": "10.0.0.1", "Paths": [{"Path": "/b", "ParsedFromCheck": true}]});
+    api.register(json!({"Expose": {"Paths": [{"Path": "/a"}]}, "ExposedChecks": checks}));
+    let snapshot = ready(&mut pin!(api.follow())).remove(0).unwrap();
+    let Role::Sidecar(Sidecar { exposed, .. }) = snapshot.role else { panic!("no sidecar") };
+    assert_eq!(exposed[0].clients, []);
+    let admits = |client: &str| exposed[1].clients.iter().any(|network| network.contains(client.parse().unwrap()));
+    assert_eq!(["127.9.0.1", "::1", "10.0.0.1", "::ffff:10.0.0.1"].map(admits), [true; 4]);
+    assert_eq!(["10.0.0.0", "126.0.0.1", "::2"].map(admits), [false; 3]);
 }
 
 #[test]

@@ -4,9 +4,9 @@
 use crate::cluster::{Agent, Cluster, LICTOR, skipped, until};
 use crate::production::Secure;
 use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
 use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::fs::File;
@@ -326,6 +326,57 @@ async fn gateways_lead_into_and_out_of_the_mesh_with_xds_over_tls() {
     mesh.expect(&ingress, 8001, "/", "closed").await;
     assert_eq!(mesh.fetch(&ingress, 8000, "/").await, "shop");
     assert!(!server.log().contains("Envoy rejected"), "{}", server.log());
+}
+
+/// Responds to every gRPC call that it is serving.
+async fn grpc_health(ip: Ipv4Addr) {
+    let listener = TcpListener::bind((ip, 9090)).await.unwrap();
+    let serving = async |_| {
+        let trailers = http::HeaderMap::from_iter([("grpc-status".parse().unwrap(), 0.into())]);
+        let body = Full::new(Bytes::from_static(&[0, 0, 0, 0, 2, 8, 1])).with_trailers(async { Some(Ok(trailers)) });
+        http::Response::builder().header("content-type", "application/grpc").body(body)
+    };
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+            tokio::spawn(server.serve_connection(TokioIo::new(stream), service_fn(serving)));
+        }
+    });
+}
+
+#[tokio::test]
+async fn exposed_checks_go_through_the_sidecar() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    let api = mesh.service(&client, 20, "api", &[]).await;
+    grpc_health(api.ip).await;
+    // Nothing listens at this address, so only the sidecar reaches the application.
+    let hidden = mesh.secure.cluster.ip(30);
+    for (kind, target) in [("HTTP", format!("http://{hidden}:8080/alive?full")), ("GRPC", format!("{hidden}:9090/api"))]
+    {
+        let check = json!({"Name": kind, "ServiceID": "api", kind: target, "Interval": "200ms"});
+        mesh.secure.put(&client, &mesh.secure.root, "/v1/agent/check/register", check).await;
+    }
+    let expect_checks = async |status: &str, ports: [u16; 2]| {
+        let expected = ports.map(|port| json!([status, port]));
+        let has_checks = async || {
+            let checks = mesh.secure.order("GET", "/v1/health/checks/api", Value::Null).await;
+            let checks: Vec<Value> = serde_json::from_str(&checks).unwrap();
+            checks.iter().map(|one| json!([one["Status"], one["ExposedPort"]])).eq(expected.clone()).then_some(())
+        };
+        until(&format!("{expected:?}"), has_checks).await;
+    };
+    expect_checks("critical", [0, 0]).await;
+    let defaults = |checks: bool| json!({"Kind": "service-defaults", "Name": "api", "Expose": {"Checks": checks}});
+    mesh.entry(defaults(true)).await;
+    expect_checks("passing", [21501, 21502]).await;
+    assert_eq!(mesh.fetch(&api, 21502, "/alive").await, "api");
+    assert_eq!(mesh.fetch(&api, 21502, "/").await, "", "only the path of the check is served");
+    let listeners = mesh.fetch(&api, 19000, "/config_dump?resource=dynamic_listeners").await;
+    assert_eq!(listeners.matches("source_prefix_ranges").count(), 2, "{listeners}");
+    mesh.entry(defaults(false)).await;
+    expect_checks("critical", [0, 0]).await;
+    assert!(!client.log().contains("Envoy rejected"), "{}", client.log());
 }
 
 #[tokio::test]

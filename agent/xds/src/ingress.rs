@@ -68,8 +68,10 @@ impl Generator<'_> {
             self.add_routes(&routes, offers.into_iter().map(|offer| virtual_host(offer, port)).collect());
             let filter = self.http_filter(&format!("ingress_upstream_{routes}"), &definition.protocol, &routes);
             let chain = FilterChain {
-                filter_chain_match: owner
-                    .map(|offer| FilterChainMatch { server_names: offer.definition.hosts().to_vec() }),
+                filter_chain_match: owner.map(|offer| FilterChainMatch {
+                    server_names: offer.definition.hosts().to_vec(),
+                    ..Default::default()
+                }),
                 transport_socket: transport(ingress, definition, owner.and_then(own_certificate)),
                 filters: vec![filter],
             };

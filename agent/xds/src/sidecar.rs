@@ -8,11 +8,11 @@ use crate::proto::cluster::{
     CircuitBreakers, Cluster, Endpoint, HttpVersions, LbEndpoint, Thresholds, UpstreamHttpOptions,
 };
 use crate::proto::core::Address;
-use crate::proto::listener::{ConnectionLimit, Filter, FilterChain};
+use crate::proto::listener::{CidrRange, ConnectionLimit, Filter, FilterChain, FilterChainMatch};
 use crate::proto::route::{Route, RouteAction, RouteMatch, VirtualHost};
 use crate::routes::{chain_routes, only_cluster};
 use lictor_catalog::mesh::{ExposePath, Upstream, UpstreamConfig, is_http, or};
-use lictor_mesh::{Inbound, Leaf, Outbound, Sidecar};
+use lictor_mesh::{ExposedPath, Inbound, Leaf, Network, Outbound, Sidecar};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const PUBLIC_LISTENER: &str = "public_listener";
 
 impl<'a> Generator<'a> {
     pub(crate) fn sidecar(&mut self, Sidecar { inbound, upstreams, exposed }: &Sidecar) {
-        let (settings, proxy) = (self.settings, &self.snapshot.registration.proxy);
+        let settings = self.settings;
         if settings.envoy_public_listener_json.is_empty() && settings.envoy_local_cluster_json.is_empty() {
             self.public_listener(inbound);
         } else {
@@ -35,9 +35,6 @@ impl<'a> Generator<'a> {
             self.upstream(upstream, config, outbound, &inbound.leaf);
         }
         exposed.iter().for_each(|path| self.expose(path));
-        if proxy.expose.checks {
-            self.warn("Expose.Checks is ignored, and checks go directly to the service; list them in Expose.Paths");
-        }
     }
 
     fn public_host(&self) -> &'a str {
@@ -125,7 +122,8 @@ impl<'a> Generator<'a> {
     }
 
     /// Serves exactly one path, without TLS and intentions.
-    fn expose(&mut self, ExposePath { listener_port, path, local_path_port, protocol, .. }: &ExposePath) {
+    fn expose(&mut self, ExposedPath { definition, clients }: &ExposedPath) {
+        let ExposePath { listener_port, path, local_path_port, protocol, .. } = definition;
         let suffix = if is_http2(protocol) { "_http2" } else { "" };
         let mut cluster = self.local_cluster(format!("exposed_cluster_{local_path_port}{suffix}"), *local_path_port);
         cluster.speak(protocol);
@@ -135,7 +133,14 @@ impl<'a> Generator<'a> {
         let word: String = path.chars().filter(char::is_ascii_alphanumeric).collect();
         let manager = self.http_manager(&format!("exposed_path_filter_{word}_{listener_port}"), protocol);
         let mut listener = self.listener(&format!("exposed_path_{word}"), self.public_host(), *listener_port, INBOUND);
-        listener.filter_chains.push(FilterChain::of(manager.with_route(route).into_filter()));
+        let range = |&Network(address, bits): &Network| CidrRange {
+            address_prefix: address.to_string(),
+            prefix_len: Some(bits),
+        };
+        let sources =
+            FilterChainMatch { source_prefix_ranges: clients.iter().map(range).collect(), ..Default::default() };
+        let chain = FilterChain::of(manager.with_route(route).into_filter());
+        listener.filter_chains.push(FilterChain { filter_chain_match: given(sources), ..chain });
         self.add_listener(&listener, Vec::new());
     }
 }

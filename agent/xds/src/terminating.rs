@@ -36,7 +36,7 @@ impl Generator<'_> {
                 let chain =
                     self.inbound_chain(&upstream_stats(name, datacenter), &service.protocol, &service.inbound, action);
                 chains.push(FilterChain {
-                    filter_chain_match: Some(FilterChainMatch { server_names: vec![sni] }),
+                    filter_chain_match: Some(FilterChainMatch { server_names: vec![sni], ..Default::default() }),
                     ..chain
                 });
             }

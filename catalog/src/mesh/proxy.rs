@@ -23,6 +23,15 @@ document! {
         expose: Expose = "Expose",
         transparent_proxy: TransparentProxy = "TransparentProxy" omitempty,
         access_logs: AccessLogs = "AccessLogs" omitempty,
+        /// Set by the proxy's agent while `Expose.Checks` is in effect.
+        exposed_checks: Option<ExposedChecks> = "ExposedChecks" omitempty,
+    }
+
+    /// The listeners through which an agent runs the checks of a proxy's service.
+    ExposedChecks {
+        /// Besides loopback addresses, only this one may connect.
+        agent_address: String = "AgentAddress",
+        paths: Vec<ExposePath> = "Paths" omitempty,
     }
 
     /// A local listener for another service.

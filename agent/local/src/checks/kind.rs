@@ -188,7 +188,7 @@ impl Kind {
 }
 
 /// The address and the service of a gRPC check. The path of a unix socket leaves no place for a service.
-fn grpc_target(target: &str) -> (&str, &str) {
+pub(super) fn grpc_target(target: &str) -> (&str, &str) {
     target.split_once('/').filter(|_| !target.starts_with(UNIX)).unwrap_or((target, ""))
 }
 

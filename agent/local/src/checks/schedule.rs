@@ -122,6 +122,13 @@ impl Checks {
         stop
     }
 
+    /// Replaces the definition of a check by one of the same kind, and keeps its schedule.
+    pub(crate) fn redirect(&mut self, key: &str, spec: Arc<CheckSpec>) {
+        if let Some(runner) = self.runners.get_mut(key) {
+            runner.spec = spec;
+        }
+    }
+
     /// Ends a check. Returns the run that must be cancelled.
     pub fn end(&mut self, key: &str) -> Option<Run> {
         let runner = self.runners.remove(key)?;

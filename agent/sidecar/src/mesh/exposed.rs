@@ -6,10 +6,14 @@ use crate::upstream::Upstream;
 use arc_swap::ArcSwapOption;
 use http::header::UPGRADE;
 use http::{StatusCode, request};
+use lictor_mesh::Network;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 pub(super) struct ExposedConfig {
     pub(super) path: String,
+    /// Empty if any client may connect.
+    pub(super) clients: Vec<Network>,
     pub(super) local: Arc<Upstream>,
     pub(super) handling: Arc<Handling>,
 }
@@ -17,6 +21,13 @@ pub(super) struct ExposedConfig {
 /// Without a configuration, the connections that remain of a closed listener get nothing.
 #[derive(Default)]
 pub(super) struct Exposed(pub(super) ArcSwapOption<ExposedConfig>);
+
+impl Exposed {
+    pub(super) fn admits(&self, client: IpAddr) -> bool {
+        let admits = |clients: &[Network]| clients.is_empty() || clients.iter().any(|network| network.contains(client));
+        self.0.load().as_ref().is_some_and(|config| admits(&config.clients))
+    }
+}
 
 impl Router for Exposed {
     fn service(&self) -> &'static str {

@@ -12,8 +12,8 @@ use crate::settings::{Protocol, Settings, UpstreamSpec};
 use arc_swap::ArcSwap;
 use http::Version;
 use lictor_base::rng::Rng;
-use lictor_catalog::mesh::{ExposePath, Upstream, UpstreamConfig, is_http};
-use lictor_mesh::{Intentions, Registration, Sidecar, Snapshot};
+use lictor_catalog::mesh::{Upstream, UpstreamConfig, is_http};
+use lictor_mesh::{ExposedPath, Intentions, Registration, Sidecar, Snapshot};
 use lictor_notation::weak;
 use lictor_runtime::net::listener::next_client;
 use lictor_runtime::os::clock;
@@ -206,23 +206,19 @@ impl<'a> Listeners<'a> {
         handlers: &mut BTreeMap<SocketAddr, Handler>,
         warnings: &mut Vec<String>,
     ) {
-        let proxy = &registration.proxy;
-        if proxy.expose.checks {
-            warnings.push(
-                "Expose.Checks is ignored, and checks go directly to the service; list them in Expose.Paths".to_owned(),
-            );
-        }
-        for path in sidecar.exposed.iter() {
+        for exposed in sidecar.exposed.iter() {
+            let path = &exposed.definition;
             let address = SocketAddr::new(ip, path.listener_port);
             if address.port() == 0 || handlers.contains_key(&address) {
                 warnings.push(format!("the path {:?} is not exposed: give it a ListenerPort of its own", path.path));
             } else {
-                handlers.insert(address, self.exposed_handler(address, registration, path));
+                handlers.insert(address, self.exposed_handler(address, registration, exposed));
             }
         }
     }
 
-    fn exposed_handler(&mut self, listen: SocketAddr, registration: &Registration, path: &ExposePath) -> Handler {
+    fn exposed_handler(&mut self, listen: SocketAddr, registration: &Registration, exposed: &ExposedPath) -> Handler {
+        let (path, clients) = (&exposed.definition, exposed.clients.clone());
         let exposed = match self.listeners.get(&listen).map(|listener| &listener.handler) {
             Some(Handler::Exposed(exposed)) => Arc::clone(exposed),
             _ => Arc::default(),
@@ -231,7 +227,7 @@ impl<'a> Listeners<'a> {
         let local = self.targets.update(target, local_listing(registration, path.local_path_port));
         let version = http_version(&path.protocol.to_ascii_lowercase()).or(Some(Version::HTTP_11));
         let handling = Arc::new(Handling { version, ..Handling::DEFAULT });
-        exposed.0.store(Some(Arc::new(ExposedConfig { path: path.path.clone(), local, handling })));
+        exposed.0.store(Some(Arc::new(ExposedConfig { path: path.path.clone(), clients, local, handling })));
         Handler::Exposed(exposed)
     }
 
@@ -282,6 +278,7 @@ async fn accept(listener: Arc<TcpListener>, handler: Handler) {
         match handler.clone() {
             Handler::Inbound(inbound) => tokio::spawn(inbound.serve(socket, address, Arc::clone(&buffers))),
             Handler::Outbound(outbound) => tokio::spawn(outbound.serve(socket, Arc::clone(&buffers))),
+            Handler::Exposed(exposed) if !exposed.admits(address.ip()) => continue,
             Handler::Exposed(exposed) => {
                 tokio::spawn(proxy::serve_http(Stream::Plain(socket), exposed, Arc::clone(&buffers)))
             }

@@ -60,8 +60,19 @@ pub(crate) struct FilterChain {
 /// `envoy.config.listener.v3.FilterChainMatch`
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct FilterChainMatch {
+    #[prost(message, repeated, tag = "6")]
+    pub(crate) source_prefix_ranges: Vec<CidrRange>,
     #[prost(string, repeated, tag = "11")]
     pub(crate) server_names: Vec<String>,
+}
+
+/// `envoy.config.core.v3.CidrRange`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct CidrRange {
+    #[prost(string, tag = "1")]
+    pub(crate) address_prefix: String,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) prefix_len: Option<u32>,
 }
 
 /// `envoy.config.listener.v3.Filter`

@@ -60,6 +60,24 @@ async fn a_proxy_follows_the_changes_of_its_registration() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_exposed_check_passes_once_the_proxy_runs() {
+    let mesh = Mesh::new(1).await;
+    let port = http_server("up".to_owned()).await;
+    let token = mesh.register(&mesh.a, "web", CLIENT, port, json!({"Expose": {"Checks": true}})).await;
+    let url = format!("http://127.0.0.1:{port}/alive");
+    let check = json!({"Name": "alive", "ServiceID": "web", "HTTP": url, "Interval": "200ms", "Status": "passing"});
+    mesh.secure.put(&mesh.a, &token, "/v1/agent/check/register", check).await;
+    let check_is = async |status: &str| {
+        let (_, checks) = mesh.secure.ask(&mesh.a, &token, "GET", "/v1/agent/checks", Value::Null).await;
+        Some(serde_json::from_str::<Value>(&checks).unwrap()["alive"].take()).filter(|one| one["Status"] == status)
+    };
+    until("a failure without the proxy", async || check_is("critical").await).await;
+    let _web = mesh.proxy(&mesh.a, &token, "-proxy-id=web-sidecar-proxy");
+    assert_eq!(until("a success", async || check_is("passing").await).await["ExposedPort"], 21500);
+    mesh.responds(21500, "/", 404).await.bytes().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn suggested_intentions_can_be_written_and_keep_a_denial() {
     let mesh = Mesh::new(1).await;
     let proxy = json!({"Upstreams": [{"DestinationName": "db", "LocalBindPort": 9000}]});

@@ -1,0 +1,167 @@
+//! `Proxy.Expose.Checks`: the HTTP and gRPC checks of a service go through listeners of its proxy.
+//!
+//! Each such check gets a port, and is run against it. The proxy learns of the listeners from `Proxy.ExposedChecks`,
+//! which only the published view has: neither the records nor the catalog do.
+
+use super::effect::Effect;
+use super::state::{Key, Local};
+use crate::checks::{CheckSpec, Kind, Target};
+use lictor_catalog::mesh::{ExposePath, ExposedChecks, Proxy};
+use lictor_catalog::model::{ServiceKind, folded};
+use lictor_catalog::{Check, Service};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+#[derive(Debug, Default)]
+pub(super) struct Exposure {
+    /// All proxies, so that their settings are parsed only once.
+    proxies: BTreeMap<Key, Proxy>,
+    /// The proxies that have `Expose.Checks` from central defaults.
+    pub(super) inheriting: BTreeSet<Key>,
+    /// By check.
+    pub(super) ports: BTreeMap<Key, u16>,
+    /// By proxy, for those that expose checks.
+    listeners: BTreeMap<Key, ExposedChecks>,
+    /// The checks for which no port was left. Each is logged once.
+    left_out: BTreeSet<Key>,
+    /// Whether a definition has changed since the checks were routed.
+    pub(super) is_stale: bool,
+}
+
+impl Exposure {
+    pub(super) fn proxies(&self) -> impl Iterator<Item = &Key> {
+        self.proxies.keys()
+    }
+
+    /// Notes the definition of a service, or its removal.
+    pub(super) fn define(&mut self, key: &Key, service: Option<&Service>) {
+        match service.filter(|service| service.kind == ServiceKind::ConnectProxy).and_then(Proxy::of) {
+            Some(proxy) => _ = self.proxies.insert(Arc::clone(key), proxy),
+            None => _ = self.proxies.remove(key),
+        }
+        self.is_stale = true;
+    }
+
+    pub(super) fn inherit(&mut self, proxy: Key, is_enabled: bool) {
+        self.is_stale |= if is_enabled { self.inheriting.insert(proxy) } else { self.inheriting.remove(&proxy) };
+    }
+
+    /// A service as readers see it.
+    pub(super) fn shown(&self, key: &Key, row: &Arc<Service>) -> Arc<Service> {
+        let Some((listeners, proxy)) = self.listeners.get(key).zip(self.proxies.get(key)) else {
+            return Arc::clone(row);
+        };
+        let proxy = Proxy { exposed_checks: Some(listeners.clone()), ..proxy.clone() };
+        Arc::new(Service { proxy: proxy.to_json(), ..Service::clone(row) })
+    }
+}
+
+impl Local {
+    /// Sends each check through its proxy or directly, as the definitions now say.
+    pub(super) fn route_checks(&mut self, effects: &mut Vec<Effect>) {
+        if !std::mem::take(&mut self.exposure.is_stale) {
+            return;
+        }
+        let Exposure { proxies, inheriting, .. } = &mut self.exposure;
+        if self.ports.reserved.is_none() {
+            inheriting.retain(|key| proxies.contains_key(key));
+        }
+        let exposing = proxies.iter().filter(|(key, proxy)| proxy.expose.checks || inheriting.contains(*key));
+        let empty = ExposedChecks { agent_address: self.node.address.clone(), paths: Vec::new() };
+        let mut listeners: BTreeMap<Key, _> = exposing.map(|(key, _)| (Arc::clone(key), empty.clone())).collect();
+        let wanted = self.exposable_checks(listeners.keys());
+        let ports = self.assign_check_ports(wanted.keys(), effects);
+        for key in std::mem::take(&mut self.exposure.ports).keys().filter(|key| !ports.contains_key(*key)) {
+            self.route(key, None);
+        }
+        for (key, (proxy, target)) in wanted {
+            let Some(&port) = ports.get(&key) else { continue };
+            let host = self.services.get(&proxy).map_or("", |owned| &owned.row.address);
+            self.route(&key, Some((port, target.through(host, port))));
+            listeners.entry(proxy).or_default().paths.push(ExposePath { listener_port: port, ..target.path });
+        }
+        self.exposure.ports = ports;
+        if listeners != self.exposure.listeners {
+            self.exposure.listeners = listeners;
+            self.republish_services();
+        }
+        self.store_ports(effects);
+    }
+
+    /// The checks that these proxies can serve, each with the first of them.
+    fn exposable_checks<'a>(&self, proxies: impl Iterator<Item = &'a Key>) -> BTreeMap<Key, (Key, Target)> {
+        let mut found = BTreeMap::new();
+        for (key, proxy) in proxies.filter_map(|key| self.exposure.proxies.get_key_value(key)) {
+            let service = Key::from(folded(&proxy.destination_service_id));
+            // The token of a registration is checked only against the name, so the ID alone must not select a service.
+            let name = folded(&proxy.destination_service_name);
+            if self.services.get(&service).is_none_or(|owned| *owned.row.name.folded() != *name) {
+                continue;
+            }
+            for check in self.checks_of(&service) {
+                if let Some(target) = self.spec_of(check).and_then(|spec| Target::of(&spec.kind)) {
+                    found.entry(Arc::clone(check)).or_insert_with(|| (Arc::clone(key), target));
+                }
+            }
+        }
+        found
+    }
+
+    /// Gives each check the port that it has already, or else the lowest free one.
+    fn assign_check_ports<'a>(
+        &mut self,
+        checks: impl Iterator<Item = &'a Key>,
+        effects: &mut Vec<Effect>,
+    ) -> BTreeMap<Key, u16> {
+        let (range, stored) = (&self.ports.ranges.checks, &self.ports.stored.checks);
+        let explicit = self.exposure.proxies.values().flat_map(|proxy| &proxy.expose.paths);
+        let mut taken: BTreeSet<u16> = explicit.map(|path| path.listener_port).collect();
+        let (mut ports, mut new) = (BTreeMap::new(), Vec::new());
+        for check in checks.cloned() {
+            match self.exposure.ports.get(&check).or_else(|| stored.get(&check)) {
+                Some(&port) if range.contains(&port) && taken.insert(port) => _ = ports.insert(check, port),
+                _ => new.push(check),
+            }
+        }
+        if self.ports.reserved.is_some() {
+            taken.extend(stored.values());
+        }
+        let mut free = range.clone().filter(|port| *range.start() != 0 && !taken.contains(port));
+        let logged = std::mem::take(&mut self.exposure.left_out);
+        for check in new {
+            if let Some(port) = free.next() {
+                ports.insert(check, port);
+                continue;
+            }
+            if !logged.contains(&check) {
+                effects.push(Effect::Warn(format!(
+                    "the check {check:?} does not go through its proxy: no port from {} to {} is free; raise \
+                     ports.expose_max_port",
+                    range.start(),
+                    range.end()
+                )));
+            }
+            self.exposure.left_out.insert(check);
+        }
+        ports
+    }
+
+    fn spec_of(&self, check: &Key) -> Option<&Arc<CheckSpec>> {
+        self.checks.get(check)?.spec.as_ref()
+    }
+
+    /// Sets where a check connects from its next run on: to a listener of its proxy, or else as it is defined.
+    fn route(&mut self, key: &Key, listener: Option<(u16, Kind)>) {
+        let Some(spec) = self.spec_of(key).cloned() else { return };
+        let (exposed_port, spec) = match listener {
+            Some((port, kind)) => (port, Arc::new(CheckSpec { kind, ..CheckSpec::clone(&spec) })),
+            None => (0, spec),
+        };
+        self.runs.redirect(key, spec);
+        if let Some(check) = self.checks.get_mut(key).filter(|check| check.row.exposed_port != exposed_port) {
+            check.row = Arc::new(Check { exposed_port, ..Check::clone(&check.row) });
+            let service = check.row.service_id.folded();
+            self.touch_checks_of(&service);
+        }
+    }
+}
