@@ -316,8 +316,8 @@ const TABLE: &[Row] = rows! {
     "performance.rpc_hold_timeout" Duration Works("7s") "How long a request waits for a leader.";
     "pid_file" Text Works("") "File for the process ID.";
     "ports.dns" Number Works("8600") "Port for DNS; -1 disables it.";
-    "ports.expose_max_port" Number Unused("21755") "Ports for exposed checks of proxies.";
-    "ports.expose_min_port" Number Unused("21500") "Ports for exposed checks of proxies.";
+    "ports.expose_max_port" Number Works("21755") "The last port for the exposed checks of proxies.";
+    "ports.expose_min_port" Number Works("21500") "The first such port; 0 assigns none.";
     "ports.grpc" Number Works("-1") "Port for gRPC, on which [Envoy](envoy.md) is configured; 8502 under `-dev`.";
     "ports.grpc_tls" Number Works("-1") "Port for gRPC with TLS; 8503 on servers.";
     "ports.http" Number Works("8500") "Port for HTTP; -1 disables it.";

@@ -93,12 +93,12 @@ impl Owned {
         Self::start_with(settings, None, records, rng, now)
     }
 
-    /// As [`Self::start`], with other ports for sidecars than the default ones.
+    /// As [`Self::start`], with other ports to assign than the default ones.
     #[doc(hidden)]
     #[must_use]
     pub fn start_with(
         settings: Settings,
-        sidecar_ports: Option<std::ops::RangeInclusive<u16>>,
+        ports: Option<lictor_local::PortRanges>,
         records: Vec<(String, Vec<u8>)>,
         rng: Rng,
         now: Instant,
@@ -119,7 +119,7 @@ impl Owned {
             servers: Servers::Awaited(now + TOLD_WITHIN),
             silent: false,
         };
-        sidecar_ports.into_iter().for_each(|ports| owned.local.set_sidecar_ports(ports, &records));
+        ports.into_iter().for_each(|ports| owned.local.set_ports(ports, &records));
         owned.define(now, services, checks);
         owned.local.restore(now, records, &mut owned.local_effects);
         owned

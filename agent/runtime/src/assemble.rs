@@ -171,8 +171,7 @@ pub(crate) async fn start_with(
         None => (None, None),
     };
     let (records, kept) = open_records(data_dir.as_ref())?;
-    let owned =
-        Owned::start_with(owned_settings(config, node_id), Some(config.mesh().sidecar_ports), kept, rng.split(), now);
+    let owned = Owned::start_with(owned_settings(config, node_id), Some(config.mesh().ports), kept, rng.split(), now);
     let gossip = gossip_value(config, keys, &facts, role.as_ref(), (starts, rng.split(), now))?;
     let cluster = role.as_ref().and_then(Role::cluster);
     let engine = role.as_ref().map(|role| role.tags().engine);

@@ -28,7 +28,9 @@ pub fn permit_change(change: &Change, local: &LocalView, may: &dyn Authorizer) -
             Proxy::destination_of(&spec.service).map_or(Ok(()), |name| needs.service(&name))?;
             spec.checks.iter().try_for_each(|check| needs.of_check(&check.id))
         }
-        Change::DeregisterService(id) | Change::ServiceMaintenance(id, _) => needs.of_service(id),
+        Change::DeregisterService(id)
+        | Change::ServiceMaintenance(id, _)
+        | Change::InheritExposedChecks { proxy: id, .. } => needs.of_service(id),
         Change::RegisterCheck(spec) => {
             if spec.service_id.is_empty() {
                 needs.node()?;

@@ -4,14 +4,16 @@
 use super::host::Host;
 use super::timing::{sleep, unless};
 use super::walk::{self, Way};
-use crate::call::{Blocking, Call, Composite, Method, Params, Read, Reply, Subject};
+use crate::call::{Act, Blocking, Call, Composite, Method, Params, Read, Reply, Subject};
 use crate::http::connect::verdict;
 use crate::http::{self, answer, wire};
 use futures_util::future::Either;
 use lictor_base::time::{Instant, format_duration};
 use lictor_catalog::mesh::{CentralDefaults, Intention, Proxy};
+use lictor_catalog::model::ServiceKind;
 use lictor_catalog::query::qualified_name;
 use lictor_catalog::{Index, Service};
+use lictor_local::Change;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -113,7 +115,15 @@ async fn proxy<H: Host>(host: &H, way: &Way<'_>, read: Read, required: bool) -> 
                 None => read_soon(host, way, &path, params.clone()).await,
             };
             match serde_json::from_slice::<CentralDefaults>(&reply.body) {
-                Ok(defaults) => proxy.merge(&defaults),
+                Ok(defaults) => {
+                    proxy.merge(&defaults);
+                    // Only here does the agent learn the defaults, which it reads with the token of the running proxy.
+                    let is_enabled = proxy.expose.checks && registered.kind == ServiceKind::ConnectProxy;
+                    if required && is_enabled != proxy.exposed_checks.is_some() {
+                        let change = Change::InheritExposedChecks { proxy: registered.id.clone(), is_enabled };
+                        host.act(Act::Local(Box::new(change)), host.now() + READ_TIMEOUT).await;
+                    }
+                }
                 // Servers of earlier releases have neither the route nor any entries.
                 Err(_) if required && reply.status != 404 => return failure("central defaults cannot be read", &reply),
                 Err(_) => {}
