@@ -34,7 +34,7 @@ pub(super) fn enabled(context: &Context<'_>) -> Result<(), Reply> {
 }
 
 pub fn roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    roots_as(context, call, Form::Plain)
+    roots_as(context, call, Form::Plain).map_err(super::mesh::failed_read)
 }
 
 /// As [`roots`], for agents, which have them cached.

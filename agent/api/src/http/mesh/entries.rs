@@ -62,10 +62,22 @@ pub fn prepare(entry: &mut ConfigEntry) -> Result<(), Invalid> {
     entry.validate()?;
     let ConfigEntry::ServiceResolver(resolver) = entry else { return Ok(()) };
     for (name, subset) in resolver.subsets.iter().filter(|(_, subset)| !subset.filter.is_empty()) {
-        Filter::compile(&subset.filter, shape::HEALTH)
-            .map_err(|bad| Invalid(format!("Filter for subset {name:?} is not a valid expression: {}", bad.cause())))?;
+        Filter::compile(&subset.filter, shape::HEALTH).map_err(|bad| {
+            let cause = in_consuls_words(bad.cause(), &subset.filter);
+            Invalid(format!("Filter for subset {name:?} is not a valid expression: {cause}"))
+        })?;
     }
     Ok(())
+}
+
+/// Only Consul's text for a filter that ends after a selector is known.
+fn in_consuls_words(cause: String, filter: &str) -> String {
+    const EXPECTED: &str = r#""!=", ".", "==", "[", [ \t\r\n] or [a-zA-Z0-9_]"#;
+    let (offset, column) = (filter.len(), filter.len() + 1);
+    match cause.starts_with(&format!("1:{column}: expected an operator")) {
+        true => format!("1:{column} ({offset}): no match found, expected: {EXPECTED}"),
+        false => cause,
+    }
 }
 
 fn cas(call: &Call) -> Result<Option<Index>, Reply> {

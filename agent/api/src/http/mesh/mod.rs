@@ -24,6 +24,7 @@ pub fn chain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Rep
         overrides = document(call).map_err(|cause| Reply::text(400, format!("Request decoding failed: {cause}")))?;
     }
     read(context, call, MeshQuery::Chain(Box::new(ChainRequest { service, datacenter, overrides })))
+        .map_err(failed_read)
 }
 
 /// Peers and what is exported to them: always none.
@@ -75,4 +76,14 @@ fn document<T: DeserializeOwned>(call: &Call) -> Result<T, String> {
 /// Consul answers with 500 whatever is wrong with a request that it could decode.
 fn invalid(cause: impl ToString) -> Reply {
     Reply::text(500, cause.to_string())
+}
+
+/// Consul's reads of the mesh have the headers of a query even when they fail.
+pub(super) fn failed_read(reply: Reply) -> Reply {
+    if reply.status != 500 {
+        return reply;
+    }
+    let headers =
+        [("x-consul-index", "1"), ("x-consul-knownleader", "false"), ("x-consul-query-backend", "blocking-query")];
+    headers.into_iter().fold(reply, |reply, (name, value)| reply.with(name, value))
 }
