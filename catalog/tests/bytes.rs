@@ -498,6 +498,15 @@ fn feature_level_9_is_pinned() {
 }
 
 #[test]
+fn the_scopes_of_the_mesh_are_pinned() {
+    let scopes = [Scope::Connect, Scope::Ingress, Scope::Virtual].map(|scope| scope("db".to_owned()));
+    for (scope, stored) in scopes.into_iter().zip(["05026462", "06026462", "07026462"].map(unhex)) {
+        assert_eq!(postcard::to_allocvec(&scope).expect("a plain value"), stored);
+        assert_eq!(postcard::from_bytes(&stored), Ok(scope));
+    }
+}
+
+#[test]
 fn a_part_for_an_older_agent_is_in_format_1() {
     let store = store_of(&sample_4());
     assert_eq!(encoded(&store.part(&Scope::Service("web".to_owned())))[8], 1, "the journal is no part of it");

@@ -185,6 +185,17 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_sidecar_still_reads() {
+        let service = serde_json::to_string(&Service::default()).unwrap();
+        for (field, is_sidecar) in [("", false), (r#","is_sidecar":true"#, true)] {
+            let stored = format!(r#"{{"Service":{{"service":{service},"token":"t"{field}}}}}"#);
+            let record = Record::Service { service: Box::default(), token: "t".to_owned(), is_sidecar };
+            assert_eq!(serde_json::to_string(&record).unwrap(), stored);
+            assert_eq!(serde_json::from_str::<Record>(&stored).unwrap(), record);
+        }
+    }
+
+    #[test]
     fn stored_ports_still_read() {
         let stored = r#"{"Ports":{"sidecars":{"p":21000},"checks":{"c":21500},"inheriting":["p"]}}"#;
         let record = Record::Ports(AssignedPorts {

@@ -1,7 +1,7 @@
 //! Real Envoys as sidecars and gateways of a production cluster, each with the token of its own service. `ENVOY` names the
 //! program.
 
-use crate::cluster::{Agent, Cluster, LICTOR, skipped, until};
+use crate::cluster::{Agent, Cluster, LICTOR, raw, skipped, until};
 use crate::production::Secure;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -93,8 +93,13 @@ impl Mesh {
         let log = File::create(self.secure.cluster.dir.join(format!("envoy-{ip}.log"))).unwrap();
         let mut command = Command::new(LICTOR);
         command.args(["connect", "envoy", "-envoy-binary", &self.program, "-admin-bind", &format!("{ip}:19000")]);
+        // Envoy keeps the keys of a removed filter chain while it drains.
+        let drain = arguments.contains(&"terminating").then_some(["--drain-time-s", "1", "--disable-hot-restart"]);
         command.args(&self.grpc).args(arguments).args(["--", "--concurrency", "1"]);
-        command.env("CONSUL_HTTP_ADDR", format!("{}:8500", agent.ip)).env("CONSUL_HTTP_TOKEN", secret);
+        command
+            .args(drain.iter().flatten())
+            .env("CONSUL_HTTP_ADDR", format!("{}:8500", agent.ip))
+            .env("CONSUL_HTTP_TOKEN", secret);
         let child = command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
         Envoy { child, ip, accessor }
     }
@@ -208,6 +213,7 @@ async fn sidecars_follow_intentions_routes_and_health() {
     mesh.entry(json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http", "EnvoyExtensions": extensions}))
         .await;
     mesh.expect(&web, UPSTREAM, "/", "RBAC: access denied").await;
+    mesh.expect(&api, 21500, "/health", "closed").await;
     assert!(client.log().contains("\"builtin/lua\" is required, so all traffic is denied"));
 
     mesh.secure.order("DELETE", &format!("/v1/acl/token/{}", web.accessor), Value::Null).await;
@@ -414,6 +420,45 @@ async fn an_ingress_gateway_shows_a_certificate_for_its_hosts() {
 
     let (_, other) = mesh.token(&["shop"]).await;
     assert_eq!(mesh.secure.ask(&client, &other, "GET", "/v1/agent/connect/ca/leaf/in", Value::Null).await.0, 403);
+}
+
+#[tokio::test]
+async fn the_stats_listener_serves_nothing_else_of_the_admin_api() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    let ip = mesh.secure.cluster.ip(20);
+    let config = json!({"envoy_stats_bind_addr": format!("{ip}:9102")});
+    mesh.entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": config})).await;
+    let api = mesh.service(&client, 20, "api", &[]).await;
+    mesh.expect(&api, 9102, "/stats?filter=connected_state", "control_plane.connected_state: 1").await;
+    // An HTTP client would normalize these itself.
+    for path in ["/config_dump", "/stats/../config_dump", "/stats/%2e%2e/config_dump", "/stats/..%2fconfig_dump"] {
+        let status = raw(ip, 9102, format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes()).await;
+        assert_eq!(status, "HTTP/1.1 404 Not Found", "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_terminating_gateway_drops_the_key_that_its_token_has_lost() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    mesh.entry(json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "shop"}, {"Name": "db"}]}))
+        .await;
+    let ip = mesh.secure.cluster.ip(20);
+    let arguments = ["-gateway", "terminating", "-register", "-service", "out", "-address", &format!("{ip}:8443")];
+    let gateway = mesh.envoy(&client, ip, mesh.token(&["out", "shop", "db"]).await, &arguments);
+    let expect_keys = async |expected: [bool; 2]| {
+        let has_keys = async || {
+            let certificates = mesh.fetch(&gateway, 19000, "/certs").await;
+            (["/svc/shop", "/svc/db"].map(|uri| certificates.contains(uri)) == expected).then_some(())
+        };
+        until(&format!("the certificates {expected:?}"), has_keys).await;
+    };
+    expect_keys([true, true]).await;
+    let identities = json!({"ServiceIdentities": [{"ServiceName": "out"}, {"ServiceName": "shop"}]});
+    mesh.secure.order("PUT", &format!("/v1/acl/token/{}", gateway.accessor), identities).await;
+    expect_keys([true, false]).await;
+    assert!(client.log().contains("\"db\" is not served"), "{}", client.log());
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use crate::proto::route::RouteConfiguration;
 use crate::rbac;
 use crate::resources::{Kind, Resources};
 use lictor_catalog::mesh::{Intention, Upstream, UpstreamConfig};
-use lictor_mesh::{Health, Inbound, Instance, Intentions, Outbound, Role, Roots, Sidecar, Snapshot};
+use lictor_mesh::{Health, Inbound, Instance, Intentions, Linked, Outbound, Role, Roots, Sidecar, Snapshot};
 use prost::Message;
 use regex_lite::Regex;
 use serde::de::DeserializeOwned;
@@ -209,4 +209,33 @@ fn settings_that_are_not_applied_deny() {
     let invalid = Resources::of(&snapshot(&json!({"max_inbound_connections": "few"}), json!({}), &[]));
     assert!(invalid.names(Kind::Listener).is_empty());
     assert!(invalid.warnings().first().unwrap().contains("max_inbound_connections"));
+}
+
+#[test]
+fn an_upstream_without_a_port_gets_no_listener() {
+    let mut snapshot = snapshot(&json!({}), json!({}), &[]);
+    let Role::Sidecar(sidecar) = &mut snapshot.role else { panic!("no sidecar") };
+    Arc::make_mut(&mut sidecar.upstreams)[0].0.local_bind_port = 0;
+    let resources = Resources::of(&snapshot);
+    assert_eq!(resources.names(Kind::Listener), ["public_listener:0.0.0.0:21000"]);
+    assert!(resources.warnings().first().unwrap().contains("set its LocalBindPort"));
+}
+
+#[test]
+fn a_terminating_gateway_matches_each_sni_once() {
+    let sidecar = snapshot(&json!({}), json!({}), &[]);
+    let Role::Sidecar(Sidecar { inbound, .. }) = &sidecar.role else { panic!("no sidecar") };
+    let linked = |name: &str, subsets: &[&str]| Linked {
+        link: parse(json!({"Service": {"Name": name}})),
+        inbound: inbound.clone(),
+        protocol: "tcp".to_owned(),
+        resolver: Arc::default(),
+        instances: subsets.iter().map(|subset| ((*subset).to_owned(), Arc::default())).collect(),
+    };
+    let role = Role::Terminating([linked("db", &["", "v1"]), linked("V1.db", &[""])].into());
+    let resources = Resources::of(&Snapshot { role, ..sidecar });
+    let chains = resources.decode::<Listener>(Kind::Listener, "default:0.0.0.0:21000").filter_chains;
+    let names = chains.into_iter().filter_map(|chain| chain.filter_chain_match).flat_map(|one| one.server_names);
+    assert_eq!(names.collect::<Vec<_>>(), ["db.default..internal.t.consul", "v1.db.default..internal.t.consul"]);
+    assert!(resources.warnings().first().unwrap().contains("names both a service and a subset"));
 }
