@@ -26,6 +26,8 @@ mod upstream;
 pub use agent::{Agent, AgentError, Request, Response};
 pub use definition::{ConnectOptions, Definition, DefinitionError, ServiceOptions};
 pub use error::Error;
+#[cfg(feature = "malformed")]
+pub use mesh::malformed;
 pub use settings::{MeshProxy, Protocol, Settings, UpstreamError, UpstreamSpec};
 
 use futures_util::future::{join, join_all};

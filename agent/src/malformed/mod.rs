@@ -119,6 +119,7 @@ pub static DECODERS: &[Decoder] = &[
     decoder("rpc_answer", rpc::answer, rpc::answers, 64, 256),
     decoder("rpc_frames", rpc::frames, rpc::framed, 64, 64),
     decoder("rpc_message", rpc::message, rpc::messages, 64, 64),
+    decoder("sidecar_path", lictor_sidecar::malformed::path, by_hand, 512, 4096),
     decoder("xds_stream", lictor_xds::malformed::stream, lictor_xds::malformed::seeds, 64, 256),
 ];
 

@@ -10,6 +10,8 @@ mod fixtures;
 mod inbound;
 mod intentions;
 mod listeners;
+#[cfg(feature = "malformed")]
+pub mod malformed;
 mod matcher;
 mod outbound;
 mod path;
