@@ -1,7 +1,7 @@
 //! Real Envoys as sidecars and gateways of a production cluster, each with the token of its own service. `ENVOY` names the
 //! program.
 
-use crate::cluster::{Agent, Cluster, LICTOR, raw, skipped, until};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, raw, skipped, until};
 use crate::production::Secure;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -459,6 +459,21 @@ async fn a_terminating_gateway_drops_the_key_that_its_token_has_lost() {
     mesh.secure.order("PUT", &format!("/v1/acl/token/{}", gateway.accessor), identities).await;
     expect_keys([true, false]).await;
     assert!(client.log().contains("\"db\" is not served"), "{}", client.log());
+}
+
+#[tokio::test]
+async fn the_command_warns_of_a_closed_grpc_port() {
+    let cluster = Cluster::new();
+    let agent = cluster.agent(1, "dev", &["-dev"]);
+    cluster.up(&agent).await;
+    let service = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}).to_string();
+    assert_eq!(cluster.put(&agent, "/v1/agent/service/register", service).await.unwrap().0, 200);
+    for (port, warns) in [(8502, false), (8599, true)] {
+        let address = format!("-grpc-addr={}:{port}", agent.ip);
+        let (code, _, error) =
+            lictor(Some(&agent), &["connect", "envoy", "-sidecar-for=web", "-envoy-binary=true", &address]);
+        assert_eq!((code, error.contains("Envoy will wait for it")), (0, warns), "{error}");
+    }
 }
 
 #[tokio::test]

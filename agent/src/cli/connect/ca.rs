@@ -6,6 +6,7 @@ use crate::cli::{Verb, client, format};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_base::json::same;
+use lictor_base::nearest::nearest;
 use lictor_config::flags::switch;
 use reqwest::Method;
 use serde_json::value::RawValue;
@@ -13,6 +14,10 @@ use serde_json::{Map, Value};
 
 const PATH: &str = "/v1/connect/ca/configuration";
 const FORCE: &str = "ForceWithoutCrossSigning";
+/// The keys that `get-config` prints, and those of `Config` that the CA reads.
+const FIELDS: [&str; 6] = ["Provider", "Config", "State", FORCE, "CreateIndex", "ModifyIndex"];
+const SETTINGS: [&str; 7] =
+    ["LeafCertTTL", "IntermediateCertTTL", "RootCertTTL", "PrivateKey", "PrivateKeyType", "PrivateKeyBits", "RootCert"];
 
 pub(super) const VERBS: &[Verb] = &[
     Verb::Leaf("get-config", "Shows the configuration of the CA", client::server_options, get),
@@ -45,8 +50,38 @@ fn set(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     // Only the flag decides, so that a file from `get-config` does not repeat a forced rotation.
     config.retain(|key, _| !same(key, FORCE));
     config.insert(FORCE.to_owned(), is_on(matches, "force-without-cross-signing").into());
+    let stderr = warnings(&config);
     let body = Value::from(config).to_string().into_bytes();
     let doing = Failure::doing("Error setting CA configuration");
     world.client(matches)?.expect(Method::PUT, PATH, &[], body).map_err(doing)?;
-    Ok(Output::line("Configuration updated!"))
+    Ok(Output { stderr, ..Output::line("Configuration updated!") })
+}
+
+/// As in Consul, any key is accepted, so a misspelt one would silently leave its setting at the default.
+fn warnings(document: &Map<String, Value>) -> String {
+    let config = document.iter().filter(|(key, _)| same(key, "Config")).filter_map(|(_, value)| value.as_object());
+    let keys = document.keys().map(|key| (key, &FIELDS[..]));
+    let keys = keys.chain(config.flat_map(Map::keys).map(|key| (key, &SETTINGS[..])));
+    let unknown = keys.filter(|(key, known)| !known.iter().any(|known| same(key, known)));
+    let warning = |(key, known): (&String, &[&str])| match nearest(key, known.iter().copied()) {
+        Some(meant) => format!("Warning: the key {key:?} has no effect; did you mean {meant:?}?\n"),
+        None => format!("Warning: the key {key:?} has no effect; remove it\n"),
+    };
+    unknown.map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_without_an_effect_are_named() {
+        let config = serde_json::json!({"leaf_cert_ttl": "2h", "RootCertTLL": "1h", "Colour": 1});
+        let document = serde_json::json!({"Provider": "consul", "ModifyIndex": 3, "Config": config});
+        assert_eq!(
+            warnings(document.as_object().unwrap()),
+            "Warning: the key \"Colour\" has no effect; remove it\n\
+             Warning: the key \"RootCertTLL\" has no effect; did you mean \"RootCertTTL\"?\n"
+        );
+    }
 }

@@ -7,8 +7,9 @@ use clap::ArgMatches;
 use lictor_base::cause::cause;
 use lictor_runtime::tls::files_below;
 use serde_json::{Value, json};
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Both are in Envoy's JSON.
 pub(super) struct Xds {
@@ -16,6 +17,9 @@ pub(super) struct Xds {
     /// A `CommonTlsContext`.
     pub(super) tls: Option<Value>,
 }
+
+/// How long the port is tried before Envoy starts.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Xds {
     pub(super) fn find(
@@ -40,6 +44,19 @@ impl Xds {
             None => (socket(resolve(&url)?), false),
         };
         Ok(Self { address, tls: is_encrypted.then(|| tls(authorities, options)).transpose()? })
+    }
+
+    /// A warning if the port is closed, for which Envoy would wait silently.
+    pub(super) fn warning(&self) -> Option<String> {
+        let socket = &self.address["socket_address"];
+        let port = u16::try_from(socket["port_value"].as_u64()?).ok()?;
+        let address = SocketAddr::new(socket["address"].as_str()?.parse().ok()?, port);
+        let error = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).err()?;
+        Some(format!(
+            "Warning: the agent's gRPC port {address} cannot be reached ({}), and Envoy will wait for it; set \
+             ports.grpc in the agent's configuration, or correct -grpc-addr",
+            cause(&error)
+        ))
     }
 }
 

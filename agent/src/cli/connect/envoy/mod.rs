@@ -18,7 +18,7 @@ use lictor_mesh::Registration;
 use lictor_notation::weak;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Write as _};
 
 /// Why there is no bootstrap configuration, or no Envoy. Some texts are Consul's, since scripts look for them.
 #[derive(Debug, thiserror::Error)]
@@ -202,14 +202,18 @@ fn configuration(
         deprecated_tags: !is_on(matches, "omit-deprecated-tags"),
         settings,
     };
-    Ok(bootstrap.render(world.env)?)
+    let configuration = bootstrap.render(world.env)?;
+    // With -bootstrap, Envoy may run later or elsewhere. Without it, no `Output` is printed: Envoy replaces the process.
+    if let Some(warning) = (!is_on(matches, "bootstrap")).then(|| bootstrap.xds.warning()).flatten() {
+        let _ = writeln!(io::stderr(), "{warning}");
+    }
+    Ok(configuration)
 }
 
 /// Replaces this process with Envoy. The configuration is passed in memory, since it contains the token.
 #[cfg(target_os = "linux")]
 fn exec(binary: &str, arguments: &[String], configuration: &[u8]) -> io::Result<std::convert::Infallible> {
     use nix::sys::memfd::{MFdFlags, memfd_create};
-    use std::io::Write as _;
     use std::os::fd::AsRawFd as _;
     use std::os::unix::process::CommandExt as _;
 
