@@ -2,16 +2,15 @@
 
 use crate::data::{Data, Instances, Leaf, Registration, Roots};
 use crate::resource::Resource;
-use crate::snapshot::{Inbound, Ingress, Linked, Outbound, Role, Sidecar, Snapshot};
+use crate::snapshot::{ExposedPath, Inbound, Ingress, Linked, Network, Outbound, Role, Sidecar, Snapshot};
 use lictor_catalog::mesh::{
-    Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension, GatewayService,
-    SignedDuration, Upstream, UpstreamConfig,
+    CONNECT_TIMEOUT, Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension, ExposePath,
+    GatewayService, Proxy, SignedDuration, Upstream, UpstreamConfig,
 };
 use lictor_catalog::model::ServiceKind;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
-
-const CONNECT_TIMEOUT_MS: i64 = 5000;
 
 /// Where a proxy's registration comes from.
 #[derive(Clone, Debug)]
@@ -141,7 +140,8 @@ impl<'a> Assembly<'a> {
             (Err(_), Some(Role::Sidecar(previous))) => Arc::clone(&previous.upstreams),
             (Err(failure), _) => return Err(failure),
         };
-        Ok(Sidecar { inbound, upstreams })
+        let exposed = if is_denied { Arc::default() } else { exposed_paths(&own.proxy) };
+        Ok(Sidecar { inbound, upstreams, exposed })
     }
 
     fn upstream(
@@ -263,6 +263,19 @@ impl<'a> Assembly<'a> {
     }
 }
 
+/// Those of `Expose.Paths`, then those of checks.
+fn exposed_paths(proxy: &Proxy) -> Arc<[ExposedPath]> {
+    let checks = proxy.exposed_checks.clone().unwrap_or_default();
+    let agent = checks.agent_address.parse::<IpAddr>().ok().filter(|address| !address.is_loopback());
+    let agent = agent.map(|address| Network(address, if address.is_ipv4() { 32 } else { 128 }));
+    let loopback = [Network(Ipv4Addr::new(127, 0, 0, 0).into(), 8), Network(Ipv6Addr::LOCALHOST.into(), 128)];
+    let exposed = |definition: ExposePath| {
+        let clients = loopback.into_iter().chain(agent).filter(|_| definition.parsed_from_check).collect();
+        ExposedPath { definition, clients }
+    };
+    proxy.expose.paths.iter().cloned().chain(checks.paths).map(exposed).collect()
+}
+
 /// Collects results without stopping at the first failure.
 fn all<T, C: FromIterator<T>>(results: impl Iterator<Item = Result<T, Failure>>) -> Result<C, Failure> {
     results.collect::<Vec<_>>().into_iter().collect()
@@ -280,8 +293,10 @@ fn direct(
     instances: Instances,
     origin: &Origin<'_>,
 ) -> Outbound {
-    let timeout_ms = if settings.connect_timeout_ms > 0 { settings.connect_timeout_ms } else { CONNECT_TIMEOUT_MS };
-    let connect_timeout = SignedDuration(timeout_ms.saturating_mul(1_000_000));
+    let connect_timeout = match settings.connect_timeout_ms {
+        ms @ 1.. => SignedDuration(ms.saturating_mul(1_000_000)),
+        _ => CONNECT_TIMEOUT,
+    };
     let (service, datacenter) = (service.to_owned(), origin.datacenter.to_owned());
     let resolver = ChainResolver { connect_timeout, target: name.clone(), ..ChainResolver::default() };
     let node = ChainNode { node_type: "resolver".to_owned(), resolver: Some(resolver), ..ChainNode::default() };

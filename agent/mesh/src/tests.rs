@@ -148,7 +148,7 @@ impl Api {
 
 /// Whether `db` may connect, and the ports of the first upstream.
 fn summary(snapshot: Result<Snapshot, Incomplete>) -> (bool, Vec<u16>) {
-    let Role::Sidecar(Sidecar { inbound, upstreams }) = snapshot.unwrap().role else { panic!("no sidecar") };
+    let Role::Sidecar(Sidecar { inbound, upstreams, .. }) = snapshot.unwrap().role else { panic!("no sidecar") };
     let ports = upstreams[0].2.instances.values().flat_map(|instances| instances.iter().map(|one| one.port));
     (inbound.intentions.allows_connection("db"), ports.collect())
 }
@@ -176,6 +176,35 @@ fn a_required_extension_denies_both_directions() {
     let snapshot = ready(&mut pin!(api.follow())).remove(0);
     assert!(snapshot.as_ref().unwrap().warnings[0].contains("builtin/lua"));
     assert_eq!(summary(snapshot), (false, vec![]));
+}
+
+#[test]
+fn a_required_extension_closes_exposed_paths() {
+    let exposed = |required: bool| {
+        let (api, path) = (Api::new(), json!({"Path": "/health", "ListenerPort": 1, "LocalPathPort": 2}));
+        api.register(json!({
+            "Expose": {"Paths": [path]},
+            "ExposedChecks": {"Paths": [path]},
+            "EnvoyExtensions": [{"Name": "builtin/lua", "Required": required}],
+        }));
+        let snapshot = ready(&mut pin!(api.follow())).remove(0).unwrap();
+        let Role::Sidecar(sidecar) = snapshot.role else { panic!("no sidecar") };
+        sidecar.exposed.len()
+    };
+    assert_eq!((exposed(false), exposed(true)), (2, 0));
+}
+
+#[test]
+fn the_path_of_a_check_is_only_for_the_agent() {
+    let api = Api::new();
+    let checks = json!({"AgentAddress": "10.0.0.1", "Paths": [{"Path": "/b", "ParsedFromCheck": true}]});
+    api.register(json!({"Expose": {"Paths": [{"Path": "/a"}]}, "ExposedChecks": checks}));
+    let snapshot = ready(&mut pin!(api.follow())).remove(0).unwrap();
+    let Role::Sidecar(Sidecar { exposed, .. }) = snapshot.role else { panic!("no sidecar") };
+    assert_eq!(exposed[0].clients, []);
+    let admits = |client: &str| exposed[1].clients.iter().any(|network| network.contains(client.parse().unwrap()));
+    assert_eq!(["127.9.0.1", "::1", "10.0.0.1", "::ffff:10.0.0.1"].map(admits), [true; 4]);
+    assert_eq!(["10.0.0.0", "126.0.0.1", "::2"].map(admits), [false; 3]);
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! Real Envoys as sidecars and gateways of a production cluster, each with the token of its own service. `ENVOY` names the
 //! program.
 
-use crate::cluster::{Agent, Cluster, LICTOR, skipped, until};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, raw, skipped, until};
 use crate::production::Secure;
 use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
 use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::fs::File;
@@ -61,6 +61,17 @@ struct Mesh {
 }
 
 impl Mesh {
+    /// Servers and a client agent, with HTTP as the protocol of all services.
+    async fn with_client(program: String, servers: u8) -> (Self, Agent) {
+        let secure = Secure::new(servers).await;
+        let settings = "-hcl=ports { grpc = 8502 } acl { token_ttl = \"1s\" }";
+        let client = secure.agent(10, "client", &secure.invited("client"), &[settings]);
+        secure.joined(&client).await;
+        let mesh = Self { secure, program, grpc: Vec::new() };
+        mesh.entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})).await;
+        (mesh, client)
+    }
+
     async fn entry(&self, entry: Value) {
         self.secure.order("PUT", "/v1/config", entry).await;
     }
@@ -82,8 +93,13 @@ impl Mesh {
         let log = File::create(self.secure.cluster.dir.join(format!("envoy-{ip}.log"))).unwrap();
         let mut command = Command::new(LICTOR);
         command.args(["connect", "envoy", "-envoy-binary", &self.program, "-admin-bind", &format!("{ip}:19000")]);
+        // Envoy keeps the keys of a removed filter chain while it drains.
+        let drain = arguments.contains(&"terminating").then_some(["--drain-time-s", "1", "--disable-hot-restart"]);
         command.args(&self.grpc).args(arguments).args(["--", "--concurrency", "1"]);
-        command.env("CONSUL_HTTP_ADDR", format!("{}:8500", agent.ip)).env("CONSUL_HTTP_TOKEN", secret);
+        command
+            .args(drain.iter().flatten())
+            .env("CONSUL_HTTP_ADDR", format!("{}:8500", agent.ip))
+            .env("CONSUL_HTTP_TOKEN", secret);
         let child = command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
         Envoy { child, ip, accessor }
     }
@@ -147,12 +163,7 @@ impl Mesh {
 
 /// `web` calls `api` over HTTP, through a client agent.
 async fn sidecars(program: String) -> (Mesh, Agent, Envoy, Envoy) {
-    let secure = Secure::new(3).await;
-    let settings = "-hcl=ports { grpc = 8502 } acl { token_ttl = \"1s\" }";
-    let client = secure.agent(10, "client", &secure.invited("client"), &[settings]);
-    secure.joined(&client).await;
-    let mesh = Mesh { secure, program, grpc: Vec::new() };
-    mesh.entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})).await;
+    let (mesh, client) = Mesh::with_client(program, 3).await;
     let api = mesh.service(&client, 20, "api", &[]).await;
     let web = mesh.service(&client, 21, "web", &["api"]).await;
     mesh.expect(&web, UPSTREAM, "/", "RBAC: access denied").await;
@@ -202,6 +213,7 @@ async fn sidecars_follow_intentions_routes_and_health() {
     mesh.entry(json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http", "EnvoyExtensions": extensions}))
         .await;
     mesh.expect(&web, UPSTREAM, "/", "RBAC: access denied").await;
+    mesh.expect(&api, 21500, "/health", "closed").await;
     assert!(client.log().contains("\"builtin/lua\" is required, so all traffic is denied"));
 
     mesh.secure.order("DELETE", &format!("/v1/acl/token/{}", web.accessor), Value::Null).await;
@@ -320,6 +332,148 @@ async fn gateways_lead_into_and_out_of_the_mesh_with_xds_over_tls() {
     mesh.expect(&ingress, 8001, "/", "closed").await;
     assert_eq!(mesh.fetch(&ingress, 8000, "/").await, "shop");
     assert!(!server.log().contains("Envoy rejected"), "{}", server.log());
+}
+
+/// Responds to every gRPC call that it is serving.
+async fn grpc_health(ip: Ipv4Addr) {
+    let listener = TcpListener::bind((ip, 9090)).await.unwrap();
+    let serving = async |_| {
+        let trailers = http::HeaderMap::from_iter([("grpc-status".parse().unwrap(), 0.into())]);
+        let body = Full::new(Bytes::from_static(&[0, 0, 0, 0, 2, 8, 1])).with_trailers(async { Some(Ok(trailers)) });
+        http::Response::builder().header("content-type", "application/grpc").body(body)
+    };
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+            tokio::spawn(server.serve_connection(TokioIo::new(stream), service_fn(serving)));
+        }
+    });
+}
+
+#[tokio::test]
+async fn exposed_checks_go_through_the_sidecar() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    let api = mesh.service(&client, 20, "api", &[]).await;
+    grpc_health(api.ip).await;
+    // Nothing listens at this address, so only the sidecar reaches the application.
+    let hidden = mesh.secure.cluster.ip(30);
+    for (kind, target) in [("HTTP", format!("http://{hidden}:8080/alive?full")), ("GRPC", format!("{hidden}:9090/api"))]
+    {
+        let check = json!({"Name": kind, "ServiceID": "api", kind: target, "Interval": "200ms"});
+        mesh.secure.put(&client, &mesh.secure.root, "/v1/agent/check/register", check).await;
+    }
+    let expect_checks = async |status: &str, ports: [u16; 2]| {
+        let expected = ports.map(|port| json!([status, port]));
+        let has_checks = async || {
+            let checks = mesh.secure.order("GET", "/v1/health/checks/api", Value::Null).await;
+            let checks: Vec<Value> = serde_json::from_str(&checks).unwrap();
+            checks.iter().map(|one| json!([one["Status"], one["ExposedPort"]])).eq(expected.clone()).then_some(())
+        };
+        until(&format!("{expected:?}"), has_checks).await;
+    };
+    expect_checks("critical", [0, 0]).await;
+    let defaults = |checks: bool| json!({"Kind": "service-defaults", "Name": "api", "Expose": {"Checks": checks}});
+    mesh.entry(defaults(true)).await;
+    expect_checks("passing", [21501, 21502]).await;
+    assert_eq!(mesh.fetch(&api, 21502, "/alive").await, "api");
+    assert_eq!(mesh.fetch(&api, 21502, "/").await, "", "only the path of the check is served");
+    let listeners = mesh.fetch(&api, 19000, "/config_dump?resource=dynamic_listeners").await;
+    assert_eq!(listeners.matches("source_prefix_ranges").count(), 2, "{listeners}");
+    mesh.entry(defaults(false)).await;
+    expect_checks("critical", [0, 0]).await;
+    assert!(!client.log().contains("Envoy rejected"), "{}", client.log());
+}
+
+#[tokio::test]
+async fn an_ingress_gateway_shows_a_certificate_for_its_hosts() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    let _shop = mesh.service(&client, 20, "shop", &[]).await;
+    mesh.intention("in", "shop", json!({"Action": "allow"})).await;
+    let entry = |host: &str| {
+        let listeners = json!([
+            {"Port": 8000, "Protocol": "http", "Services": [{"Name": "shop", "Hosts": [host, format!("{host}:8000")]}]},
+            {"Port": 8001, "Protocol": "http", "Services": [{"Name": "shop"}]},
+        ]);
+        json!({"Kind": "ingress-gateway", "Name": "in", "TLS": {"Enabled": true}, "Listeners": listeners})
+    };
+    mesh.entry(entry("shop.example")).await;
+    let ip = mesh.secure.cluster.ip(21);
+    let arguments = ["-gateway", "ingress", "-register", "-service", "in", "-address", &format!("{ip}:8443")];
+    let _ingress = mesh.envoy(&client, ip, mesh.token(&["in"]).await, &arguments);
+
+    let roots = mesh.secure.order("GET", "/v1/connect/ca/roots?pem", Value::Null).await;
+    let fetch = async |host: &str, port: u16| {
+        let root = reqwest::Certificate::from_pem(roots.as_bytes()).unwrap();
+        let client = reqwest::Client::builder().no_proxy().tls_certs_only([root]).resolve(host, (ip, port).into());
+        let response = async { client.build()?.get(format!("https://{host}:{port}/")).send().await?.text().await };
+        response.await.unwrap_or_else(|error| format!("{error:?}"))
+    };
+    for (host, port) in [("shop.example", 8000), ("shop.ingress.consul", 8001), ("shop.ingress.dc1.consul", 8001)] {
+        until(host, async || (fetch(host, port).await == "shop").then_some(())).await;
+    }
+    assert!(fetch("store.example", 8000).await.contains("NotValidForName"));
+    mesh.entry(entry("store.example")).await;
+    until("the new host", async || (fetch("store.example", 8000).await == "shop").then_some(())).await;
+    assert!(fetch("shop.example", 8000).await.contains("NotValidForName"));
+
+    let (_, other) = mesh.token(&["shop"]).await;
+    assert_eq!(mesh.secure.ask(&client, &other, "GET", "/v1/agent/connect/ca/leaf/in", Value::Null).await.0, 403);
+}
+
+#[tokio::test]
+async fn the_stats_listener_serves_nothing_else_of_the_admin_api() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    let ip = mesh.secure.cluster.ip(20);
+    let config = json!({"envoy_stats_bind_addr": format!("{ip}:9102")});
+    mesh.entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": config})).await;
+    let api = mesh.service(&client, 20, "api", &[]).await;
+    mesh.expect(&api, 9102, "/stats?filter=connected_state", "control_plane.connected_state: 1").await;
+    // An HTTP client would normalize these itself.
+    for path in ["/config_dump", "/stats/../config_dump", "/stats/%2e%2e/config_dump", "/stats/..%2fconfig_dump"] {
+        let status = raw(ip, 9102, format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes()).await;
+        assert_eq!(status, "HTTP/1.1 404 Not Found", "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_terminating_gateway_drops_the_key_that_its_token_has_lost() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    mesh.entry(json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "shop"}, {"Name": "db"}]}))
+        .await;
+    let ip = mesh.secure.cluster.ip(20);
+    let arguments = ["-gateway", "terminating", "-register", "-service", "out", "-address", &format!("{ip}:8443")];
+    let gateway = mesh.envoy(&client, ip, mesh.token(&["out", "shop", "db"]).await, &arguments);
+    let expect_keys = async |expected: [bool; 2]| {
+        let has_keys = async || {
+            let certificates = mesh.fetch(&gateway, 19000, "/certs").await;
+            (["/svc/shop", "/svc/db"].map(|uri| certificates.contains(uri)) == expected).then_some(())
+        };
+        until(&format!("the certificates {expected:?}"), has_keys).await;
+    };
+    expect_keys([true, true]).await;
+    let identities = json!({"ServiceIdentities": [{"ServiceName": "out"}, {"ServiceName": "shop"}]});
+    mesh.secure.order("PUT", &format!("/v1/acl/token/{}", gateway.accessor), identities).await;
+    expect_keys([true, false]).await;
+    assert!(client.log().contains("\"db\" is not served"), "{}", client.log());
+}
+
+#[tokio::test]
+async fn the_command_warns_of_a_closed_grpc_port() {
+    let cluster = Cluster::new();
+    let agent = cluster.agent(1, "dev", &["-dev"]);
+    cluster.up(&agent).await;
+    let service = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}).to_string();
+    assert_eq!(cluster.put(&agent, "/v1/agent/service/register", service).await.unwrap().0, 200);
+    for (port, warns) in [(8502, false), (8599, true)] {
+        let address = format!("-grpc-addr={}:{port}", agent.ip);
+        let (code, _, error) =
+            lictor(Some(&agent), &["connect", "envoy", "-sidecar-for=web", "-envoy-binary=true", &address]);
+        assert_eq!((code, error.contains("Envoy will wait for it")), (0, warns), "{error}");
+    }
 }
 
 #[tokio::test]
