@@ -10,9 +10,10 @@ use lictor_catalog::command::{CaUpdate, MeshCommand, Successor};
 use lictor_catalog::mesh::{ConfigEntry, Intention, IntentionChange, Kind};
 use lictor_catalog::model::{
     AclPolicy, AclRole, AuthMethod, Behavior, BindingRule, Dependency, Extension, Failover, FailoverTarget, Grants,
-    Node, NodeIdentity, Secret, Sequencer, ServerState, Service, ServiceCheck, ServiceIdentity, ServicePort,
+    Node, NodeIdentity, Rotation, Secret, Sequencer, ServerState, Service, ServiceCheck, ServiceIdentity, ServicePort,
     ServiceQuery, Session, Signing, Status, Template, TemplatedPolicy, Token, TokenSpelling, Ttl,
 };
+use lictor_catalog::replication::{Intermediate, ReplicationCommand, Roots, SharedChange, SharedVersion};
 use lictor_catalog::{
     AllowAll, Authority, Autopilot, Check, Coordinate, Damaged, Index, NodeCoordinate, PreparedQuery, Query, Restore,
     Rows, Scope, Store, Txn, TxnLook, TxnOp, TxnPut,
@@ -497,6 +498,44 @@ fn feature_level_9_is_pinned() {
     assert!(encoded(&store_of(&read[..2]))[8] < 7, "a cluster without a mesh can go back to an earlier release");
 }
 
+/// What feature level 10 adds: each step of replication.
+fn sample_10() -> Vec<Entry> {
+    let version = SharedVersion { cluster: Uuid::from_u128(5), restore: Some(2), index: Index(40) };
+    let entry = serde_json::json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"});
+    let policy = AclPolicy { id: Uuid::from_u128(9), name: "copied".to_owned(), ..AclPolicy::default() };
+    let changes = vec![
+        SharedChange::DeleteAcl(AclKey::Role(Uuid::from_u128(8))),
+        SharedChange::PutAcl(AclRow::Policy(Arc::new(policy))),
+        SharedChange::DeleteEntry(Kind::ServiceResolver, "gone".to_owned()),
+        SharedChange::PutEntry(Arc::new(ConfigEntry::decode(&entry).expect("an entry"))),
+    ];
+    let ca = |id, key| Authority { id: Bytes::from_static(id), key: Bytes::from_static(key), ..Authority::default() };
+    let roots = Box::new(Roots { active: ca(b"root", b""), rotation: Rotation::default() });
+    let intermediate = Intermediate { root: Bytes::from_static(b"root"), authority: Arc::new(ca(b"dc2", b"key")) };
+    let steps = [
+        ReplicationCommand::Start { source: "dc0".to_owned(), cas: Some(Index(0)) },
+        ReplicationCommand::Stop,
+        ReplicationCommand::Start { source: "dc1".to_owned(), cas: None },
+        ReplicationCommand::Apply { restore: None, base: None, version: Some(version), changes },
+        ReplicationCommand::Ca { roots, intermediate: Some(intermediate) },
+    ];
+    let commands = [Command::FeatureLevel(10)].into_iter().chain(steps.map(Command::Replication));
+    commands.map(|command| Entry { time_ms: 2000, id: 7, command }).collect()
+}
+
+#[test]
+fn feature_level_10_is_pinned() {
+    let stored: Vec<_> = include_str!("entries.10.hex").lines().map(unhex).collect();
+    let read: Vec<_> = stored.iter().map(|bytes| Entry::decode(bytes).expect("stored earlier")).collect();
+    assert_eq!(read, sample_10());
+    assert!(read[1..].iter().all(|entry| entry.command.level() == 10));
+    let (stored, store) = (unhex(include_str!("snapshot.8.hex")), store_of(&read));
+    assert_eq!(hex(&encoded(&store)), hex(&stored));
+    assert!(stored[8] == 8 && restore(&stored, 7).expect("sound") == store);
+    assert_eq!(&*store.signer().expect("an intermediate").id, b"dc2");
+    assert!(encoded(&store_of(&read[..1]))[8] < 8, "a datacenter that is no secondary keeps its format");
+}
+
 #[test]
 fn the_scopes_of_the_mesh_are_pinned() {
     let scopes = [Scope::Connect, Scope::Ingress, Scope::Virtual].map(|scope| scope("db".to_owned()));
@@ -640,7 +679,7 @@ proptest! {
 
     /// Rows of any bytes under sound checksums: what a broken release might write.
     #[test]
-    fn restore_survives_any_rows(kinds in prop::collection::vec((0u8..28, prop::collection::vec(any::<u8>(), 0..80)), 0..6)) {
+    fn restore_survives_any_rows(kinds in prop::collection::vec((0u8..30, prop::collection::vec(any::<u8>(), 0..80)), 0..6)) {
         let mut bytes = encoded(&Store::default());
         // Keep the prologue and the header's frame, then follow with made-up frames.
         let header = 12 + 12 + u32::from_le_bytes(bytes[12..16].try_into().expect("four")) as usize;
