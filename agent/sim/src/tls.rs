@@ -100,7 +100,7 @@ impl World {
         });
     }
 
-    /// The ids of the roots that a running server trusts, the active one first.
+    /// The ids of the CAs that a running server trusts, the one that signs first.
     #[doc(hidden)]
     pub fn trusted_roots(&self, server: usize) -> Vec<Bytes> {
         self.process(server).map(|process| lock(&process.desk.tls).trusted.clone()).unwrap_or_default()

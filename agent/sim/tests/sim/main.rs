@@ -20,3 +20,4 @@ mod rename;
 mod replay;
 mod snapshot;
 mod tokens;
+mod wan;
