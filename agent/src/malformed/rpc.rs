@@ -6,9 +6,11 @@ use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::rpc::views::{Content, History, Registration, Request, Stamp, Update, ViewRequest};
 use lictor_api::rpc::{
     Answered, AskedCertificate, AskedPart, AskedSettings, AskedToFollow, ENVELOPE_MAX, Forwarded, Hello, Malformed,
-    News, Signature, Submission, Submitted, Told, VERSION, decode, decode_answered, decode_request, encode,
+    News, Signature, Submission, Submitted, Told, VERSION, decode, decode_answered, decode_request, encode, wan,
 };
 use lictor_base::malformed::{Seeds, Verdict, survives};
+use lictor_catalog::command::AclKey;
+use lictor_catalog::replication::{SharedChange, SharedVersion};
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Command, Index, KvCommand, Outcome};
 use lictor_core::unserved::Unserved;
@@ -44,6 +46,10 @@ pub(super) fn message(bytes: &[u8]) -> Verdict {
         one::<AskedCertificate>(bytes),
         one::<AskedSettings>(bytes),
         one::<Told>(bytes),
+        one::<wan::Greeting>(bytes),
+        one::<wan::Request>(bytes),
+        one::<(String, wan::PartRequest)>(bytes),
+        one::<Result<wan::SharedUpdate, wan::WanError>>(bytes),
     ];
     if accepted.contains(&true) { Ok(()) } else { Err(Malformed.to_string()) }
 }
@@ -85,7 +91,14 @@ pub(super) fn messages() -> Seeds {
     let content = Content::Rows { scope: scope.clone(), whole: false, fingerprint: 7 };
     let view = AskedToFollow { scope: scope.clone(), known: Some((7, Index(3))) };
     let fetch = ViewRequest { sent: 5, scope: scope.clone(), token: "secret".to_owned(), max_age: stamp.age };
+    let version = SharedVersion { cluster: Uuid::from_u128(7), restore: None, index: Index(9) };
+    let changes = vec![SharedChange::DeleteAcl(AclKey::Token(Uuid::from_u128(3)))];
+    let shared = wan::SharedUpdate { version, is_full: false, changes, roots: None };
     vec![
+        ("wan-hello", encode(&wan::Greeting { from: hello.clone(), to: "dc2".to_owned() }).to_vec()),
+        ("wan-call", encode(&wan::Request::Call { call: call.clone().into(), budget_ms: 7, shared: true }).to_vec()),
+        ("wan-poll", encode(&wan::Request::Shared { known: Some(version), token: "secret".to_owned() }).to_vec()),
+        ("wan-changes", encode(&Ok::<_, wan::WanError>(shared)).to_vec()),
         ("view", encode(&fetch).to_vec()),
         ("watch", encode(&Request::Watch { sent: 5, view, min_index: Index(8) }).to_vec()),
         ("update", encode(&Update { request: 5, stamp, token_expires_ms: Some(1000), content }).to_vec()),

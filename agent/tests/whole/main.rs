@@ -67,4 +67,5 @@ mod tls;
 mod troubles;
 mod txn;
 mod ui;
+mod wan;
 mod watch;

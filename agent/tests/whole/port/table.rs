@@ -2,16 +2,20 @@
 
 use super::client::{Port, certificate_of, contains, forwarded, hello, submission};
 use super::{SECRET, cluster, registration};
+use crate::cluster::LICTOR;
 use crate::production::Secure;
 use bytes::Bytes;
 use lictor_agent::call::Consistency;
 use lictor_agent::rpc::{
-    AskedCertificate, AskedPart, AskedSettings, AskedToFollow, AskedToSave, Submitted, Told, decode, encode,
+    AskedCertificate, AskedPart, AskedSettings, AskedToFollow, AskedToSave, Forwarded, Hello, Submitted, Told, decode,
+    encode,
 };
 use lictor_agent::runtime::rpc::frame;
+use lictor_api::rpc::wan;
 use lictor_catalog::{Authorizer as _, Index, Outcome, Scope};
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::process::Command;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -19,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 24] = [
+const TABLE: [(&str, &str); 29] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -45,6 +49,13 @@ const TABLE: [(&str, &str); 24] = [
     ("/bootstrap", "-----Y-"),
     ("/certificate", "------Y"),
     ("/settings", "-------"),
+    ("/relay/part", "--ooooY"),
+    // There is no other datacenter.
+    ("/relay/save", "-------"),
+    // None of these callers is a server of another datacenter.
+    ("/wan/hello", "-------"),
+    ("/wan", "-------"),
+    ("/wan/save", "-------"),
 ];
 
 fn request(path: &str, token: &str) -> Bytes {
@@ -67,7 +78,17 @@ fn request(path: &str, token: &str) -> Bytes {
         "/follow" => stream(encode(&watch)),
         "/subscribe/2" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
         "/save" => encode(&save),
-        "/save/2" => encode(&(save, token)),
+        "/save/2" | "/wan/save" => encode(&(save, token)),
+        "/relay/save" => encode(&(save, token, "dc2")),
+        "/relay/part" => encode(&(datacenter, wan::PartRequest { scope, token, max_age: Duration::MAX })),
+        "/wan/hello" => {
+            let from = Hello { datacenter: "dc2".to_owned(), ..decode(&hello("db1", Uuid::nil())).unwrap() };
+            encode(&wan::Greeting { from, to: datacenter })
+        }
+        "/wan" => {
+            let Forwarded { call, budget_ms, .. } = decode(&request("/call", &token)).unwrap();
+            encode(&wan::Request::Call { call: Box::new(call), budget_ms, shared: false })
+        }
         "/certificate" => {
             let key = lictor_agent::ca::authority::generate().unwrap().public;
             encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token })
@@ -95,7 +116,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
         (403, _) => return '-',
         // The empty message has reached its decoder.
         (400, "/letters" | "/state" | "/bootstrap") => true,
-        (200, "/hello" | "/save" | "/save/2" | "/certificate" | "/settings") => true,
+        (200, "/hello" | "/wan/hello" | "/save" | "/save/2" | "/wan/save" | "/certificate" | "/settings") => true,
         (200, "/submit" | "/submit/2") => decode(&body) == Ok(Submitted::Applied(Outcome::Done)),
         (200, "/identify") => decode::<Told>(&body).unwrap().unwrap().rights.service_read(SECRET),
         (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
@@ -143,6 +164,39 @@ async fn every_path_serves_only_what_its_caller_may_have() {
                 row.push(verdict(&port, path, token).await);
             }
             assert_eq!(row, expected, "{path} at {}", server.name);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_of_another_datacenter_needs_a_token_and_never_reaches_consensus() {
+    let (secure, _client) = cluster(1).await;
+    let operator = secure.folder.join("operator");
+    let create = ["tls", "cert", "create", "-server", "-dc=dc2"];
+    assert!(Command::new(LICTOR).args(create).current_dir(&operator).output().unwrap().status.success());
+    let read = |end| std::fs::read(operator.join(format!("dc2-server-consul-0{end}.pem"))).unwrap();
+    // It also claims to be a member of this datacenter.
+    let port = Port::open(&secure, Some(&[read(""), read("-key")].concat()), "db1").await;
+
+    let mut anonymous = String::new();
+    for path in ["/wan", "/wan/hello", "/wan", "/wan/save", "/letters", "/state", "/bootstrap"] {
+        anonymous.push(verdict(&port, path, "").await);
+    }
+    assert_eq!(anonymous, "-Yo----");
+    for path in ["/wan", "/wan/save"] {
+        assert_eq!(verdict(&port, path, &secure.root).await, 'Y', "{path}");
+    }
+
+    let reader = secure.token("reader", r#"acl = "read" operator = "write" mesh = "write""#).await;
+    for (token, is_allowed) in [("", false), (&*reader, false), (&*secure.root, true)] {
+        let key = lictor_agent::ca::authority::generate().unwrap().public;
+        let token = token.to_owned();
+        let requests =
+            [wan::Request::Shared { known: None, token: token.clone() }, wan::Request::Intermediate { key, token }];
+        for request in requests {
+            let response = port.post("/wan", encode(&request)).await.1;
+            let is_denied = matches!(decode(&response), Ok(Err::<(), _>(wan::WanError::Denied(_))));
+            assert_eq!((response[0] == 0, is_denied), (is_allowed, !is_allowed), "{request:?}");
         }
     }
 }

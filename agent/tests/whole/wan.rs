@@ -1,0 +1,188 @@
+//! Two datacenters: `dc1`, the primary, on hosts 1 to 9, and `dc2` on hosts 11 to 19.
+
+use crate::cluster::{Agent, Cluster, ask, lictor, until};
+use crate::dig;
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::RecordType;
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+use std::net::TcpListener;
+
+const ROOT: &str = "aaaaaaaa-0000-4000-8000-000000000001";
+
+fn server(cluster: &Cluster, host: u8, config: &str) -> Agent {
+    let datacenter = format!("-datacenter=dc{}", 1 + host / 10);
+    let args = ["-server", "-bootstrap-expect=1", &datacenter, &format!("-hcl={config}")];
+    cluster.agent(host, &format!("server{host}"), &args)
+}
+
+fn joins(cluster: &Cluster) -> String {
+    format!(r#"retry_join_wan = ["{}"] retry_interval_wan = "200ms""#, cluster.ip(1))
+}
+
+fn acl(tokens: &str) -> String {
+    let acl = format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ agent = "{ROOT}" {tokens} }} }}"#);
+    format!(r#"primary_datacenter = "dc1" connect {{ enabled = true }} {acl}"#)
+}
+
+/// The body of the first response with this status that contains the text.
+async fn response(cluster: &Cluster, agent: &Agent, token: &str, path: &str, (status, text): (u16, &str)) -> String {
+    cluster.up(agent).await;
+    until(&format!("{status} {text} at {path}"), async || {
+        let response = ask(cluster, agent, token, "GET", path, &Value::Null).await;
+        (response.0 == status && response.1.contains(text)).then_some(response.1)
+    })
+    .await
+}
+
+async fn put(cluster: &Cluster, agent: &Agent, path: &str, body: Value) -> Value {
+    let (status, response) = ask(cluster, agent, ROOT, "PUT", path, &body).await;
+    assert_eq!(status, 200, "{path}: {response}");
+    serde_json::from_str(&response).unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frozen_datacenter_is_refused_and_a_client_agent_keeps_its_names() {
+    let cluster = Cluster::new();
+    let (home, away) = (server(&cluster, 1, ""), server(&cluster, 11, &joins(&cluster)));
+    let client = cluster.agent(4, "client", &[&format!("-retry-join={}", home.ip)]);
+    response(&cluster, &client, "", "/v1/catalog/nodes?dc=dc2", (200, "server11")).await;
+    let web = json!({"Datacenter": "dc2", "Node": "far", "Address": "192.0.2.7", "Service": {"Service": "web"}});
+    put(&cluster, &client, "/v1/catalog/register", web).await;
+    let look_up = async |name| dig::ask(client.ip, name, RecordType::A).await;
+    let found = Some((ResponseCode::NoError, vec!["192.0.2.7".to_owned()]));
+    assert_eq!(look_up("web.service.dc2.consul").await, found);
+    assert_eq!(look_up("web.service.consul").await.unwrap().0, ResponseCode::NXDomain);
+
+    away.signal(Signal::SIGSTOP);
+    let (read, write) = tokio::join!(
+        cluster.get(&client, "/v1/kv/a?dc=dc2&index=99999&wait=10m"),
+        cluster.put(&client, "/v1/kv/a?dc=dc2", "1")
+    );
+    let (read, write) = (read.unwrap(), write.unwrap());
+    assert!(
+        read.0 == 500 && read.1.starts_with("datacenter dc2 is unreachable: the last contact was at 2"),
+        "{read:?}"
+    );
+    assert!(write.0 == 500 && write.1.starts_with("outcome unknown: datacenter dc2"), "{write:?}");
+    let refused = cluster.put(&client, "/v1/kv/b?dc=dc2", "1").await.unwrap();
+    assert_eq!(refused, read, "a later write is not sent");
+
+    until("a stale answer", async || {
+        let answer = dig::edns(client.ip, "web.service.dc2.consul", RecordType::A).await?;
+        assert_eq!(answer.answers.len(), 1);
+        answer.edns?.option(15.into()).map(drop)
+    })
+    .await;
+    assert_eq!(look_up("other.service.dc2.consul").await.unwrap().0, ResponseCode::ServFail);
+    let usage = cluster.http.get(client.url("/v1/operator/usage?global")).send().await.unwrap();
+    assert_eq!(
+        (usage.status().as_u16(), &usage.headers()["x-lictor-missing-datacenters"]),
+        (200, &"dc2".parse().unwrap())
+    );
+    response(&cluster, &client, "", "/v1/catalog/datacenters", (200, r#"["dc1","dc2"]"#)).await;
+    until("the trouble", async || lictor(Some(&client), &["troubles"]).1.contains("dc2").then_some(())).await;
+
+    away.signal(Signal::SIGCONT);
+    response(&cluster, &client, "", "/v1/kv/b?dc=dc2", (404, "")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() {
+    let cluster = Cluster::new();
+    let mut servers = [server(&cluster, 1, ""), server(&cluster, 11, "")];
+    for server in &servers {
+        response(&cluster, server, "", "/v1/catalog/nodes", (200, "server")).await;
+    }
+    assert_eq!(lictor(Some(&servers[0]), &["join", "-wan", &servers[1].ip.to_string()]).0, 0);
+    put(&cluster, &servers[0], "/v1/kv/far?dc=dc2", json!(1)).await;
+    until("the file", async || servers.iter().all(|server| server.dir.join("wan-peers").exists()).then_some(())).await;
+    servers.iter_mut().for_each(Agent::kill);
+    servers.iter_mut().for_each(Agent::start);
+    response(&cluster, &servers[0], "", "/v1/kv/far?dc=dc2", (200, "far")).await;
+
+    let file = cluster.dir.join("dc2.snap").display().to_string();
+    let (code, _, error) = lictor(Some(&servers[0]), &["snapshot", "save", "-datacenter=dc2", &file]);
+    assert_eq!(code, 0, "{error}");
+    assert!(lictor(None, &["snapshot", "inspect", "-kvdetails", &file]).1.contains("far"));
+    let (code, _, error) = lictor(Some(&servers[0]), &["snapshot", "restore", "-datacenter=dc2", &file]);
+    assert_eq!(code, 1, "{error}");
+    response(&cluster, &servers[0], "", "/v1/kv/far", (404, "")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_starts_although_the_wan_port_is_taken() {
+    let cluster = Cluster::new();
+    let _taken = TcpListener::bind((cluster.ip(1), 8302)).unwrap();
+    let server = server(&cluster, 1, "");
+    response(&cluster, &server, "", "/v1/catalog/nodes", (200, "server1")).await;
+    assert!(server.log().contains("this server reaches no other datacenter"), "{}", server.log());
+    assert_eq!(lictor(Some(&server), &["join", "-wan", &cluster.ip(11).to_string()]).0, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_secondary_follows_a_restore_of_its_primary_and_signs_with_an_intermediate() {
+    let cluster = Cluster::new();
+    let mut primary = server(&cluster, 1, &acl(&format!(r#"initial_management = "{ROOT}""#)));
+    let mut secondary = server(&cluster, 11, &(acl(&format!(r#"replication = "{ROOT}""#)) + &joins(&cluster)));
+    response(&cluster, &secondary, ROOT, "/v1/acl/token/self", (200, ROOT)).await;
+    let file = cluster.dir.join("dc1.snap").display().to_string();
+    let snapshot = |agent: &Agent, verb| lictor(Some(agent), &["snapshot", verb, &format!("-token={ROOT}"), &file]).0;
+    assert_eq!(snapshot(&primary, "save"), 0);
+
+    // The secondary has a write as soon as it is acknowledged.
+    let token =
+        put(&cluster, &secondary, "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": "web"}]})).await;
+    let web = token["SecretID"].as_str().unwrap();
+    let local = put(&cluster, &secondary, "/v1/acl/token", json!({"Local": true})).await;
+    response(&cluster, &primary, web, "/v1/acl/token/self", (200, web)).await;
+    response(&cluster, &primary, local["SecretID"].as_str().unwrap(), "/v1/acl/token/self", (403, "")).await;
+
+    // Without the primary, also after a restart.
+    let roots = "/v1/agent/connect/ca/roots";
+    let expected: Value =
+        serde_json::from_str(&response(&cluster, &primary, web, roots, (200, "BEGIN")).await).unwrap();
+    response(&cluster, &secondary, web, roots, (200, expected["ActiveRootID"].as_str().unwrap())).await;
+    primary.kill();
+    secondary.kill();
+    secondary.start();
+    let leaf = response(&cluster, &secondary, web, "/v1/agent/connect/ca/leaf/web", (200, "BEGIN")).await;
+    let leaf: Value = serde_json::from_str(&leaf).unwrap();
+    let domain = expected["TrustDomain"].as_str().unwrap();
+    assert_eq!(leaf["ServiceURI"], format!("spiffe://{domain}/ns/default/dc/dc2/svc/web"));
+    assert_eq!(leaf["CertPEM"].as_str().unwrap().matches("BEGIN").count(), 2, "the leaf and the intermediate");
+    response(&cluster, &secondary, "", "/v1/acl/replication", (200, "LagSeconds")).await;
+
+    primary.start();
+    response(&cluster, &primary, ROOT, "/v1/acl/token/self", (200, ROOT)).await;
+    assert_eq!(snapshot(&primary, "restore"), 0);
+    response(&cluster, &secondary, web, "/v1/acl/token/self", (403, "")).await;
+    response(&cluster, &secondary, local["SecretID"].as_str().unwrap(), "/v1/acl/token/self", (200, "")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_datacenter_with_its_own_entries_keeps_them_until_an_operator_starts_replication() {
+    let cluster = Cluster::new();
+    let config = r#"primary_datacenter = "dc1" connect { enabled = true }"#;
+    let (primary, joining) = (server(&cluster, 1, config), server(&cluster, 11, config));
+    for (server, name) in [(&primary, "shared"), (&joining, "own")] {
+        response(&cluster, server, "", "/v1/agent/connect/ca/roots", (200, "BEGIN")).await;
+        put(&cluster, server, "/v1/config", json!({"Kind": "service-defaults", "Name": name})).await;
+    }
+    put(&cluster, &joining, &format!("/v1/agent/join/{}?wan=1", primary.ip), Value::Null).await;
+    let status = || lictor(Some(&joining), &["operator", "replication", "status"]).1;
+    until("the conflict", async || status().contains(r#"service-defaults "own""#).then_some(())).await;
+    until("the trouble", async || lictor(Some(&joining), &["troubles"]).1.contains("replication").then_some(())).await;
+    response(&cluster, &joining, "", "/v1/config/service-defaults/own", (200, "own")).await;
+
+    let (code, _, error) = lictor(Some(&joining), &["operator", "replication", "start"]);
+    assert_eq!(code, 0, "{error}");
+    let entries = response(&cluster, &joining, "", "/v1/config/service-defaults", (200, "shared")).await;
+    assert!(!entries.contains("own"), "{entries}");
+    // Certificates from its own root stay valid.
+    until("both roots", async || {
+        let roots = cluster.json(&joining, "/v1/agent/connect/ca/roots").await;
+        (roots["Roots"].as_array()?.len() == 2).then_some(())
+    })
+    .await;
+}
