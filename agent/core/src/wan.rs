@@ -9,6 +9,7 @@ use crate::server::tags::Own;
 use crate::view::WanView;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+
 use lictor_config::facts::Facts;
 use lictor_gossip::{BadKey, Gossip, GossipConfig, Identity, Key, Member, MemberEvent, MemberStatus, Output};
 use std::collections::BTreeMap;

@@ -206,11 +206,13 @@ impl Gossip {
         self.coordinates.get_or_insert_default();
     }
 
-    /// The coordinate that a member last reported, after [`Self::record_coordinates`].
+    /// The coordinate that a member last reported, after [`Self::record_coordinates`]. Until its first probe it is that
+    /// of a new member, with the largest error.
     #[doc(hidden)]
     #[must_use]
     pub fn coordinate_of(&self, id: Uuid) -> Option<Coordinate> {
-        if id == self.card.id { self.coordinate() } else { self.coordinates.as_ref()?.get(&id).copied() }
+        let (own, others) = (self.coordinate()?, self.coordinates.as_ref()?);
+        Some(if id == self.card.id { own } else { others.get(&id).copied().unwrap_or_else(crate::vivaldi::origin) })
     }
 
     /// The current identity of this agent; the counter rises when it was declared dead and came back.

@@ -43,7 +43,7 @@ pub async fn rejoin<H: Host>(host: &H, members: &[SocketAddr], interval: Duratio
 /// # Errors
 /// The error of the last attempt.
 pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries: u32) -> Result<(), String> {
-    let joined = repeat(host, Act::JoinConfigured(names.to_vec()), "join", interval, tries).await;
+    let joined = repeat(host, Act::JoinConfigured(names.to_vec()), "", interval, tries).await;
     let count = joined.map_err(|problem| format!("retry_join gave up after {tries} tries (retry_max): {problem}"))?;
     tracing::info!("joined the cluster through {count} of {:?}", redacted(names));
     Ok(())
@@ -51,7 +51,7 @@ pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries
 
 /// As [`join`], for the WAN pool. A server that gives up serves its own datacenter.
 pub async fn join_wan<H: Host>(host: &H, names: &[String], interval: Duration, tries: u32) {
-    match repeat(host, Act::JoinWan { names: names.to_vec(), configured: true }, "WAN join", interval, tries).await {
+    match repeat(host, Act::JoinWan { names: names.to_vec(), configured: true }, "WAN ", interval, tries).await {
         Ok(count) => tracing::info!("joined the WAN through {count} of {:?}", redacted(names)),
         Err(problem) => tracing::error!("the WAN is not joined, after {tries} tries: {problem}"),
     }
@@ -62,7 +62,7 @@ fn redacted(names: &[String]) -> Vec<String> {
 }
 
 /// Returns how many members were reached, or the problem of the last attempt.
-async fn repeat<H: Host>(host: &H, join: Act, what: &str, interval: Duration, tries: u32) -> Result<usize, String> {
+async fn repeat<H: Host>(host: &H, join: Act, prefix: &str, interval: Duration, tries: u32) -> Result<usize, String> {
     let mut pause = FIRST_PAUSE.min(interval);
     let mut tried = 0;
     loop {
@@ -75,7 +75,7 @@ async fn repeat<H: Host>(host: &H, join: Act, what: &str, interval: Duration, tr
         if tries > 0 && tried >= tries {
             return Err(problem);
         }
-        tracing::warn!("{what} failed, trying again in {pause:?}: {problem}");
+        tracing::warn!("{prefix}join failed, trying again in {pause:?}: {problem}");
         host.pause(pause, host.leadership()).await;
         pause = (pause * 2).min(interval);
     }

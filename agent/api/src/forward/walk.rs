@@ -200,8 +200,11 @@ pub fn budget_ms<H: Host>(host: &H, deadline: Instant) -> u64 {
 async fn walk<H: Host>(host: &H, way: &Way<'_>) -> Result<Reply, Unserved> {
     let blocks_until = Wait::of(host, way).map(|wait| wait.until);
     let ended = repeat_blocking(host, way.hops, way.operation(), blocks_until, || attempt(host, way)).await?;
-    let reply =
+    let mut reply =
         ended.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, way.route, || host.view().applied));
+    if reply.status == 500 && http::options::remote_datacenter(host.facts(), way.call).is_some() {
+        reply = answer::failed_remote_read(reply, way.route);
+    }
     Ok(composite::with_default_policy(host, way, reply))
 }
 

@@ -134,7 +134,17 @@ pub(super) fn dated(context: &Context<'_>, consistency: Consistency, reply: Repl
 /// Adds what Consul tells of the state when it refuses a read.
 #[must_use]
 pub fn refused_read(reply: Reply, route: &Route, index: impl FnOnce() -> Index) -> Reply {
-    if reply.status != 403 || !route.tells_index() || reply.header("x-consul-index").is_some() {
+    if reply.status == 403 { with_refusal_headers(reply, route, index) } else { reply }
+}
+
+/// As [`refused_read`], when another datacenter cannot be read. No index of this one would be true there.
+#[must_use]
+pub(crate) fn failed_remote_read(reply: Reply, route: &Route) -> Reply {
+    with_refusal_headers(reply, route, || Index(1))
+}
+
+fn with_refusal_headers(reply: Reply, route: &Route, index: impl FnOnce() -> Index) -> Reply {
+    if !route.tells_index() || reply.header("x-consul-index").is_some() {
         return reply;
     }
     read_headers(reply, index(), false, 0).with("x-consul-query-backend", "blocking-query")

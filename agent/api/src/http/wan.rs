@@ -122,7 +122,7 @@ pub(super) struct Replication<'a> {
     last_success: String,
     last_error: String,
     last_error_message: &'a str,
-    /// For how long changes may have been missed; an addition to Consul's API.
+    /// For how long changes may have been missed; an addition to Consul's API, where 0 is omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_seconds: Option<u64>,
     /// This datacenter's own rows that replication would delete or change; an addition to Consul's API.
@@ -137,8 +137,8 @@ pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &Wa
     let time = |unix_ms: Option<u64>| unix_ms.map_or_else(|| acl::NEVER.to_owned(), wire::rfc3339);
     let enabled = confirmed.is_some();
     // `/v1/acl/replication` needs no token, and these name policies and tokens.
-    let may_read =
-        call.path.starts_with("/v1/operator/") && context.speaker.may.allows(Access::Read, Resource::Acl, "");
+    let is_own_route = call.path.starts_with("/v1/operator/");
+    let may_read = is_own_route && context.speaker.may.allows(Access::Read, Resource::Acl, "");
     let shown = Replication {
         enabled,
         running: enabled && copy.is_some(),
@@ -150,7 +150,11 @@ pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &Wa
         last_success: time(*success_unix_ms),
         last_error: time(error.as_ref().map(|(unix_ms, _)| *unix_ms)),
         last_error_message: error.as_ref().map_or("", |(_, message)| message),
-        lag_seconds: status.replication.lag(context.now).map(|lag| lag.as_secs()),
+        lag_seconds: status
+            .replication
+            .lag(context.now)
+            .map(|lag| lag.as_secs())
+            .filter(|lag| is_own_route || *lag > 0),
         conflicts: if may_read { conflicts } else { &[] },
     };
     wire::reply(context, call, &shown)
