@@ -9,6 +9,7 @@ use crate::mesh::{
 };
 use crate::model::{Authority, Index, Rotation, Service, folded};
 use crate::store::{Store, Watch};
+use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -64,8 +65,8 @@ pub enum MeshRows {
     GatewayServices(Vec<GatewayService>),
     /// The catalog and its gateways.
     Summary(Box<Summary>),
-    /// The active root, and the earlier ones.
-    Roots(Option<Arc<Authority>>, Option<Arc<Rotation>>),
+    /// The active root, the earlier ones, and this datacenter's intermediates under the active one in DER.
+    Roots(Option<Arc<Authority>>, Option<Arc<Rotation>>, Vec<Bytes>),
 }
 
 /// A name may follow a namespace and a partition, which are ignored: there are only the default ones.
@@ -141,7 +142,11 @@ impl MeshQuery {
             }
             Self::Roots => {
                 let index = store.authority().map_or(Index(0), |authority| authority.modify_index);
-                return (index, Rows::Mesh(MeshRows::Roots(store.authority().cloned(), store.rotation().cloned())));
+                let active = store.authority().cloned();
+                let own =
+                    store.intermediates().iter().filter(|one| active.as_ref().is_some_and(|root| root.id == one.root));
+                let own = own.map(|one| one.authority.certificate.clone()).collect();
+                return (index, Rows::Mesh(MeshRows::Roots(active, store.rotation().cloned(), own)));
             }
         };
         (entries.index, Rows::Mesh(rows))

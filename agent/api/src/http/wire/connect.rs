@@ -5,6 +5,7 @@ use super::{Encoded, go};
 use crate::ca::authority::{Certificate, FIRST_SERIAL, trust_domain};
 use crate::ca::pem;
 use crate::call::{Encoding, Form};
+use bytes::Bytes;
 use lictor_base::time::format_duration;
 use lictor_catalog::Authority;
 use lictor_catalog::model::{Rotation, Signing};
@@ -21,17 +22,31 @@ const KEPT_HEADERS: &[(&str, &str)] = &[("x-cache", "HIT"), ("age", "0")];
 
 /// The roots, or the settings of the CA.
 pub(super) fn encode(authority: Option<&Authority>, rotation: Option<&Rotation>, encoding: &Encoding) -> Encoded {
-    let pretty = encoding.pretty;
+    encode_with(authority, rotation, &[], encoding)
+}
+
+/// As [`encode`], with the intermediates of a secondary datacenter in DER.
+pub(super) fn encode_with(
+    authority: Option<&Authority>,
+    rotation: Option<&Rotation>,
+    intermediates: &[Bytes],
+    encoding: &Encoding,
+) -> Encoded {
+    let (pretty, intermediates) = (encoding.pretty, intermediates.iter().map(|der| pem::certificate(der)));
     match &encoding.form {
         Form::Pem => {
-            let text: String =
-                WireRoots::of(authority, rotation).roots.into_iter().map(|root| root.root_cert).collect();
+            let mut roots = WireRoots::of(authority, rotation).roots.into_iter().map(|root| root.root_cert);
+            let text: String = roots.next().into_iter().chain(intermediates).chain(roots).collect();
             Encoded { content_type: Some("application/pem-certificate-chain"), ..Encoded::json(text.into_bytes()) }
         }
         Form::Configuration => Encoded::json(go::to_vec(&WireConfiguration::of(authority, rotation), pretty, 256)),
         form => {
             let headers: &[_] = if *form == Form::Kept { KEPT_HEADERS } else { &[] };
-            Encoded { headers, ..Encoded::json(go::to_vec(&WireRoots::of(authority, rotation), pretty, 2048)) }
+            let mut roots = WireRoots::of(authority, rotation);
+            if let Some(active) = roots.roots.first_mut().filter(|_| intermediates.len() > 0) {
+                active.intermediate_certs.get_or_insert_default().extend(intermediates);
+            }
+            Encoded { headers, ..Encoded::json(go::to_vec(&roots, pretty, 2048)) }
         }
     }
 }
@@ -119,7 +134,7 @@ struct WireRoot {
     not_after: String,
     #[serde(rename = "RootCert")]
     root_cert: String,
-    intermediate_certs: Option<[String; 1]>,
+    intermediate_certs: Option<Vec<String>>,
     active: bool,
     private_key_type: &'static str,
     private_key_bits: u32,
@@ -152,7 +167,7 @@ impl WireRoot {
             not_before: rfc3339(not_before * 1000),
             not_after: rfc3339(not_after * 1000),
             root_cert: pem::certificate(certificate),
-            intermediate_certs: (!cross_signed.is_empty()).then(|| [pem::certificate(cross_signed)]),
+            intermediate_certs: (!cross_signed.is_empty()).then(|| vec![pem::certificate(cross_signed)]),
             active,
             private_key_type,
             private_key_bits,

@@ -49,8 +49,8 @@ pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datace
             let subject = if let Some(MeshQuery::Summary(query)) = query { query.subject.as_deref() } else { None };
             return ui::summary(summary, subject, encoding, datacenter);
         }
-        (MeshRows::Roots(authority, rotation), _) => {
-            return connect::encode(authority.as_deref(), rotation.as_deref(), encoding);
+        (MeshRows::Roots(authority, rotation, intermediates), _) => {
+            return connect::encode_with(authority.as_deref(), rotation.as_deref(), intermediates, encoding);
         }
     };
     Encoded::json(go::to_vec(&Verbatim(&body), encoding.pretty, body.len()))
