@@ -5,7 +5,7 @@ use crate::intentions::Intentions;
 use lictor_catalog::mesh::{Chain, GatewayService, IngressGateway, MeshSettings, Proxy, ServiceResolver};
 use lictor_catalog::model::Secret;
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The value of a [`Resource`](crate::Resource). It is cheap to clone.
@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub enum Data {
     /// The resource does not exist.
     Missing,
-    /// The agent has refused every request so far, for this reason.
+    /// The agent has refused every request so far, or another datacenter has answered none, for this reason.
     Refused(Arc<str>),
     Registration(Arc<Registration>),
     Roots(Arc<Roots>),
@@ -23,8 +23,12 @@ pub enum Data {
     Instances(Instances),
     Query {
         service: String,
+        /// Where the instances are.
+        datacenter: String,
         instances: Instances,
     },
+    Names(Arc<BTreeSet<String>>),
+    ResolverEntries(Arc<[ServiceResolver]>),
     MeshEntry(Arc<MeshSettings>),
     IngressEntry(Arc<IngressGateway>),
     ResolverEntry(Arc<ServiceResolver>),
@@ -35,7 +39,7 @@ pub enum Data {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Registration {
-    /// `connect-proxy`, `ingress-gateway` or `terminating-gateway`.
+    /// `connect-proxy`, `ingress-gateway`, `terminating-gateway` or `mesh-gateway`.
     pub kind: String,
     #[serde(rename = "ID")]
     pub id: String,
@@ -44,6 +48,8 @@ pub struct Registration {
     pub port: u16,
     pub tagged_addresses: BTreeMap<String, TaggedAddress>,
     pub proxy: Proxy,
+    /// Empty for a proxy that is not registered.
+    pub datacenter: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -150,6 +156,7 @@ pub(crate) struct HealthEntry {
 #[serde(rename_all = "PascalCase")]
 struct Node {
     address: String,
+    tagged_addresses: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -157,6 +164,7 @@ struct Node {
 struct Service {
     address: String,
     port: u16,
+    tagged_addresses: Option<BTreeMap<String, TaggedAddress>>,
     weights: Option<Weights>,
     meta: Option<BTreeMap<String, String>>,
     locality: Option<Locality>,
@@ -184,9 +192,15 @@ struct Check {
 }
 
 impl HealthEntry {
-    /// `None` if it has no port.
-    pub(crate) fn into_instance(self) -> Option<Instance> {
+    /// `None` if it has no port. As in Consul, an instance in another datacenter is reached at its tagged address `wan`.
+    pub(crate) fn into_instance(self, is_remote: bool) -> Option<Instance> {
         let Self { node, service, checks } = self;
+        let wan =
+            service.tagged_addresses.filter(|_| is_remote).and_then(|mut all| all.remove("wan")).unwrap_or_default();
+        let node_wan = node.tagged_addresses.filter(|_| is_remote).and_then(|mut all| all.remove("wan"));
+        let hosts = [wan.address, service.address, node_wan.unwrap_or_default(), node.address];
+        let host = hosts.into_iter().find(|host| !host.is_empty()).unwrap_or_default();
+        let port = if wan.port == 0 { service.port } else { wan.port };
         let health = checks.iter().flatten().map(|check| match &*check.status {
             "passing" => Health::Passing,
             "warning" => Health::Warning,
@@ -195,10 +209,9 @@ impl HealthEntry {
         });
         let health = health.max().unwrap_or(Health::Passing);
         let weight = |weights: Weights| if health == Health::Warning { weights.warning } else { weights.passing };
-        let host = if service.address.is_empty() { node.address } else { service.address };
-        (service.port != 0).then(|| Instance {
+        (port != 0).then(|| Instance {
             host: host.trim_matches(['[', ']']).to_owned(),
-            port: service.port,
+            port,
             health,
             weight: service.weights.map_or(1, weight),
             zone: service.locality.unwrap_or_default().zone,

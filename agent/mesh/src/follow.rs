@@ -56,9 +56,9 @@ impl<F: FnMut(&Resource) -> W, W: Stream<Item = Data>> Follower<F, W> {
     fn assemble(&mut self) -> Option<Result<Snapshot, Incomplete>> {
         let mut assembly = Assembly::new(&self.data);
         let result = assembly.snapshot(&self.source, self.snapshot.as_ref());
-        let needs = assembly.needs;
+        let Assembly { needs, is_waiting, .. } = assembly;
         // An attempt that waits for data has not seen everything that it will need.
-        if !matches!(result, Err(None)) {
+        if !is_waiting {
             self.watches.retain(|resource, _| needs.contains(resource));
             self.data.retain(|resource, _| needs.contains(resource));
         }

@@ -26,6 +26,8 @@ pub use assembly::{Incomplete, Source};
 pub use data::{Data, Health, Instance, Instances, Leaf, Registration, Roots, TaggedAddress};
 pub use follow::follow;
 pub use intentions::Intentions;
-pub use resource::Resource;
-pub use snapshot::{ExposedPath, Inbound, Ingress, Linked, Network, Outbound, Role, Sidecar, Snapshot};
+pub use resource::{Remote, Resource};
+pub use snapshot::{
+    ExposedPath, Inbound, Ingress, Linked, LocalTarget, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot,
+};
 pub use watch::watch;

@@ -7,10 +7,13 @@ use lictor_catalog::mesh::{Chain, ChainOverrides, Intention};
 use lictor_catalog::query::qualified_name;
 use lictor_notation::weak;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+
+/// Another datacenter, or `None` for the agent's own.
+pub type Remote = Option<String>;
 
 /// Something that can be watched. Equal resources have equal data for one token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -24,15 +27,24 @@ pub enum Resource {
     Chain {
         service: String,
         overrides: ChainOverrides,
+        /// That of the targets that name none. The chain is still compiled in the agent's own.
+        datacenter: Remote,
     },
     /// With `connect`, the proxies of the service instead of the service itself.
     Instances {
         service: String,
         filter: String,
         connect: bool,
+        datacenter: Remote,
     },
     /// A prepared query, by name or ID.
-    Query(String),
+    Query(String, Remote),
+    /// The names of all services.
+    Services,
+    /// The names of the services that are mesh gateways.
+    MeshGateways(Remote),
+    Datacenters,
+    ResolverEntries,
     MeshEntry,
     IngressEntry(String),
     ResolverEntry(String),
@@ -40,8 +52,29 @@ pub enum Resource {
 }
 
 impl Resource {
+    /// The other datacenter that it is read from.
+    fn remote(&self) -> Option<&String> {
+        match self {
+            Self::Instances { datacenter, .. } | Self::Query(_, datacenter) | Self::MeshGateways(datacenter) => {
+                datacenter.as_ref()
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether another datacenter can delay the response. Any prepared query may fail over to one.
+    pub(crate) fn depends_on_wan(&self) -> bool {
+        self.remote().is_some() || matches!(self, Self::Query(..))
+    }
+
     /// A request that does not block.
     pub(crate) fn request(&self) -> Request {
+        let mut request = self.local_request();
+        request.query.extend(self.remote().map(|name| ("dc", name.clone())));
+        request
+    }
+
+    fn local_request(&self) -> Request {
         let get = |path, name: &str| Request { path, name: name.to_owned(), ..Request::default() };
         match self {
             // Without the parameter, an agent that has no server would omit the defaults, which may restrict traffic.
@@ -54,18 +87,26 @@ impl Resource {
                 query: vec![("by", "destination".to_owned()), ("name", qualified_name(service))],
                 ..get("/v1/connect/intentions/match", "")
             },
-            Self::Chain { service, overrides } => {
+            Self::Chain { service, overrides, datacenter } => {
                 let overrides = Some(overrides).filter(|overrides| **overrides != ChainOverrides::default());
                 let body = overrides.map(|overrides| serde_json::json!(overrides).to_string().into_bytes());
-                Request { body: body.unwrap_or_default(), ..get("/v1/discovery-chain/", service) }
+                let query = datacenter.iter().map(|name| ("compile-dc", name.clone())).collect();
+                Request { body: body.unwrap_or_default(), query, ..get("/v1/discovery-chain/", service) }
             }
-            Self::Instances { service, filter, connect } => Request {
+            Self::Instances { service, filter, connect, .. } => Request {
                 query: (!filter.is_empty()).then(|| ("filter", filter.clone())).into_iter().collect(),
                 ..get(if *connect { "/v1/health/connect/" } else { "/v1/health/service/" }, service)
             },
-            Self::Query(name) => {
+            Self::Query(name, _) => {
                 Request { suffix: "/execute", query: vec![("connect", "true".to_owned())], ..get("/v1/query/", name) }
             }
+            Self::Services => get("/v1/catalog/services", ""),
+            Self::MeshGateways(_) => Request {
+                query: vec![("filter", r#"ServiceKind == "mesh-gateway""#.to_owned())],
+                ..get("/v1/catalog/services", "")
+            },
+            Self::Datacenters => get("/v1/catalog/datacenters", ""),
+            Self::ResolverEntries => get("/v1/config/service-resolver", ""),
             Self::MeshEntry => get("/v1/config/mesh/mesh", ""),
             Self::IngressEntry(gateway) => get("/v1/config/ingress-gateway/", gateway),
             Self::ResolverEntry(service) => get("/v1/config/service-resolver/", service),
@@ -102,17 +143,25 @@ impl Resource {
                 }
                 Data::Chain(Arc::new(document::<Envelope>(body)?.chain))
             }
-            Self::Instances { .. } => Data::Instances(instances(exact(body)?)),
-            Self::Query(_) => {
+            Self::Instances { .. } => Data::Instances(instances(exact(body)?, self.remote().is_some())),
+            Self::Query(..) => {
                 #[derive(Deserialize)]
                 #[serde(rename_all = "PascalCase")]
                 struct Execution {
                     service: String,
+                    datacenter: String,
+                    failovers: u32,
                     nodes: Option<Vec<HealthEntry>>,
                 }
-                let Execution { service, nodes } = exact(body)?;
-                Data::Query { service, instances: instances(nodes.unwrap_or_default()) }
+                let Execution { service, datacenter, failovers, nodes } = exact(body)?;
+                let instances = instances(nodes.unwrap_or_default(), failovers > 0 || self.remote().is_some());
+                Data::Query { service, datacenter, instances }
             }
+            Self::Services | Self::MeshGateways(_) => {
+                Data::Names(Arc::new(exact::<BTreeMap<String, IgnoredAny>>(body)?.into_keys().collect()))
+            }
+            Self::Datacenters => Data::Names(Arc::new(exact(body)?)),
+            Self::ResolverEntries => Data::ResolverEntries(document::<Vec<_>>(body)?.into()),
             Self::MeshEntry => Data::MeshEntry(Arc::new(document(body)?)),
             Self::IngressEntry(_) => Data::IngressEntry(Arc::new(document(body)?)),
             Self::ResolverEntry(_) => Data::ResolverEntry(Arc::new(document(body)?)),
@@ -125,8 +174,8 @@ impl Resource {
 }
 
 /// Sorted, since prepared queries shuffle their results.
-fn instances(entries: Vec<HealthEntry>) -> Instances {
-    let mut instances: Vec<_> = entries.into_iter().filter_map(HealthEntry::into_instance).collect();
+fn instances(entries: Vec<HealthEntry>, is_remote: bool) -> Instances {
+    let mut instances: Vec<_> = entries.into_iter().filter_map(|entry| entry.into_instance(is_remote)).collect();
     instances.sort();
     instances.into()
 }
@@ -153,11 +202,16 @@ impl fmt::Display for Resource {
             Self::Intentions(service) => write!(f, "the intentions of {service:?}"),
             Self::Chain { service, .. } => write!(f, "the discovery chain of {service:?}"),
             Self::Instances { service, .. } => write!(f, "the instances of {service:?}"),
-            Self::Query(name) => write!(f, "the prepared query {name:?}"),
+            Self::Query(name, _) => write!(f, "the prepared query {name:?}"),
+            Self::Services => write!(f, "the list of services"),
+            Self::MeshGateways(_) => write!(f, "the list of mesh gateways"),
+            Self::Datacenters => write!(f, "the list of datacenters"),
+            Self::ResolverEntries => write!(f, "the list of service-resolver entries"),
             Self::MeshEntry => write!(f, "the mesh entry"),
             Self::IngressEntry(gateway) => write!(f, "the ingress-gateway entry {gateway:?}"),
             Self::ResolverEntry(service) => write!(f, "the service-resolver entry {service:?}"),
             Self::GatewayServices(gateway) => write!(f, "the services of the gateway {gateway:?}"),
-        }
+        }?;
+        self.remote().map_or(Ok(()), |name| write!(f, " in {name}"))
     }
 }

@@ -8,6 +8,7 @@ use lictor_catalog::mesh::{
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The complete configuration of a proxy. It is cheap to clone.
 ///
@@ -29,6 +30,7 @@ pub enum Role {
     Sidecar(Sidecar),
     Ingress(Ingress),
     Terminating(Arc<[Linked]>),
+    MeshGateway(MeshGateway),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -70,6 +72,22 @@ pub struct Ingress {
     pub services: Arc<[(GatewayService, Outbound)]>,
 }
 
+/// Where a mesh gateway passes connections on to.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MeshGateway {
+    /// The services of its datacenter that are in the mesh, by name and subset. The empty subset has all instances.
+    pub services: Arc<BTreeMap<(String, String), LocalTarget>>,
+    /// The gateways of each other datacenter.
+    pub datacenters: Arc<BTreeMap<String, Instances>>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct LocalTarget {
+    pub instances: Instances,
+    pub only_passing: bool,
+    pub connect_timeout: Option<Duration>,
+}
+
 /// What is needed to accept connections for a service.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Inbound {
@@ -82,7 +100,8 @@ pub struct Inbound {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outbound {
     pub chain: Arc<Chain>,
-    /// For each target of the chain, by ID. Unhealthy instances are included.
+    /// For each target of the chain, by ID: its instances, or the mesh gateways that lead to them. Unhealthy ones are
+    /// included.
     pub instances: BTreeMap<String, Instances>,
 }
 

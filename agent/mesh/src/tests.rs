@@ -45,7 +45,8 @@ fn watched(responses: &[(u16, u64, &[u16])]) -> (Vec<Option<usize>>, Vec<Option<
         .responses
         .borrow_mut()
         .extend(responses.iter().map(|(status, index, ports)| (*status, *index, health(ports))));
-    let resource = Resource::Instances { service: "api".to_owned(), filter: String::new(), connect: true };
+    let resource =
+        Resource::Instances { service: "api".to_owned(), filter: String::new(), connect: true, datacenter: None };
     let values = ready(&mut pin!(watch(&script, resource, Rng::new(1))));
     let size = |data| if let Data::Instances(instances) = data { Some(instances.len()) } else { None };
     (values.into_iter().map(size).collect(), script.indexes.take())
@@ -128,11 +129,19 @@ impl Api {
         );
     }
 
+    fn resolve_in_dc2(&self, mode: &str) {
+        let target = json!({"Service": "api", "Datacenter": "dc2", "MeshGateway": {"Mode": mode}});
+        self.set("discovery-chain/api", json!({"Chain": {"Targets": {"t": target}}}));
+    }
+
     fn follow(&self) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
         follow(Source::Id("p".to_owned()), move |resource| {
             let (resource, mut last) = (resource.clone(), None);
             stream::poll_fn(move |_| {
-                let current = self.0.borrow().get(&resource.request().escaped_path()).cloned();
+                let request = resource.request();
+                let datacenter = request.query.iter().find(|(key, _)| *key == "dc");
+                let suffix = datacenter.map(|(_, name)| format!("?dc={name}")).unwrap_or_default();
+                let current = self.0.borrow().get(&(request.escaped_path() + &suffix)).cloned();
                 if std::mem::replace(&mut last, current.clone()) == current {
                     return Poll::Pending;
                 }
@@ -215,4 +224,69 @@ fn a_refused_upstream_is_left_empty_and_a_refused_certificate_is_reported() {
     api.0.borrow_mut().insert("/v1/agent/connect/ca/leaf/web".to_owned(), (403, Value::Null));
     let refused = Incomplete::Refused { resource: Resource::Leaf("web".to_owned()), reason: "denied".into() };
     assert_eq!(ready(&mut pin!(api.follow())), [Err(refused)]);
+}
+
+#[test]
+fn a_silent_datacenter_is_reported_once_and_a_lost_one_keeps_its_instances() {
+    let values = |responses: &[u16]| {
+        let script = Script::default();
+        script.responses.borrow_mut().extend(responses.iter().map(|status| (*status, 5, health(&[1]))));
+        let datacenter = Some("dc2".to_owned());
+        let resource =
+            Resource::Instances { service: "api".to_owned(), filter: String::new(), connect: true, datacenter };
+        let values = ready(&mut pin!(watch(&script, resource, Rng::new(1))));
+        values.iter().map(|data| matches!(data, Data::Instances(_))).collect::<Vec<_>>()
+    };
+    assert_eq!(values(&[]), [false]);
+    assert_eq!(values(&[500, 500, 200, 500, 0]), [false, true]);
+}
+
+/// One instance with a LAN port, and a WAN port that is one higher.
+fn with_wan(port: u16, status: &str) -> Value {
+    let service = json!({"Port": port, "TaggedAddresses": {"wan": {"Address": "192.0.2.1", "Port": port + 1}}});
+    json!([{"Node": {"Address": "10.0.0.1"}, "Service": service, "Checks": [{"CheckID": "c", "Status": status}]}])
+}
+
+#[test]
+fn the_mode_selects_the_instances_or_the_gateways_of_either_side() {
+    let api = Api::new();
+    api.set("health/connect/api?dc=dc2", with_wan(10, "passing"));
+    for (suffix, port) in [("", 20), ("?dc=dc2", 30)] {
+        api.set(&format!("catalog/services{suffix}"), json!({"border": []}));
+        api.set(&format!("health/service/border{suffix}"), with_wan(port, "warning"));
+    }
+    let usable = |mode| {
+        api.resolve_in_dc2(mode);
+        let Role::Sidecar(sidecar) = ready(&mut pin!(api.follow())).remove(0).unwrap().role else {
+            panic!("no sidecar")
+        };
+        sidecar.upstreams[0].2.instances["t"].iter().find(|one| one.is_usable(true)).map(|one| one.port)
+    };
+    assert_eq!(["", "none", "local", "remote", "typo"].map(usable), [Some(11), Some(11), Some(20), Some(31), None]);
+    api.set("health/connect/api?dc=dc2", with_wan(10, "critical"));
+    assert_eq!(["local", "remote"].map(usable), [None, None]);
+}
+
+#[test]
+fn a_mesh_gateway_waits_for_no_new_service_and_keeps_a_datacenter_that_is_no_longer_listed() {
+    let api = Api::new();
+    api.set("agent/service/p", json!({"Kind": "mesh-gateway", "ID": "p", "Service": "p", "Datacenter": "dc1"}));
+    api.set("config/service-resolver", json!([{"Name": "api", "Subsets": {"v1": {"Filter": "f"}}}]));
+    api.set("catalog/services", json!({"api": []}));
+    api.set("health/connect/api", health(&[1]));
+    api.set("catalog/datacenters", json!(["dc1", "dc2"]));
+    api.set("catalog/services?dc=dc2", json!({"border": []}));
+    api.set("health/service/border?dc=dc2", with_wan(30, "passing"));
+    let mut snapshots = pin!(api.follow().map(|snapshot| {
+        let Role::MeshGateway(gateway) = snapshot.unwrap().role else { panic!("no mesh gateway") };
+        let local =
+            gateway.services.iter().map(|((name, subset), to)| format!("{subset}.{name}:{}", to.instances[0].port));
+        let remote = gateway.datacenters.iter().map(|(name, gateways)| format!("{name}:{}", gateways[0].port));
+        local.chain(remote).collect::<Vec<_>>().join(" ")
+    }));
+    assert_eq!(ready(&mut snapshots), [".api:1 v1.api:1 dc2:31"]);
+    api.set("catalog/services", json!({"api": [], "new": []}));
+    api.set("catalog/datacenters", json!(["dc1"]));
+    api.set("health/connect/api", health(&[2]));
+    assert_eq!(ready(&mut snapshots), [".api:2 v1.api:2 dc2:31"]);
 }

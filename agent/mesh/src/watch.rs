@@ -1,11 +1,13 @@
 //! Follows one resource with blocking queries.
 
-use crate::agent::{Agent, Response};
+use crate::agent::{Agent, Request, Response};
 use crate::data::Data;
 use crate::resource::Resource;
+use futures_util::future::{Either, select};
 use futures_util::stream::{self, Stream};
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
+use std::pin::pin;
 use std::time::Duration;
 
 /// With the agent's jitter, this stays within a request's timeout.
@@ -14,7 +16,13 @@ const WAIT: &str = "50s";
 const QUERY_INTERVAL: Duration = Duration::from_millis(20);
 /// For responses that cannot be blocked on.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const PREPARED_QUERY_INTERVAL: Duration = Duration::from_secs(2);
+/// For prepared queries and the list of datacenters, which never block.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Finding the names of mesh gateways costs the servers a pass over the catalog, and the names hardly ever change.
+const GATEWAY_NAMES_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a proxy waits for its first response from another datacenter. Without any wait, an Envoy that reconnects
+/// would lose its working endpoints for a moment.
+const WAN_PATIENCE: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// After an outage or a restore, agents need some time to register their instances again. An empty list is ignored for
 /// this many polls.
@@ -63,11 +71,26 @@ impl<A: Agent> Watch<A> {
                 let key = if matches!(self.resource, Resource::Registration(_)) { "hash" } else { "index" };
                 request.query.extend([(key, version.clone()), ("wait", WAIT.to_owned())]);
             }
-            let response = self.agent.send(request).await;
+            let response = self.send(request).await;
             let data = response.and_then(|response| self.accept(response)).unwrap_or_else(|error| self.fail(error));
             if let Some(data) = data.filter(|data| self.last.as_ref() != Some(data)) {
                 return self.last.insert(data).clone();
             }
+        }
+    }
+
+    /// Whether the proxy's configuration waits for another datacenter.
+    fn is_awaited(&self) -> bool {
+        self.last.is_none() && self.resource.depends_on_wan()
+    }
+
+    async fn send(&mut self, request: Request) -> Result<Response, String> {
+        if !self.is_awaited() {
+            return self.agent.send(request).await;
+        }
+        match select(pin!(self.agent.send(request)), pin!(self.agent.sleep(WAN_PATIENCE))).await {
+            Either::Left((response, _)) => response,
+            Either::Right(_) => Err(format!("there is no response after {WAN_PATIENCE:?}")),
         }
     }
 
@@ -96,18 +119,22 @@ impl<A: Agent> Watch<A> {
         if index(&response.version) < index(&self.version) {
             self.recovery_polls = RECOVERY_POLLS;
         }
-        if let (Data::Instances(new), Some(Data::Instances(old))) = (&data, &self.last)
-            && new.is_empty()
-            && !old.is_empty()
-            && self.recovery_polls > 0
-        {
+        let is_emptied = match (&data, &self.last) {
+            (Data::Instances(new), Some(Data::Instances(old))) => new.is_empty() && !old.is_empty(),
+            (Data::Names(new), Some(Data::Names(old))) => new.is_empty() && !old.is_empty(),
+            _ => false,
+        };
+        if is_emptied && self.recovery_polls > 0 {
             self.recovery_polls -= 1;
             (self.version, self.delay) = (None, POLL_INTERVAL);
             return Ok(None);
         }
         self.recovery_polls = 0;
         (self.version, self.delay) = match (&self.resource, &data, response.version) {
-            (Resource::Query(_), ..) => (None, PREPARED_QUERY_INTERVAL),
+            (Resource::Query(..) | Resource::Datacenters, ..) => (None, SLOW_POLL_INTERVAL),
+            (Resource::MeshGateways(_), Data::Names(names), version) => {
+                (version, if names.is_empty() { SLOW_POLL_INTERVAL } else { GATEWAY_NAMES_INTERVAL })
+            }
             (Resource::Registration(_), Data::Missing, _) | (_, _, None) => (None, POLL_INTERVAL),
             (_, _, version) => (version, QUERY_INTERVAL),
         };
@@ -115,6 +142,7 @@ impl<A: Agent> Watch<A> {
     }
 
     fn fail(&mut self, error: String) -> Option<Data> {
+        let refusal = self.is_awaited().then(|| Data::Refused(error.as_str().into()));
         if self.error.as_ref() != Some(&error) {
             tracing::warn!("reading {} fails and is retried: {error}", self.resource);
             self.error = Some(error);
@@ -122,6 +150,6 @@ impl<A: Agent> Watch<A> {
         // The next server may have a lower index, as in a rebuilt cluster, so the next query must not wait.
         (self.version, self.delay) = (None, self.backoff.delay(&mut self.rng));
         self.recovery_polls = RECOVERY_POLLS;
-        None
+        refusal
     }
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 pub(crate) const STATIC: i32 = 0;
 pub(crate) const STRICT_DNS: i32 = 1;
-pub(crate) const LOGICAL_DNS: i32 = 2;
+const LOGICAL_DNS: i32 = 2;
 const EDS: i32 = 3;
 const DNS_V4_PREFERRED: i32 = 3;
 const CLUSTER_PROVIDED: i32 = 6;
@@ -39,13 +39,14 @@ impl Generator<'_> {
         for (node, resolver) in chain.nodes.values().filter_map(|node| Some((node, node.resolver.as_ref()?))) {
             let name = cluster_name(chain, resolver);
             let Some(failover) = &resolver.failover else {
-                self.target_cluster(name, &resolver.target, node, outbound, leaf, protection);
+                self.target_cluster(name, &[&resolver.target], node, outbound, leaf, protection);
                 continue;
             };
             let mut clusters = Vec::new();
-            for (priority, target) in [&resolver.target].into_iter().chain(&failover.targets).enumerate() {
+            let targets: Vec<_> = [&resolver.target].into_iter().chain(&failover.targets).collect();
+            for priority in 0..targets.len() {
                 let member = format!("failover-target~{priority}~{name}");
-                self.target_cluster(member.clone(), target, node, outbound, leaf, protection);
+                self.target_cluster(member.clone(), &targets[priority..], node, outbound, leaf, protection);
                 clusters.push(member);
             }
             let typed_config = Some(AggregateCluster { clusters }.pack());
@@ -57,20 +58,29 @@ impl Generator<'_> {
         }
     }
 
+    /// `ids` are those of the target and of the ones that it fails over to.
     fn target_cluster(
         &mut self,
         name: String,
-        id: &str,
+        ids: &[&String],
         node: &ChainNode,
         outbound: &Outbound,
         leaf: &Leaf,
         protection: &Protection,
     ) {
-        let Some((target, instances)) = outbound.chain.targets.get(id).zip(outbound.instances.get(id)) else { return };
+        let mut targets = ids.iter().map(|id| outbound.chain.targets.get(*id).zip(outbound.instances.get(*id)));
+        let Some((target, instances)) = targets.next().flatten() else { return };
+        let can_leave_datacenter = targets.flatten().any(|(other, instances)| {
+            other.datacenter != target.datacenter
+                && instances.iter().any(|one| one.is_usable(other.subset.only_passing))
+        });
         let mut cluster = Cluster::new(name, target.connect_timeout.get());
         cluster.transport_socket = Some(self.outbound_tls(leaf, target));
         cluster.balance(node.load_balancer.as_ref());
         cluster.protect(protection);
+        if can_leave_datacenter && protection.passive_check == PassiveHealthCheck::default() {
+            cluster.eject_all_unreachable();
+        }
         cluster.speak(&outbound.chain.protocol);
         self.add_eds_cluster(cluster, instances, target.subset.only_passing);
     }
@@ -78,6 +88,19 @@ impl Generator<'_> {
     pub(crate) fn add_cluster(&mut self, cluster: &Cluster) {
         let endpoints = cluster.eds_cluster_config.iter().map(|_| cluster.name.clone()).collect();
         self.resources.add(Kind::Cluster, &cluster.name, cluster, endpoints);
+    }
+
+    /// The instances may have host names.
+    pub(crate) fn add_gateway_cluster(&mut self, mut cluster: Cluster, instances: &[Instance], only_passing: bool) {
+        if instances.iter().all(|instance| is_ip(&instance.host)) {
+            return self.add_eds_cluster(cluster, instances, only_passing);
+        }
+        // EDS cannot carry host names, and a logical DNS cluster has exactly one.
+        let is_strict =
+            instances.len() > 1 || self.settings.envoy_dns_discovery_type.eq_ignore_ascii_case("strict_dns");
+        let endpoints = instances.iter().map(|instance| endpoint(instance, only_passing)).collect();
+        cluster.assign(if is_strict { STRICT_DNS } else { LOGICAL_DNS }, endpoints);
+        self.add_cluster(&cluster);
     }
 
     pub(crate) fn add_eds_cluster(&mut self, mut cluster: Cluster, instances: &[Instance], only_passing: bool) {
@@ -148,6 +171,18 @@ impl Cluster {
             base_ejection_time: check.base_ejection_time.and_then(|time| time.get()).map(Into::into),
             max_ejection_percent: check.max_ejection_percent,
             enforcing_consecutive_5xx: check.enforcing_consecutive_5xx,
+            enforcing_consecutive_gateway_failure: None,
+        });
+    }
+
+    /// By default Envoy never ejects the last instance, and so would fail over only once a health check has failed.
+    /// Only failed connections and 502 to 504 count, so that an application's own errors move no traffic.
+    fn eject_all_unreachable(&mut self) {
+        self.outlier_detection = Some(OutlierDetection {
+            max_ejection_percent: Some(100),
+            enforcing_consecutive_5xx: Some(0),
+            enforcing_consecutive_gateway_failure: Some(100),
+            ..OutlierDetection::default()
         });
     }
 
@@ -177,7 +212,7 @@ pub(crate) fn is_ip(host: &str) -> bool {
 }
 
 /// An unusable instance stays in the list, so that Envoy lets its connections finish and fails over in proportion.
-pub(crate) fn endpoint(instance: &Instance, only_passing: bool) -> LbEndpoint {
+fn endpoint(instance: &Instance, only_passing: bool) -> LbEndpoint {
     LbEndpoint {
         endpoint: Some(Endpoint { address: Some(Address::socket(&instance.host, instance.port)) }),
         health_status: if instance.is_usable(only_passing) { HEALTHY } else { UNHEALTHY },

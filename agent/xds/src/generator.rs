@@ -78,6 +78,7 @@ impl Resources {
             Role::Sidecar(sidecar) => generator.sidecar(sidecar),
             Role::Ingress(ingress) => generator.ingress(ingress),
             Role::Terminating(services) => generator.terminating(services),
+            Role::MeshGateway(gateway) => generator.mesh_gateway(gateway),
         }
         generator.resources
     }
@@ -90,6 +91,11 @@ impl<'a> Generator<'a> {
 
     pub(crate) fn fetch_timeout(&self) -> Option<Duration> {
         self.settings.xds_fetch_timeout_ms.map(Duration::from_millis)
+    }
+
+    /// That of a gateway's clusters, unless their resolver has one.
+    pub(crate) fn connect_timeout(&self) -> Option<Duration> {
+        given(self.settings.connect_timeout_ms).map(Duration::from_millis)
     }
 
     /// The name, host and port of each address of a gateway.

@@ -13,6 +13,7 @@ mod ingress;
 mod listeners;
 #[cfg(feature = "malformed")]
 pub mod malformed;
+mod mesh_gateway;
 mod proto;
 mod rbac;
 mod request;

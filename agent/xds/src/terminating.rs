@@ -1,6 +1,6 @@
 //! The resources of a terminating gateway. The SNI of a connection selects the service and its subset.
 
-use crate::clusters::{LOGICAL_DNS, Protection, STRICT_DNS, endpoint, is_ip};
+use crate::clusters::Protection;
 use crate::generator::{Generator, given};
 use crate::listeners::{INBOUND, upstream_stats};
 use crate::proto::cluster::Cluster;
@@ -10,7 +10,6 @@ use crate::routes::{hash_policies, timeout};
 use crate::tls;
 use lictor_mesh::{Instance, Linked};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 impl Generator<'_> {
     pub(crate) fn terminating(&mut self, services: &[Linked]) {
@@ -52,20 +51,11 @@ impl Generator<'_> {
     }
 
     fn linked_cluster(&mut self, name: String, service: &Linked, instances: &[Instance], only_passing: bool) {
-        let own_timeout = given(self.settings.connect_timeout_ms).map(Duration::from_millis);
-        let mut cluster = Cluster::new(name, service.resolver.connect_timeout.get().or(own_timeout));
+        let mut cluster = Cluster::new(name, service.resolver.connect_timeout.get().or(self.connect_timeout()));
         cluster.transport_socket = tls::external(&service.link);
         cluster.balance(service.resolver.load_balancer.as_ref());
         cluster.protect(&Protection::default());
         cluster.speak(&service.protocol);
-        if instances.iter().all(|instance| is_ip(&instance.host)) {
-            return self.add_eds_cluster(cluster, instances, only_passing);
-        }
-        // EDS cannot carry host names, and a logical DNS cluster has exactly one.
-        let is_strict =
-            instances.len() > 1 || self.settings.envoy_dns_discovery_type.eq_ignore_ascii_case("strict_dns");
-        let endpoints = instances.iter().map(|instance| endpoint(instance, only_passing)).collect();
-        cluster.assign(if is_strict { STRICT_DNS } else { LOGICAL_DNS }, endpoints);
-        self.add_cluster(&cluster);
+        self.add_gateway_cluster(cluster, instances, only_passing);
     }
 }

@@ -129,7 +129,7 @@ impl XdsStream {
         match snapshot {
             Ok(snapshot) => {
                 // Shared watches may still hold what the token could read earlier.
-                let is_authorized = matches!(snapshot.role, Role::Sidecar(_) | Role::Ingress(_))
+                let is_authorized = !matches!(snapshot.role, Role::Terminating(_))
                     && self.snapshot.as_ref().is_some_and(|old| old.registration == snapshot.registration);
                 self.snapshot = Some(snapshot);
                 if !is_authorized {

@@ -29,7 +29,11 @@ pub(super) fn follow<'a>(agent: &'a impl Agent, proxy: &'a MeshProxy) -> Snapsho
 /// The agent merges central defaults only into registrations. Without one, the service's own chain gives those that decide
 /// about access: the protocol, and required extensions.
 fn unregistered<'a>(agent: &'a impl Agent, given: &'a Registration) -> Snapshots<'a> {
-    let resource = Resource::Chain { service: given.identity().to_owned(), overrides: ChainOverrides::default() };
+    let resource = Resource::Chain {
+        service: given.identity().to_owned(),
+        overrides: ChainOverrides::default(),
+        datacenter: None,
+    };
     let mut chains = watch(agent, resource.clone());
     let (mut current, mut snapshots) = (None, stream::pending().boxed_local());
     let next = stream::poll_fn(move |context| {

@@ -117,6 +117,8 @@ pub(crate) struct OutlierDetection {
     pub(crate) max_ejection_percent: Option<u32>,
     #[prost(message, optional, tag = "5")]
     pub(crate) enforcing_consecutive_5xx: Option<u32>,
+    #[prost(message, optional, tag = "11")]
+    pub(crate) enforcing_consecutive_gateway_failure: Option<u32>,
 }
 
 /// `envoy.extensions.clusters.aggregate.v3.ClusterConfig`

@@ -9,6 +9,7 @@ use clap::ArgMatches;
 use lictor_catalog::model::ServiceKind;
 use reqwest::Method;
 use serde_json::{Value, json};
+use std::net::{IpAddr, UdpSocket};
 
 const DEFAULT_PORT: u16 = 8443;
 
@@ -16,7 +17,8 @@ pub(super) fn kind(word: &str) -> Result<ServiceKind, Error> {
     match word {
         "ingress" => Ok(ServiceKind::IngressGateway),
         "terminating" => Ok(ServiceKind::TerminatingGateway),
-        "mesh" | "api" => Err(Error::UnsupportedGateway(word.to_owned())),
+        "mesh" => Ok(ServiceKind::MeshGateway),
+        "api" => Err(Error::UnsupportedGateway(word.to_owned())),
         _ => Err(Error::UnknownGateway),
     }
 }
@@ -26,6 +28,11 @@ pub(super) fn address(text: &str) -> Result<(String, u16), Error> {
     let expanded =
         host::gather().expand(text).map_err(|problem| Error::Address { address: text.to_owned(), problem })?;
     endpoint::split(expanded.trim()).map(|(host, port)| (host.to_owned(), port))
+}
+
+/// Whether it is an IP address of this machine.
+fn is_local(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok_and(|ip| !ip.is_unspecified() && UdpSocket::bind((ip, 0)).is_ok())
 }
 
 /// Returns the gateway's ID.
@@ -45,6 +52,11 @@ pub(super) fn register(
     service["TaggedAddresses"]["lan"] = tagged(&lan);
     if let Some(wan) = given("wan-address")? {
         service["TaggedAddresses"]["wan"] = tagged(&wan);
+        // Any other WAN address belongs to a load balancer or a NAT that leads to `-address`.
+        if kind == ServiceKind::MeshGateway && is_local(&lan.0) && is_local(&wan.0) {
+            service["Proxy"]["Config"] =
+                json!({"envoy_gateway_no_default_bind": true, "envoy_gateway_bind_tagged_addresses": true});
+        }
     }
     let mut bound = Vec::new();
     for text in words(matches, "bind-address") {
@@ -58,7 +70,7 @@ pub(super) fn register(
             json!({"envoy_gateway_no_default_bind": true, "envoy_gateway_bind_addresses": addresses});
     }
     // An ingress gateway serves its readiness at `-address`, wherever its listeners are.
-    let listening = bound.first().filter(|_| kind == ServiceKind::TerminatingGateway);
+    let listening = bound.first().filter(|_| kind != ServiceKind::IngressGateway);
     let target = match listening.map_or(&lan, |(_, address)| address) {
         (host, port) if ["", "0.0.0.0", "::"].contains(&host.as_str()) => format!("127.0.0.1:{port}"),
         (host, port) if host.contains(':') => format!("[{host}]:{port}"),

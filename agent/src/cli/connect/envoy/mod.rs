@@ -35,7 +35,7 @@ enum Error {
     NotProxy(String),
     #[error("Gateway must be one of: api, terminating, mesh, or ingress")]
     UnknownGateway,
-    #[error("{0} gateways are not supported; use ingress or terminating")]
+    #[error("{0} gateways are not supported; use ingress, terminating or mesh")]
     UnsupportedGateway(String),
     #[error("-register is only for gateways; add -gateway")]
     RegisterWithoutGateway,
@@ -74,11 +74,11 @@ pub(super) fn arguments(command: Command) -> Command {
         text("grpc-ca-path", "DIRECTORY", "A directory of such CAs [env: CONSUL_GRPC_CAPATH]"),
         text("admin-bind", "HOST:PORT", "Address of Envoy's admin API [default: 127.0.0.1:19000]"),
         text("admin-access-log-path", "PATH", "Deprecated: where the admin API logs requests [default: /dev/null]"),
-        text("gateway", "KIND", "Run a gateway: ingress or terminating"),
+        text("gateway", "KIND", "Run a gateway: ingress, terminating or mesh"),
         text("service", "NAME", "The name of the gateway [default: its kind]"),
         switch("register", "Register the gateway with the agent"),
         text("address", "HOST:PORT", "The address of the gateway; may be a template [default: :8443]"),
-        text("wan-address", "HOST:PORT", "The gateway's tagged address wan"),
+        text("wan-address", "HOST:PORT", "Where other datacenters reach a mesh gateway; may be a template"),
         texts("bind-address", "NAME=HOST:PORT", "An address to listen on instead of -address (repeatable)"),
         text("deregister-after-critical", "DURATION", "Deregister a gateway that fails this long [default: 6h]"),
         text("envoy-ready-bind-address", "IP", "Address of a listener that serves /ready"),

@@ -1,11 +1,11 @@
 //! Builds a snapshot from the data that has arrived, and records which resources it needs.
 
 use crate::data::{Data, Instances, Leaf, Registration, Roots};
-use crate::resource::Resource;
-use crate::snapshot::{ExposedPath, Inbound, Ingress, Linked, Network, Outbound, Role, Sidecar, Snapshot};
+use crate::resource::{Remote, Resource};
+use crate::snapshot::{ExposedPath, Inbound, Ingress, Linked, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot};
 use lictor_catalog::mesh::{
     CONNECT_TIMEOUT, Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension, ExposePath,
-    GatewayService, Proxy, SignedDuration, Upstream, UpstreamConfig,
+    GatewayService, Proxy, SignedDuration, Upstream, UpstreamConfig, or,
 };
 use lictor_catalog::model::ServiceKind;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -28,7 +28,7 @@ pub enum Incomplete {
     Missing(Resource),
     #[error("{resource} cannot be read: {reason}")]
     Refused { resource: Resource, reason: Arc<str> },
-    #[error("service {id:?} has the kind {kind:?}; use a connect-proxy, an ingress-gateway or a terminating-gateway")]
+    #[error("service {id:?} has the kind {kind:?}; use a connect-proxy, or an ingress, terminating or mesh gateway")]
     Kind { id: String, kind: String },
 }
 
@@ -45,10 +45,14 @@ macro_rules! read {
     };
 }
 
+mod gateways;
+
 /// One attempt to build a snapshot. It reads all that it can before it fails, so that watches start together.
 pub(crate) struct Assembly<'a> {
     data: &'a HashMap<Resource, Data>,
     pub(crate) needs: HashSet<Resource>,
+    /// Whether something that it has read has not arrived yet.
+    pub(crate) is_waiting: bool,
     warnings: Vec<String>,
 }
 
@@ -59,9 +63,15 @@ struct Origin<'a> {
     is_denied: bool,
 }
 
+impl Origin<'_> {
+    fn remote(&self, datacenter: &str) -> Remote {
+        (!datacenter.is_empty() && datacenter != self.datacenter).then(|| datacenter.to_owned())
+    }
+}
+
 impl<'a> Assembly<'a> {
     pub(crate) fn new(data: &'a HashMap<Resource, Data>) -> Self {
-        Self { data, needs: HashSet::new(), warnings: Vec::new() }
+        Self { data, needs: HashSet::new(), is_waiting: false, warnings: Vec::new() }
     }
 
     fn read<T>(&mut self, resource: Resource, value: impl FnOnce(&Data) -> Option<T>) -> Result<T, Failure> {
@@ -72,6 +82,7 @@ impl<'a> Assembly<'a> {
             }
             Some(data) => value(data).ok_or_else(|| Some(Incomplete::Missing(resource.clone()))),
         };
+        self.is_waiting |= matches!(result, Err(None));
         self.needs.insert(resource);
         result
     }
@@ -102,6 +113,8 @@ impl<'a> Assembly<'a> {
             Some(ServiceKind::TerminatingGateway) => {
                 Role::Terminating(self.terminating(&registration.service, is_denied, previous)?)
             }
+            Some(ServiceKind::MeshGateway) if is_denied => Role::MeshGateway(MeshGateway::default()),
+            Some(ServiceKind::MeshGateway) => Role::MeshGateway(self.mesh_gateway(&registration.datacenter, previous)?),
             _ => return Err(Some(Incomplete::Kind { id: registration.id.clone(), kind: registration.kind.clone() })),
         };
         let warnings = std::mem::take(&mut self.warnings).into();
@@ -153,32 +166,33 @@ impl<'a> Assembly<'a> {
         let (settings, problem) = match upstream.settings() {
             Err(error) => (UpstreamConfig::default(), Some(format!("its Config is invalid: {}", error.cause))),
             Ok(settings) if !peer.is_empty() => (settings, Some("peering is not supported".to_owned())),
-            Ok(settings) if !datacenter.is_empty() && datacenter != origin.datacenter => {
-                (settings, Some("other datacenters are not supported".to_owned()))
-            }
             Ok(settings) => (settings, None),
         };
-        let domain = &origin.roots.trust_domain;
+        let (domain, remote) = (&origin.roots.trust_domain, origin.remote(datacenter));
+        let datacenter = or(datacenter, origin.datacenter);
         let found = if let Some(problem) = problem {
             self.warnings.push(format!("the upstream {name:?} gets no traffic: {problem}"));
             None
         } else if upstream.is_service() {
             let connect_timeout = SignedDuration(settings.connect_timeout_ms.max(0).saturating_mul(1_000_000));
             let protocol = settings.protocol.to_lowercase();
-            self.outbound(name, ChainOverrides { protocol, connect_timeout, ..ChainOverrides::default() }, origin)?
+            let overrides = ChainOverrides { mesh_gateway: upstream.mesh_gateway.clone(), protocol, connect_timeout };
+            self.outbound(name, overrides, remote, origin)?
         } else {
-            let result = self.read(Resource::Query(name.clone()), |data| match data {
-                Data::Query { service, instances } => Some((service.clone(), Arc::clone(instances))),
+            let result = self.read(Resource::Query(name.clone(), remote), |data| match data {
+                Data::Query { service, datacenter, instances } => {
+                    Some((service.clone(), datacenter.clone(), Arc::clone(instances)))
+                }
                 _ => None,
             });
-            self.tolerate(result)?.filter(|_| !origin.is_denied).map(|(service, instances)| {
-                let cluster = format!("{name}.{DEFAULT}.{}.query.{domain}", origin.datacenter);
-                direct(&service, cluster, &settings, instances, origin)
+            self.tolerate(result)?.filter(|_| !origin.is_denied).map(|(service, found_in, instances)| {
+                let cluster = format!("{name}.{DEFAULT}.{datacenter}.query.{domain}");
+                direct(&service, cluster, &settings, instances, or(&found_in, datacenter))
             })
         };
         let outbound = found.unwrap_or_else(|| {
-            let cluster = format!("{name}.{DEFAULT}.{}.unreachable.{domain}", origin.datacenter);
-            direct(name, cluster, &settings, Instances::default(), origin)
+            let cluster = format!("{name}.{DEFAULT}.{datacenter}.unreachable.{domain}");
+            direct(name, cluster, &settings, Instances::default(), datacenter)
         });
         Ok((upstream.clone(), settings, outbound))
     }
@@ -188,27 +202,53 @@ impl<'a> Assembly<'a> {
         &mut self,
         service: &str,
         overrides: ChainOverrides,
+        datacenter: Remote,
         origin: &Origin<'_>,
     ) -> Result<Option<Outbound>, Failure> {
-        let chain = read!(self, Resource::Chain { service: service.to_owned(), overrides }, Chain);
+        let chain = read!(self, Resource::Chain { service: service.to_owned(), overrides, datacenter }, Chain);
         let Some(chain) = self.tolerate(chain)? else { return Ok(None) };
-        let instances = chain.targets.iter().map(|(id, target)| {
-            let is_local = target.peer.is_empty() && target.datacenter == origin.datacenter;
-            if !is_local {
-                self.warnings.push(format!("the target {id:?} gets no traffic: it is in another datacenter or a peer"));
-            }
-            let instances = match is_local && !origin.is_denied {
-                true => self.instances(&target.service, &target.subset.filter, true)?,
-                false => Instances::default(),
-            };
-            Ok((id.clone(), instances))
-        });
-        let instances = all(instances)?;
+        let instances = all(chain.targets.iter().map(|(id, target)| Ok((id.clone(), self.target(target, origin)?))))?;
         Ok(Some(Outbound { chain, instances }))
     }
 
-    fn instances(&mut self, service: &str, filter: &str, connect: bool) -> Result<Instances, Failure> {
-        let resource = Resource::Instances { service: service.to_owned(), filter: filter.to_owned(), connect };
+    /// What a proxy connects to for this target.
+    fn target(&mut self, target: &ChainTarget, origin: &Origin<'_>) -> Result<Instances, Failure> {
+        let remote = origin.remote(&target.datacenter);
+        let gateways = match &*target.mesh_gateway.mode {
+            _ if origin.is_denied => return Ok(Instances::default()),
+            _ if !target.peer.is_empty() => return Ok(self.refuse(target, "peering is not supported")),
+            _ if remote.is_none() => None,
+            "" | "none" => None,
+            "local" => Some(self.gateways(None)),
+            "remote" => Some(self.gateways(remote.as_deref())),
+            _ => return Ok(self.refuse(target, "set MeshGateway.Mode to local, remote or none")),
+        };
+        let instances = self.instances(&target.service, &target.subset.filter, true, remote)?;
+        let Some(gateways) = gateways.transpose()? else { return Ok(instances) };
+        if gateways.is_empty() {
+            let mode = &target.mesh_gateway.mode;
+            return Ok(
+                self.refuse(target, &format!("no {mode} mesh gateway is registered, or the token may not read it"))
+            );
+        }
+        let is_served = instances.iter().any(|instance| instance.is_usable(target.subset.only_passing));
+        Ok(gateways::in_place_of_target(&gateways, is_served))
+    }
+
+    fn refuse(&mut self, target: &ChainTarget, reason: &str) -> Instances {
+        self.warnings.push(format!("the target {:?} gets no traffic: {reason}", target.id));
+        Instances::default()
+    }
+
+    fn instances(
+        &mut self,
+        service: &str,
+        filter: &str,
+        connect: bool,
+        datacenter: Remote,
+    ) -> Result<Instances, Failure> {
+        let resource =
+            Resource::Instances { service: service.to_owned(), filter: filter.to_owned(), connect, datacenter };
         let instances = read!(self, resource, Instances);
         Ok(self.tolerate(instances)?.unwrap_or_default())
     }
@@ -221,7 +261,7 @@ impl<'a> Assembly<'a> {
         let origin = Origin { roots: &roots, datacenter: leaf.datacenter(), is_denied };
         let services =
             links.iter().filter(|link| link.gateway_kind == ServiceKind::IngressGateway.as_str()).map(|link| {
-                let outbound = self.outbound(&link.service.name, ChainOverrides::default(), &origin)?;
+                let outbound = self.outbound(&link.service.name, ChainOverrides::default(), None, &origin)?;
                 Ok(outbound.map(|outbound| (link.clone(), outbound)))
             });
         let services: Vec<_> = all(services)?;
@@ -249,15 +289,15 @@ impl<'a> Assembly<'a> {
     fn linked(&mut self, link: &GatewayService, is_denied: bool) -> Result<Linked, Failure> {
         let service = &link.service.name;
         let overrides = ChainOverrides::default();
-        let chain = read!(self, Resource::Chain { service: service.clone(), overrides }, Chain);
+        let chain = read!(self, Resource::Chain { service: service.clone(), overrides, datacenter: None }, Chain);
         let resolver = or_default(read!(self, Resource::ResolverEntry(service.clone()), ResolverEntry));
         let is_denied = chain.as_ref().is_ok_and(|chain| self.is_denied_by(&chain.envoy_extensions)) || is_denied;
         let inbound = self.inbound(service, is_denied);
         let resolver = resolver?;
         let subsets = resolver.subsets.iter().map(|(name, subset)| (name.as_str(), subset.filter.as_str()));
-        let instances = subsets
-            .chain([("", "")])
-            .map(|(name, filter)| self.instances(service, filter, false).map(|instances| (name.to_owned(), instances)));
+        let instances = subsets.chain([("", "")]).map(|(name, filter)| {
+            self.instances(service, filter, false, None).map(|instances| (name.to_owned(), instances))
+        });
         let instances = all(instances)?;
         Ok(Linked { link: link.clone(), inbound: inbound?, protocol: chain?.protocol.clone(), resolver, instances })
     }
@@ -286,18 +326,12 @@ fn or_default<T: Default>(result: Result<T, Failure>) -> Result<T, Failure> {
 }
 
 /// A chain that leads straight to these instances.
-fn direct(
-    service: &str,
-    name: String,
-    settings: &UpstreamConfig,
-    instances: Instances,
-    origin: &Origin<'_>,
-) -> Outbound {
+fn direct(service: &str, name: String, settings: &UpstreamConfig, instances: Instances, datacenter: &str) -> Outbound {
     let connect_timeout = match settings.connect_timeout_ms {
         ms @ 1.. => SignedDuration(ms.saturating_mul(1_000_000)),
         _ => CONNECT_TIMEOUT,
     };
-    let (service, datacenter) = (service.to_owned(), origin.datacenter.to_owned());
+    let (service, datacenter) = (service.to_owned(), datacenter.to_owned());
     let resolver = ChainResolver { connect_timeout, target: name.clone(), ..ChainResolver::default() };
     let node = ChainNode { node_type: "resolver".to_owned(), resolver: Some(resolver), ..ChainNode::default() };
     let target = ChainTarget {

@@ -1,0 +1,89 @@
+//! Mesh gateways: those that a proxy connects to, and what one of them needs itself.
+
+use super::{Assembly, Failure, all};
+use crate::data::{Data, Health, Instance, Instances};
+use crate::resource::Resource;
+use crate::snapshot::{LocalTarget, MeshGateway, Role};
+use lictor_catalog::mesh::{ServiceResolver, Subset};
+use lictor_catalog::model::folded;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+impl Assembly<'_> {
+    /// The mesh gateways of another datacenter at their WAN addresses, or those of this one.
+    pub(super) fn gateways(&mut self, datacenter: Option<&str>) -> Result<Instances, Failure> {
+        let remote = || datacenter.map(str::to_owned);
+        let names = self.names(Resource::MeshGateways(remote()))?;
+        let lists: Vec<_> = all(names.iter().map(|name| self.instances(name, "", false, remote())))?;
+        let mut gateways = lists.concat();
+        gateways.sort();
+        // Gateways behind one load balancer share their address. The healthiest stays.
+        gateways.dedup_by(|a, b| (&a.host, a.port) == (&b.host, b.port));
+        Ok(gateways.into())
+    }
+
+    fn names(&mut self, resource: Resource) -> Result<Arc<BTreeSet<String>>, Failure> {
+        let names = read!(self, resource, Names);
+        Ok(self.tolerate(names)?.unwrap_or_default())
+    }
+
+    pub(super) fn mesh_gateway(&mut self, own: &str, previous: Option<&Role>) -> Result<MeshGateway, Failure> {
+        let previous = if let Some(Role::MeshGateway(previous)) = previous { Some(previous) } else { None };
+        let (services, datacenters) = (self.local_targets(previous), self.other_datacenters(own, previous));
+        Ok(MeshGateway { services: Arc::new(services?), datacenters: Arc::new(datacenters?) })
+    }
+
+    fn local_targets(
+        &mut self,
+        previous: Option<&MeshGateway>,
+    ) -> Result<BTreeMap<(String, String), LocalTarget>, Failure> {
+        let names = read!(self, Resource::Services, Names);
+        let (entries, names) = (read!(self, Resource::ResolverEntries, ResolverEntries)?, names?);
+        let resolvers: HashMap<_, _> = entries.iter().map(|entry| (folded(&entry.name), entry)).collect();
+        let (plain, whole) = (ServiceResolver::default(), Subset::default());
+        let mut targets = Vec::new();
+        for service in names.iter() {
+            let resolver = resolvers.get(&folded(service)).copied().unwrap_or(&plain);
+            for (name, subset) in resolver.subsets.iter().chain([(&String::new(), &whole)]) {
+                let key = (service.clone(), name.clone());
+                let (only_passing, connect_timeout) = (subset.only_passing, resolver.connect_timeout.get());
+                let target = match (self.instances(service, &subset.filter, true, None), previous) {
+                    (Ok(instances), _) if instances.is_empty() => None,
+                    (Ok(instances), _) => Some(Ok(LocalTarget { instances, only_passing, connect_timeout })),
+                    // The other services must not wait for this one.
+                    (Err(_), Some(previous)) => previous.services.get(&key).cloned().map(Ok),
+                    (Err(failure), None) => Some(Err(failure)),
+                };
+                targets.extend(target.map(|target| Ok((key, target?))));
+            }
+        }
+        targets.into_iter().collect()
+    }
+
+    fn other_datacenters(
+        &mut self,
+        own: &str,
+        previous: Option<&MeshGateway>,
+    ) -> Result<BTreeMap<String, Instances>, Failure> {
+        let listed = self.names(Resource::Datacenters)?;
+        // A server that has just started lists no other datacenter until it has joined the WAN again.
+        let known = previous.iter().flat_map(|previous| &*previous.datacenters);
+        let known = known.filter(|(_, gateways)| !gateways.is_empty()).map(|(name, _)| name);
+        let names: BTreeSet<_> = listed.iter().chain(known).filter(|name| *name != own).collect();
+        all(names.into_iter().map(|name| match (self.gateways(Some(name)), previous) {
+            (Err(_), Some(previous)) => Ok((name.clone(), previous.datacenters.get(name).cloned().unwrap_or_default())),
+            (gateways, _) => Ok((name.clone(), gateways?)),
+        }))
+    }
+}
+
+/// Gateways count as critical while the target behind them is not served, so that the proxy fails over.
+pub(super) fn in_place_of_target(gateways: &[Instance], is_served: bool) -> Instances {
+    let health = |gateway: &Instance| match gateway.health {
+        _ if !is_served => Health::Critical,
+        // A subset's `OnlyPassing` is about its own instances.
+        Health::Warning => Health::Passing,
+        health => health,
+    };
+    gateways.iter().map(|gateway| Instance { health: health(gateway), ..gateway.clone() }).collect()
+}
