@@ -196,12 +196,13 @@ impl Fields {
         let mut connect = Self::of(self.take("Connect"));
         let mut sidecar = Self::of(connect.take("SidecarService"));
         let mut proxy = Self::of(sidecar.take("Proxy"));
-        for UpstreamSpec { service, listen, .. } in &options.upstreams {
+        for UpstreamSpec { service, listen, datacenter, .. } in &options.upstreams {
             let (address, port) = (listen.ip().to_string(), listen.port());
-            proxy.push(
-                "Upstreams",
-                json!({"DestinationName": service, "LocalBindAddress": address, "LocalBindPort": port}),
-            );
+            let mut upstream = json!({"DestinationName": service, "LocalBindAddress": address, "LocalBindPort": port});
+            if let Some(name) = datacenter {
+                upstream["Datacenter"] = name.as_str().into();
+            }
+            proxy.push("Upstreams", upstream);
         }
         sidecar.set("Proxy", proxy.0);
         options.port.iter().for_each(|port| sidecar.set("Port", *port));

@@ -135,6 +135,7 @@ fn is_own_listener(address: &Address, listen: SocketAddr) -> bool {
 async fn fetch(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<Listing, AgentError> {
     let mut request = Request::new(Method::GET, "/v1/health/service/", &spec.service);
     request.query.extend(spec.tag.clone().map(|tag| ("tag", tag)));
+    request.query.extend(spec.datacenter.clone().map(|name| ("dc", name)));
     request = if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) };
     let response = agent.send(request).await?.success()?;
     let mut listing = Listing {

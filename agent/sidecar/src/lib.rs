@@ -13,6 +13,7 @@ mod balancer;
 mod definition;
 mod discovery;
 mod error;
+mod failover;
 mod mesh;
 mod metrics;
 mod program;
@@ -74,12 +75,12 @@ impl Sidecar {
     ) -> Result<u8, Error> {
         let agent_exit = pin!(agent_exit);
         let mut events = Events::new(agent_exit)?;
-        let (settings, upstreams) = (&self.settings, self.proxy.upstreams());
+        let (settings, preferred) = (&self.settings, self.proxy.preferred_upstreams());
         let is_reachable = Cell::new(settings.mesh.is_none());
         let mut registration =
             settings.service.as_ref().map(|service| Registration::new(agent, service, &is_reachable));
         let interrupted = tokio::select! {
-            checked = startup::check(agent, settings, upstreams, registration.as_mut()) => checked.map(|()| false)?,
+            checked = startup::check(agent, settings, &preferred, registration.as_mut()) => checked.map(|()| false)?,
             () = events.stop() => true,
         };
 
@@ -106,7 +107,7 @@ impl Sidecar {
                 registration.maintain(phases).await;
             }
         };
-        let watches = join_all(upstreams.iter().map(|upstream| discovery::follow(agent, upstream)));
+        let watches = join_all(self.proxy.upstreams().map(|upstream| discovery::follow(agent, upstream)));
         let discovery = async {
             join(watches, discovery::apply_zone(agent, settings, &self.proxy)).await;
             std::future::pending().await

@@ -54,6 +54,10 @@ pub struct UpstreamSpec {
     pub tag: Option<String>,
     pub listen: SocketAddr,
     pub protocol: Protocol,
+    /// `None` for the agent's own.
+    pub datacenter: Option<String>,
+    /// Further datacenters, in order of preference.
+    pub failover: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,15 +68,33 @@ pub enum UpstreamError {
     Port(String),
     #[error("write the service's name, not its DNS name")]
     DnsName,
+    #[error("{0:?} is no datacenter's name; write NAME:PORT:DC to use one, and NAME:PORT+DC to fail over to one")]
+    Datacenter(String),
+    #[error("the datacenter {0} is named twice")]
+    Repeated(String),
 }
 
 impl UpstreamSpec {
-    /// Reads `NAME:PORT` or `TAG.NAME:PORT`. As in DNS, a tag may contain dots.
+    /// All instances of a service in the agent's datacenter.
+    pub(crate) const fn new(service: String, listen: SocketAddr, protocol: Protocol) -> Self {
+        Self { service, tag: None, listen, protocol, datacenter: None, failover: Vec::new() }
+    }
+
+    /// One for each of its datacenters, the preferred one first.
+    pub(crate) fn by_datacenter(&self) -> impl Iterator<Item = Self> {
+        let names = [self.datacenter.clone()].into_iter().chain(self.failover.iter().cloned().map(Some));
+        names.map(|datacenter| Self { datacenter, failover: Vec::new(), ..self.clone() })
+    }
+
+    /// Reads `[TAG.]NAME:PORT[:DC][+DC]...`. As in DNS, a tag may contain dots.
     ///
     /// # Errors
     /// When the text has another form.
     pub fn parse(text: &str, bind: IpAddr, protocol: Protocol) -> Result<Self, UpstreamError> {
-        let (name, port) = text.split_once(':').ok_or(UpstreamError::Form)?;
+        let (name, rest) = text.split_once(':').ok_or(UpstreamError::Form)?;
+        let mut parts = rest.split('+');
+        let first = parts.next().unwrap_or_default();
+        let (port, datacenter) = first.split_once(':').map_or((first, None), |(port, name)| (port, Some(name)));
         let (tag, service) = name.rsplit_once('.').map_or((None, name), |(tag, service)| (Some(tag), service));
         if service.is_empty() || tag == Some("") {
             return Err(UpstreamError::Form);
@@ -82,17 +104,34 @@ impl UpstreamSpec {
         }
         let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(|| UpstreamError::Port(port.to_owned()))?;
         let listen = SocketAddr::new(bind, port);
-        Ok(Self { service: service.to_owned(), tag: tag.map(str::to_owned), listen, protocol })
+        let mut failover = Vec::new();
+        for name in datacenter.into_iter().chain(parts).map(str::to_ascii_lowercase) {
+            if name.is_empty() || !name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter)) {
+                return Err(UpstreamError::Datacenter(name));
+            }
+            if failover.contains(&name) {
+                return Err(UpstreamError::Repeated(name));
+            }
+            failover.push(name);
+        }
+        let datacenter = datacenter.map(|_| failover.remove(0));
+        Ok(Self {
+            tag: tag.map(str::to_owned),
+            datacenter,
+            failover,
+            ..Self::new(service.to_owned(), listen, protocol)
+        })
     }
 }
 
-/// The name as it was given.
+/// `[TAG.]NAME[@DC]`
 impl fmt::Display for UpstreamSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.tag {
             Some(tag) => write!(f, "{tag}.{}", self.service),
             None => f.write_str(&self.service),
-        }
+        }?;
+        self.datacenter.as_ref().map_or(Ok(()), |name| write!(f, "@{name}"))
     }
 }
 
@@ -114,6 +153,21 @@ mod tests {
         assert_eq!(parse("db.service.consul:1"), Err(UpstreamError::DnsName));
         for text in ["db:0", "db:65536", "db:", "db:host:1"] {
             assert!(matches!(parse(text), Err(UpstreamError::Port(_))), "{text}");
+        }
+    }
+
+    #[test]
+    fn datacenters_follow_the_port() {
+        let names = |text| {
+            let spec = UpstreamSpec::parse(text, Ipv4Addr::LOCALHOST.into(), Protocol::Tcp)?;
+            Ok(spec.by_datacenter().map(|one| one.to_string()).collect::<Vec<_>>().join(" "))
+        };
+        assert_eq!(names("v1.db:1:DC2").unwrap(), "v1.db@dc2");
+        assert_eq!(names("db:1+dc2+dc3").unwrap(), "db db@dc2 db@dc3");
+        assert_eq!(names("db:1:dc2+dc3").unwrap(), "db@dc2 db@dc3");
+        assert_eq!(names("db:1:dc2+dc2"), Err(UpstreamError::Repeated("dc2".to_owned())));
+        for text in ["db:1:", "db:1+", "db:1:a:b", "db:1+a.b"] {
+            assert!(matches!(names(text), Err(UpstreamError::Datacenter(_))), "{text}");
         }
     }
 }

@@ -7,6 +7,7 @@ use crate::error::Error;
 use crate::registration::Registration;
 use crate::settings::Settings;
 use crate::upstream::Upstream;
+use futures_util::future::join_all;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::Arc;
@@ -15,6 +16,8 @@ use tokio::time::{sleep, timeout};
 
 /// How long the program's start waits for an agent that is slow or starting.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long it waits for another datacenter.
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// If another process has the service's port, the health check would pass although the program cannot serve.
@@ -64,14 +67,24 @@ pub(crate) async fn check<A: Agent>(
     })
 }
 
+/// Another datacenter that is away is no reason to put the rest off.
+async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), AgentError> {
+    if upstream.spec.datacenter.is_none() {
+        return discovery::load(agent, upstream).await;
+    }
+    match timeout(REMOTE_TIMEOUT, discovery::load(agent, upstream)).await {
+        Ok(Err(AgentError::Unavailable(_))) | Err(_) => Ok(()),
+        Ok(loaded) => loaded,
+    }
+}
+
 /// The registration comes last, so that an error leaves none behind.
 async fn attempt<A: Agent>(
     agent: &A,
     upstreams: &[Arc<Upstream>],
     registration: Option<&mut Registration<'_, A>>,
 ) -> Result<(), Error> {
-    for upstream in upstreams {
-        let loaded = discovery::load(agent, upstream).await;
+    for (upstream, loaded) in upstreams.iter().zip(join_all(upstreams.iter().map(|one| load(agent, one))).await) {
         loaded.map_err(|source| Error::Discovery { upstream: upstream.spec.to_string(), source })?;
     }
     let Some(registration) = registration else { return Ok(()) };

@@ -16,6 +16,9 @@ use std::time::Duration;
 /// Maximum number of instances that one request or connection tries.
 pub(crate) const ATTEMPTS_MAX: usize = 10;
 
+/// How often a suspended target gets a request or connection, to find out whether it is back.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
 pub(crate) struct Upstream {
     pub(crate) spec: UpstreamSpec,
     /// Zero for no limit.
@@ -37,6 +40,8 @@ struct State {
     is_current: bool,
     /// The reason to give while there is no instance.
     absence: String,
+    /// Set while it is suspended.
+    probe_at: Option<Instant>,
 }
 
 /// Whether an instance may have seen the failed attempt.
@@ -65,6 +70,7 @@ impl Upstream {
             index: 0,
             is_current: false,
             absence: "the agent has not responded yet".to_owned(),
+            probe_at: None,
         };
         let (connector, active_max) = (Connector::default(), u64::MAX);
         Self { spec, response_timeout, connector, active_max, state: Mutex::new(state), warnings: Seldom::new() }
@@ -114,6 +120,25 @@ impl Upstream {
         if state.balancer.values().len() == 0 {
             state.absence = format!("the lookup fails: {error}");
         }
+    }
+
+    /// Makes traffic prefer the failover targets until an attempt here succeeds.
+    pub(crate) fn suspend(&self) {
+        let was_suspended = self.state().probe_at.replace(clock::now() + PROBE_INTERVAL).is_some();
+        if !was_suspended && self.warnings.lets() {
+            tracing::warn!(upstream = %self.spec, "no instance accepts a connection; failing over");
+        }
+    }
+
+    /// Whether the caller should try it before its failover targets. While it is suspended, few callers do.
+    pub(crate) fn admits(&self) -> bool {
+        let (now, mut state) = (clock::now(), self.state());
+        let Some(probe_at) = &mut state.probe_at else { return true };
+        let is_due = now >= *probe_at;
+        if is_due {
+            *probe_at = now + PROBE_INTERVAL;
+        }
+        is_due
     }
 
     /// Chooses the instance for a first attempt.
@@ -207,6 +232,9 @@ impl Lease {
         let mut state = self.upstream.state();
         let ejected = state.balancer.report(now, self.id, outcome);
         state.counters.record(outcome, ejected);
+        if matches!(outcome, Outcome::Success(_)) {
+            state.probe_at = None;
+        }
         drop(state);
         if ejected {
             tracing::warn!(upstream = %self.upstream.spec, "ejected {} after repeated failures", self.endpoint.address);

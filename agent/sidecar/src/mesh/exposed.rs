@@ -41,6 +41,6 @@ impl Router for Exposed {
         // No client is identified here, and a tunnel would reach other paths.
         head.headers.remove(CLIENT_CERT);
         head.headers.remove(UPGRADE);
-        Ok(Plan { upstream: Arc::clone(&config.local), handling: Some(Arc::clone(&config.handling)) })
+        Plan::among(std::iter::once(&config.local), Some(Arc::clone(&config.handling)))
     }
 }

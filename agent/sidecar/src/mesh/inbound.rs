@@ -2,6 +2,7 @@
 
 use super::intentions::{Denial, Policy};
 use super::path::{EscapedSlashes, Normalization, Normalized, replace_path};
+use crate::failover::Fallbacks;
 use crate::proxy::{self, Credentials, Handling, Identity, Plan, Rejection, Router, Stream};
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
@@ -204,7 +205,7 @@ impl Inbound {
         let mut changes = self.policy_changes.subscribe();
         let Some(local) = self.admit(source) else { return };
         tokio::select! {
-            () = proxy::serve_tcp(stream, local) => {}
+            () = proxy::serve_tcp(stream, local, Fallbacks::default()) => {}
             () = async { while changes.changed().await.is_ok() && self.admit(source).is_some() {} } => {}
         }
     }
@@ -249,7 +250,7 @@ impl Router for Client {
             let reason = format!("{:?} denies this request from {:?}", self.inbound.service, self.source);
             return Err(Rejection::new(StatusCode::FORBIDDEN, reason));
         }
-        Ok(Plan { upstream: Arc::clone(&config.local), handling: config.http.clone() })
+        Plan::among(std::iter::once(&config.local), config.http.clone())
     }
 }
 

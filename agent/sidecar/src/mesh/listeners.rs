@@ -88,7 +88,8 @@ impl<'a> Listeners<'a> {
             let name = &upstream.destination_name;
             match upstream_address(upstream, settings) {
                 Ok(address) => {
-                    let config = self.outbound_config(address, settings, outbound, warnings);
+                    let config =
+                        self.outbound_config(address, settings, outbound, sidecar.inbound.leaf.datacenter(), warnings);
                     handlers.insert(address, self.outbound_handler(address, name, config));
                 }
                 Err(problem) => warnings.push(format!("the upstream {name:?} is not served: {problem}")),
@@ -168,6 +169,7 @@ impl<'a> Listeners<'a> {
         listen: SocketAddr,
         settings: &UpstreamConfig,
         outbound: &lictor_mesh::Outbound,
+        own_datacenter: &str,
         warnings: &mut Vec<String>,
     ) -> OutboundConfig {
         let chain = &*outbound.chain;
@@ -176,8 +178,9 @@ impl<'a> Listeners<'a> {
         let protocol = if is_http { Protocol::Http } else { Protocol::Tcp };
         let targets = chain.targets.iter().map(|(id, target)| {
             let tag = Some(target.service_subset.clone()).filter(|subset| !subset.is_empty());
+            let datacenter = Some(target.datacenter.clone()).filter(|name| !name.is_empty() && name != own_datacenter);
             let key = Target {
-                spec: UpstreamSpec { service: target.service.clone(), tag, listen, protocol },
+                spec: UpstreamSpec { tag, datacenter, ..UpstreamSpec::new(target.service.clone(), listen, protocol) },
                 tls: Some((target.sni.clone(), target.datacenter.clone())),
                 connect_timeout: positive(target.connect_timeout.0).map(Duration::from_nanos),
                 active_max: active_max(settings, &chain.protocol),

@@ -97,7 +97,7 @@ pub(super) fn listing(instances: &[lictor_mesh::Instance], only_passing: bool) -
 
 /// The service behind the listener at this address.
 pub(super) fn local_target(listen: SocketAddr, protocol: Protocol, connect_timeout: Option<Duration>) -> Target {
-    let spec = UpstreamSpec { service: LOCAL_NAME.to_owned(), tag: None, listen, protocol };
+    let spec = UpstreamSpec::new(LOCAL_NAME.to_owned(), listen, protocol);
     Target { spec, tls: None, connect_timeout, active_max: u64::MAX }
 }
 

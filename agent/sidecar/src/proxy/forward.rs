@@ -6,6 +6,7 @@ use super::relay::relay;
 use super::router::{Handling, Plan, Rejection, Router};
 use super::{headers, text};
 use crate::balancer::Address;
+use crate::failover::Fallbacks;
 use crate::upstream::{ATTEMPTS_MAX, Delivery, Lease, NoInstance, Upstream};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use hyper::body::{Body as _, Incoming};
@@ -118,11 +119,11 @@ pub(super) async fn forward(router: &dyn Router, request: Request<Incoming>) -> 
     let content_type = head.headers.get(header::CONTENT_TYPE).filter(|_| head.version == Version::HTTP_2);
     let is_grpc = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
     let upgrade = headers::prepare_request(&mut head, router.service());
-    let Plan { upstream, handling } = match router.route(&mut head) {
+    let Plan { mut upstream, fallbacks, handling } = match router.route(&mut head) {
         Ok(plan) => plan,
         Err(rejection) => return (error_response(rejection, is_grpc), body.is_end_stream()),
     };
-    let (upstream, handling) = (&upstream, handling.as_deref().unwrap_or(&PLAIN));
+    let (upstream, handling) = (&mut upstream, handling.as_deref().unwrap_or(&PLAIN));
     if let Some(version) = handling.version {
         headers::convert_request(&mut head, version, router.service());
     }
@@ -133,7 +134,7 @@ pub(super) async fn forward(router: &dyn Router, request: Request<Incoming>) -> 
     let is_complete = body.as_ref().is_ok_and(Body::is_complete);
     let result = match body {
         _ if head.method == Method::CONNECT => Err(Failure::Tunnel),
-        Ok(body) => balance(upstream, handling, Request::from_parts(head, body), upgrade).await,
+        Ok(body) => balance(upstream, fallbacks, handling, Request::from_parts(head, body), upgrade).await,
         Err(error) => Err(Failure::RequestBody(error)),
     };
     let mut response = result.unwrap_or_else(|failure| {
@@ -149,8 +150,10 @@ pub(super) async fn forward(router: &dyn Router, request: Request<Incoming>) -> 
     (response, is_complete)
 }
 
+/// Leaves in `upstream` the target that was tried last.
 async fn balance(
-    upstream: &Arc<Upstream>,
+    upstream: &mut Arc<Upstream>,
+    mut fallbacks: Fallbacks,
     handling: &Handling,
     mut request: Request<Body>,
     mut upgrade: Option<OnUpgrade>,
@@ -181,9 +184,6 @@ async fn balance(
             _ => return result,
         };
         attempts += 1;
-        if attempts == ATTEMPTS_MAX {
-            return result;
-        }
         // The end of an old connection does not mean that its instance is gone. It is avoided if it may be dying, unless
         // there is no other.
         let may_reconnect =
@@ -195,7 +195,16 @@ async fn balance(
         if retries.is_some() && delivery == Delivery::Sent && tried.len() >= upstream.size() {
             tried.clear();
         }
-        let Some(next) = upstream.retry(&tried, delivery) else { return result };
+        let next = (attempts < ATTEMPTS_MAX).then(|| upstream.retry(&tried, delivery)).flatten().or_else(|| {
+            let is_exhausted = tried.len() >= upstream.size();
+            (tried, attempts) = (Vec::new(), 0);
+            match result {
+                Err(Failure::Connect(_)) => fallbacks.abandon(upstream),
+                Err(_) if is_exhausted => fallbacks.advance(upstream),
+                _ => None,
+            }
+        });
+        let Some(next) = next else { return result };
         lease = next;
     }
 }

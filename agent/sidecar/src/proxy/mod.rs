@@ -21,9 +21,9 @@ pub(crate) use tcp::serve as serve_tcp;
 pub(crate) use tls::{Credentials, Identity, Material, Parameters, Peer};
 
 use crate::error::Error;
-use crate::metrics;
 use crate::settings::{Protocol, Settings};
 use crate::upstream::Upstream;
+use crate::{failover, metrics};
 use arc_swap::ArcSwap;
 use body::Body;
 use http::{Request, Response, StatusCode};
@@ -60,7 +60,7 @@ pub(crate) type Registry = ArcSwap<Vec<Arc<Upstream>>>;
 
 pub(crate) struct Proxy {
     /// Those outside the mesh.
-    upstreams: Vec<Arc<Upstream>>,
+    upstreams: Vec<Arc<Direct>>,
     pub(crate) registry: Arc<Registry>,
     zone: OnceLock<String>,
     /// One for each upstream.
@@ -78,15 +78,22 @@ impl Proxy {
         let (mut upstreams, mut listeners) = (Vec::new(), Vec::new());
         for spec in settings.upstreams.iter().filter(|_| settings.mesh.is_none()) {
             listeners.push(open(&runtime, format!("the upstream {:?}", spec.to_string()), spec.listen)?);
-            upstreams.push(Arc::new(Upstream::new(spec.clone(), settings.slow_start, settings.response_timeout)));
+            let target = |spec| Arc::new(Upstream::new(spec, settings.slow_start, settings.response_timeout));
+            upstreams.push(Arc::new(Direct(spec.by_datacenter().map(target).collect())));
         }
         let metrics = settings.metrics.map(|address| open(&runtime, "-metrics".to_owned(), address)).transpose()?;
-        let registry = Arc::new(Registry::from_pointee(upstreams.clone()));
+        let registry = Arc::new(Registry::from_pointee(upstreams.iter().flat_map(|direct| direct.0.clone()).collect()));
         Ok(Self { upstreams, registry, zone: OnceLock::new(), listeners, metrics, runtime, _stop: stop })
     }
 
-    pub(crate) fn upstreams(&self) -> &[Arc<Upstream>] {
-        &self.upstreams
+    /// Those outside the mesh, once for each of their datacenters.
+    pub(crate) fn upstreams(&self) -> impl Iterator<Item = &Arc<Upstream>> {
+        self.upstreams.iter().flat_map(|direct| &direct.0)
+    }
+
+    /// As [`Self::upstreams`], without the failover targets.
+    pub(crate) fn preferred_upstreams(&self) -> Vec<Arc<Upstream>> {
+        self.upstreams.iter().filter_map(|direct| direct.0.first().cloned()).collect()
     }
 
     /// Empty until it is known.
@@ -137,17 +144,18 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-async fn serve_upstream(listener: Arc<TcpListener>, upstream: Arc<Upstream>, buffered_max: usize) {
+async fn serve_upstream(listener: Arc<TcpListener>, direct: Arc<Direct>, buffered_max: usize) {
     let buffers = Arc::new(Semaphore::new(buffered_max));
-    let router: Arc<dyn Router> = Arc::new(Direct(Arc::clone(&upstream)));
+    let Some(preferred) = direct.0.first() else { return };
     loop {
         let (client, _) = next_client(|| listener.accept()).await;
-        upstream.count(|counters| counters.connections += 1);
+        preferred.count(|counters| counters.connections += 1);
         let client = Stream::Plain(client);
-        match upstream.spec.protocol {
-            Protocol::Tcp => tokio::spawn(tcp::serve(client, Arc::clone(&upstream))),
-            Protocol::Http => tokio::spawn(connection::serve(client, Arc::clone(&router), Arc::clone(&buffers))),
-        };
+        if preferred.spec.protocol == Protocol::Http {
+            tokio::spawn(connection::serve(client, Arc::<Direct>::clone(&direct), Arc::clone(&buffers)));
+        } else if let Some((target, fallbacks)) = failover::choose(direct.0.iter()) {
+            tokio::spawn(tcp::serve(client, target, fallbacks));
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! What a listener decides about an HTTP request before it is forwarded.
 
+use crate::failover::{self, Fallbacks};
 use crate::upstream::Upstream;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version, request};
 use std::sync::Arc;
@@ -13,22 +14,35 @@ pub(crate) trait Router: Send + Sync {
     fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection>;
 }
 
-/// Sends every request unchanged to one upstream.
-pub(crate) struct Direct(pub(crate) Arc<Upstream>);
+/// Sends every request unchanged to an upstream, which has one target for each of its datacenters.
+pub(crate) struct Direct(pub(crate) Vec<Arc<Upstream>>);
 
 impl Router for Direct {
     fn service(&self) -> &str {
-        &self.0.spec.service
+        self.0.first().map_or("", |target| &target.spec.service)
     }
 
     fn route(&self, _: &mut request::Parts) -> Result<Plan, Rejection> {
-        Ok(Plan { upstream: Arc::clone(&self.0), handling: None })
+        Plan::among(self.0.iter(), None)
     }
 }
 
 pub(crate) struct Plan {
     pub(crate) upstream: Arc<Upstream>,
+    pub(crate) fallbacks: Fallbacks,
     pub(crate) handling: Option<Arc<Handling>>,
+}
+
+impl Plan {
+    /// `targets` are in order of preference.
+    pub(crate) fn among<'a>(
+        targets: impl Iterator<Item = &'a Arc<Upstream>>,
+        handling: Option<Arc<Handling>>,
+    ) -> Result<Self, Rejection> {
+        let none = || Rejection::new(StatusCode::SERVICE_UNAVAILABLE, "the route has no target");
+        let (upstream, fallbacks) = failover::choose(targets).ok_or_else(none)?;
+        Ok(Self { upstream, fallbacks, handling })
+    }
 }
 
 /// A response of the proxy itself.

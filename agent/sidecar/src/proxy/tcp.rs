@@ -2,18 +2,19 @@
 
 use super::relay::relay;
 use super::stream::Stream;
+use crate::failover::Fallbacks;
 use crate::upstream::{Delivery, Lease, Upstream};
 use std::sync::Arc;
 
 /// Without an instance, the connection is closed.
-pub(crate) async fn serve(client: Stream, upstream: Arc<Upstream>) {
+pub(crate) async fn serve(client: Stream, upstream: Arc<Upstream>, fallbacks: Fallbacks) {
     // Boxed, so that an established connection does not keep the memory for connecting.
-    if let Some((instance, _lease)) = Box::pin(connect(&upstream)).await {
+    if let Some((instance, _lease)) = Box::pin(connect(upstream, fallbacks)).await {
         relay(client, instance).await;
     }
 }
 
-async fn connect(upstream: &Arc<Upstream>) -> Option<(Stream, Lease)> {
+async fn connect(mut upstream: Arc<Upstream>, mut fallbacks: Fallbacks) -> Option<(Stream, Lease)> {
     let mut lease = upstream.pick().inspect_err(|error| upstream.failed(error)).ok()?;
     let mut tried = Vec::new();
     loop {
@@ -25,7 +26,11 @@ async fn connect(upstream: &Arc<Upstream>) -> Option<(Stream, Lease)> {
             Err(error) => {
                 lease.failed();
                 tried.push(lease.id);
-                let Some(next) = upstream.retry(&tried, Delivery::NotSent) else {
+                let next = upstream.retry(&tried, Delivery::NotSent).or_else(|| {
+                    tried.clear();
+                    fallbacks.abandon(&mut upstream)
+                });
+                let Some(next) = next else {
                     upstream.failed(&error);
                     return None;
                 };

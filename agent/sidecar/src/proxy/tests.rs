@@ -65,7 +65,7 @@ fn scripted(responses: &'static [&'static str]) -> (SocketAddr, Arc<Mutex<Vec<St
 /// The first instance is alone in the proxy's zone, and so is tried first.
 fn proxy(protocol: Protocol, instances: &[SocketAddr]) -> (SocketAddr, Arc<Upstream>) {
     let (listener, listen) = loopback();
-    let spec = UpstreamSpec { service: "api".to_owned(), tag: None, listen, protocol };
+    let spec = UpstreamSpec::new("api".to_owned(), listen, protocol);
     let upstream = Arc::new(Upstream::new(spec, Duration::ZERO, Duration::from_secs(60)));
     let instances = instances.iter().enumerate().map(|(position, address)| Instance {
         address: Address { host: address.ip().to_string(), port: address.port() },
@@ -76,7 +76,7 @@ fn proxy(protocol: Protocol, instances: &[SocketAddr]) -> (SocketAddr, Arc<Upstr
     upstream.update(Listing { index: 1, instances: instances.collect(), ..Listing::default() });
     upstream.set_zone("0");
     // No connection may stay with hyper; the tests of the whole binary cover those that do.
-    tokio::spawn(serve_upstream(Arc::new(listener), Arc::clone(&upstream), 0));
+    tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(Direct(vec![Arc::clone(&upstream)])), 0));
     (listen, upstream)
 }
 

@@ -55,8 +55,8 @@ fn own_arguments(command: Command) -> Command {
         ])
         .next_help_heading("Balancing")
         .args([
-            texts("upstream", "NAME:PORT", "Local port whose TCP connections go to [TAG.]NAME (repeatable)"),
-            texts("http-upstream", "NAME:PORT", "Local port whose HTTP requests go to [TAG.]NAME (repeatable)"),
+            texts("upstream", "NAME:PORT", "Local port whose TCP connections go to [TAG.]NAME; append :DC for a datacenter, +DC to fail over (repeatable)"),
+            texts("http-upstream", "NAME:PORT", "The same for HTTP requests (repeatable)"),
             text("upstream-bind", "IP", "Address of the local ports [default: 127.0.0.1]"),
             text("zone", "ZONE", "Zone of this instance, and of the instances to prefer [default: the agent's]"),
             text("slow-start", "DURATION", "Ramp-up time of this instance, and of new upstream instances without one"),
@@ -156,6 +156,10 @@ impl Flags<'_> {
         if let Some(tagged) = upstreams.iter().find(|upstream| upstream.tag.is_some()) {
             let remedy = "the mesh has no tags; select instances with the subsets of a service-resolver";
             return Err(Failure::Usage(format!("the upstream {:?}: {remedy}", tagged.to_string())));
+        }
+        if let Some(upstream) = upstreams.iter().find(|upstream| !upstream.failover.is_empty()) {
+            let remedy = "in the mesh, list the datacenters in the Failover of a service-resolver";
+            return Err(Failure::Usage(format!("the upstream {:?}: {remedy}", upstream.to_string())));
         }
         Ok(Some(ConnectOptions { port, upstreams: upstreams.to_vec() }))
     }

@@ -1,0 +1,39 @@
+//! The order in which one request or connection tries the targets of an upstream.
+
+use crate::upstream::{Lease, Upstream};
+use std::sync::Arc;
+
+/// The other targets that have instances, in order of preference.
+#[derive(Default)]
+pub(crate) struct Fallbacks(std::vec::IntoIter<Arc<Upstream>>);
+
+/// Starts with the first target that has instances and accepts connections. Without any instances, the first target
+/// will say why.
+pub(crate) fn choose<'a>(targets: impl Iterator<Item = &'a Arc<Upstream>>) -> Option<(Arc<Upstream>, Fallbacks)> {
+    let mut targets = targets.peekable();
+    let first = targets.next()?;
+    if targets.peek().is_none() {
+        return Some((Arc::clone(first), Fallbacks::default()));
+    }
+    let mut usable: Vec<_> = [first].into_iter().chain(targets).filter(|target| target.size() > 0).cloned().collect();
+    let position = usable.iter().position(|target| target.admits()).unwrap_or(0);
+    let chosen = if usable.is_empty() { Arc::clone(first) } else { usable.remove(position) };
+    Some((chosen, Fallbacks(usable.into_iter())))
+}
+
+impl Fallbacks {
+    /// Replaces `current` by the next target, and returns an instance of that.
+    pub(crate) fn advance(&mut self, current: &mut Arc<Upstream>) -> Option<Lease> {
+        let (lease, next) = self.0.find_map(|target| Some((target.pick().ok()?, target)))?;
+        *current = next;
+        Some(lease)
+    }
+
+    /// As [`Self::advance`], when no instance of `current` has accepted a connection. Others then skip it for a while.
+    pub(crate) fn abandon(&mut self, current: &mut Arc<Upstream>) -> Option<Lease> {
+        if self.0.len() > 0 {
+            current.suspend();
+        }
+        self.advance(current)
+    }
+}
