@@ -45,6 +45,7 @@ mod lock_command;
 mod locks;
 mod login;
 mod mesh;
+mod mesh_wan;
 mod migrate;
 mod narrow_tokens;
 mod neighbours;
