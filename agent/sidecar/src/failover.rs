@@ -7,7 +7,7 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct Fallbacks(std::vec::IntoIter<Arc<Upstream>>);
 
-/// Starts with the first target that has instances and accepts connections. Without any instances, the first target
+/// Starts with the first target that has instances and is not suspended. Without any instances, the first target
 /// will say why.
 pub(crate) fn choose<'a>(targets: impl Iterator<Item = &'a Arc<Upstream>>) -> Option<(Arc<Upstream>, Fallbacks)> {
     let mut targets = targets.peekable();
@@ -22,6 +22,10 @@ pub(crate) fn choose<'a>(targets: impl Iterator<Item = &'a Arc<Upstream>>) -> Op
 }
 
 impl Fallbacks {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.len() == 0
+    }
+
     /// Replaces `current` by the next target, and returns an instance of that.
     pub(crate) fn advance(&mut self, current: &mut Arc<Upstream>) -> Option<Lease> {
         let (lease, next) = self.0.find_map(|target| Some((target.pick().ok()?, target)))?;
@@ -31,7 +35,7 @@ impl Fallbacks {
 
     /// As [`Self::advance`], when no instance of `current` has accepted a connection. Others then skip it for a while.
     pub(crate) fn abandon(&mut self, current: &mut Arc<Upstream>) -> Option<Lease> {
-        if self.0.len() > 0 {
+        if !self.is_empty() {
             current.suspend();
         }
         self.advance(current)

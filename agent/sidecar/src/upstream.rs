@@ -18,6 +18,8 @@ pub(crate) const ATTEMPTS_MAX: usize = 10;
 
 /// How often a suspended target gets a request or connection, to find out whether it is back.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// Unserved requests in a row that suspend a target.
+const UNSERVED_MAX: u32 = 5;
 
 pub(crate) struct Upstream {
     pub(crate) spec: UpstreamSpec,
@@ -42,6 +44,8 @@ struct State {
     absence: String,
     /// Set while it is suspended.
     probe_at: Option<Instant>,
+    /// Requests that have ended with 502 to 504 since the last success.
+    unserved: u32,
 }
 
 /// Whether an instance may have seen the failed attempt.
@@ -71,6 +75,7 @@ impl Upstream {
             is_current: false,
             absence: "the agent has not responded yet".to_owned(),
             probe_at: None,
+            unserved: 0,
         };
         let (connector, active_max) = (Connector::default(), u64::MAX);
         Self { spec, response_timeout, connector, active_max, state: Mutex::new(state), warnings: Seldom::new() }
@@ -126,7 +131,17 @@ impl Upstream {
     pub(crate) fn suspend(&self) {
         let was_suspended = self.state().probe_at.replace(clock::now() + PROBE_INTERVAL).is_some();
         if !was_suspended && self.warnings.lets() {
-            tracing::warn!(upstream = %self.spec, "no instance accepts a connection; failing over");
+            tracing::warn!(upstream = %self.spec, "no instance is serving; failing over");
+        }
+    }
+
+    /// A proxy whose service has died still accepts connections, and responds with 503.
+    pub(crate) fn count_unserved(&self) {
+        let mut state = self.state();
+        state.unserved = state.unserved.saturating_add(1);
+        if state.unserved >= UNSERVED_MAX {
+            drop(state);
+            self.suspend();
         }
     }
 
@@ -233,7 +248,7 @@ impl Lease {
         let ejected = state.balancer.report(now, self.id, outcome);
         state.counters.record(outcome, ejected);
         if matches!(outcome, Outcome::Success(_)) {
-            state.probe_at = None;
+            (state.probe_at, state.unserved) = (None, 0);
         }
         drop(state);
         if ejected {

@@ -44,6 +44,7 @@ async fn application(ip: Ipv4Addr, text: String) -> JoinHandle<()> {
 struct Proxy {
     child: Child,
     ip: Ipv4Addr,
+    application: Option<JoinHandle<()>>,
 }
 
 impl Drop for Proxy {
@@ -128,7 +129,7 @@ impl Federation {
         let mut command = Command::new(LICTOR);
         command.args(arguments.split_whitespace()).stdin(Stdio::null());
         command.env("CONSUL_HTTP_ADDR", format!("{}:8500", at.client.ip)).env("CONSUL_HTTP_TOKEN", secret);
-        Proxy { child: command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap(), ip }
+        Proxy { child: command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap(), ip, application: None }
     }
 
     /// The command that runs Envoy if there is a `program`, and else the built-in proxy.
@@ -141,7 +142,7 @@ impl Federation {
     /// An application that responds `<name> in <datacenter>`, with its sidecar. `sidecar` has further fields of that.
     async fn service(&self, at: &Datacenter, host: u8, name: &str, program: Option<&str>, mut sidecar: Value) -> Proxy {
         let ip = self.cluster.ip(host);
-        application(ip, format!("{name} in {}", at.name)).await;
+        let application = application(ip, format!("{name} in {}", at.name)).await;
         sidecar["Check"] = json!({"TTL": "1h", "Status": "passing"});
         sidecar["Proxy"]["LocalServiceAddress"] = json!(ip);
         for (port, upstream) in (FIRST..).zip(sidecar["Proxy"]["Upstreams"].as_array_mut().into_iter().flatten()) {
@@ -151,7 +152,9 @@ impl Federation {
         let service =
             json!({"ID": id, "Name": name, "Address": ip, "Port": 8080, "Connect": {"SidecarService": sidecar}});
         self.put(&at.client, "/v1/agent/service/register", service).await;
-        self.run(at, host, name, &self.command(program, host, &format!("-sidecar-for {id}"))).await
+        let mut proxy = self.run(at, host, name, &self.command(program, host, &format!("-sidecar-for {id}"))).await;
+        proxy.application = Some(application);
+        proxy
     }
 
     /// Its WAN address is the next host.
@@ -298,6 +301,23 @@ async fn fails_over_in_the_mesh(program: Option<&str>) {
     let late = wan.service(dc1, 23, "web", program, upstreams(list)).await;
     wan.expect(&late, FIRST, "api in dc1").await;
     drop(local);
+    wan.expect(&web, FIRST, "api in dc2").await;
+}
+
+#[tokio::test]
+async fn a_sidecar_in_the_mesh_fails_over_when_a_service_dies_behind_its_proxy() {
+    let wan = Federation::new().await;
+    let Federation { dc1, dc2, cluster } = &wan;
+    let failover = json!({"*": {"Targets": [{"Datacenter": "dc2"}]}});
+    wan.entry(json!({"Kind": "service-resolver", "Name": "api", "Failover": failover})).await;
+    wan.allow("web", "api").await;
+    let local = wan.service(dc1, 20, "api", None, json!({})).await;
+    let _remote = wan.service(dc2, 21, "api", None, json!({})).await;
+    let own = format!("-connect -name web -port 8080 -check none -address {0} -upstream-bind {0}", cluster.ip(22));
+    let web = wan.run(dc1, 22, "web", &format!("sidecar {own} -upstream api:5000 -upstream api:5001:dc2")).await;
+    wan.expect(&web, SECOND, "api in dc2").await;
+    wan.expect(&web, FIRST, "api in dc1").await;
+    local.application.as_ref().unwrap().abort();
     wan.expect(&web, FIRST, "api in dc2").await;
 }
 

@@ -119,7 +119,7 @@ pub(super) async fn forward(router: &dyn Router, request: Request<Incoming>) -> 
     let content_type = head.headers.get(header::CONTENT_TYPE).filter(|_| head.version == Version::HTTP_2);
     let is_grpc = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
     let upgrade = headers::prepare_request(&mut head, router.service());
-    let Plan { mut upstream, fallbacks, handling } = match router.route(&mut head) {
+    let Plan { mut upstream, mut fallbacks, handling } = match router.route(&mut head) {
         Ok(plan) => plan,
         Err(rejection) => return (error_response(rejection, is_grpc), body.is_end_stream()),
     };
@@ -134,9 +134,16 @@ pub(super) async fn forward(router: &dyn Router, request: Request<Incoming>) -> 
     let is_complete = body.as_ref().is_ok_and(Body::is_complete);
     let result = match body {
         _ if head.method == Method::CONNECT => Err(Failure::Tunnel),
-        Ok(body) => balance(upstream, fallbacks, handling, Request::from_parts(head, body), upgrade).await,
+        Ok(body) => balance(upstream, &mut fallbacks, handling, Request::from_parts(head, body), upgrade).await,
         Err(error) => Err(Failure::RequestBody(error)),
     };
+    let is_unserved = match &result {
+        Ok(response) => matches!(response.status().as_u16(), 502..=504),
+        Err(failure) => matches!(failure, Failure::Broken { .. } | Failure::Timeout { .. }),
+    };
+    if is_unserved && !fallbacks.is_empty() {
+        upstream.count_unserved();
+    }
     let mut response = result.unwrap_or_else(|failure| {
         upstream.failed(&failure);
         let mut response = error_response(failure.rejection(upstream), is_grpc);
@@ -153,7 +160,7 @@ pub(super) async fn forward(router: &dyn Router, request: Request<Incoming>) -> 
 /// Leaves in `upstream` the target that was tried last.
 async fn balance(
     upstream: &mut Arc<Upstream>,
-    mut fallbacks: Fallbacks,
+    fallbacks: &mut Fallbacks,
     handling: &Handling,
     mut request: Request<Body>,
     mut upgrade: Option<OnUpgrade>,
