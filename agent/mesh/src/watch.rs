@@ -22,7 +22,7 @@ const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const GATEWAY_NAMES_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a proxy waits for its first response from another datacenter. Without any wait, an Envoy that reconnects
 /// would lose its working endpoints for a moment.
-const WAN_PATIENCE: Duration = Duration::from_secs(1);
+const WAN_TIMEOUT: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// After an outage or a restore, agents need some time to register their instances again. An empty list is ignored for
 /// this many polls.
@@ -88,9 +88,9 @@ impl<A: Agent> Watch<A> {
         if !self.is_awaited() {
             return self.agent.send(request).await;
         }
-        match select(pin!(self.agent.send(request)), pin!(self.agent.sleep(WAN_PATIENCE))).await {
+        match select(pin!(self.agent.send(request)), pin!(self.agent.sleep(WAN_TIMEOUT))).await {
             Either::Left((response, _)) => response,
-            Either::Right(_) => Err(format!("there is no response after {WAN_PATIENCE:?}")),
+            Either::Right(_) => Err(format!("there is no response after {WAN_TIMEOUT:?}")),
         }
     }
 

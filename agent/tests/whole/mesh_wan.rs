@@ -181,10 +181,21 @@ impl Federation {
         stats.lines().map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
     }
 
-    async fn serial(&self, envoy: &Proxy) -> Value {
+    async fn serials(&self, envoy: &Proxy) -> Vec<Value> {
         let certificates: Value = serde_json::from_str(&self.fetch(envoy, 19000, "/certs").await).unwrap();
         let all = certificates["certificates"].as_array().unwrap().iter();
         all.map(|one| one["cert_chain"][0]["serial_number"].clone()).collect()
+    }
+
+    /// Returns once these Envoys have new certificates.
+    async fn replace_root(&self, envoys: [&Proxy; 2]) {
+        let before = [self.serials(envoys[0]).await, self.serials(envoys[1]).await];
+        let settings = json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}});
+        self.put(&self.dc1.server, "/v1/connect/ca/configuration", settings).await;
+        for (envoy, old) in envoys.into_iter().zip(before) {
+            let is_renewed = |new: Vec<Value>| new.iter().any(|serial| !old.contains(serial));
+            until("a new certificate", async || is_renewed(self.serials(envoy).await).then_some(())).await;
+        }
     }
 }
 
@@ -242,16 +253,6 @@ async fn mesh_gateways_carry_traffic_in_both_directions_and_through_a_new_root()
     wan.expect(&edge, FIRST, "api in dc2").await;
     drop(edge);
 
-    let before = [wan.serial(&web).await, wan.serial(&api).await];
-    let rotation = async {
-        let settings = json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}});
-        wan.put(&dc1.server, "/v1/connect/ca/configuration", settings).await;
-        for (envoy, old) in [&web, &api].into_iter().zip(&before) {
-            let is_renewed =
-                |new: Value| new.as_array().unwrap().iter().any(|one| !old.as_array().unwrap().contains(one));
-            until("a new certificate", async || is_renewed(wan.serial(envoy).await).then_some(())).await;
-        }
-    };
     let requests = async || {
         assert_eq!(wan.fetch(&web, FIRST, "/").await, "api in dc2");
         assert_eq!(wan.fetch(&built_in, FIRST, "/").await, "api in dc2");
@@ -265,7 +266,7 @@ async fn mesh_gateways_carry_traffic_in_both_directions_and_through_a_new_root()
         }
     };
     tokio::select! {
-        () = rotation => requests().await,
+        () = wan.replace_root([&web, &api]) => requests().await,
         () = traffic => {}
     }
 

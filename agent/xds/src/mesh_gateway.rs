@@ -44,7 +44,7 @@ impl Generator<'_> {
     }
 
     fn plain_cluster(&self, name: String, connect_timeout: Option<Duration>) -> Cluster {
-        let mut cluster = Cluster::new(name, connect_timeout.or(self.connect_timeout()));
+        let mut cluster = Cluster::new(name, connect_timeout.or_else(|| self.connect_timeout()));
         cluster.protect(&Protection::default());
         cluster
     }

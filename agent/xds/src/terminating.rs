@@ -51,7 +51,7 @@ impl Generator<'_> {
     }
 
     fn linked_cluster(&mut self, name: String, service: &Linked, instances: &[Instance], only_passing: bool) {
-        let mut cluster = Cluster::new(name, service.resolver.connect_timeout.get().or(self.connect_timeout()));
+        let mut cluster = Cluster::new(name, service.resolver.connect_timeout.get().or_else(|| self.connect_timeout()));
         cluster.transport_socket = tls::external(&service.link);
         cluster.balance(service.resolver.load_balancer.as_ref());
         cluster.protect(&Protection::default());
