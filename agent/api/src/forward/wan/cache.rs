@@ -1,6 +1,6 @@
 //! The rows behind DNS names of other datacenters, and behind prepared queries that fail over.
 //!
-//! Each query fetches them, unless another has just done so. A client agent also answers from the last rows that it had
+//! Each query fetches them, unless another is doing so and the last rows are recent. A client agent also answers from the last rows that it had
 //! while their datacenter is away.
 
 use super::calls::federated_servers;
@@ -20,8 +20,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long rows are used without another request.
-const FRESH_FOR: Duration = Duration::from_millis(250);
+/// Maximum age of the rows that other queries use while one fetches new ones.
+const SHARED_AGE_MAX: Duration = Duration::from_secs(1);
 /// How long a query waits for new rows if it could be answered from old ones.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(1500);
 const PARTS_MAX: usize = 4096;
@@ -39,11 +39,17 @@ pub struct RemoteRows {
 
 type Key = (String, Scope);
 
+struct Entry {
+    rows: RemoteRows,
+    fetched: Instant,
+    is_refreshing: bool,
+}
+
 #[derive(Default)]
 struct State {
     /// The secret that all parts were filtered for.
     token: String,
-    parts: BTreeMap<Key, (RemoteRows, Instant)>,
+    parts: BTreeMap<Key, Entry>,
     rows: usize,
 }
 
@@ -69,22 +75,30 @@ impl RemoteParts {
 
 impl State {
     fn get(&self, key: &Key, max_age: Duration, now: Instant) -> Option<RemoteRows> {
-        self.parts.get(key).filter(|(_, at)| now.since(*at) <= max_age).map(|(rows, _)| rows.clone())
+        self.parts.get(key).filter(|entry| now.since(entry.fetched) <= max_age).map(|entry| entry.rows.clone())
+    }
+
+    fn get_if_refreshing(&self, key: &Key, max_age: Duration, now: Instant) -> Option<RemoteRows> {
+        self.parts.get(key).filter(|entry| entry.is_refreshing).and_then(|_| self.get(key, max_age, now))
+    }
+
+    fn set_refreshing(&mut self, key: &Key, is_refreshing: bool) {
+        self.parts.get_mut(key).into_iter().for_each(|entry| entry.is_refreshing = is_refreshing);
     }
 
     fn remove(&mut self, key: &Key) {
-        self.rows -= self.parts.remove(key).map_or(0, |(rows, _)| row_count(&rows.store));
+        self.rows -= self.parts.remove(key).map_or(0, |entry| row_count(&entry.rows.store));
     }
 
     /// Makes room by dropping names that do not exist, and then the oldest.
-    fn insert(&mut self, key: Key, rows: RemoteRows, at: Instant) {
+    fn insert(&mut self, key: Key, rows: RemoteRows, fetched: Instant) {
         self.remove(&key);
         self.rows += row_count(&rows.store);
-        self.parts.insert(key, (rows, at));
+        self.parts.insert(key, Entry { rows, fetched, is_refreshing: false });
         if self.parts.len() <= PARTS_MAX && self.rows <= ROWS_MAX {
             return;
         }
-        let rank = |(key, (rows, at)): (&Key, &(RemoteRows, Instant))| (row_count(&rows.store) > 0, *at, key.clone());
+        let rank = |(key, entry): (&Key, &Entry)| (row_count(&entry.rows.store) > 0, entry.fetched, key.clone());
         let mut order: Vec<_> = self.parts.iter().map(rank).collect();
         order.sort_unstable();
         // More than necessary, so that this is rare.
@@ -114,7 +128,7 @@ pub fn cached<H: Host>(
         true => federation.knows(datacenter),
         false => parts.parts.contains_key(&key) || host.local().members.iter().any(is_federated),
     };
-    if is_known { Ok(parts.get(&key, max_age.min(FRESH_FOR), host.now())) } else { Err(WanError::Unknown) }
+    is_known.then(|| parts.get_if_refreshing(&key, max_age.min(SHARED_AGE_MAX), host.now())).ok_or(WanError::Unknown)
 }
 
 /// Fetches the rows that the token for DNS may see, at most `max_age` old.
@@ -137,7 +151,10 @@ pub async fn fetch<H: Host>(
         if is_server { parts::part(host, datacenter, request).await } else { relayed(host, datacenter, request).await }
     };
     let timeout = if stale.is_some() { REFRESH_TIMEOUT } else { PART_TIMEOUT };
-    match unless(sleep(host, timeout), fetched).await.unwrap_or(Err(Unserved::Unreachable.into())) {
+    cache.of(&token).set_refreshing(&key, true);
+    let result = unless(sleep(host, timeout), fetched).await.unwrap_or_else(|| Err(Unserved::Unreachable.into()));
+    cache.of(&host.speakers().secret_for_dns()).set_refreshing(&key, false);
+    match result {
         Ok(Part { datacenter, rows }) => {
             let rows =
                 RemoteRows { datacenter: datacenter.into(), store: Arc::new(rows.into_inner()), is_stale: false };
@@ -175,19 +192,32 @@ async fn relayed<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lictor_catalog::{Command, Entry, Index, Node, Register};
+    use lictor_catalog::{Command, Index, Node, Register};
 
     fn rows(nodes: &[&str]) -> RemoteRows {
         let mut store = Store::default();
         for (index, name) in (1..).zip(nodes) {
             let register = Register { node: Node { name: (*name).into(), ..Node::default() }, ..Register::default() };
-            store.apply(Index(index), &Entry { time_ms: 0, id: 0, command: Command::Register(Box::new(register)) });
+            store.apply(
+                Index(index),
+                &lictor_catalog::Entry { time_ms: 0, id: 0, command: Command::Register(Box::new(register)) },
+            );
         }
         RemoteRows { datacenter: "dc2".into(), store: Arc::new(store), is_stale: false }
     }
 
     fn key(name: &str) -> Key {
         ("dc2".to_owned(), Scope::Node(name.to_owned()))
+    }
+
+    #[test]
+    fn recent_rows_are_shared_only_while_a_query_fetches_new_ones() {
+        let parts = RemoteParts::default();
+        let is_shared = |now| parts.of("").get_if_refreshing(&key("web"), SHARED_AGE_MAX, now).is_some();
+        parts.of("").insert(key("web"), rows(&["web"]), Instant(0));
+        assert!(!is_shared(Instant(0)));
+        parts.of("").set_refreshing(&key("web"), true);
+        assert!(is_shared(Instant(0) + SHARED_AGE_MAX) && !is_shared(Instant(1) + SHARED_AGE_MAX));
     }
 
     #[test]
