@@ -1,6 +1,6 @@
 //! `/v1/connect/intentions`: single intentions, by their names or by ID.
 
-use super::{document, failed_read, invalid, read};
+use super::{document, invalid, read};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Plan, Reply, WriteAnswer};
 use crate::http::connect::enabled;
@@ -17,8 +17,8 @@ use uuid::Uuid;
 const NAMES_MAX: usize = 256;
 const BAD_ID: &str = "failed config entry lookup: index error: UUID must be 36 characters";
 
+/// Also without Connect, as in earlier releases.
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    enabled(context).map_err(failed_read)?;
     let filter = options::filter(call, shape::INTENTION)?.map(Arc::new);
     options::read_as(context, call, Query::Mesh(MeshQuery::Intentions), Encoding { filter, ..Encoding::default() })
 }

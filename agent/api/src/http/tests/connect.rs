@@ -127,6 +127,7 @@ fn a_server_without_connect_says_so() {
     ] {
         check(request, world, "500 Connect must be enabled in order to use this endpoint");
     }
+    check("GET /v1/connect/intentions", world, "200 []");
 }
 
 #[test]
