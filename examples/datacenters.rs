@@ -3,6 +3,7 @@
 //!
 //! `cargo build --release && cargo run --release --example datacenters`
 #![expect(clippy::print_stdout, reason = "a program to watch")]
+#![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
 mod relay;
 #[expect(dead_code, reason = "this program measures no rates")]

@@ -42,7 +42,7 @@ pub fn is_federated(member: &Member) -> bool {
 fn pool_address(member: &Member) -> Option<SocketAddr> {
     let port = member.tags.get(PORT_TAG)?.parse().ok()?;
     let address = member.tags.get(ADDRESS_TAG).and_then(|address| address.parse().ok());
-    Some(SocketAddr::new(address.unwrap_or(member.address.ip()), port))
+    Some(SocketAddr::new(address.unwrap_or_else(|| member.address.ip()), port))
 }
 
 /// See the module documentation.

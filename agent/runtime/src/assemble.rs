@@ -147,14 +147,14 @@ fn identify(config: &Resolved) -> Result<Own, String> {
 /// # Errors
 /// A sentence that names the cause and the remedy.
 pub async fn start(config: &Resolved, log: (Arc<Monitor>, SetLevel)) -> Result<Running, String> {
-    start_with(config, MeshBootstrap::default(), None, log).await
+    start_with(config, MeshBootstrap::default(), WanConfig::defaults(config), log).await
 }
 
 /// As [`start`], with what a new cluster's mesh begins with, and the settings for other datacenters.
 pub(crate) async fn start_with(
     config: &Resolved,
     mesh: MeshBootstrap,
-    wan_config: Option<WanConfig>,
+    wan_config: WanConfig,
     (monitor, log_level): (Arc<Monitor>, SetLevel),
 ) -> Result<Running, String> {
     let programs = OpenFiles::raise();
@@ -179,10 +179,8 @@ pub(crate) async fn start_with(
     let (records, kept) = open_records(data_dir.as_ref())?;
     let owned = Owned::start_with(owned_settings(config, node_id), Some(config.mesh().ports), kept, rng.split(), now);
     let gossip = gossip_value(config, keys.clone(), &facts, role.as_ref(), (starts, rng.split(), now))?;
-    let cluster = role.as_ref().and_then(Role::cluster);
-    let engine = role.as_ref().map(|role| role.tags().engine);
+    let (cluster, engine) = (role.as_ref().and_then(Role::cluster), role.as_ref().map(|role| role.tags().engine));
     let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
-    let wan_config = wan_config.unwrap_or_else(|| WanConfig::defaults(config));
     client.servers.wan.configure(&wan_config);
     let wan = Wan::open(&mut agent, &facts, wan_config, keys, (starts, rng.split(), now))?;
 
@@ -192,8 +190,7 @@ pub(crate) async fn start_with(
     client.introduce(|hello| hello.cluster = cluster);
     engine.into_iter().for_each(|engine| client.sign(engine));
     let (own, waiting, passing) = (Arc::clone(&handle), Arc::clone(&hub), Arc::clone(&client));
-    let (sender, reloads) = channel(RELOADS_MAX);
-    let written = (tokens, Audit::open(&config.audit)?);
+    let ((sender, reloads), written) = (channel(RELOADS_MAX), (tokens, Audit::open(&config.audit)?));
     let dispatcher = Arc::new(Dispatcher::new(own, waiting, passing, monitor, rng.split(), sender, written));
     let live = Live::new(&dispatcher, config, log_level, tls)?;
     let answers = Arc::new(Answers::default());

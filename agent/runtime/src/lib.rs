@@ -31,7 +31,7 @@ use assemble::Running;
 use background::enrol;
 use driver::handle;
 use lictor_api::call::Act;
-use lictor_config::{LogLevel, Resolved};
+use lictor_config::{LogLevel, Resolved, WanConfig};
 use lictor_core::agent;
 use lictor_core::effect::{Answer, Ending};
 use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM, SIGUSR1};
@@ -125,7 +125,7 @@ impl Started {
         if let Some(introduction) = config.auto_config.introduction.clone() {
             config = sources.complete(enrol::settings(&config, &introduction).await?)?;
         }
-        let (mesh, wan) = (sources.mesh_bootstrap(), sources.wan());
+        let (mesh, wan) = (sources.mesh_bootstrap(), sources.wan().unwrap_or_else(|| WanConfig::defaults(&config)));
         // Before the files are loaded, so that a change during the start is noticed.
         let mut reloader = Reloader::new(&config, sources);
         let running = assemble::start_with(&config, mesh, wan, log).await?;

@@ -41,7 +41,7 @@ impl Store {
     /// The CA that signs certificates here: the newest intermediate, or else the root.
     #[must_use]
     pub fn signer(&self) -> Option<&Arc<Authority>> {
-        self.intermediates().last().map(|intermediate| &intermediate.authority).or(self.authority())
+        self.intermediates().last().map(|intermediate| &intermediate.authority).or_else(|| self.authority())
     }
 
     /// The certificates that follow a leaf, in DER: the intermediate, and the root as signed by its predecessor.

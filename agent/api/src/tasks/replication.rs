@@ -70,7 +70,7 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
             host.pause(if has_state || !host.view().leading { IDLE } else { IDLE / 20 }, leadership).await;
             continue;
         }
-        federation.replication().confirmed.get_or_insert(host.now());
+        federation.replication().confirmed.get_or_insert_with(|| host.now());
         match copy(host, federation, &generate).await {
             Ok(()) => backoff = RETRY,
             Err(error) => {

@@ -81,7 +81,7 @@ pub(in crate::forward) fn destination<H: Host>(host: &H, way: &Way<'_>) -> Optio
     let is_shared = || named.is_none() && (is_write_among(route, &MESH) || is_write_among(route, &SHARED));
     let to_primary =
         config.primary_datacenter != config.datacenter && is_shared() && is_secondary(host, &host.view().store);
-    remote.or(to_primary.then_some(Destination::Primary))
+    remote.or_else(|| to_primary.then_some(Destination::Primary))
 }
 
 fn datacenter_in_body(call: &Call) -> Option<String> {
