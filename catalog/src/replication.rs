@@ -31,6 +31,8 @@ pub struct SharedVersion {
 pub struct Replication {
     /// The primary datacenter.
     pub source: String,
+    /// Its cluster at the last complete copy. The rows of another one are not copied unseen.
+    pub cluster: Option<Uuid>,
     /// What the rows equal; `None` until a full copy is complete.
     pub version: Option<SharedVersion>,
 }
@@ -66,10 +68,10 @@ pub struct Intermediate {
     pub authority: Arc<Authority>,
 }
 
-/// A step of replication, which only the secondary's leader proposes.
+/// A step of replication, which the secondary's leader proposes. An operator may start and stop it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicationCommand {
-    /// Makes this a secondary of `source`.
+    /// Makes this a secondary of `source`. Without `cas` also if it is one: it then accepts any cluster there.
     Start {
         /// The primary datacenter.
         source: String,

@@ -220,6 +220,12 @@ const VERBS: &[Verb] = &[
                         operator::replication::status_arguments,
                         operator::replication::status,
                     ),
+                    Verb::Leaf(
+                        "stop",
+                        "Makes this datacenter independent of its former primary, with the data that it has copied",
+                        operator::replication::stop_arguments,
+                        operator::replication::stop,
+                    ),
                 ],
             ),
             Verb::Group(

@@ -93,7 +93,7 @@ pub(super) fn messages() -> Seeds {
     let fetch = ViewRequest { sent: 5, scope: scope.clone(), token: "secret".to_owned(), max_age: stamp.age };
     let version = SharedVersion { cluster: Uuid::from_u128(7), restore: None, index: Index(9) };
     let changes = vec![SharedChange::DeleteAcl(AclKey::Token(Uuid::from_u128(3)))];
-    let shared = wan::SharedUpdate { version, is_full: false, changes, roots: None };
+    let shared = wan::SharedUpdate { version, is_full: false, changes, roots: None, has_acls: true };
     vec![
         ("wan-hello", encode(&wan::Greeting { from: hello.clone(), to: "dc2".to_owned() }).to_vec()),
         ("wan-call", encode(&wan::Request::Call { call: call.clone().into(), budget_ms: 7, shared: true }).to_vec()),

@@ -78,7 +78,7 @@ impl Command {
             Self::Depend { node, .. } | Self::Conditions { node, .. } => of_node(node, store, may)?,
             Self::Drain { node, service_id, .. } => of_check(node, &Check::maintenance(service_id, ""), store, may)?,
             Self::Mesh(command) => return mesh(command, store, may),
-            Self::Replication(ReplicationCommand::Start { .. }) => write(Resource::Acl, "")?,
+            Self::Replication(ReplicationCommand::Start { .. } | ReplicationCommand::Stop) => write(Resource::Acl, "")?,
             Self::Authority(_)
             | Self::FeatureLevel(_)
             | Self::Clock(_)

@@ -77,14 +77,17 @@ impl Store {
 
     pub(super) fn apply_replication(&mut self, command: &ReplicationCommand, change: &mut Change) -> Outcome {
         let replication = match (command, self.replication().cloned()) {
-            (ReplicationCommand::Start { source, cas }, None) if cas.is_none_or(|seen| seen == self.shared_index()) => {
-                Some(Replication { source: source.clone(), version: None })
+            (ReplicationCommand::Start { source, cas }, current)
+                if cas.is_none_or(|seen| current.is_none() && seen == self.shared_index()) =>
+            {
+                Some(Replication { source: source.clone(), cluster: None, version: None })
             }
             (ReplicationCommand::Apply { restore, base, version, changes }, Some(current))
                 if *restore == self.restored && *base == current.version =>
             {
                 changes.iter().for_each(|shared| self.copy_row(shared, change));
-                Some(Replication { version: *version, ..current })
+                let cluster = version.map(|version| version.cluster).or(current.cluster);
+                Some(Replication { cluster, version: *version, ..current })
             }
             (ReplicationCommand::Ca { roots, intermediate }, Some(current)) => {
                 self.copy_roots(roots, intermediate.as_ref(), change);

@@ -29,6 +29,15 @@ pub enum RootError {
          set ForceWithoutCrossSigning to accept that"
     )]
     PathLength,
+    #[error(
+        "this datacenter has no key for the active root, so proxies would refuse each other until they have the new \
+         root; set ForceWithoutCrossSigning to accept that"
+    )]
+    ForeignRoot,
+    #[error(
+        "the root may not sign the intermediate CAs of other datacenters: use one with a path length of at least 1"
+    )]
+    NoIntermediates,
     #[error("error generating CA root certificate: {0}")]
     Signing(#[from] rcgen::Error),
 }
@@ -84,12 +93,25 @@ fn successor(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u
     )?;
     let cross_signed = match path_length(active) {
         _ if forced => Bytes::new(),
+        _ if active.key.is_empty() => return Err(RootError::ForeignRoot),
         Some(0) => return Err(RootError::PathLength),
         _ => authority::cross_sign(active, &root)?,
     };
     let Signing { leaf_life, .. } = &settings.signing;
     let overlap = 2 * active.signing.leaf_life.max(*leaf_life).as_secs() * 1000;
     Ok(Successor { predecessor: active.id.clone(), root, cross_signed, trust_predecessor_until_ms: unix_ms + overlap })
+}
+
+/// Checks that the chains of secondary datacenters, which are longer by one, are valid under this root.
+pub(crate) fn allows_intermediates(root: &Authority) -> Result<(), RootError> {
+    if path_length(root) == Some(0) { Err(RootError::NoIntermediates) } else { Ok(()) }
+}
+
+/// The same for a new root, also where it is cross-signed.
+pub(crate) fn suits_secondaries(active: &Authority, update: &CaUpdate) -> Result<(), RootError> {
+    let Some(Successor { root, cross_signed, .. }) = &update.successor else { return Ok(()) };
+    allows_intermediates(root)?;
+    if !cross_signed.is_empty() && path_length(active) == Some(1) { Err(RootError::PathLength) } else { Ok(()) }
 }
 
 /// How many CAs may follow this one in a chain; `None` if it is no CA.

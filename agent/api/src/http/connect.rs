@@ -79,10 +79,12 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
     let command = match store.authority() {
         _ if !context.view.leading => return Ok(Plan::Leader),
         Some(active) if store.feature_level() >= MESH_LEVEL => {
-            let update = rotation::update(active, &settings, forced, context.unix_ms);
-            Command::Mesh(MeshCommand::ConfigureCa(Box::new(
-                update.map_err(|error| Reply::text(500, error.to_string()))?,
-            )))
+            let invalid = |error: rotation::RootError| Reply::text(500, error.to_string());
+            let update = rotation::update(active, &settings, forced, context.unix_ms).map_err(invalid)?;
+            if super::wan::is_federated(context) {
+                rotation::suits_secondaries(active, &update).map_err(invalid)?;
+            }
+            Command::Mesh(MeshCommand::ConfigureCa(Box::new(update)))
         }
         _ => Command::Signing(Box::new(settings::read(&config).map_err(refused)?)),
     };

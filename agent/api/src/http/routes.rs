@@ -654,6 +654,9 @@ pub static ROUTES: &[Route] = &[
     change(Method::Put, "/v1/operator/replication", Write(R::Acl), Body::None, wan::start_replication)
         .says("Starts replication, which deletes the `Conflicts`; an addition to Consul's API", &[p::HERE], &[])
         .or(&[SENSELESS]),
+    change(Method::Delete, "/v1/operator/replication", Write(R::Acl), Body::None, wan::stop_replication)
+        .says("Stops replication, and keeps the copied rows; an addition to Consul's API", &[p::HERE], &[])
+        .or(&[SENSELESS]),
     change(Method::Post, "/v1/acl/login", Open, Body::Json, acl::login::login)
         .says("Creates a token for a client that an auth method knows", &[], one::<WireToken<'_>>())
         .reads(json::<a::LoginRequest>())

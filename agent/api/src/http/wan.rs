@@ -6,7 +6,8 @@ use crate::call::{Call, Composite, Plan, Reply, WanTopic, WriteAnswer};
 use lictor_base::time::Instant;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::replication::ReplicationCommand;
-use lictor_catalog::{Authorizer as _, Command};
+use lictor_catalog::{Authorizer as _, Command, Store};
+use lictor_config::Resolved;
 use lictor_core::view::WanView;
 use lictor_core::wan;
 use schemars::JsonSchema;
@@ -56,6 +57,11 @@ impl ReplicationStatus {
     }
 }
 
+/// The primary datacenter. Once replication has started, only an operator changes it, and not one server's configuration.
+pub(crate) fn primary<'a>(config: &'a Resolved, store: &'a Store) -> &'a str {
+    store.replication().map_or(&config.primary_datacenter, |replication| &replication.source)
+}
+
 pub(super) fn with_missing<'a>(reply: Reply, datacenters: impl Iterator<Item = &'a str>) -> Reply {
     let names = datacenters.collect::<Vec<_>>().join(",");
     if names.is_empty() { reply } else { reply.with(MISSING, names) }
@@ -86,7 +92,7 @@ pub(crate) fn datacenters(context: &Context<'_>, call: &Call, status: &WanStatus
 /// The leader knows how replication goes.
 pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let config = &context.facts.config;
-    Ok(match config.primary_datacenter == config.datacenter {
+    Ok(match primary(config, &context.view.store) == config.datacenter {
         true => Plan::Answer(replication_status(context, call, &WanStatus::default())),
         false if context.view.leading => topic(WanTopic::Replication),
         false => Plan::Leader,
@@ -104,6 +110,17 @@ pub fn start_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<
         ));
     }
     Ok(Plan::Write(Command::Replication(ReplicationCommand::Start { source, cas: None }), WriteAnswer::Empty))
+}
+
+/// Makes this datacenter independent, with the rows that it has copied.
+pub fn stop_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    let configured = &context.facts.config.primary_datacenter;
+    if context.view.store.replication().is_some_and(|replication| replication.source == *configured) {
+        let remedy = "change primary_datacenter on all servers first";
+        return Err(Reply::text(400, format!("replication from {configured} would start again: {remedy}")));
+    }
+    Ok(Plan::Write(Command::Replication(ReplicationCommand::Stop), WriteAnswer::Empty))
 }
 
 /// How far a datacenter has copied its primary.
@@ -142,7 +159,7 @@ pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &Wa
     let shown = Replication {
         enabled,
         running: enabled && copy.is_some(),
-        source_datacenter: if enabled { &context.facts.config.primary_datacenter } else { "" },
+        source_datacenter: if enabled { primary(&context.facts.config, &context.view.store) } else { "" },
         replication_type: if enabled { "tokens" } else { "" },
         replicated_index: index,
         replicated_role_index: index,

@@ -82,6 +82,8 @@ pub struct SharedUpdate {
     pub is_full: bool,
     pub changes: Vec<SharedChange>,
     pub roots: Option<Roots>,
+    /// `acl.enabled`
+    pub has_acls: bool,
 }
 
 /// Why another datacenter has not served a request.

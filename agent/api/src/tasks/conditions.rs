@@ -82,12 +82,15 @@ fn overdue_backup(view: &View, unix_ms: u64) -> Option<Condition> {
     (unix_ms > schedule.overdue_unix_ms).then(|| Condition::new(ConditionKind::BackupOverdue, detail))
 }
 
-/// A root is not renewed by itself, and an imported one may be short-lived.
+/// A root is not renewed by itself, and an imported one may be short-lived. Neither is an intermediate without a primary.
 fn expiring_root(view: &View, unix_ms: u64) -> Option<Condition> {
-    let root = view.store.authority().filter(|root| view.leading && root.not_before < root.not_after)?;
-    let is_due = unix_ms / 1000 >= root.not_after - (root.not_after - root.not_before) / 10;
-    let detail = || format!("it is valid until {}", rfc3339(root.not_after.saturating_mul(1000)));
-    is_due.then(|| Condition::new(ConditionKind::MeshRoot, detail()))
+    let cas = [("it", view.store.authority()), ("this datacenter's intermediate CA", view.store.signer())];
+    cas.into_iter().find_map(|(name, ca)| {
+        let ca = ca.filter(|ca| view.leading && ca.not_before < ca.not_after)?;
+        let is_due = unix_ms / 1000 >= ca.not_after - (ca.not_after - ca.not_before) / 10;
+        let detail = || format!("{name} is valid until {}", rfc3339(ca.not_after.saturating_mul(1000)));
+        is_due.then(|| Condition::new(ConditionKind::MeshRoot, detail()))
+    })
 }
 
 /// The leader reports lost datacenters and its own replication.

@@ -8,7 +8,7 @@ use crate::forward::Host;
 use crate::forward::timing::sleep;
 use crate::forward::walk::CALL_TIMEOUT;
 use crate::forward::wan::{self, Federation, POLL_TIME};
-use crate::http::wan::ReplicationStatus;
+use crate::http::wan::{ReplicationStatus, primary};
 use crate::rpc;
 use crate::rpc::wan::{Request, SharedUpdate, WanError};
 use lictor_base::backoff::Backoff;
@@ -19,6 +19,7 @@ use lictor_core::effect::Answer;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
 /// How often a server that does not replicate checks whether it should.
@@ -36,6 +37,8 @@ enum Error {
     Wan(WanError),
     #[error("ACLs are enabled here, but not in the primary datacenter")]
     NoAcls,
+    #[error("ACLs are enabled in the primary datacenter, but not here, where anyone could read its tokens")]
+    UnprotectedTokens,
     #[error(
         "this datacenter has {0} policies, roles, global tokens or config entries that replication would delete or change"
     )]
@@ -64,7 +67,7 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
     let mut backoff = RETRY;
     loop {
         let leadership = host.leadership();
-        if !should_replicate(host).await {
+        if !should_replicate(host) {
             *federation.replication() = ReplicationStatus::default();
             let has_state = host.view().store.feature_level() >= REPLICATION_LEVEL;
             host.pause(if has_state || !host.view().leading { IDLE } else { IDLE / 20 }, leadership).await;
@@ -84,23 +87,10 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
     }
 }
 
-/// Also ends replication from a datacenter that is no longer the primary.
-async fn should_replicate<H: Host>(host: &H) -> bool {
-    let (view, config) = (host.view(), &host.facts().config);
-    if !view.leading || view.store.feature_level() < REPLICATION_LEVEL {
-        return false;
-    }
-    let Some(source) = view.store.replication().map(|replication| replication.source.clone()) else {
-        return wan::expects_primary(host);
-    };
-    drop(view);
-    if source == config.primary_datacenter && source != config.datacenter {
-        return true;
-    }
-    if write(host, ReplicationCommand::Stop).await.is_ok() {
-        tracing::warn!(target: LOG, "replication from {source} has stopped: it is not the primary_datacenter of a secondary");
-    }
-    false
+fn should_replicate<H: Host>(host: &H) -> bool {
+    let view = host.view();
+    let is_secondary = view.store.replication().is_some() || wan::expects_primary(host);
+    view.leading && view.store.feature_level() >= REPLICATION_LEVEL && is_secondary
 }
 
 async fn write<H: Host>(host: &H, command: ReplicationCommand) -> Result<(), Error> {
@@ -116,7 +106,8 @@ async fn request<H: Host, T: serde::de::DeserializeOwned>(
     make: impl FnOnce(String) -> Request,
 ) -> Result<T, Error> {
     let request = make(host.speakers().tokens().replication.reveal().to_owned());
-    Ok(wan::request(host, &host.facts().config.primary_datacenter, request, POLL_TIME + CALL_TIMEOUT).await?)
+    let primary = primary(&host.facts().config, &host.view().store).to_owned();
+    Ok(wan::request(host, &primary, request, POLL_TIME + CALL_TIMEOUT).await?)
 }
 
 fn version(store: &Store) -> Option<SharedVersion> {
@@ -130,11 +121,14 @@ async fn copy<H: Host>(
     generate: &impl Fn() -> Result<IntermediateKey, Error>,
 ) -> Result<(), Error> {
     let (restore, known) = (host.view().store.last_restore(), version(&host.view().store));
-    let SharedUpdate { version, is_full, mut changes, roots } =
+    let SharedUpdate { version, is_full, mut changes, roots, has_acls } =
         request(host, |token| Request::Shared { known, token }).await?;
+    if has_acls != host.speakers().enabled() {
+        return Err(if has_acls { Error::UnprotectedTokens } else { Error::NoAcls });
+    }
     if is_full {
         let primary = SharedRows::from_changes(&changes);
-        start(host, federation, &primary).await?;
+        start(host, federation, &primary, version.cluster).await?;
         changes = primary.changes_since(&host.view().store.shared_rows());
         if !changes.is_empty() {
             tracing::info!(target: LOG, "copying {} changes from the primary datacenter", changes.len());
@@ -152,13 +146,15 @@ async fn copy<H: Host>(
     Ok(())
 }
 
-/// Makes this datacenter a secondary, unless it is one, or would lose rows.
-async fn start<H: Host>(host: &H, federation: &Federation, primary: &SharedRows) -> Result<(), Error> {
+/// Makes this datacenter a secondary, unless it would lose rows. A primary that was built anew is checked in the same way,
+/// because this may be the last copy of its rows.
+async fn start<H: Host>(host: &H, federation: &Federation, primary: &SharedRows, cluster: Uuid) -> Result<(), Error> {
     if host.speakers().enabled() && !primary.has_acls() {
         return Err(Error::NoAcls);
     }
     let view = host.view();
-    if view.store.replication().is_some() {
+    let known = view.store.replication().map(|replication| replication.cluster);
+    if known.is_some_and(|known| known.is_none_or(|known| known == cluster)) {
         return Ok(());
     }
     let (conflicts, cas) = (view.store.shared_rows().lost_to(primary), Some(view.store.shared_index()));
@@ -170,9 +166,11 @@ async fn start<H: Host>(host: &H, federation: &Federation, primary: &SharedRows)
         sleep(host, IDLE).await;
         return Err(Error::Conflicts(count));
     }
-    let source = host.facts().config.primary_datacenter.clone();
-    write(host, ReplicationCommand::Start { source: source.clone(), cas }).await?;
-    tracing::info!(target: LOG, "replication from the primary datacenter {source} has started");
+    if known.is_none() {
+        let source = host.facts().config.primary_datacenter.clone();
+        write(host, ReplicationCommand::Start { source: source.clone(), cas }).await?;
+        tracing::info!(target: LOG, "replication from the primary datacenter {source} has started");
+    }
     Ok(())
 }
 

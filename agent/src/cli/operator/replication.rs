@@ -79,3 +79,13 @@ pub(crate) fn start(matches: &ArgMatches, world: &World) -> Result<Output, Failu
     started.map_err(Failure::doing("Error starting replication"))?;
     Ok(Output::line("Replication is started"))
 }
+
+pub(crate) fn stop_arguments(command: Command) -> Command {
+    client::server_options(command.after_help("First change primary_datacenter on all servers, and restart them."))
+}
+
+pub(crate) fn stop(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let stopped = world.client(matches)?.expect(reqwest::Method::DELETE, PATH, &[], Vec::new());
+    stopped.map_err(Failure::doing("Error stopping replication"))?;
+    Ok(Output::line("Replication is stopped"))
+}

@@ -71,3 +71,25 @@ fn unusable_roots_are_refused() {
         assert!(error.contains(text), "{error}");
     }
 }
+
+#[test]
+fn a_root_of_several_datacenters_must_allow_their_longer_chains() {
+    let constrained = |length| {
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let mut params = rcgen::CertificateParams::default();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Constrained(length));
+        json!({"RootCert": pem::certificate(params.self_signed(&key).expect("signed").der()),
+            "PrivateKey": pem::key(&key.serialize_der()).replace("EC ", "")})
+    };
+    let rotate = |active: &Authority, length, forced| {
+        let update = updated(active, &constrained(length), forced)?;
+        suits_secondaries(active, &update).map(|()| update.successor.expect("new").root)
+    };
+    assert!(matches!(rotate(&first_root(), 0, true), Err(RootError::NoIntermediates)));
+    let short = rotate(&first_root(), 1, false).expect("long enough for itself");
+    assert!(matches!(rotate(&short, 2, false), Err(RootError::PathLength)));
+
+    let copied = Authority { key: Bytes::new(), ..rotate(&short, 2, true).expect("forced") };
+    assert!(matches!(rotate(&copied, 2, false), Err(RootError::ForeignRoot)));
+    assert!(rotate(&copied, 2, true).is_ok());
+}

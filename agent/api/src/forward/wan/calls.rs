@@ -8,6 +8,7 @@ use crate::forward::walk::{self, Way, budget_ms, current, pass, servers};
 use crate::forward::{Attempt, Host, given_up};
 use crate::http::options;
 use crate::http::route::{Route, ServedBy};
+use crate::http::wan::primary;
 use crate::rpc::wan::{Request, SHARED_INDEX, WanError};
 use crate::rpc::{self, Answered, Forwarded};
 use lictor_base::json::Object;
@@ -79,8 +80,7 @@ pub(in crate::forward) fn destination<H: Host>(host: &H, way: &Way<'_>) -> Optio
         (crosses && !is_among(route, &EVERYWHERE) && federation.knows(&name)).then_some(Destination::Datacenter(name))
     });
     let is_shared = || named.is_none() && (is_write_among(route, &MESH) || is_write_among(route, &SHARED));
-    let to_primary =
-        config.primary_datacenter != config.datacenter && is_shared() && is_secondary(host, &host.view().store);
+    let to_primary = is_shared() && is_secondary(host, &host.view().store);
     remote.or_else(|| to_primary.then_some(Destination::Primary))
 }
 
@@ -135,7 +135,8 @@ pub(in crate::forward) async fn write_at_primary<H: Host>(host: &H, way: &Way<'_
 }
 
 async fn to_primary<H: Host>(host: &H, way: &Way<'_>) -> Reply {
-    let mut reply = send_call(host, way, &host.facts().config.primary_datacenter, true).await;
+    let primary = primary(&host.facts().config, &host.view().store).to_owned();
+    let mut reply = send_call(host, way, &primary, true).await;
     let written = reply.header(SHARED_INDEX).and_then(|index| index.parse().ok()).map(Index);
     reply.headers.retain(|(name, _)| name != SHARED_INDEX);
     let deadline = host.now() + COPY_TIMEOUT;

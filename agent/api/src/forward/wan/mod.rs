@@ -63,11 +63,7 @@ pub(crate) fn expects_primary<H: Host>(host: &H) -> bool {
 
 /// Whether the shared rows are written in the primary. A datacenter that has its own keeps them until replication starts.
 pub(crate) fn is_secondary<H: Host>(host: &H, store: &Store) -> bool {
-    let config = &host.facts().config;
-    match store.replication() {
-        Some(_) => config.primary_datacenter != config.datacenter,
-        None => expects_primary(host) && !store.has_shared_rows(),
-    }
+    store.replication().is_some() || (expects_primary(host) && !store.has_shared_rows())
 }
 
 /// The secret to send to another datacenter. One that is valid only here stays here, and the request is anonymous.

@@ -1,8 +1,10 @@
 //! The primary's side of replication: its shared rows, and the intermediate CAs of its secondaries.
 
 use super::federation;
+use crate::ca::rotation;
 use crate::forward::views::ClusterMember;
 use crate::forward::{Host, current, doors};
+use crate::http::wan::primary;
 use crate::rpc::wan::{SharedUpdate, WanError};
 use lictor_catalog::Index;
 use lictor_catalog::replication::{Intermediate, SharedRows, SharedVersion};
@@ -43,9 +45,9 @@ async fn authorized_view<H: Host>(host: &H, token: &str) -> Result<Arc<View>, Wa
     let view = current(host, host.now() + QUORUM_TIMEOUT).await?;
     doors::may_save(host, &view, token).map_err(WanError::Denied)?;
     let config = &host.facts().config;
-    if config.primary_datacenter != config.datacenter {
-        let (own, primary) = (&config.datacenter, &config.primary_datacenter);
-        return Err(WanError::Failed(format!("{own} is no primary: its own primary_datacenter is {primary}")));
+    let (own, primary) = (&config.datacenter, primary(config, &view.store));
+    if primary != own {
+        return Err(WanError::Failed(format!("{own} is no primary: its own primary datacenter is {primary}")));
     }
     Ok(view)
 }
@@ -73,7 +75,7 @@ pub(super) async fn update<H: ClusterMember>(
     let base = base.filter(|_| known.is_some_and(|known| known.restore == version.restore));
     let (is_full, changes) = (base.is_none(), rows.changes_since(&base.unwrap_or_default()));
     sent.insert(version, rows);
-    Ok(SharedUpdate { version, is_full, changes, roots: view.store.roots() })
+    Ok(SharedUpdate { version, is_full, changes, roots: view.store.roots(), has_acls: host.speakers().enabled() })
 }
 
 /// Signs the key of this secondary.
@@ -86,6 +88,7 @@ pub(super) async fn intermediate<H: ClusterMember>(
     let view = authorized_view(host, token).await?;
     let root = view.store.authority().ok_or_else(|| WanError::Failed("the primary has no root yet".to_owned()))?;
     let failed = |cause| WanError::Failed(format!("no intermediate certificate can be signed: {cause}"));
+    rotation::allows_intermediates(root).map_err(|error| failed(error.to_string()))?;
     let authority = host.sign_intermediate(root, datacenter, key).map_err(failed)?;
     tracing::info!("signed an intermediate certificate for datacenter {datacenter:?}");
     Ok(Intermediate { root: root.id.clone(), authority: Arc::new(authority) })
