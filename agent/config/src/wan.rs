@@ -86,6 +86,7 @@ impl WanConfig {
             wan.join.extend(lenient(entries, warnings).unwrap_or_default());
         }
         if !wan.join.is_empty() && config.addresses.serf_wan.is_none() {
+            wan.join.clear();
             warnings.push(
                 "retry_join_wan has no effect: only servers with ports.serf_wan join other datacenters".to_owned(),
             );

@@ -133,6 +133,14 @@ pub struct WanView {
     pub coordinates: BTreeMap<Uuid, Coordinate>,
 }
 
+impl WanView {
+    /// The servers of other datacenters that have not left.
+    pub fn remote_servers<'a>(&'a self, own_datacenter: &'a str) -> impl Iterator<Item = &'a Member> {
+        let is_remote = move |member: &&Member| member.tags.get("dc").is_some_and(|name| name != own_datacenter);
+        self.members.iter().filter(is_remote).filter(|member| member.status != lictor_gossip::MemberStatus::Left)
+    }
+}
+
 /// What this agent knows about itself and the other members.
 #[derive(Clone, Debug, Default)]
 pub struct LocalView {

@@ -2,6 +2,9 @@
 //!
 //! A server announces its pool in its LAN tags, so that the servers of one datacenter join each other. It is then enough
 //! to join any two servers of different datacenters. Both pools use the same keys.
+//!
+//! The servers that were known before a restart are listed as failed, and joined, until gossip knows better. They are not
+//! gossiped, since they may have been removed meanwhile.
 
 use crate::effect::{Answer, Effect, Ticket, WanEffect};
 use crate::event::WanEvent;
@@ -22,9 +25,9 @@ const PORT_TAG: &str = "wan_join_port";
 const ADDRESS_TAG: &str = "wan_addr";
 /// A LAN tag of servers that know another datacenter.
 const FEDERATED_TAG: &str = "federated";
-/// The ticket of joins among this datacenter's servers. Those of requests count up from 1.
-const LOCAL_JOIN: Ticket = Ticket::MAX;
-const LOCAL_JOIN_INTERVAL: Duration = Duration::from_secs(30);
+/// The ticket of joins that the pool makes by itself. Those of requests count up from 1.
+const OWN_JOIN: Ticket = Ticket::MAX;
+const JOIN_INTERVAL: Duration = Duration::from_secs(30);
 const LOG: &str = "lictor_core::agent";
 
 /// Whether this member of the LAN is a server in a WAN pool.
@@ -53,6 +56,11 @@ pub struct WanPool {
     /// The LAN's members when they were last joined, and when to look at them again.
     lan: Arc<[Member]>,
     next_join: Option<Instant>,
+    remembered: Vec<Member>,
+    /// When they are given up.
+    remembered_until: Instant,
+    /// Whether the view may list other members than it should.
+    is_outdated: bool,
 }
 
 impl WanPool {
@@ -66,10 +74,33 @@ impl WanPool {
         tags.insert("raft_vsn".to_owned(), "3".to_owned());
         let name = format!("{}.{}", facts.node_name, facts.config.datacenter).into();
         let config = GossipConfig { coordinates: !facts.config.disable_coordinates, ..config };
+        let remembered_until = now + config.reconnect_timeout;
         let mut gossip = Gossip::new(config, me, name, tags, rng, now)?;
         gossip.allow_plaintext(facts.config.gossip_plaintext());
         gossip.record_coordinates();
-        Ok(Self { gossip, facts, view: Arc::default(), lan: Arc::default(), next_join: None })
+        Ok(Self {
+            gossip,
+            facts,
+            view: Arc::default(),
+            lan: Arc::default(),
+            next_join: None,
+            remembered: Vec::new(),
+            remembered_until,
+            is_outdated: true,
+        })
+    }
+
+    /// Takes the [`WanView::remote_servers`] of the last run.
+    pub fn remember(&mut self, servers: Vec<Member>, now: Instant) {
+        self.remembered = servers.into_iter().map(|server| Member { status: MemberStatus::Dead, ..server }).collect();
+        self.next_join = Some(now);
+    }
+
+    /// Returns whether there was one.
+    fn forget(&mut self, is_meant: impl Fn(&Member) -> bool) -> bool {
+        let count = self.remembered.extract_if(.., |server| is_meant(server)).count();
+        self.is_outdated |= count > 0;
+        count > 0
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -93,7 +124,7 @@ impl WanPool {
 
     /// Returns whether a member has this name.
     pub(crate) fn force_leave(&mut self, now: Instant, name: &str, prune: bool) -> bool {
-        self.gossip.force_leave(now, name, prune).is_ok()
+        self.forget(|server| server.name.eq_ignore_ascii_case(name)) | self.gossip.force_leave(now, name, prune).is_ok()
     }
 
     pub(crate) fn set_keys(&mut self, keys: &[Key]) {
@@ -118,7 +149,7 @@ impl WanPool {
     }
 
     fn knows_others(&self) -> bool {
-        self.view.members.iter().any(|member| member.status != MemberStatus::Left && self.is_remote(member))
+        self.view.remote_servers(&self.facts.config.datacenter).next().is_some()
     }
 
     /// Ends a turn. Returns whether [`Self::lan_tags`] have changed.
@@ -128,9 +159,10 @@ impl WanPool {
             self.gossip.timer(now);
         }
         if !Arc::ptr_eq(lan, &self.lan) || self.next_join.is_some_and(|next| next <= now) {
-            self.join_local_servers(now, lan);
+            self.forget_expired(now);
+            self.join_missing_servers(now, lan);
         }
-        let (mut changed, mut answers) = (false, Vec::new());
+        let (mut changed, mut answers) = (self.is_outdated, Vec::new());
         for output in self.gossip.outputs() {
             match output {
                 Output::Packet { to, bytes } => effects.push(Effect::Wan(WanEffect::Packet { to, bytes })),
@@ -148,13 +180,13 @@ impl WanPool {
         if changed || is_due {
             self.publish(changed, effects);
         }
-        let answers = answers.into_iter().filter(|(ticket, _)| *ticket != LOCAL_JOIN);
+        let answers = answers.into_iter().filter(|(ticket, _)| *ticket != OWN_JOIN);
         effects.extend(answers.map(|(ticket, result)| Effect::Answer { ticket, answer: Answer::Joined(result) }));
         changed && was_federated != self.knows_others()
     }
 
     fn publish(&mut self, new_members: bool, effects: &mut Vec<Effect>) {
-        let members = if new_members { self.gossip.members().into() } else { Arc::clone(&self.view.members) };
+        let members = if new_members { self.members() } else { Arc::clone(&self.view.members) };
         let coordinate = |member: &Member| Some((member.id, self.gossip.coordinate_of(member.id)?));
         let view = WanView { coordinates: members.iter().filter_map(coordinate).collect(), members };
         if view != *self.view {
@@ -163,20 +195,39 @@ impl WanPool {
         }
     }
 
-    /// Joins the servers of this datacenter that are missing in the pool, again and again until none is.
-    fn join_local_servers(&mut self, now: Instant, lan: &Arc<[Member]>) {
+    fn members(&mut self) -> Arc<[Member]> {
+        let mut members = self.gossip.members();
+        // A live server has told which others its datacenter has.
+        self.forget(|server| {
+            let is_neighbour = |known: &Member| known.is_live() && known.tags.get("dc") == server.tags.get("dc");
+            members.iter().any(|known| known.name == server.name || is_neighbour(known))
+        });
+        self.is_outdated = false;
+        members.extend(self.remembered.iter().cloned());
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        members.into()
+    }
+
+    fn forget_expired(&mut self, now: Instant) {
+        let has_expired = now >= self.remembered_until;
+        self.forget(|_| has_expired);
+    }
+
+    /// Joins this datacenter's servers that are missing in the pool, and the remembered ones, until there are none.
+    fn join_missing_servers(&mut self, now: Instant, lan: &Arc<[Member]>) {
         let missing = |lan: &[Member]| -> Vec<SocketAddr> {
             let is_joined = |id| self.view.members.iter().any(|member| member.id == id && member.is_live());
             let others = lan.iter().filter(|member| member.is_live() && member.id != self.facts.node_id);
-            others.filter(|member| member.is_server() && !is_joined(member.id)).filter_map(pool_address).collect()
+            let local = others.filter(|member| member.is_server() && !is_joined(member.id)).filter_map(pool_address);
+            local.chain(self.remembered.iter().map(|server| server.address)).collect()
         };
         let (before, addresses) = (missing(&self.lan), missing(lan));
         self.lan = Arc::clone(lan);
         if addresses.is_empty() {
             self.next_join = None;
         } else if addresses != before || self.next_join.is_none_or(|next| next <= now) {
-            self.next_join = Some(now + LOCAL_JOIN_INTERVAL);
-            self.gossip.join(now, addresses, LOCAL_JOIN);
+            self.next_join = Some(now + JOIN_INTERVAL);
+            self.gossip.join(now, addresses, OWN_JOIN);
         }
     }
 

@@ -95,8 +95,7 @@ impl Running {
             tracing::warn!("members are not forgotten in {}: {error}", dir.path().display());
         }
         if let Some(dir) = &self.data_dir {
-            // Most agents have no such file.
-            let _ = std::fs::remove_file(dir.path().join(datadir::WAN_PEERS));
+            crate::storage::wan_peers::remove(dir.path());
         }
     }
 

@@ -41,7 +41,9 @@ impl Node {
         self.datacenter.filter(|_| self.server)?;
         let me = Identity { id: self.id, counter: self.starts, address: SocketAddr::new(self.ip, WAN_PORT) };
         let config = WanConfig::defaults(&facts.config).gossip([0; 12]);
-        WanPool::new(Arc::clone(facts), config, me, rng.split(), now).ok()
+        let mut pool = WanPool::new(Arc::clone(facts), config, me, rng.split(), now).ok()?;
+        pool.remember(self.wan_peers.clone(), now);
+        Some(pool)
     }
 }
 
@@ -116,14 +118,11 @@ impl World {
                 || Ok::<_, Infallible>(IntermediateKey { public: Vec::new(), private: Bytes::from_static(tls::KEY) });
             replication::run(&*desk, key).await;
         });
-        let remembered = self.nodes[node].wan_peers.iter().map(SocketAddr::to_string).collect();
-        for (names, tries) in [(config.join, 0), (remembered, 8)] {
-            if !Vec::is_empty(&names) {
-                self.spawn(node, Origin::Own, async move |desk| {
-                    forward::join_wan(&*desk, &names, config.retry_interval, tries).await;
-                    End::Nothing
-                });
-            }
+        if !config.join.is_empty() {
+            self.spawn(node, Origin::Own, async move |desk| {
+                forward::join_wan(&*desk, &config.join, config.retry_interval, 0).await;
+                End::Nothing
+            });
         }
     }
 
@@ -137,8 +136,7 @@ impl World {
                 let Some(process) = self.process(node) else { return };
                 let own = process.facts.config.datacenter.clone();
                 if process.desk.servers.wan.publish(Arc::clone(&view), &own, now) {
-                    let others = view.members.iter().filter(|member| member.tags.get("dc") != Some(&own));
-                    self.nodes[node].wan_peers = others.map(|member| member.address).collect();
+                    self.nodes[node].wan_peers = view.remote_servers(&own).cloned().collect();
                     self.leadership_changed(node);
                 }
             }

@@ -85,7 +85,7 @@ pub struct Node {
     /// Its number, in a world with several.
     pub(super) datacenter: Option<usize>,
     /// As `peers`, in other datacenters.
-    pub(super) wan_peers: Vec<SocketAddr>,
+    pub(super) wan_peers: Vec<lictor_gossip::Member>,
     pub(super) bug: Option<Bug>,
     pub(super) cache_file: Arc<Mutex<Option<Vec<u8>>>>,
 }

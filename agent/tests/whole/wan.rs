@@ -90,7 +90,7 @@ async fn a_frozen_datacenter_is_refused_and_a_client_agent_keeps_its_names() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() {
     let cluster = Cluster::new();
-    let mut servers = [server(&cluster, 1, ""), server(&cluster, 11, "")];
+    let mut servers = [1, 11].map(|host| server(&cluster, host, r#"encrypt = "AAECAwQFBgcICQoLDA0ODw==""#));
     for server in &servers {
         response(&cluster, server, "", "/v1/catalog/nodes", (200, "server")).await;
     }
@@ -98,7 +98,11 @@ async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() 
     put(&cluster, &servers[0], "/v1/kv/far?dc=dc2", json!(1)).await;
     until("the file", async || servers.iter().all(|server| server.dir.join("wan-peers").exists()).then_some(())).await;
     servers.iter_mut().for_each(Agent::kill);
-    servers.iter_mut().for_each(Agent::start);
+    servers[0].start();
+    response(&cluster, &servers[0], "", "/v1/kv/far?dc=dc2", (500, "datacenter dc2 is unreachable")).await;
+    let key = "-install=AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+    assert!(lictor(Some(&servers[0]), &["keyring", key]).2.contains("dc2"));
+    servers[1].start();
     response(&cluster, &servers[0], "", "/v1/kv/far?dc=dc2", (200, "far")).await;
 
     let file = cluster.dir.join("dc2.snap").display().to_string();
@@ -108,6 +112,12 @@ async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() 
     let (code, _, error) = lictor(Some(&servers[0]), &["snapshot", "restore", "-datacenter=dc2", &file]);
     assert_eq!(code, 1, "{error}");
     response(&cluster, &servers[0], "", "/v1/kv/far", (404, "")).await;
+
+    servers.iter_mut().for_each(Agent::kill);
+    servers[0].start();
+    response(&cluster, &servers[0], "", "/v1/catalog/datacenters", (200, "dc2")).await;
+    assert_eq!(lictor(Some(&servers[0]), &["force-leave", "-wan", "server11.dc2"]).0, 0);
+    response(&cluster, &servers[0], "", "/v1/kv/far?dc=dc2", (500, "No path to datacenter")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -185,4 +195,49 @@ async fn a_datacenter_with_its_own_entries_keeps_them_until_an_operator_starts_r
         (roots["Roots"].as_array()?.len() == 2).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_secondary_keeps_its_copy_from_an_empty_primary_and_becomes_independent_only_on_request() {
+    let cluster = Cluster::new();
+    let config = r#"primary_datacenter = "dc1" "#;
+    let (mut primary, mut secondary) = (server(&cluster, 1, config), server(&cluster, 11, &(joins(&cluster) + config)));
+    let entry = |name: &str| json!({"Kind": "service-defaults", "Name": name});
+    let replication = |agent: &Agent, verb| lictor(Some(agent), &["operator", "replication", verb]);
+    response(&cluster, &secondary, "", "/v1/operator/replication", (200, r#""Running":true"#)).await;
+    put(&cluster, &primary, "/v1/config", entry("saved")).await;
+    let file = cluster.dir.join("dc1.snap").display().to_string();
+    assert_eq!(lictor(Some(&primary), &["snapshot", "save", &file]).0, 0);
+    response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "saved")).await;
+
+    primary.kill();
+    std::fs::remove_dir_all(&primary.dir).unwrap();
+    primary.start();
+    cluster.up(&primary).await;
+    let join = ["join", "-wan", &secondary.ip.to_string()];
+    until("the join", async || (lictor(Some(&primary), &join).0 == 0).then_some(())).await;
+    response(&cluster, &secondary, "", "/v1/operator/replication", (200, r#"service-defaults \"saved\""#)).await;
+    response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "saved")).await;
+    assert_eq!(lictor(Some(&primary), &["snapshot", "restore", &file]).0, 0);
+    put(&cluster, &primary, "/v1/config", entry("restored")).await;
+    response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "restored")).await;
+
+    assert!(replication(&secondary, "stop").2.contains("would start again"));
+    secondary.kill();
+    let secondary = server(&cluster, 11, "");
+    put(&cluster, &primary, "/v1/config", entry("later")).await;
+    response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "later")).await;
+    assert_eq!(replication(&secondary, "stop").0, 0);
+    put(&cluster, &secondary, "/v1/config", entry("own")).await;
+    response(&cluster, &primary, "", "/v1/config/service-defaults/own", (404, "")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_secondary_without_acls_stores_no_token() {
+    let cluster = Cluster::new();
+    let _primary = server(&cluster, 1, &acl(&format!(r#"initial_management = "{ROOT}""#)));
+    let config = format!(r#"primary_datacenter = "dc1" acl {{ tokens {{ replication = "{ROOT}" }} }} "#);
+    let secondary = server(&cluster, 11, &(config + &joins(&cluster)));
+    let status = response(&cluster, &secondary, "", "/v1/operator/replication", (200, "but not here")).await;
+    assert!(status.contains(r#""Running":false"#), "{status}");
 }

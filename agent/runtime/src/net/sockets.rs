@@ -103,8 +103,11 @@ struct Keys {
 
 const GOSSIP: Keys = Keys { port: "ports.serf_lan", address: "bind_addr" };
 
-fn remedy(cause: &io::Error, Keys { port, address }: Keys) -> String {
+fn remedy(cause: &io::Error, at: SocketAddr, Keys { port, address }: Keys) -> String {
     match cause.kind() {
+        io::ErrorKind::AddrInUse if at.port() == 8302 && port != "ports.serf_wan" => {
+            format!("a server holds this port by default: set ports.serf_wan there, or set {port} or {address} here")
+        }
         io::ErrorKind::AddrInUse => {
             format!("another process (perhaps another agent) holds the port: stop it, or set {port} or {address}")
         }
@@ -132,7 +135,7 @@ fn tcp(what: &'static str, address: SocketAddr, keys: Keys) -> Result<TcpListene
         socket.set_nonblocking(true)?;
         Ok(socket.into())
     };
-    bound().map_err(|cause| BindError::Port { what, address, remedy: remedy(&cause, keys), cause })
+    bound().map_err(|cause| BindError::Port { what, address, remedy: remedy(&cause, address, keys), cause })
 }
 
 fn udp(address: SocketAddr, keys: Keys) -> Result<UdpSocket, BindError> {
@@ -148,7 +151,12 @@ fn udp(address: SocketAddr, keys: Keys) -> Result<UdpSocket, BindError> {
         socket.set_nonblocking(true)?;
         Ok(socket.into())
     };
-    bound().map_err(|cause| BindError::Port { what: "gossip (UDP)", address, remedy: remedy(&cause, keys), cause })
+    bound().map_err(|cause| BindError::Port {
+        what: "gossip (UDP)",
+        address,
+        remedy: remedy(&cause, address, keys),
+        cause,
+    })
 }
 
 /// A socket file without a listener is left over from an earlier agent, and is replaced.

@@ -5,7 +5,7 @@ use super::sockets;
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::world::World;
 use crate::os::clock;
-use crate::storage::datadir::{self, WAN_PEERS};
+use crate::storage::{datadir, wan_peers};
 use lictor_api::{forward, tasks};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -14,13 +14,10 @@ use lictor_config::facts::Facts;
 use lictor_core::agent::Agent;
 use lictor_core::effect::WanEffect;
 use lictor_core::wan::WanPool;
-use lictor_gossip::{GossipConfig, Identity, Key, MemberStatus};
+use lictor_gossip::{GossipConfig, Identity, Key};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 use tokio::task::JoinSet;
-
-/// Maximum number of remembered servers that are joined at the start.
-const REMEMBERED_MAX: usize = 64;
 
 /// A pool that the agent has, and that is not served yet.
 pub(crate) struct Wan {
@@ -46,7 +43,9 @@ impl Wan {
         let me =
             Identity { id: facts.node_id, counter: starts, address: SocketAddr::new(config.advertise, address.port()) };
         let pool = WanPool::new(Arc::clone(facts), GossipConfig { keys, ..config.gossip(nonce_seed) }, me, rng, now);
-        agent.set_wan(pool.map_err(|bad| format!("encrypt: {bad}"))?, now);
+        let mut pool = pool.map_err(|bad| format!("encrypt: {bad}"))?;
+        pool.remember(facts.config.data_dir.as_deref().map(wan_peers::read).unwrap_or_default(), now);
+        agent.set_wan(pool, now);
         Ok(Some(Self { tcp, udp, config }))
     }
 
@@ -67,15 +66,9 @@ impl Wan {
         tasks.spawn(gossip::serve_in(Pool::Wan, tcp, Arc::clone(handle), Arc::clone(answers)));
         let host = Arc::clone(dispatcher);
         tasks.spawn(async move { tasks::wan::probe(&*host).await });
-        let file = handle.facts.config.data_dir.as_ref().map(|dir| dir.join(WAN_PEERS));
-        let remembered = file.iter().flat_map(|file| datadir::read_peers(file)).take(REMEMBERED_MAX);
-        let remembered: Vec<_> = remembered.map(|address| address.to_string()).collect();
-        // Those that are remembered may all be gone; if not, they join this server when they start.
-        for (names, tries) in [(config.join, config.retry_max), (remembered, 8)] {
-            if !names.is_empty() {
-                let host = Arc::clone(dispatcher);
-                tasks.spawn(async move { forward::join_wan(&*host, &names, config.retry_interval, tries).await });
-            }
+        if !config.join.is_empty() {
+            let (host, WanConfig { join, retry_interval, retry_max, .. }) = (Arc::clone(dispatcher), config);
+            tasks.spawn(async move { forward::join_wan(&*host, &join, retry_interval, retry_max).await });
         }
         Ok(())
     }
@@ -98,9 +91,7 @@ impl WanPort {
                 let own = &world.handle.facts.config.datacenter;
                 if world.client.servers.wan.publish(Arc::clone(&view), own, clock::now()) {
                     world.handle.leadership.send_modify(|changes| *changes += 1);
-                    let others = view.members.iter().filter(|member| member.tags.get("dc") != Some(own));
-                    let present = others.filter(|member| member.status != MemberStatus::Left);
-                    world.files.keep_wan_peers(present.map(|member| member.address).collect());
+                    world.files.keep_wan_peers(view.remote_servers(own).cloned().collect());
                 }
             }
         }

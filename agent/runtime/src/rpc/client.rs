@@ -312,7 +312,11 @@ impl Client {
         if !line.get_or_init(|| Box::pin(self.connect_for(to, class))).await.clone()?.paths.serve(path) {
             return Ok(None);
         }
-        self.ask(to, class, &[(path, &|| body.clone())], timeout).await.map(Some)
+        let requests: [Asked<'_>; 1] = [(path, &|| body.clone())];
+        match class {
+            Class::Remote => self.exchange(to, class, &requests, timeout, |body| self.receive(body)).await.map(Some),
+            _ => self.ask(to, class, &requests, timeout).await.map(Some),
+        }
     }
 
     /// Forwards a call.

@@ -4,7 +4,7 @@
 //! node-id              the node's UUID
 //! starts               number of starts, so that a restarted node overrides what members knew of it before
 //! peers                gossip addresses that were alive last, tried again at the next start
-//! wan-peers            servers: the same for other datacenters
+//! wan-peers            servers: the servers of other datacenters
 //! lock                 held while an agent runs
 //! raft/log.redb        servers: vote and snapshot, and the log below feature level 7
 //! raft/*.segment       servers: the log
@@ -123,7 +123,8 @@ impl DataDir {
     /// Gossip addresses of members that were alive last. If the file is damaged, only these addresses are lost.
     #[must_use]
     pub fn peers(&self) -> Vec<SocketAddr> {
-        read_peers(&self.path.join("peers"))
+        let text = fs::read_to_string(self.path.join("peers")).unwrap_or_default();
+        text.lines().filter_map(|line| line.parse().ok()).take(PEERS_MAX).collect()
     }
 
     /// Stores the gossip addresses of members.
@@ -131,21 +132,9 @@ impl DataDir {
     /// # Errors
     /// When the file cannot be written; the old one stays.
     pub fn keep_peers(path: &Path, peers: &[SocketAddr]) -> io::Result<()> {
-        write_peers(&path.join("peers"), peers)
+        let lines: Vec<String> = peers.iter().take(PEERS_MAX).map(SocketAddr::to_string).collect();
+        replace(&path.join("peers"), lines.join("\n").as_bytes())
     }
-}
-
-/// The file with the gossip addresses of other datacenters' servers.
-pub(crate) const WAN_PEERS: &str = "wan-peers";
-
-pub(crate) fn read_peers(file: &Path) -> Vec<SocketAddr> {
-    let text = fs::read_to_string(file).unwrap_or_default();
-    text.lines().filter_map(|line| line.parse().ok()).take(PEERS_MAX).collect()
-}
-
-pub(crate) fn write_peers(file: &Path, peers: &[SocketAddr]) -> io::Result<()> {
-    let lines: Vec<String> = peers.iter().take(PEERS_MAX).map(SocketAddr::to_string).collect();
-    replace(file, lines.join("\n").as_bytes())
 }
 
 fn read(path: &Path) -> Result<Option<String>, DataDirError> {

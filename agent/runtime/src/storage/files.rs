@@ -1,11 +1,12 @@
 //! The thread that stores local state on disk. All queued writes go into one transaction, and are acknowledged when it
 //! is synced.
 
-use super::datadir::{DataDir, WAN_PEERS, write_peers};
+use super::datadir::DataDir;
 use super::records::Records;
 use crate::driver::handle::Handle;
 use crate::driver::mailbox::Lane;
 use lictor_core::event::Event;
+use lictor_gossip::Member;
 use lictor_local::{RecordKey, Ticket, Write};
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +22,7 @@ struct Waiting {
     /// Requests that wait for these writes. Their number is limited by the local state.
     tickets: Vec<Ticket>,
     peers: Option<Vec<SocketAddr>>,
-    wan_peers: Option<Vec<SocketAddr>>,
+    wan_peers: Option<Vec<Member>>,
     /// No more writes will come.
     closed: bool,
 }
@@ -94,7 +95,7 @@ impl Files {
                 {
                     tracing::warn!("peers are not remembered in {}: {error}", dir.display());
                 }
-                if let Some(Err(error)) = wan_peers.map(|peers| write_peers(&dir.join(WAN_PEERS), &peers)) {
+                if let Some(Err(error)) = wan_peers.map(|peers| super::wan_peers::write(&dir, peers)) {
                     tracing::warn!("other datacenters are not remembered in {}: {error}", dir.display());
                 }
             }
@@ -110,7 +111,7 @@ impl Files {
     }
 
     /// Stores the gossip addresses of other datacenters' servers.
-    pub(crate) fn keep_wan_peers(&self, peers: Vec<SocketAddr>) {
+    pub(crate) fn keep_wan_peers(&self, peers: Vec<Member>) {
         if let Some(queue) = &self.0 {
             queue.put(|waiting| waiting.wan_peers = Some(peers));
         }

@@ -8,3 +8,4 @@ pub(crate) mod log_store;
 pub mod records;
 pub(crate) mod takeover;
 pub mod tokens;
+pub(crate) mod wan_peers;

@@ -293,17 +293,15 @@ fn a_cut_off_datacenter_serves_itself_and_catches_up() {
         let (later, reason) = all.refusal(client, Get, &target);
         assert!(later < SECOND / 10 && reason.contains("the last contact was at"), "{reason} after {later} ns");
 
-        // Also after an election and a restart of the client agent, and once gossip has given up the others.
+        // Also once gossip has given up the others, and after a power failure.
         all.world.run(60 * SECOND);
         let sorted = |nodes: Option<Vec<String>>| nodes.map(BTreeSet::from_iter);
         assert_eq!(sorted(all.world.look_up_remote(client, "db", other)), sorted(remote));
-        let leader = all.world.leader_of(lost).expect("a leader");
-        for node in [leader, client] {
-            all.world.crash(node, true);
-            all.world.run(5 * SECOND);
-            all.world.start(node);
-        }
-        all.world.run(10 * SECOND);
+        all.world.nodes_of(lost).into_iter().for_each(|node| all.world.crash(node, true));
+        all.world.nodes_of(lost).into_iter().for_each(|node| all.world.start(node));
+        all.world.run(15 * SECOND);
+        let (_, reason) = all.refusal(client, Get, &target);
+        assert!(reason.contains("is unreachable"), "{reason}");
         for node in all.world.nodes_of(lost) {
             assert_eq!(all.status_with(all.tokens[0], node), 200, "at node {node}");
         }

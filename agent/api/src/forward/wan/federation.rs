@@ -13,7 +13,6 @@ use lictor_base::time::Instant;
 use lictor_config::WanConfig;
 use lictor_core::server::tags::ServerTags;
 use lictor_core::view::WanView;
-use lictor_gossip::MemberStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -119,13 +118,11 @@ impl Federation {
 
     /// Takes a new view of the pool. Returns whether the servers of other datacenters have changed.
     pub fn publish(&self, view: Arc<WanView>, own_datacenter: &str, now: Instant) -> bool {
-        let mut members: Vec<_> = view.members.iter().filter(|member| member.status != MemberStatus::Left).collect();
+        let mut members: Vec<_> = view.remote_servers(own_datacenter).collect();
         // A live server has the address that a failed one had before.
         members.sort_by_key(|member| member.is_live());
-        let listed: BTreeMap<_, _> = (members.into_iter().filter_map(ServerTags::of))
-            .filter(|tags| tags.datacenter != own_datacenter)
-            .map(|tags| (tags.rpc, tags.datacenter))
-            .collect();
+        let listed: BTreeMap<_, _> =
+            (members.into_iter().filter_map(ServerTags::of)).map(|tags| (tags.rpc, tags.datacenter)).collect();
         let mut state = self.state();
         state.view = view;
         if listed.iter().eq(state.servers.iter().map(|(address, server)| (address, &server.datacenter))) {

@@ -1,0 +1,62 @@
+//! The servers of other datacenters, so that a server knows those datacenters after a restart, also while they are away.
+
+use super::datadir::replace;
+use lictor_gossip::{Member, MemberStatus};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+use uuid::Uuid;
+
+const FILE: &str = "wan-peers";
+const FORMAT: u32 = 1;
+
+#[derive(Serialize, Deserialize)]
+struct File {
+    format: u32,
+    servers: Vec<Server>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Server {
+    id: Uuid,
+    name: String,
+    address: SocketAddr,
+    tags: BTreeMap<String, String>,
+}
+
+/// They count as failed. A file that cannot be read only costs the need to join again.
+pub(crate) fn read(dir: &Path) -> Vec<Member> {
+    let path = dir.join(FILE);
+    let Ok(bytes) = fs::read(&path) else { return Vec::new() };
+    let Ok(File { format: FORMAT, servers }) = serde_json::from_slice(&bytes) else {
+        tracing::warn!("{} is damaged or of another release, and is ignored", path.display());
+        return Vec::new();
+    };
+    let member = |Server { id, name, address, tags }| Member {
+        id,
+        name: name.into(),
+        address,
+        status: MemberStatus::Dead,
+        tags: Arc::new(tags),
+    };
+    servers.into_iter().map(member).collect()
+}
+
+pub(crate) fn write(dir: &Path, members: Vec<Member>) -> io::Result<()> {
+    let server = |Member { id, name, address, tags, .. }| Server {
+        id,
+        name: name.to_string(),
+        address,
+        tags: Arc::unwrap_or_clone(tags),
+    };
+    let file = File { format: FORMAT, servers: members.into_iter().map(server).collect() };
+    replace(&dir.join(FILE), &serde_json::to_vec(&file)?)
+}
+
+pub(crate) fn remove(dir: &Path) {
+    // Most agents have no such file.
+    let _ = fs::remove_file(dir.join(FILE));
+}
