@@ -1,8 +1,9 @@
 //! Parts of other datacenters' catalogs, and the failover of prepared queries, at a server.
 
 use super::{federated, outgoing_token, send};
-use crate::acl::May;
+use crate::acl::{May, digest};
 use crate::call::{Consistency, Read, Subject};
+use crate::forward::enrol::DNS_TOKEN;
 use crate::forward::filtered::Filtered;
 use crate::forward::timing::{sleep, unless};
 use crate::forward::views::recent_view;
@@ -42,6 +43,18 @@ pub(super) fn decode(response: &[u8]) -> Result<Part, WanError> {
     Ok(Part { datacenter: datacenter?, rows: Filtered::received(rows) })
 }
 
+/// As [`outgoing_token`], but an invited agent's local copy of the servers' DNS token is replaced by the original, which
+/// other datacenters know. Not for calls, whose responses could reveal its secret.
+fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
+    let (view, shared) = (host.view(), host.speakers().tokens().dns);
+    let find = |secret: &str| view.store.acl().token_by(&digest(secret));
+    let is_copy = find(secret).zip(find(shared.reveal())).is_some_and(|(token, original)| {
+        let is_from_enrolment = token.local && token.description.starts_with(DNS_TOKEN);
+        is_from_enrolment && token.grants == original.grants && !token.has_expired(host.unix_ms())
+    });
+    outgoing_token(host, if is_copy { shared.reveal() } else { secret })
+}
+
 /// Serves a client agent.
 pub(in crate::forward) async fn relay_part<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Bytes {
     encode(part(host, datacenter, request).await)
@@ -52,7 +65,7 @@ pub(super) async fn part<H: Host>(host: &H, datacenter: &str, request: PartReque
     if datacenter == host.facts().config.datacenter {
         return own_part(host, &request).await;
     }
-    let request = Request::Part(PartRequest { token: outgoing_token(host, &request.token), ..request });
+    let request = Request::Part(PartRequest { token: discovery_token(host, &request.token), ..request });
     decode(&send(host, datacenter, Operation::Read, || (request.clone(), PART_TIMEOUT)).await?)
 }
 
@@ -118,7 +131,7 @@ async fn fail_over<H: Host>(
     let known = federated(host).map(|federation| federation.by_distance()).unwrap_or_default();
     let datacenters = candidates(&query.service.failover, &known);
     let own_token = std::mem::take(&mut query.token);
-    let token = outgoing_token(host, if own_token.is_empty() { token } else { &own_token });
+    let token = discovery_token(host, if own_token.is_empty() { token } else { &own_token });
     query.service.connect |= execution.connect;
     let request = Request::Failover { name: execution.name.clone(), query: Box::new(query), token, max_age };
     let mut tried = 0;
