@@ -355,6 +355,22 @@ async fn a_new_server_is_leaderless_since_its_start() {
     assert_eq!((&troubles[0]["Status"], &troubles[1]["Condition"]), (&json!("critical"), &json!("no-catalog")));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_is_down_by_the_check_of_its_node_is_a_problem() {
+    let cluster = Cluster::new();
+    let server = [cluster.agent(1, "first", &["-server", "-bootstrap-expect=1"])];
+    cluster.leader(&server).await;
+    let register = async |node: &str, status: &str| {
+        let check = json!({"Name": "disk", "Status": status, "Output": "full"});
+        let body = json!({"Node": node, "Address": "127.0.0.9", "Service": {"Service": "db"}, "Check": check});
+        assert_eq!(cluster.put(&server[0], "/v1/catalog/register", body.to_string()).await.unwrap().0, 200);
+    };
+    register("db1", "critical").await;
+    assert_eq!(named(&server[0], &[], "service-down").await, "disk on db1: full");
+    register("db2", "warning").await;
+    assert_eq!(finding(&doctor(Some(&server[0]), &[]).1, "service-down"), None);
+}
+
 #[test]
 fn the_manual_lists_every_condition() {
     let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/diagnosis.md")).unwrap();

@@ -3,6 +3,8 @@
 use super::report::{Finding, Report};
 use crate::cli::client::{Client, ClientError};
 use lictor_api::http::wire::WireTrouble;
+use lictor_catalog::Status;
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -25,7 +27,7 @@ pub(super) const fn is_absent(troubles: &Troubles) -> bool {
 }
 
 /// Returns whether the catalog can be read.
-pub(super) fn examine(troubles: Troubles, report: &mut Report) -> bool {
+pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) -> bool {
     let troubles = match troubles {
         Some(Ok(troubles)) => troubles,
         failed => {
@@ -34,7 +36,7 @@ pub(super) fn examine(troubles: Troubles, report: &mut Report) -> bool {
         }
     };
     let has_catalog = !troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG);
-    let down = services_down(&troubles, report);
+    let down = services_down(client, &troubles, report);
     let mut checks = 0;
     for trouble in troubles {
         match trouble.kind.as_str() {
@@ -58,22 +60,58 @@ pub(super) fn examine(troubles: Troubles, report: &mut Report) -> bool {
 }
 
 /// Reports the services that have no usable instance, and returns their names.
-fn services_down(troubles: &[WireTrouble], report: &mut Report) -> BTreeSet<String> {
+fn services_down(client: &Client, troubles: &[WireTrouble], report: &mut Report) -> BTreeSet<String> {
     let mut services: BTreeMap<&str, Vec<&WireTrouble>> = BTreeMap::new();
-    for trouble in troubles.iter().filter(|trouble| trouble.kind == WireTrouble::SERVICE && trouble.is_critical()) {
-        services.entry(&trouble.service).or_default().push(trouble);
+    for trouble in troubles.iter().filter(|trouble| trouble.is_critical()) {
+        let own = (trouble.kind == WireTrouble::SERVICE).then_some(&trouble.service);
+        for service in own.into_iter().chain(&trouble.touches) {
+            services.entry(service).or_default().push(trouble);
+        }
     }
-    services.retain(|_, troubles| {
+    // The trouble of a node does not say whether its services have instances elsewhere.
+    let is_of_node = |trouble: &&WireTrouble| trouble.kind == WireTrouble::NODE;
+    let unusable =
+        if services.values().flatten().any(is_of_node) { unusable_services(client, report) } else { BTreeSet::new() };
+    services.retain(|service, troubles| {
         let failing: BTreeSet<_> = troubles.iter().flat_map(|trouble| &trouble.instances).collect();
         // Maintenance is listed only if no instance is left.
-        troubles.iter().any(|trouble| trouble.of == failing.len() || trouble.condition == WireTrouble::MAINTENANCE)
+        let is_outage = |trouble: &&WireTrouble| {
+            !is_of_node(trouble) && (trouble.of == failing.len() || trouble.condition == WireTrouble::MAINTENANCE)
+        };
+        troubles.iter().any(is_outage) || unusable.contains(&service.to_lowercase())
     });
     for (service, troubles) in &services {
-        let causes: Vec<_> = troubles.iter().map(|trouble| format!("{}: {}", trouble.check, trouble.output)).collect();
+        let causes: Vec<_> = troubles.iter().map(|trouble| cause(trouble)).collect();
         let (title, remedy) = (format!("No usable instance of {service}"), format!("Run `lictor doctor {service}`."));
         report.add(Finding::critical(SERVICE_DOWN, &title, causes.join("\n"), remedy));
     }
     services.into_keys().map(str::to_owned).collect()
+}
+
+fn cause(WireTrouble { check, node, output, .. }: &WireTrouble) -> String {
+    if node.is_empty() { format!("{check}: {output}") } else { format!("{check} on {node}: {output}") }
+}
+
+/// An entry of `/v1/health/services`. Its status includes the checks of its node.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Instance {
+    service: String,
+    status: String,
+}
+
+/// The services whose instances are all critical, in lower case.
+fn unusable_services(client: &Client, report: &mut Report) -> BTreeSet<String> {
+    let instances = client.get::<Vec<Instance>>("/v1/health/services", &[("stale", String::new())]);
+    let instances = instances.unwrap_or_else(|error| {
+        report.unexamined(format!("Whether the services on failing nodes have other instances: {error}"));
+        Vec::new()
+    });
+    let names = |is_critical: bool| -> BTreeSet<String> {
+        let selected = instances.iter().filter(|one| (one.status == Status::Critical.as_str()) == is_critical);
+        selected.map(|one| one.service.to_lowercase()).collect()
+    };
+    &names(true) - &names(false)
 }
 
 fn of_member(name: &str, title: &str, trouble: WireTrouble) -> Finding {

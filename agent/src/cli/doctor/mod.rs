@@ -4,12 +4,13 @@
 //! needs none. [`service`] follows one service from its registration to DNS. Nothing is changed.
 
 mod agent;
+mod datacenters;
 mod dns;
 mod machine;
 mod report;
 mod service;
 
-use super::client::{self, Client, Options};
+use super::client::{self, Client, ClientError, Options};
 use super::format::{self, Format};
 use super::verb::{Failure, Output, World};
 use clap::parser::ValueSource;
@@ -54,7 +55,12 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         troubles = agent::troubles(&client);
     }
     let (is_running, responds) = (!agent::is_absent(&troubles), matches!(troubles, Some(Ok(_))));
-    let has_catalog = agent::examine(troubles, &mut report);
+    let refuses_token = matches!(troubles, Some(Err(ClientError::Status { status: 403, .. })));
+    let has_catalog = agent::examine(&client, troubles, &mut report);
+    if has_catalog || refuses_token {
+        datacenters::examine_replication(&client, &mut report);
+        datacenters::examine_join(&client, config.as_ref(), &mut report);
+    }
     match &config {
         Some(config) => client.block_on(machine::examine(config, is_running, &mut report)),
         None if !is_running && !is_given => {
