@@ -1,12 +1,14 @@
 //! `keyring`: the keys of gossip, which can be changed while all agents run.
 
 use super::args::{is_on, text, word};
-use super::client;
+use super::client::{self, Client, ClientError};
 use super::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
+use lictor_api::http::wan::MISSING;
 use lictor_config::flags::switch;
 use reqwest::Method;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -57,22 +59,38 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         ([primary], []) => {
             let what = if *primary { "installed primary" } else { "installed" };
             let query = if is_on(matches, "local-only") { vec![("local-only", "true".to_owned())] } else { Vec::new() };
-            let rings = world.client(matches)?.get::<Vec<Ring>>(PATH, &query);
+            let rings = get_from_all::<Vec<Ring>>(&world.client(matches)?, PATH, &query);
             let doing = format!("==> Gathering {what} encryption keys...\n");
-            (doing, rings.map(|rings| rings.iter().map(|ring| shown(ring, *primary)).collect()))
+            (doing, rings.map(|(rings, warning)| (rings.iter().map(|ring| shown(ring, *primary)).collect(), warning)))
         }
         ([], [(key, method, doing)]) => {
             let body = json!({ "Key": key }).to_string().into_bytes();
             let changed = world.client(matches)?.expect(method.clone(), PATH, &[], body);
-            ((*doing).to_owned(), changed.map(|_nothing| String::new()))
+            ((*doing).to_owned(), changed.map(|_nothing| (String::new(), String::new())))
         }
         ([], []) => return Err(Failure::Usage("Give -list, -list-primary, -install, -use or -remove".to_owned())),
         _ => return Err(Failure::Usage("Only a single action is allowed".to_owned())),
     };
     Ok(match asked {
-        Ok(told) => Output::text(doing + &told),
+        Ok((told, stderr)) => Output { stderr, ..Output::text(doing + &told) },
         Err(error) => Output { stdout: doing.into_bytes(), ..Output::complaint(format_args!("error: {error}"), 1) },
     })
+}
+
+/// A response about all datacenters, and a warning that names those which it lacks, or nothing.
+pub(super) fn get_from_all<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    query: &[(&str, String)],
+) -> Result<(T, String), ClientError> {
+    let answer = client.ask(Method::GET, path, query, Vec::new())?;
+    if answer.status != 200 {
+        return Err(answer.refused());
+    }
+    let missing = answer.headers.get(MISSING).and_then(|names| names.to_str().ok());
+    let warning = missing
+        .map(|names| format!("Warning: datacenters that did not respond are left out: {}\n", names.replace(',', ", ")));
+    Ok((client.parse(&answer.body)?, warning.unwrap_or_default()))
 }
 
 fn shown(ring: &Ring, primary: bool) -> String {

@@ -2,6 +2,7 @@
 
 use crate::cli::client;
 use crate::cli::format::{self, Format};
+use crate::cli::keyring::get_from_all;
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
@@ -58,13 +59,15 @@ pub(crate) fn instances(matches: &ArgMatches, world: &World) -> Result<Output, F
     let query: &[_] = if shown.datacenters { &[("global", String::new())] } else { &[] };
     let doing = "Error fetching usage information";
     let client = world.client(matches)?;
-    let answer: Value = client.get("/v1/operator/usage", query).map_err(Failure::doing(doing))?;
-    match format {
-        Format::Json => Ok(format::json(&answer)),
+    let (answer, stderr) =
+        get_from_all::<Value>(&client, "/v1/operator/usage", query).map_err(Failure::doing(doing))?;
+    let output = match format {
+        Format::Json => format::json(&answer),
         Format::Pretty => Report::deserialize(&answer)
             .map(|report| Output::text(show(&report.usage, shown)))
-            .map_err(|error| Failure::doing(doing)(client.strange(&error))),
-    }
+            .map_err(|error| Failure::doing(doing)(client.strange(&error)))?,
+    };
+    Ok(Output { stderr, ..output })
 }
 
 fn show(usage: &BTreeMap<String, Usage>, shown: Shown) -> String {
