@@ -241,6 +241,12 @@ const VERBS: &[Verb] = &[
         "Sets up a cluster in which only its own agents and clients take part",
         &[
             Verb::Leaf(
+                "add-datacenter",
+                "Makes the files of another datacenter",
+                secure::add_datacenter::arguments,
+                secure::add_datacenter::run,
+            ),
+            Verb::Leaf(
                 "add-server",
                 "Makes the files of another server",
                 secure::add_server::arguments,

@@ -60,6 +60,7 @@ mod rename;
 mod road;
 mod secure;
 mod secure_ops;
+mod secure_wan;
 mod sidecar;
 mod snapshot;
 mod stand_in;

@@ -16,14 +16,14 @@ fn run(folder: &Path, args: &[&str]) -> (i32, String) {
 }
 
 #[track_caller]
-fn succeed(folder: &Path, args: &[&str]) -> String {
+pub fn succeed(folder: &Path, args: &[&str]) -> String {
     let (code, output) = run(folder, args);
     assert_eq!(code, 0, "{output}");
     output
 }
 
 #[track_caller]
-fn refuse(folder: &Path, args: &[&str], reason: &str) {
+pub fn refuse(folder: &Path, args: &[&str], reason: &str) {
     let (code, output) = run(folder, args);
     assert!(code == 1 && output.contains(reason), "{output}");
 }

@@ -4,20 +4,32 @@ use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder, SERVER_DAYS};
 use super::init::machine_settings;
 use super::{addresses, server_steps};
-use crate::cli::args::{text, word};
+use crate::cli::args::{text, word, words};
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 /// Settings that belong to one machine, or to the first servers.
-const NOT_COPIED: [&str; 6] =
-    ["bootstrap", "bootstrap_expect", "node_name", "node_id", "advertise_addr", "advertise_addr_wan"];
+const NOT_COPIED: [&str; 9] = [
+    "bootstrap",
+    "bootstrap_expect",
+    "node_name",
+    "node_id",
+    "advertise_addr",
+    "advertise_addr_wan",
+    "advertise_addr_wan_ipv4",
+    "advertise_addr_wan_ipv6",
+    "serf_wan",
+];
 
 pub(crate) fn arguments(command: Command) -> Command {
     command
         .args([
             text("server", "IP", "Address of the new server"),
+            text("wan-address", "IP", "Address at which other datacenters reach it, if that differs"),
+            folder::datacenter_flag(),
             folder::flag(),
             text("installed", "PATH", "Where the server will have its files; by default as the other servers"),
         ])
@@ -28,6 +40,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     let [address] = addresses(matches)?[..] else {
         return Err(Failure::Usage("Give the address of the new server: -server=IP".to_owned()));
     };
+    let wan = wan_addresses(matches, 1)?;
     let mut folder = Folder::open(matches)?;
     let mut servers = folder.servers();
     // A server whose folder was deleted is added again under its number.
@@ -35,14 +48,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     if let Some(dir) = former.map(|number| folder.server_dir(number)).filter(|dir| dir.exists()) {
         return Err(Failure::Refused(format!("{address} is a server already: use the files in {}", dir.display())));
     }
-    let Some(model) = servers.keys().map(|number| folder.server_dir(*number)).find(|dir| dir.join(CONFIG).exists())
-    else {
-        let dir = folder.server_dir(1);
-        return Err(Failure::Refused(format!(
-            "no server's configuration is left: copy its {CONFIG} back into {}",
-            dir.display()
-        )));
-    };
+    let model = folder.model_server()?;
     let mut number = former.unwrap_or_else(|| servers.keys().last().map_or(1, |last| last + 1));
     while folder.server_dir(number).exists() {
         number += 1;
@@ -53,6 +59,9 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     servers.insert(number, address);
     folder.cluster.servers = servers.into_values().collect();
     machine_settings(&mut config, &folder.cluster, address, &installed);
+    if let Some(address) = wan.first() {
+        config["advertise_addr_wan"] = json!(address);
+    }
 
     folder.certify(number, address, SERVER_DAYS)?;
     files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
@@ -64,8 +73,17 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     )))
 }
 
+/// The values of `-wan-address`: none, or one for each server.
+pub(super) fn wan_addresses(matches: &ArgMatches, servers: usize) -> Result<Vec<IpAddr>, Failure> {
+    let parse = |word: &String| word.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
+    let addresses: Option<Vec<_>> = words(matches, "wan-address").iter().map(parse).collect();
+    addresses
+        .filter(|addresses| addresses.is_empty() || addresses.len() == servers)
+        .ok_or_else(|| Failure::Usage("-wan-address must be an IP address, given once for each -server".to_owned()))
+}
+
 /// The settings that the new server shares with the one in `model`.
-fn template(model: &Path) -> Result<Value, Failure> {
+pub(super) fn template(model: &Path) -> Result<Value, Failure> {
     let mut config: Map<String, Value> = files::read_json(&model.join(CONFIG))?;
     config.retain(|key, _| !NOT_COPIED.contains(&key.as_str()));
     let mut config = Value::Object(config);
@@ -77,7 +95,7 @@ fn template(model: &Path) -> Result<Value, Failure> {
 }
 
 /// The `-installed` of `secure init`, if it had one.
-fn install_dir(config: &Value, model: &Path) -> Option<PathBuf> {
+pub(super) fn install_dir(config: &Value, model: &Path) -> Option<PathBuf> {
     let dir = Path::new(config["tls"]["defaults"]["cert_file"].as_str()?).parent()?;
     (dir.file_name() != model.file_name()).then(|| dir.to_owned())
 }

@@ -1,14 +1,17 @@
 //! The folder of `secure init`: `operator` with the cluster's keys, and `server1`, `server2`, … with each server's files.
+//!
+//! The names of a secondary datacenter's files begin with its own: `dc2-server1`, `operator/dc2-cluster.json`.
 
+use super::ISSUER;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
-use crate::cli::args::{required, text};
+use crate::cli::args::{required, text, word};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::Failure;
 use clap::{Arg, ArgMatches};
 use lictor_api::ca::agents::{self, NewCertificate, Pair};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -30,19 +33,65 @@ pub(super) struct Cluster {
     pub(super) authority: String,
 }
 
+/// The files of one datacenter.
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     pub(super) cluster: Cluster,
+    /// Of the names of its files; empty for the primary.
+    prefix: String,
 }
 
 pub(super) fn flag() -> Arg {
     text("folder", "PATH", "Where the files of secure init are").default_value("secure")
 }
 
+pub(super) fn datacenter_flag() -> Arg {
+    text("datacenter", "NAME", "A datacenter of secure add-datacenter; by default that of secure init")
+}
+
 impl Folder {
+    /// Of a new primary datacenter.
+    pub(super) const fn new(path: PathBuf, cluster: Cluster) -> Self {
+        Self { path, cluster, prefix: String::new() }
+    }
+
+    pub(super) fn new_secondary(&self, datacenter: String, servers: Vec<IpAddr>) -> Self {
+        let (domain, authority) = (self.cluster.domain.clone(), self.cluster.authority.clone());
+        let prefix = format!("{datacenter}-");
+        Self { path: self.path.clone(), cluster: Cluster { datacenter, domain, servers, authority }, prefix }
+    }
+
+    /// The datacenter that `-datacenter` names, or else the primary.
     pub(super) fn open(matches: &ArgMatches) -> Result<Self, Failure> {
-        let path = files::absolute(&required(matches, "folder")?)?;
-        let mut folder = Self { cluster: files::read_json(&path.join(OPERATOR).join(CLUSTER))?, path };
+        let primary = Self::primary(matches)?;
+        let Some(name) = word(matches, "datacenter").filter(|name| !primary.is_of(name)) else { return Ok(primary) };
+        primary.secondaries()?.into_iter().find(|folder| folder.is_of(&name)).ok_or_else(|| {
+            let path = primary.path.display();
+            Failure::Refused(format!("{path} has no datacenter {name}: add it with lictor secure add-datacenter"))
+        })
+    }
+
+    fn is_of(&self, datacenter: &str) -> bool {
+        self.cluster.datacenter.eq_ignore_ascii_case(datacenter)
+    }
+
+    pub(super) fn primary(matches: &ArgMatches) -> Result<Self, Failure> {
+        Self::read(files::absolute(&required(matches, "folder")?)?, String::new())
+    }
+
+    /// In the order of their names.
+    pub(super) fn secondaries(&self) -> Result<Vec<Self>, Failure> {
+        let entries = std::fs::read_dir(self.operator()).map_err(files::cannot("read", &self.operator()))?;
+        let prefixes =
+            entries.flatten().filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(CLUSTER)?.to_owned()));
+        // A dot begins a temporary file.
+        let prefixes: BTreeSet<_> = prefixes.filter(|name| name.ends_with('-') && !name.starts_with('.')).collect();
+        prefixes.into_iter().map(|prefix| Self::read(self.path.clone(), prefix)).collect()
+    }
+
+    fn read(path: PathBuf, prefix: String) -> Result<Self, Failure> {
+        let cluster = files::read_json(&path.join(OPERATOR).join(format!("{prefix}{CLUSTER}")))?;
+        let mut folder = Self { path, cluster, prefix };
         // The operator replaces the CA in its own file.
         let [ca, _] = folder.ca_files();
         if ca.exists() {
@@ -52,7 +101,12 @@ impl Folder {
     }
 
     pub(super) fn save(&self) -> Result<(), Failure> {
-        files::write(&self.operator(), CLUSTER, PRIVATE, &files::json(&self.cluster))
+        files::write(&self.operator(), &format!("{}{CLUSTER}", self.prefix), PRIVATE, &files::json(&self.cluster))
+    }
+
+    /// Of invitations. All datacenters trust one key, so this keeps an invitation from being used once in each.
+    pub(super) fn audience(&self) -> String {
+        format!("{}{ISSUER}", self.prefix)
     }
 
     pub(super) fn operator(&self) -> PathBuf {
@@ -65,14 +119,27 @@ impl Folder {
     }
 
     pub(super) fn server_dir(&self, number: usize) -> PathBuf {
-        self.path.join(format!("server{number}"))
+        self.path.join(format!("{}server{number}", self.prefix))
+    }
+
+    /// The directory of the first server that still has its configuration.
+    pub(super) fn model_server(&self) -> Result<PathBuf, Failure> {
+        let mut dirs = self.servers().into_keys().map(|number| self.server_dir(number));
+        dirs.find(|dir| dir.join(CONFIG).exists()).ok_or_else(|| {
+            let dir = self.server_dir(1);
+            Failure::Refused(format!(
+                "no server's configuration is left: copy its {CONFIG} back into {}",
+                dir.display()
+            ))
+        })
     }
 
     /// The addresses of the servers by number. A server's own configuration takes precedence: it may have been moved or
     /// added by hand.
     pub(super) fn servers(&self) -> BTreeMap<usize, IpAddr> {
         let configured = std::fs::read_dir(&self.path).into_iter().flatten().flatten().filter_map(|entry| {
-            let number: u16 = entry.file_name().to_str()?.strip_prefix("server")?.parse().ok()?;
+            let number: u16 =
+                entry.file_name().to_str()?.strip_prefix(&self.prefix)?.strip_prefix("server")?.parse().ok()?;
             let config: Value = files::read_json(&entry.path().join(CONFIG)).ok()?;
             let address = |key: &str| config[key].as_str()?.parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
             Some((number.into(), address("advertise_addr").or_else(|| address("bind_addr"))?))
@@ -87,6 +154,11 @@ impl Folder {
 
     /// Writes the CA, a new certificate and its key for a server. The names of its former certificate are kept.
     pub(super) fn certify(&self, number: usize, address: IpAddr, days: u32) -> Result<(), Failure> {
+        self.install(number, &self.issue(number, address, days)?)
+    }
+
+    /// The first half of [`Self::certify`], which writes nothing.
+    pub(super) fn issue(&self, number: usize, address: IpAddr, days: u32) -> Result<Pair, Failure> {
         let Cluster { datacenter, domain, authority, .. } = &self.cluster;
         let ([_, ca_key], dir) = (self.ca_files(), self.server_dir(number));
         let ca = Pair { certificate: authority.clone(), key: files::read(&ca_key)? };
@@ -97,16 +169,20 @@ impl Folder {
             for_agents: true,
         };
         request.add_names_of(&std::fs::read(dir.join(CERTIFICATE)).unwrap_or_default());
-        let Pair { certificate, key } = agents::certify(&request, &ca, now()).map_err(refused)?;
+        agents::certify(&request, &ca, now()).map_err(refused)
+    }
+
+    pub(super) fn install(&self, number: usize, Pair { certificate, key }: &Pair) -> Result<(), Failure> {
+        let dir = self.server_dir(number);
         files::make_dir(&dir)?;
         // The operator may have installed these by hand.
         for name in [CA, KEY, CERTIFICATE].into_iter().filter(|name| dir.join(name).exists()) {
-            let mut backups = (1..=u32::MAX).map(|count| format!("old{count}-server{number}-{name}"));
+            let mut backups = (1..=u32::MAX).map(|count| format!("old{count}-{}server{number}-{name}", self.prefix));
             let backup = backups.find(|backup| !self.operator().join(backup).exists()).unwrap_or_default();
             files::write(&self.operator(), &backup, PRIVATE, &files::read(&dir.join(name))?)?;
         }
-        files::write(&dir, CA, PUBLIC, authority)?;
-        files::write(&dir, KEY, PRIVATE, &key)?;
-        files::write(&dir, CERTIFICATE, PUBLIC, &certificate)
+        files::write(&dir, CA, PUBLIC, &self.cluster.authority)?;
+        files::write(&dir, KEY, PRIVATE, key)?;
+        files::write(&dir, CERTIFICATE, PUBLIC, certificate)
     }
 }

@@ -47,7 +47,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     let new = NewAuthority { name: format!("{domain} agents"), days: CA_DAYS, ..NewAuthority::default() };
     let ca = agents::found(&new, now()).map_err(refused)?;
     let (signer, management) = (jwt::Signer::new().ok_or_else(no_randomness)?, random_uuid()?);
-    let folder = Folder { path, cluster: Cluster { datacenter, domain, servers, authority: ca.certificate } };
+    let folder = Folder::new(path, Cluster { datacenter, domain, servers, authority: ca.certificate });
     let mut config = cluster_settings(&folder.cluster, &management, &signer.public_pem())?;
 
     let (operator, [certificate, key]) = (folder.operator(), folder.ca_files());
@@ -89,11 +89,16 @@ fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -
             "claim_mappings": {"sub": "node_name"}, "claim_assertions": ["value.node_name == \"${node}\""],
         }}},
     });
+    bootstrap_settings(&mut config, cluster);
+    Ok(config)
+}
+
+/// Lets the first servers of a datacenter form a cluster.
+pub(super) fn bootstrap_settings(config: &mut Value, cluster: &Cluster) {
     match cluster.servers.len() {
         1 => config["bootstrap"] = true.into(),
         count => config["bootstrap_expect"] = count.into(),
     }
-    Ok(config)
 }
 
 /// Sets the addresses and paths of one server.
@@ -108,7 +113,7 @@ pub(super) fn machine_settings(config: &mut Value, cluster: &Cluster, address: I
     merge(config, settings);
 }
 
-fn merge(target: &mut Value, patch: Value) {
+pub(super) fn merge(target: &mut Value, patch: Value) {
     match (target, patch) {
         (Value::Object(target), Value::Object(patch)) => {
             for (key, value) in patch {

@@ -28,6 +28,7 @@ pub(crate) fn join_token_arguments(command: Command) -> Command {
         .args([
             text("node", "NAME", "Name of the new agent"),
             text("valid", "DURATION", "How long it can be used").default_value("1h"),
+            folder::datacenter_flag(),
             folder::flag(),
         ])
         .after_help("Prints a command to run once on the new machine.")
@@ -39,10 +40,11 @@ pub(crate) fn join_token(matches: &ArgMatches, _: &World) -> Result<Output, Fail
     let folder = Folder::open(matches)?;
     let key = folder.operator().join(INVITATION_KEY);
     let signer = jwt::Signer::read(&files::read(&key)?).ok_or_else(|| files::damaged(&key))?;
+    let audience = folder.audience();
     let cluster = Cluster { servers: folder.servers().into_values().collect(), ..folder.cluster };
     let issued = now();
     let claims = json!({
-        "iss": ISSUER, "aud": ISSUER, "sub": node, "iat": issued, "exp": issued + life.as_secs(), "jti": random_uuid()?,
+        "iss": ISSUER, "aud": audience, "sub": node, "iat": issued, "exp": issued + life.as_secs(), "jti": random_uuid()?,
     });
     let token = signer.sign(&claims).ok_or_else(no_randomness)?;
     let invitation = URL_SAFE_NO_PAD.encode(files::json(&Invitation { node, token, cluster }));

@@ -1,10 +1,13 @@
 //! `secure`: creates and maintains a cluster with TLS, encrypted gossip and default deny.
 
+pub(super) mod add_datacenter;
 pub(super) mod add_server;
+mod connection;
 mod files;
 mod folder;
 pub(super) mod init;
 pub(super) mod invitation;
+mod primary;
 pub(super) mod renew;
 pub(super) mod revoke;
 
@@ -15,7 +18,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use std::net::IpAddr;
 use std::path::Path;
 
-/// Issuer and audience of invitations.
+/// Issuer of invitations, and their audience in the primary datacenter.
 const ISSUER: &str = "lictor";
 const HTTPS_PORT: u16 = 8501;
 /// The directories of the packaged systemd unit.

@@ -3,33 +3,44 @@
 use super::addresses;
 use super::files::{CA, CERTIFICATE, KEY};
 use super::folder::{self, Folder};
-use crate::cli::args::texts;
+use crate::cli::args::{text, texts, word};
 use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
 use lictor_api::ca::agents;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    command.args([texts("server", "IP", "Only this server; may be repeated"), days("730"), folder::flag()]).after_help(
-        "Replaces the certificate, its key and the CA in the folder of each server, and keeps the former ones in\n\
+    command
+        .args([
+            texts("server", "IP", "Only this server; may be repeated"),
+            text("datacenter", "NAME", "Only the servers of this datacenter"),
+            days("730"),
+            folder::flag(),
+        ])
+        .after_help(
+            "Replaces the certificate, its key and the CA in the folder of each server, and keeps the former ones in\n\
          the folder operator. Client agents renew their own.",
-    )
+        )
 }
 
 pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     let (selected, days, folder) = (addresses(matches)?, valid_days(matches)?, Folder::open(matches)?);
-    let mut servers = folder.servers();
-    if let Some(unknown) = selected.iter().find(|address| !servers.values().any(|server| server == *address)) {
+    let others = if word(matches, "datacenter").is_some() { Vec::new() } else { folder.secondaries()? };
+    let mut servers = Vec::new();
+    for datacenter in std::iter::once(&folder).chain(&others) {
+        servers.extend(datacenter.servers().into_iter().map(|(number, address)| (datacenter, number, address)));
+    }
+    if let Some(unknown) = selected.iter().find(|address| !servers.iter().any(|(.., server)| server == *address)) {
         return Err(Failure::Refused(format!(
             "{unknown} is not a server in {}: add it with lictor secure add-server",
             folder.path.display()
         )));
     }
-    servers.retain(|_, address| selected.is_empty() || selected.contains(address));
+    servers.retain(|(.., address)| selected.is_empty() || selected.contains(address));
     let mut report = String::new();
-    for (number, address) in servers {
-        folder.certify(number, address, days)?;
-        report += &format!("==> Renewed {address} for {days} days: {}\n", folder.server_dir(number).display());
+    for (datacenter, number, address) in servers {
+        datacenter.certify(number, address, days)?;
+        report += &format!("==> Renewed {address} for {days} days: {}\n", datacenter.server_dir(number).display());
     }
     report += &format!("==> Copy {CA}, {CERTIFICATE} and {KEY} to each server, and run there: lictor reload\n");
     let mut output = Output::text(report);

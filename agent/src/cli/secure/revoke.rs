@@ -1,10 +1,9 @@
 //! `secure revoke`: withdraws the access of an invited machine. Its certificate is bound to its agent token.
 
-use super::HTTPS_PORT;
-use super::files;
-use super::folder::{self, Folder, MANAGEMENT_TOKEN};
+use super::connection;
+use super::folder::{self, Folder};
 use crate::cli::args::word;
-use crate::cli::client::{self, Client, Options};
+use crate::cli::client::{self, Client};
 use crate::cli::verb::{Failure, Output, World};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
@@ -12,7 +11,6 @@ use lictor_api::forward::enrol::{AGENT_TOKEN, DNS_TOKEN};
 use lictor_gossip::MemberStatus;
 use reqwest::Method;
 use serde_json::{Value, json};
-use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 const REMAINING: &str = "\
@@ -26,7 +24,7 @@ const SHARED_DNS_TOKEN: &str = "\
 
 pub(crate) fn arguments(command: Command) -> Command {
     let node = Arg::new("node").value_name("NODE").help("Name of the client agent");
-    client::options(command.args([node, folder::flag()])).after_help(
+    client::options(command.args([node, folder::datacenter_flag(), folder::flag()])).after_help(
         "Deletes the node's tokens, which invalidates its certificate, and removes it from the cluster. If the folder exists,\n\
          its servers, CA and management token are the defaults of the HTTP API options.",
     )
@@ -35,8 +33,9 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let node =
         word(matches, "node").ok_or_else(|| Failure::Usage("Name the node: lictor secure revoke NODE".to_owned()))?;
-    let client = connect(matches, world)?;
-    let tokens: Vec<Value> = client.get("/v1/acl/tokens", &[]).map_err(Failure::doing("Error listing tokens"))?;
+    let (client, datacenter) = connect(matches, world)?;
+    let mut tokens: Vec<Value> = client.get("/v1/acl/tokens", &[]).map_err(Failure::doing("Error listing tokens"))?;
+    tokens.retain(|token| !is_foreign(token, &datacenter));
     let described = |kind: &str| -> Vec<&Value> {
         let description = format!("{kind} {node:?}");
         tokens.iter().filter(|token| is(&token["Description"], &description)).collect()
@@ -107,32 +106,21 @@ fn accessor(token: &Value) -> &str {
     token["AccessorID"].as_str().unwrap_or_default()
 }
 
-/// A client of the first server in the folder that responds, unless flags or the environment name an agent.
-fn connect(matches: &ArgMatches, world: &World) -> Result<Client, Failure> {
+/// A client in the node's datacenter, because only its agents can remove a member, and the name of that datacenter.
+fn connect(matches: &ArgMatches, world: &World) -> Result<(Client, String), Failure> {
     let exists = word(matches, "folder").is_some_and(|path| Path::new(&path).exists());
-    if !exists && matches.value_source("folder") == Some(ValueSource::DefaultValue) {
-        return world.client(matches);
-    }
-    let folder = Folder::open(matches)?;
-    let mut failure = None;
-    for server in folder.servers().into_values() {
-        let env =
-            |name: &str| (world.env)(name).filter(|value| !value.is_empty()).or_else(|| default(&folder, server, name));
-        let client = Client::new(Options::read(matches, &env)?)?;
-        match client.get::<String>("/v1/status/leader", &[]) {
-            Ok(_) => return Ok(client),
-            Err(error) => failure = Some(error),
-        }
-    }
-    failure.map_or_else(|| world.client(matches), |error| Err(error.into()))
+    let client = if !exists && matches.value_source("folder") == Some(ValueSource::DefaultValue) {
+        world.client(matches)?
+    } else {
+        connection::connect(matches, world, &Folder::open(matches)?)?
+    };
+    let datacenter = connection::datacenter(&client, word(matches, "datacenter").as_deref())?;
+    Ok((client, datacenter))
 }
 
-/// The folder's value for a variable of the environment.
-fn default(folder: &Folder, server: IpAddr, variable: &str) -> Option<String> {
-    match variable {
-        "CONSUL_HTTP_ADDR" => Some(format!("https://{}", SocketAddr::new(server, HTTPS_PORT))),
-        "CONSUL_HTTP_TOKEN" => Some(files::read(&folder.operator().join(MANAGEMENT_TOKEN)).ok()?.trim().to_owned()),
-        "CONSUL_CACERT" => folder.ca_files().first().filter(|ca| ca.exists()).map(|ca| ca.display().to_string()),
-        _ => None,
-    }
+/// Whether it is a global token for nodes of other datacenters only, which may have a node of the same name.
+fn is_foreign(token: &Value, datacenter: &str) -> bool {
+    let identities = token["NodeIdentities"].as_array().map_or(&[][..], Vec::as_slice);
+    let is_elsewhere = |identity: &Value| !is(&identity["Datacenter"], datacenter);
+    token["Local"] != true && !identities.is_empty() && identities.iter().all(is_elsewhere)
 }

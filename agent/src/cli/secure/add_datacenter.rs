@@ -1,0 +1,118 @@
+//! `secure add-datacenter`: the files of a secondary datacenter, modelled on those of the primary.
+
+use super::add_server::{install_dir, template, wan_addresses};
+use super::files::{self, CONFIG, PRIVATE};
+use super::folder::{self, Folder, SERVER_DAYS};
+use super::init::{bootstrap_settings, machine_settings, merge};
+use super::primary::{self, Access};
+use super::{addresses, connection, server_steps};
+use crate::cli::args::{required, text, texts, word};
+use crate::cli::client;
+use crate::cli::verb::{Failure, Output, World};
+use clap::{ArgMatches, Command};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+pub(crate) fn arguments(command: Command) -> Command {
+    client::options(command.args([
+        text("datacenter", "NAME", "Name of the new datacenter"),
+        texts("server", "IP", "Address of one of its servers; once for each"),
+        texts("wan-address", "IP", "Address at which other datacenters reach a server; none, or one for each -server"),
+        folder::flag(),
+        text("installed", "PATH", "Where each server will have its files; by default as the primary's servers"),
+    ]))
+    .after_help(
+        "The datacenter of secure init becomes the primary, and must be running: the command creates a replication token there,\n\
+         and reads its gossip key and WAN addresses. The folder's servers, CA and management token are the defaults of the HTTP API options.",
+    )
+}
+
+pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let (name, servers) = (name(matches)?, addresses(matches)?);
+    if servers.is_empty() || servers.iter().collect::<BTreeSet<_>>().len() < servers.len() {
+        return Err(Failure::Usage("Give the address of each server once: -server=IP".to_owned()));
+    }
+    let wan = wan_addresses(matches, servers.len())?;
+    let primary = Folder::primary(matches)?;
+    let primary_name = primary.cluster.datacenter.to_lowercase();
+    if name == primary_name {
+        return Err(Failure::Refused(format!("{name} is the primary datacenter: choose another name")));
+    }
+    if let Some(existing) = primary.secondaries()?.into_iter().find(|known| known.cluster.datacenter == name) {
+        return already_added(&existing, &servers);
+    }
+    let model = primary.model_server()?;
+    let mut config = template(&model)?;
+    let installed = word(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
+    let folder = primary.new_secondary(name, servers);
+    let certificates = (1..).zip(&folder.cluster.servers).map(|(number, ip)| folder.issue(number, *ip, SERVER_DAYS));
+    let certificates = certificates.collect::<Result<Vec<_>, _>>()?;
+
+    let access = connection::connect(matches, world, &primary).and_then(|client| {
+        connection::datacenter(&client, Some(&primary_name))?;
+        primary::grant_access(&client, &primary_name, &folder.cluster.datacenter)
+    });
+    let access = access.map_err(|failure| {
+        Failure::Refused(format!(
+            "{failure}\nNo file was written. Run this again when {primary_name} is running and accepts the management token."
+        ))
+    })?;
+    secondary_settings(&mut config, &folder, &primary_name, &access);
+
+    let mut report = String::new();
+    for (index, (address, certificate)) in folder.cluster.servers.iter().zip(&certificates).enumerate() {
+        let dir = folder.server_dir(index + 1);
+        let installed = installed.as_ref().unwrap_or(&dir);
+        machine_settings(&mut config, &folder.cluster, *address, installed);
+        if let Some(address) = wan.get(index) {
+            config["advertise_addr_wan"] = json!(address);
+        }
+        folder.install(index + 1, certificate)?;
+        files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
+        report += &server_steps(*address, &dir, installed);
+    }
+    // Last, so that the next attempt replaces the files of one that was interrupted.
+    folder.save()?;
+    report += "==> Between the servers of all datacenters, open ports 8300 (TCP) and 8302 (TCP and UDP)\n";
+    report += &format!(
+        "==> Invite its client agents with: lictor secure join-token -datacenter={} -node=NAME\n",
+        folder.cluster.datacenter
+    );
+    Ok(Output::text(report))
+}
+
+/// In lower case, as agents read it. It becomes part of file names.
+fn name(matches: &ArgMatches) -> Result<String, Failure> {
+    let name = required(matches, "datacenter")?.to_lowercase();
+    if !name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
+        return Err(Failure::Usage("-datacenter can only contain letters, digits, - and _".to_owned()));
+    }
+    Ok(name)
+}
+
+fn already_added(folder: &Folder, servers: &[IpAddr]) -> Result<Output, Failure> {
+    let (name, known) = (&folder.cluster.datacenter, folder.servers());
+    if let Some(new) = servers.iter().find(|server| !known.values().any(|known| known == *server)) {
+        return Err(Failure::Refused(format!(
+            "{name} exists already, without {new}: run lictor secure add-server -datacenter={name} -server={new}"
+        )));
+    }
+    let dirs =
+        known.iter().map(|(number, ip)| format!("==> Files of {ip}: {}\n", folder.server_dir(*number).display()));
+    Ok(Output::text(format!("==> {name} exists already; nothing was changed\n{}", dirs.collect::<String>())))
+}
+
+/// Turns the settings of the primary's servers into those of a secondary's.
+fn secondary_settings(config: &mut Value, folder: &Folder, primary: &str, access: &Access) {
+    let settings = json!({
+        "datacenter": folder.cluster.datacenter, "primary_datacenter": primary,
+        "retry_join_wan": access.join, "encrypt": access.gossip_key,
+        // The servers' agent and DNS tokens are copied from the primary.
+        "acl": {"create_tokens": false, "tokens": {"replication": access.replication_token}},
+        "auto_config": {"authorization": {"static": {"bound_audiences": [folder.audience()]}}},
+    });
+    merge(config, settings);
+    bootstrap_settings(config, &folder.cluster);
+}

@@ -1,0 +1,113 @@
+//! What a new secondary datacenter needs from its running primary.
+
+use crate::cli::client::Client;
+use crate::cli::verb::Failure;
+use lictor_gossip::MemberStatus;
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+
+const POLICY: &str = "datacenter-replication";
+const RULES: &str = "acl = \"write\"";
+
+/// Has no `Debug`, because it holds secrets.
+pub(super) struct Access {
+    /// The WAN gossip addresses of the primary's servers.
+    pub(super) join: Vec<SocketAddr>,
+    pub(super) gossip_key: String,
+    pub(super) replication_token: String,
+}
+
+/// Writes to the primary only after everything else was read.
+pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> Result<Access, Failure> {
+    let replication = client.find::<Value>("/v1/operator/replication", &[]);
+    match replication.map_err(Failure::doing("Error reading the state of replication"))? {
+        None => return Err(Failure::Refused(format!("{primary} runs a release without WAN federation: upgrade it"))),
+        Some(status) if status["Enabled"] == true => {
+            return Err(Failure::Refused(format!("{primary} is itself a secondary: use the folder of its primary")));
+        }
+        Some(_) => {}
+    }
+    let (join, gossip_key) = (wan_addresses(client, primary, secondary)?, gossip_key(client)?);
+    let replication_token = replication_token(client, &replication_policy(client, primary)?, secondary)?;
+    Ok(Access { join, gossip_key, replication_token })
+}
+
+fn wan_addresses(client: &Client, primary: &str, secondary: &str) -> Result<Vec<SocketAddr>, Failure> {
+    let members = client.get::<Option<Vec<Value>>>("/v1/agent/members", &[("wan", "1".to_owned())]);
+    let mut members = members.map_err(Failure::doing("Error listing the WAN members"))?.unwrap_or_default();
+    members.retain(|member| member["Status"] != MemberStatus::Left.code());
+    if members.iter().any(|member| member["Tags"]["dc"] == secondary) {
+        return Err(Failure::Refused(format!("{primary} already knows a datacenter {secondary}: choose another name")));
+    }
+    let address = |member: &Value| {
+        Some(SocketAddr::new(member["Addr"].as_str()?.parse().ok()?, member["Port"].as_u64()?.try_into().ok()?))
+    };
+    let addresses: Vec<_> =
+        members.iter().filter(|member| member["Tags"]["dc"] == primary).filter_map(address).collect();
+    if addresses.is_empty() {
+        return Err(Failure::Refused(format!(
+            "the agent lists no WAN member of {primary}: use a management token, and a server whose ports.serf_wan is open"
+        )));
+    }
+    Ok(addresses)
+}
+
+/// The key in use, which differs from that in the folder after a rotation.
+fn gossip_key(client: &Client) -> Result<String, Failure> {
+    let rings = client.get::<Vec<Value>>("/v1/operator/keyring", &[("local-only", "true".to_owned())]);
+    let rings = rings.map_err(Failure::doing("Error reading the gossip key"))?;
+    let lan = rings.iter().filter(|ring| ring["WAN"] == false).filter_map(|ring| ring["PrimaryKeys"].as_object());
+    match lan.flat_map(|keys| keys.keys()).collect::<Vec<_>>()[..] {
+        [key] => Ok(key.clone()),
+        _ => Err(Failure::Refused(
+            "the members do not use one gossip key: finish its rotation with lictor keyring -use".to_owned(),
+        )),
+    }
+}
+
+/// The ID of the policy that all secondaries share. It applies only in the primary, where their tokens are checked.
+fn replication_policy(client: &Client, primary: &str) -> Result<String, Failure> {
+    let existing = client.find::<Value>(&format!("/v1/acl/policy/name/{POLICY}"), &[]);
+    let policy = match existing.map_err(Failure::doing("Error reading the replication policy"))? {
+        Some(policy) => policy,
+        None => {
+            let description = "Lets secondary datacenters copy this one";
+            let policy = json!({"Name": POLICY, "Description": description, "Rules": RULES, "Datacenters": [primary]});
+            create(client, "policy", &policy)?
+        }
+    };
+    if text(&policy["Rules"]).trim() != RULES {
+        return Err(Failure::Refused(format!("the policy {POLICY} has other rules than {RULES}: rename it")));
+    }
+    Ok(text(&policy["ID"]))
+}
+
+/// The token's secret. An earlier attempt may have created it.
+fn replication_token(client: &Client, policy: &str, secondary: &str) -> Result<String, Failure> {
+    let description = format!("Replication to datacenter {secondary}");
+    let tokens = client.get::<Vec<Value>>("/v1/acl/tokens", &[("policy", policy.to_owned())]);
+    let tokens = tokens.map_err(Failure::doing("Error listing tokens"))?;
+    let token = match tokens.iter().find(|token| token["Description"] == description.as_str()) {
+        Some(token) => client
+            .get(&format!("/v1/acl/token/{}", text(&token["AccessorID"])), &[])
+            .map_err(Failure::doing("Error reading the replication token"))?,
+        None => create(client, "token", &json!({"Description": description, "Policies": [{"ID": policy}]}))?,
+    };
+    let secret = text(&token["SecretID"]);
+    if secret.parse::<uuid::Uuid>().is_err() {
+        return Err(Failure::Refused("the replication token's secret is hidden: use a management token".to_owned()));
+    }
+    Ok(secret)
+}
+
+fn create(client: &Client, kind: &str, row: &Value) -> Result<Value, Failure> {
+    let created = client.expect(Method::PUT, &format!("/v1/acl/{kind}"), &[], row.to_string().into_bytes());
+    created
+        .and_then(|body| client.parse(&body))
+        .map_err(Failure::doing(format!("Error creating the replication {kind}")))
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
