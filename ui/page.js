@@ -5,15 +5,17 @@
 // differences to the document. Browsers load these files as they are: there is no build step.
 
 import { ACL_KINDS } from './api/acl.js';
+import { probeDatacenter } from './api/datacenters.js';
 import { findHiddenResources } from './api/permissions.js';
 import { shareTokenWithOpenedTabs } from './api/token.js';
 import { startWatching } from './api/watch.js';
+import { unreachableView } from './components/datacenters.js';
 import { loadingPlaceholder, mutedParagraph } from './components/elements.js';
 import { NAVIGATION, initializeFooter, renderFrame } from './components/frame.js';
 import { tokenForm } from './components/sign-in.js';
 import { byId, html, patch, rowLinks } from './dom.js';
 import { BASE_PATH, RENDER_EVENT, currentPath, navigate, renderImmediately, scheduleRender } from './router.js';
-import { agent, isCutOff, store } from './store.js';
+import { agent, isCutOff, isRemote, store } from './store.js';
 import { accessView } from './views/access.js';
 import { aclObjectView } from './views/acl-object.js';
 import { changesView } from './views/changes.js';
@@ -39,6 +41,9 @@ const RENDER_INTERVAL_MS = 1000;
 /** @returns {Content} */
 function currentView() {
   const [view = '', name, ...rest] = currentPath().split('/').filter(Boolean).map(decodeURIComponent);
+  if (store.datacenterError) {
+    return unreachableView();
+  }
   // The token form must work without a stream.
   if (view === 'access' && agent.aclEnabled) {
     const kind = ACL_KINDS.find((candidate) => candidate === name);
@@ -148,6 +153,9 @@ setTimeout(scheduleRender, SKELETON_DELAY_MS);
 initializeFooter();
 startWatching();
 render();
+if (isRemote) {
+  probeDatacenter();
+}
 if (agent.aclEnabled) {
   shareTokenWithOpenedTabs();
   findHiddenResources();

@@ -1,6 +1,7 @@
 // URLs, navigation and render scheduling. The URL holds every view, filter and selection, so that it can be shared.
 
 import { byId } from './dom.js';
+import { datacenterQuery } from './store.js';
 
 /** Dispatched on `window` whenever the UI must be rendered again. */
 export const RENDER_EVENT = 'draw';
@@ -22,9 +23,21 @@ export function renderImmediately() {
   dispatchEvent(new Event(RENDER_EVENT));
 }
 
-/** @param {string[]} segments */
+/**
+ * Appends to a URL's query string.
+ * @param {string} url
+ * @param {string | URLSearchParams} query Encoded; may be empty.
+ */
+export function withQuery(url, query) {
+  return String(query) ? `${url}${url.includes('?') ? '&' : '?'}${query}` : url;
+}
+
+/**
+ * Returns the URL of a view in the datacenter that is shown.
+ * @param {string[]} segments
+ */
 export function pageUrl(...segments) {
-  return BASE_PATH + segments.map(encodeURIComponent).join('/');
+  return withQuery(BASE_PATH + segments.map(encodeURIComponent).join('/'), datacenterQuery);
 }
 
 /** @param {{Service: string, Node: string, ID: string}} instance */

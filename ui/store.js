@@ -7,8 +7,16 @@ const STALE_AFTER_MS = 5000;
 const WATCH_ERROR_MS = 35_000;
 
 // The agent writes these attributes into the document, because they are needed before there is a token.
-const { dc, domain, acl, node = '' } = document.documentElement.dataset;
+const { dc = '', domain, acl, node = '' } = document.documentElement.dataset;
 export const agent = { datacenter: dc, domain, node, aclEnabled: Boolean(acl) };
+
+/** The datacenter that is shown. It is fixed until the page is loaded again. */
+export const datacenter = new URLSearchParams(location.search).get('dc')?.toLowerCase() || dc;
+export const isRemote = datacenter !== dc;
+/** The query parameter that selects it, in the UI's URLs and in the API's. Empty for the agent's own. */
+export const datacenterQuery = isRemote ? `dc=${encodeURIComponent(datacenter)}` : '';
+/** What follows `.service.` or `.node.` in its DNS names. */
+export const dnsSuffix = isRemote ? `${datacenter}.${domain}` : domain;
 
 /**
  * @typedef {object} Store
@@ -17,6 +25,7 @@ export const agent = { datacenter: dc, domain, node, aclEnabled: Boolean(acl) };
  * @property {number} nextRetry When the stream reconnects, in milliseconds since the epoch.
  * @property {number} clockSkewMs How far the agent's clock is ahead of the browser's.
  * @property {string} streamComment The stream's last message, if it was a comment: why a watch cannot be read.
+ * @property {string} datacenterError Why another datacenter cannot be reached.
  * @property {Map<string, number>} watchFailures When the agent last could not read a watch, in milliseconds since the epoch.
  * @property {boolean} troublesPending The tab was hidden, and the troubles have not arrived since.
  * @property {string[] | undefined} hiddenResources The kinds of data that ACLs filter for this tab, once known.
@@ -34,6 +43,7 @@ export const store = {
   nextRetry: 0,
   clockSkewMs: 0,
   streamComment: '',
+  datacenterError: '',
   watchFailures: new Map(),
   troublesPending: false,
   hiddenResources: agent.aclEnabled ? undefined : [],
@@ -72,7 +82,8 @@ export function isStale() {
 
 /** Whether the data is current and the cluster has a leader. Otherwise writes are disabled. */
 export function isLive() {
-  return store.connection === 'connected' && !store.cluster.LeaderlessSince && !isStale() && !isCutOff();
+  const isConnected = store.connection === 'connected' && !store.datacenterError;
+  return isConnected && !store.cluster.LeaderlessSince && !isStale() && !isCutOff();
 }
 
 /** Whether the agent reaches no server. It then reports only its own conditions. */

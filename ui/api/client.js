@@ -1,6 +1,11 @@
-// Sends HTTP requests with this tab's ACL token.
+// Sends HTTP requests with this tab's ACL token, to the datacenter that is shown.
 
+import { withQuery } from '../router.js';
+import { datacenterQuery } from '../store.js';
 import { aclToken } from './token.js';
+
+/** The one request that must succeed whichever datacenter is selected. */
+export const DATACENTERS_URL = '/v1/catalog/datacenters';
 
 /**
  * @template T
@@ -21,7 +26,7 @@ export async function fetchWithToken(url, options) {
   if (aclToken) {
     headers.set('X-Consul-Token', aclToken);
   }
-  return fetch(url, { ...options, headers });
+  return fetch(url.startsWith(DATACENTERS_URL) ? url : withQuery(url, datacenterQuery), { ...options, headers });
 }
 
 /**

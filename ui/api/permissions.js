@@ -1,7 +1,7 @@
 // What this tab's token may do, so that a control is disabled before it is tried. The agent still authorizes every request.
 
 import { scheduleRender } from '../router.js';
-import { agent, isLive, store } from '../store.js';
+import { agent, isLive, isRemote, store } from '../store.js';
 import { request } from './client.js';
 import { versionOf } from './queries.js';
 import { aclToken } from './token.js';
@@ -44,6 +44,10 @@ export function isAllowed(access, resource, segment = '') {
   }
   if (store.connection === 'forbidden') {
     return false;
+  }
+  // The agent decides by the rules for its own datacenter, which may differ. So the request itself must tell.
+  if (isRemote) {
+    return true;
   }
   const question = { Resource: resource, Segment: segment, Access: access };
   const key = JSON.stringify(question);

@@ -1,8 +1,8 @@
 // Cached reads of data that the watch stream does not carry. Views call these while rendering: a query returns its
 // cached result at once, refreshes it in the background if necessary, and then schedules another render.
 
-import { scheduleRender } from '../router.js';
-import { instancesOf, instancesOn, isLive, store } from '../store.js';
+import { scheduleRender, withQuery } from '../router.js';
+import { instancesOf, instancesOn, isLive, isRemote, store } from '../store.js';
 import { request } from './client.js';
 
 /** @import { ApiResponse } from './client.js' */
@@ -67,7 +67,7 @@ export function cachedQuery(url, version = versionOf()) {
   if (entry.version !== version && !entry.loading && entry.response?.status !== 403) {
     entry.loading = true;
     const followsWrite = isLive() && performance.now() - lastWrite < READ_OWN_WRITES_MS;
-    request('GET', followsWrite ? url : url + (url.includes('?') ? '&stale' : '?stale')).then((response) => {
+    request('GET', followsWrite ? url : withQuery(url, 'stale')).then((response) => {
       // Keep the previous result through network and server errors.
       if (response.status && response.status < 500) {
         entry.response = response;
@@ -126,7 +126,8 @@ export function queryCoordinates() {
 
 /** @returns {Cached<Member[]>} */
 export function queryMembers() {
-  return cachedQuery('/v1/agent/members', versionOf('check'));
+  // An agent knows only the members of its own datacenter.
+  return isRemote ? null : cachedQuery('/v1/agent/members', versionOf('check'));
 }
 
 /** @returns {Cached<Session[]>} */

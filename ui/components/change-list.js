@@ -4,7 +4,7 @@ import { isMaintenanceCheck } from '../api/maintenance.js';
 import { queryChanges } from '../api/queries.js';
 import { html } from '../dom.js';
 import { excerpt } from '../format.js';
-import { keyUrl, pageUrl } from '../router.js';
+import { keyUrl, pageUrl, withQuery } from '../router.js';
 import {
   elapsedTime,
   loadingPlaceholder,
@@ -72,7 +72,7 @@ export function recentChanges(name) {
 
 /** @param {string} name A service or node. */
 export function changesUrl(name) {
-  return `${pageUrl('changes')}?since=24h&about=${encodeURIComponent(name)}`;
+  return withQuery(pageUrl('changes'), `since=24h&about=${encodeURIComponent(name)}`);
 }
 
 /** @param {Change} change */

@@ -2,8 +2,8 @@
 
 import { html } from '../dom.js';
 import { formatDuration } from '../format.js';
-import { pageUrl, queryParameter } from '../router.js';
-import { isCutOff, secondsSince, store } from '../store.js';
+import { pageUrl, queryParameter, withQuery } from '../router.js';
+import { datacenterQuery, isCutOff, secondsSince, store } from '../store.js';
 
 /** @import { Content } from '../dom.js' */
 
@@ -132,5 +132,9 @@ export function noMatches(plural) {
   if (!FILTER_PARAMETERS.some(queryParameter)) {
     return html('p.empty', `No ${plural}${store.hiddenResources?.length ? ' are visible to this token' : ''}.`);
   }
-  return html('p.empty', `No ${plural} match the filter. `, textLink(location.pathname, 'Show all'));
+  return html(
+    'p.empty',
+    `No ${plural} match the filter. `,
+    textLink(withQuery(location.pathname, datacenterQuery), 'Show all'),
+  );
 }

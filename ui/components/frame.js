@@ -5,6 +5,7 @@ import { byId, html, patch, svg } from '../dom.js';
 import { formatClockTime, pluralize, serverProblem } from '../format.js';
 import { currentPath, pageUrl } from '../router.js';
 import { agent, failingWatches, isCutOff, isLive, isStale, problems, store } from '../store.js';
+import { datacenterSelector } from './datacenters.js';
 import { textLink } from './elements.js';
 import { signInUrl } from './sign-in.js';
 import { SERVER_STATUSES } from './status.js';
@@ -51,7 +52,9 @@ export function renderFrame() {
     ),
   );
   patch('nav', links);
-  patch('dc', agent.datacenter);
+  patch('dc', datacenterSelector());
+  byId('home').setAttribute('href', pageUrl());
+  byId('vital').setAttribute('href', pageUrl('cluster'));
   patch('vital', serverBars(), serverSummary());
 
   const { severity, content } = banner();
@@ -64,9 +67,10 @@ export function renderFrame() {
 
 function serverBars() {
   const { Servers: servers = [], LeaderlessSince: leaderlessSince } = store.cluster;
+  const isDown = leaderlessSince || store.datacenterError;
   const bars = servers.map((server, index) => {
     const height = SERVER_BAR_HEIGHTS[server.State];
-    const status = leaderlessSince ? 'critical' : SERVER_STATUSES[server.State];
+    const status = isDown ? 'critical' : SERVER_STATUSES[server.State];
     return svg(`rect.${status}`, { x: index * 9, y: 16 - height, width: 6, height, rx: 1 });
   });
   return svg('svg', { width: servers.length * 9, height: 16, 'aria-hidden': true }, bars);
@@ -74,6 +78,9 @@ function serverBars() {
 
 function serverSummary() {
   const { cluster } = store;
+  if (store.datacenterError) {
+    return 'Unreachable';
+  }
   if (cluster.LeaderlessSince) {
     return 'No leader';
   }
@@ -91,6 +98,10 @@ function serverSummary() {
  */
 function banner() {
   const { LeaderlessSince: leaderlessSince, Missing: missing = 0 } = store.cluster;
+  // The view says it.
+  if (store.datacenterError) {
+    return { severity: '', content: [] };
+  }
   if (store.connection === 'disconnected') {
     const [last, next] = [store.lastHeartbeat, store.nextRetry].map(formatClockTime);
     return {

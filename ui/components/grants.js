@@ -4,7 +4,7 @@ import { queryAclObjects, queryTemplateNames } from '../api/acl.js';
 import { html, inputValue } from '../dom.js';
 import { splitNames } from '../format.js';
 import { pageUrl, renderImmediately } from '../router.js';
-import { agent } from '../store.js';
+import { datacenter as shownDatacenter } from '../store.js';
 import { inputField } from './controls.js';
 
 /** @import { AclKind } from '../api/acl.js' */
@@ -41,9 +41,9 @@ const GRANT_TYPES = [
   {
     field: 'NodeIdentities',
     label: 'node identity',
-    inputs: ['Node name', `Datacenter (default: ${agent.datacenter})`],
+    inputs: ['Node name', `Datacenter (default: ${shownDatacenter})`],
     toValues: (grant) => [grant.NodeName, grant.Datacenter],
-    fromValues: ([name, datacenter]) => ({ NodeName: name, Datacenter: datacenter || agent.datacenter }),
+    fromValues: ([name, datacenter]) => ({ NodeName: name, Datacenter: datacenter || shownDatacenter }),
   },
   {
     field: 'TemplatedPolicies',

@@ -2,7 +2,7 @@
 
 import { namesQuery } from '../api/mesh.js';
 import { html } from '../dom.js';
-import { pageUrl } from '../router.js';
+import { pageUrl, withQuery } from '../router.js';
 import { describeConditions } from './conditions.js';
 import { mutedText, rowLink } from './elements.js';
 import { byText } from './table.js';
@@ -23,7 +23,7 @@ export function intentionLink(intention) {
   const names = `${serviceName(intention.SourceName)} → ${serviceName(intention.DestinationName)}`;
   return intention.SourcePeer
     ? `${names} (from the peer ${intention.SourcePeer})`
-    : rowLink(`${pageUrl('intentions', 'edit')}?${namesQuery(intention)}`, names);
+    : rowLink(withQuery(pageUrl('intentions', 'edit'), namesQuery(intention)), names);
 }
 
 /** @param {Intention} intention */

@@ -1,7 +1,7 @@
 // Draws nodes around an origin. The radius is the estimated round-trip time; the angle only keeps neighbours together.
 
 import { svg } from '../dom.js';
-import { pageUrl } from '../router.js';
+import { pageUrl, withQuery } from '../router.js';
 import { nodeStatuses } from './status.js';
 
 /** @import { Coordinate } from '../api/types.js' */
@@ -50,7 +50,10 @@ export function latencyMap(origin, coordinates) {
     const y = radiusOf(latencyMs) * Math.sin(angle);
     return svg(
       'a',
-      { href: `${pageUrl('nodes')}?from=${encodeURIComponent(name)}`, label: `${name}, ${latencyMs.toFixed(1)} ms` },
+      {
+        href: withQuery(pageUrl('nodes'), `from=${encodeURIComponent(name)}`),
+        label: `${name}, ${latencyMs.toFixed(1)} ms`,
+      },
       svg(`circle.${nodeStatus(name)}`, { cx: x, cy: y, r: name === origin ? 8 : 6 }),
       svg('text', { x, y: y + 24, 'text-anchor': 'middle' }, name, others.length > 0 && ` +${others.length}`),
     );

@@ -4,7 +4,7 @@ import { drain, endMaintenance, isMaintenanceCheck } from '../api/maintenance.js
 import { writePermission } from '../api/permissions.js';
 import { byId, html } from '../dom.js';
 import { shellQuote } from '../format.js';
-import { agent } from '../store.js';
+import { agent, isRemote } from '../store.js';
 import { confirmButton, copyButton, disabledReason, formField, reportWrite } from './controls.js';
 import { mutedParagraph, resourceLink, section } from './elements.js';
 
@@ -54,7 +54,7 @@ export function hasAgent(checks) {
  */
 function controls(target, inMaintenance, instance) {
   const command = commandHint(target, inMaintenance);
-  if (target.node !== agent.node) {
+  if (isRemote || target.node !== agent.node) {
     return command;
   }
   const permission = instance ? writePermission('service', instance.Service) : writePermission('node', target.node);

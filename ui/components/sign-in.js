@@ -3,7 +3,7 @@
 import { aclToken, switchToken } from '../api/token.js';
 import { byId, html } from '../dom.js';
 import { capitalize } from '../format.js';
-import { BASE_PATH, currentPath, currentQuery, pageUrl } from '../router.js';
+import { BASE_PATH, currentPath, currentQuery, pageUrl, withQuery } from '../router.js';
 import { mayBeHidden } from '../store.js';
 import { changesUrl } from './change-list.js';
 import { inputField } from './controls.js';
@@ -14,7 +14,7 @@ export function signInUrl() {
   if (currentPath().startsWith('access')) {
     return location.pathname + location.search;
   }
-  return `${pageUrl('access')}?next=${encodeURIComponent(currentPath() + location.search)}`;
+  return withQuery(pageUrl('access'), `next=${encodeURIComponent(currentPath() + location.search)}`);
 }
 
 export function tokenForm() {

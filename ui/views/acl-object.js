@@ -34,7 +34,15 @@ import { grantTags, grantsOf } from '../components/grants.js';
 import { tokenForm } from '../components/sign-in.js';
 import { html } from '../dom.js';
 import { capitalize, formatClockTime, pluralize } from '../format.js';
-import { RENDER_EVENT, currentQuery, navigate, pageUrl, scheduleRender, urlWithParameter } from '../router.js';
+import {
+  RENDER_EVENT,
+  currentQuery,
+  navigate,
+  pageUrl,
+  scheduleRender,
+  urlWithParameter,
+  withQuery,
+} from '../router.js';
 
 /** @import { AclKind } from '../api/acl.js' */
 /** @import { AclObject } from '../api/types.js' */
@@ -133,7 +141,7 @@ function secret(secretId) {
  */
 function usersLink(kind, object) {
   const users = queryAclObjects(kind)?.filter((user) => grantsOf(user).some(({ grant }) => grant.ID === object.ID));
-  const url = `${pageUrl('access', PLURALS[kind])}?uses=${idOf(object)}`;
+  const url = withQuery(pageUrl('access', PLURALS[kind]), `uses=${idOf(object)}`);
   return users && textLink(url, pluralize(users.length, kind, PLURALS[kind]));
 }
 

@@ -10,7 +10,7 @@ import { SERVER_STATUSES } from '../components/status.js';
 import { html, svg } from '../dom.js';
 import { pluralize, serverProblem } from '../format.js';
 import { pageUrl } from '../router.js';
-import { mayBeHidden, store } from '../store.js';
+import { isRemote, mayBeHidden, store } from '../store.js';
 
 /** @import { Cached } from '../api/queries.js' */
 /** @import { Change, Member, Server } from '../api/types.js' */
@@ -69,7 +69,7 @@ function statistics(servers, members, changes) {
     health,
     statistic(cluster.FailureTolerance, 'failure tolerance'),
     statistic(elapsedTime(election?.Time) ?? '–', 'since the last election'),
-    statistic(`${alive.length} of ${expected.length}`, 'members alive'),
+    !isRemote && statistic(`${alive.length} of ${expected.length}`, 'members alive'),
   ];
 }
 

@@ -7,7 +7,7 @@ import { statusIcon, worstStatus } from '../components/status.js';
 import { byId, html, patch } from '../dom.js';
 import { formatAddress } from '../format.js';
 import { RENDER_EVENT, instanceUrl, keyUrl, navigate, pageUrl } from '../router.js';
-import { agent, allInstances, store } from '../store.js';
+import { allInstances, dnsSuffix, store } from '../store.js';
 
 /** @import { Status } from '../api/types.js' */
 
@@ -157,7 +157,7 @@ function searchItems() {
       kind: 'service',
       name,
       href: pageUrl('services', name),
-      address: `${name}.service.${agent.domain}`,
+      address: `${name}.service.${dnsSuffix}`,
       status: worstStatus(members),
     })),
     ...instances.map((instance) => ({

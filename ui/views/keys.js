@@ -36,7 +36,7 @@ import { tokenForm } from '../components/sign-in.js';
 import { paginate } from '../components/table.js';
 import { html, inputValue, stableOrder } from '../dom.js';
 import { pluralize } from '../format.js';
-import { currentPath, currentQuery, keyUrl, pageUrl, scheduleRender } from '../router.js';
+import { currentPath, currentQuery, keyUrl, pageUrl, scheduleRender, withQuery } from '../router.js';
 import { mayBeHidden } from '../store.js';
 
 /** @import { KeyListing } from '../api/kv.js' */
@@ -68,7 +68,7 @@ export function keysView() {
 
 /** @param {string} folder */
 function newKeyUrl(folder) {
-  return `${pageUrl('keys')}?new=${encodeURIComponent(folder)}`;
+  return withQuery(pageUrl('keys'), `new=${encodeURIComponent(folder)}`);
 }
 
 /** @param {string} key */
@@ -88,7 +88,7 @@ function keyTree({ loaded, names, namesOnly, values }, selectedKey) {
 
   /** @param {string} key */
   const keyRow = (key) => {
-    const href = keyUrl(key) + (search && `?q=${encodeURIComponent(search)}`);
+    const href = withQuery(keyUrl(key), search && `q=${encodeURIComponent(search)}`);
     const [firstLine] = (values.get(key) ?? '').split('\n');
     return html(
       'a',

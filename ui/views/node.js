@@ -13,7 +13,7 @@ import { nodeStatuses, statusBadge } from '../components/status.js';
 import { troubleCard } from '../components/trouble.js';
 import { html } from '../dom.js';
 import { pageUrl } from '../router.js';
-import { agent, instancesOn, store } from '../store.js';
+import { dnsSuffix, instancesOn, store } from '../store.js';
 
 /** @import { Session } from '../api/types.js' */
 
@@ -41,7 +41,7 @@ export function nodeView(name) {
     html(
       'p.names',
       copyButton(node.Address),
-      copyButton(`${name}.node.${agent.domain}`),
+      copyButton(`${name}.node.${dnsSuffix}`),
       details && !hasAgent(checks) && mutedText('external node, without an agent'),
     ),
     troubleList,

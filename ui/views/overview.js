@@ -8,8 +8,8 @@ import { paginate } from '../components/table.js';
 import { troubleCard } from '../components/trouble.js';
 import { html, stableOrder } from '../dom.js';
 import { pluralize } from '../format.js';
-import { instanceUrl, pageUrl } from '../router.js';
-import { allInstances, mayBeHidden, problems, secondsSince, store, troublesAreCurrent } from '../store.js';
+import { instanceUrl, pageUrl, withQuery } from '../router.js';
+import { allInstances, isRemote, mayBeHidden, problems, secondsSince, store, troublesAreCurrent } from '../store.js';
 
 /** @import { Check, Instance, Trouble } from '../api/types.js' */
 /** @import { InstanceGroup } from '../components/status.js' */
@@ -69,6 +69,10 @@ function headline() {
 }
 
 function emptyCatalog() {
+  // The command would register a service in the agent's own datacenter.
+  if (isRemote) {
+    return html('h1', 'No services are registered');
+  }
   const command = `curl -X PUT ${location.origin}/v1/agent/service/register \\\n  -d '{"Name": "web", "Port": 8080}'`;
   return [
     html('h1', 'No services are registered'),
@@ -93,9 +97,9 @@ function maintenanceList(checks) {
   });
   const more = overflowNote(checks, MAX_MAINTENANCE);
   const links = mutedParagraph(
-    textLink(`${pageUrl('services')}?state=maintenance`, 'All services'),
+    textLink(withQuery(pageUrl('services'), 'state=maintenance'), 'All services'),
     ' and ',
-    textLink(`${pageUrl('nodes')}?state=maintenance`, 'nodes'),
+    textLink(withQuery(pageUrl('nodes'), 'state=maintenance'), 'nodes'),
     ' in maintenance',
   );
   return items.length > 0 && section('In maintenance', html('ul.cards', items), more && [more, links]);
@@ -106,7 +110,7 @@ function latestChanges() {
   return section(
     'Changes in the last 10 minutes',
     changeList(changes.slice(0, MAX_CHANGES)),
-    textLink(`${pageUrl('changes')}?since=1h`, 'All changes of the last hour'),
+    textLink(withQuery(pageUrl('changes'), 'since=1h'), 'All changes of the last hour'),
   );
 }
 

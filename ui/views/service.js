@@ -20,8 +20,8 @@ import { notFound } from '../components/sign-in.js';
 import { STATUSES, statusIcon, worstStatus } from '../components/status.js';
 import { html } from '../dom.js';
 import { pluralize } from '../format.js';
-import { pageUrl } from '../router.js';
-import { agent, instanceKey, instancesOf } from '../store.js';
+import { pageUrl, withQuery } from '../router.js';
+import { datacenterQuery, dnsSuffix, instanceKey, instancesOf } from '../store.js';
 
 /** @import { Instance } from '../api/types.js' */
 
@@ -46,8 +46,10 @@ export function serviceView(name) {
     mutedParagraph(summary(instances)),
     html(
       'p.names',
-      copyButton(`${name}.service.${agent.domain}`),
-      copyButton(`${location.origin}/v1/health/service/${encodeURIComponent(name)}?passing`),
+      copyButton(`${name}.service.${dnsSuffix}`),
+      copyButton(
+        withQuery(`${location.origin}/v1/health/service/${encodeURIComponent(name)}?passing`, datacenterQuery),
+      ),
     ),
     instanceTable(
       instances.map((instance) => ({ ...instance, ...details.get(instanceKey(instance)) })),
@@ -78,7 +80,7 @@ function intentions(name) {
   if (!own.length) {
     return null;
   }
-  const createUrl = `${pageUrl('intentions', 'create')}?${new URLSearchParams({ destination: name })}`;
+  const createUrl = withQuery(pageUrl('intentions', 'create'), new URLSearchParams({ destination: name }));
   return section(
     'Intentions',
     propertyList(own.slice(0, MAX_INTENTIONS).map((one) => [intentionLink(one), intentionDecision(one)])),

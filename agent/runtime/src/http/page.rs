@@ -23,6 +23,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "index.html",
     "api/acl.js",
     "api/client.js",
+    "api/datacenters.js",
     "api/kv.js",
     "api/maintenance.js",
     "api/mesh.js",
@@ -36,6 +37,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "components/checks.js",
     "components/conditions.js",
     "components/controls.js",
+    "components/datacenters.js",
     "components/elements.js",
     "components/frame.js",
     "components/grants.js",
@@ -105,12 +107,22 @@ pub async fn answer(config: &UiConfig, about: &str, method: Method, path: &str, 
     let (name, content) = match &config.dir {
         Some(dir) => from_dir(dir, rest).await?,
         None => match translated(rest) {
-            Some(own) => return Some(Reply::empty(307).with("location", config.path.clone() + &own)),
+            Some(own) => {
+                let location = format!("{}{own}{}", config.path, datacenter_query(rest, about));
+                return Some(Reply::empty(307).with("location", location));
+            }
             None => built_in(rest),
         },
     };
     let content = if name == DOCUMENT { filled(&content, &config.path, about) } else { content };
     Some(shown(&name, &content, known))
+}
+
+/// Selects the datacenter with which an address of Consul's page begins, unless it is the agent's own.
+fn datacenter_query(path: &str, about: &str) -> String {
+    let name = path.split('/').next().unwrap_or_default();
+    let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+    if is_name && !about.starts_with(&format!("data-dc=\"{name}\"")) { format!("?dc={name}") } else { String::new() }
 }
 
 /// What an address of Consul's page, which begins with a datacenter, is called here.
@@ -243,8 +255,11 @@ mod tests {
             ("dc1/intentions", "intentions"),
             ("dc1/routing-config/web", "services/web"),
             ("dc1/peers", ""),
+            ("dc2/services/web/instances", "services/web?dc=dc2"),
         ] {
-            let reply = answer(&config(), "", Method::Get, &format!("/ui/{theirs}"), "").await.expect("an answer");
+            let reply = answer(&config(), r#"data-dc="dc1""#, Method::Get, &format!("/ui/{theirs}"), "")
+                .await
+                .expect("an answer");
             let to = reply.header("location").map(str::to_owned);
             assert_eq!((reply.status, to), (307, Some(format!("/ui/{ours}"))), "{theirs}");
         }

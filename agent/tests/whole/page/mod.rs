@@ -2,6 +2,7 @@
 
 mod acl;
 mod browse;
+mod datacenters;
 mod keys;
 mod lists;
 mod mesh;
