@@ -17,7 +17,8 @@ const OF_PEERS: Reason = Reason::skipped("registrations of peers", "they belong 
 const PEER_QUERIES: Reason = Reason::skipped("prepared queries of peers", "lictor has no cluster peering");
 const BINARY_KEYS: Reason = Reason::skipped("keys that are not UTF-8", "write their values under other keys");
 const PROXIES: Reason = Reason::changed("proxies and gateways", "they stay registered, but get no configuration");
-const FAILOVERS: Reason = Reason::changed("prepared queries with failover", "lictor serves one datacenter");
+const PEER_FAILOVERS: Reason =
+    Reason::changed("prepared queries that fail over to peers", "lictor has no cluster peering");
 
 /// A node, and perhaps one of its services or checks.
 pub(super) fn registration(state: &mut State, record: &Value) -> Result<(), BadRow> {
@@ -198,8 +199,8 @@ pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), Ba
         modify_index,
     };
     query.rendered(&query.name).map_err(BadRow::Template)?;
-    if query.service.failover != lictor_catalog::model::Failover::default() {
-        state.report.add(FAILOVERS, &query.name);
+    if query.service.failover.targets.iter().any(|target| !target.peer.is_empty()) {
+        state.report.add(PEER_FAILOVERS, &query.name);
     }
     state.import.insert(ImportRow::Prepared(query));
     Ok(())

@@ -81,7 +81,10 @@ impl Findings {
         self.source = format!("Consul {release}, datacenter {own}");
         if !others.is_empty() {
             let others = others.join(", ");
-            self.warnings.push(format!("lictor has no WAN federation: this datacenter loses its link to {others}"));
+            self.warnings.push(format!(
+                "lictor does not federate with Consul: this datacenter reaches {others} only once they have moved too. \
+                 Move the primary datacenter first"
+            ));
         }
         match download(consul, target) {
             Ok(Ok(Snapshot { store, report, .. })) => {
