@@ -46,12 +46,13 @@ impl Exposure {
         self.is_stale |= if is_enabled { self.inheriting.insert(proxy) } else { self.inheriting.remove(&proxy) };
     }
 
-    /// A service as readers see it.
+    /// A service as readers see it. Listeners that a client has registered do not count.
     pub(super) fn shown(&self, key: &Key, row: &Arc<Service>) -> Arc<Service> {
-        let Some((listeners, proxy)) = self.listeners.get(key).zip(self.proxies.get(key)) else {
+        let listeners = self.listeners.get(key);
+        let Some(proxy) = self.proxies.get(key).filter(|proxy| proxy.exposed_checks.as_ref() != listeners) else {
             return Arc::clone(row);
         };
-        let proxy = Proxy { exposed_checks: Some(listeners.clone()), ..proxy.clone() };
+        let proxy = Proxy { exposed_checks: listeners.cloned(), ..proxy.clone() };
         Arc::new(Service { proxy: proxy.to_json(), ..Service::clone(row) })
     }
 }
@@ -95,11 +96,13 @@ impl Local {
             let service = Key::from(folded(&proxy.destination_service_id));
             // The token of a registration is checked only against the name, so the ID alone must not select a service.
             let name = folded(&proxy.destination_service_name);
-            if self.services.get(&service).is_none_or(|owned| *owned.row.name.folded() != *name) {
+            let Some(owned) = self.services.get(&service).filter(|owned| *owned.row.name.folded() == *name) else {
                 continue;
-            }
+            };
+            let addresses = [&*owned.row.address, &self.node.address, &proxy.local_service_address];
             for check in self.checks_of(&service) {
-                if let Some(target) = self.spec_of(check).and_then(|spec| Target::of(&spec.kind)) {
+                let target = self.spec_of(check).and_then(|spec| Target::of(&spec.kind));
+                if let Some(target) = target.filter(|target| target.is_at(addresses)) {
                     found.entry(Arc::clone(check)).or_insert_with(|| (Arc::clone(key), target));
                 }
             }

@@ -176,10 +176,13 @@ impl Cluster {
     }
 
     /// By default Envoy never ejects the last instance, and so would fail over only once a health check has failed.
-    /// Only failed connections and 502 to 504 count, so that an application's own errors move no traffic.
+    /// Only failed connections and 502 to 504 count, so that an application's own errors move no traffic. The first
+    /// ejection is short, because the other datacenter may be down too.
     fn eject_all_unreachable(&mut self) {
         self.outlier_detection = Some(OutlierDetection {
             max_ejection_percent: Some(100),
+            base_ejection_time: Some(Duration::from_secs(2).into()),
+            interval: Some(Duration::from_secs(1).into()),
             enforcing_consecutive_5xx: Some(0),
             enforcing_consecutive_gateway_failure: Some(100),
             ..OutlierDetection::default()

@@ -203,7 +203,10 @@ pub fn certify_with_names(
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri.as_str())?)];
     for name in dns_names {
-        params.subject_alt_names.push(SanType::DnsName(Ia5String::try_from(name.as_str())?));
+        params.subject_alt_names.push(match name.parse() {
+            Ok(address) => SanType::IpAddress(address),
+            Err(_) => SanType::DnsName(Ia5String::try_from(name.as_str())?),
+        });
     }
     params.distinguished_name = named(&service.chars().take(COMMON_NAME_MAX).collect::<String>());
     let signed = sign(authority, params, key, unix_s)?;

@@ -33,6 +33,13 @@ impl Target {
         Some(Self { path, kind: kind.clone(), authority })
     }
 
+    /// Whether the check goes to a loopback address or to one of these. Any other is not about the proxy's service.
+    pub(crate) fn is_at(&self, addresses: [&str; 3]) -> bool {
+        let host = self.authority.host().trim_matches(['[', ']']);
+        let is_loopback = host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback() || ip.is_unspecified());
+        is_loopback || addresses.into_iter().chain(["localhost"]).any(|address| address.eq_ignore_ascii_case(host))
+    }
+
     /// The same check at another address. An empty host keeps the check's own.
     pub(crate) fn through(&self, host: &str, port: u16) -> Kind {
         let old = self.authority.as_str();
@@ -61,6 +68,13 @@ mod tests {
 
     fn kind(body: &Value) -> Kind {
         Kind::parse(&Object::of(body).unwrap()).unwrap().unwrap()
+    }
+
+    #[test]
+    fn a_check_of_another_machine_is_not_local() {
+        let is_local = |url| Target::of(&kind(&json!({"HTTP": url}))).unwrap().is_at(["192.0.2.1", "", "web"]);
+        assert!(["http://192.0.2.1:80", "http://[::1]:80", "http://LocalHost", "http://web"].into_iter().all(is_local));
+        assert!(!["http://192.0.2.2:80", "http://db"].into_iter().any(is_local));
     }
 
     #[test]

@@ -9,12 +9,15 @@ use lictor_catalog::model::folded;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+/// Other services may have the name of a gateway.
+const IS_GATEWAY: &str = r#"Service.Kind == "mesh-gateway""#;
+
 impl Assembly<'_> {
     /// The mesh gateways of another datacenter at their WAN addresses, or those of this one.
     pub(super) fn gateways(&mut self, datacenter: Option<&str>) -> Result<Instances, Failure> {
         let remote = || datacenter.map(str::to_owned);
         let names = self.names(Resource::MeshGateways(remote()))?;
-        let lists: Vec<_> = all(names.iter().map(|name| self.instances(name, "", false, remote())))?;
+        let lists: Vec<_> = all(names.iter().map(|name| self.instances(name, IS_GATEWAY, false, remote())))?;
         let mut gateways = lists.concat();
         gateways.sort();
         // Gateways behind one load balancer share their address. The healthiest stays.

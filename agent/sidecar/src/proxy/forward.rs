@@ -198,16 +198,16 @@ async fn balance(
         if !may_reconnect {
             tried.push(id);
         }
+        let is_exhausted = tried.len() >= upstream.size();
         // A route's retries also apply where there is no other instance.
-        if retries.is_some() && delivery == Delivery::Sent && tried.len() >= upstream.size() {
+        if retries.is_some() && delivery == Delivery::Sent && is_exhausted {
             tried.clear();
         }
         let next = (attempts < ATTEMPTS_MAX).then(|| upstream.retry(&tried, delivery)).flatten().or_else(|| {
-            let is_exhausted = tried.len() >= upstream.size();
             (tried, attempts) = (Vec::new(), 0);
             match result {
                 Err(Failure::Connect(_)) => fallbacks.abandon(upstream),
-                Err(_) if is_exhausted => fallbacks.advance(upstream),
+                _ if is_exhausted => fallbacks.advance(upstream),
                 _ => None,
             }
         });

@@ -126,7 +126,11 @@ impl IngressGateway {
     #[must_use]
     pub fn certificate_hosts(&self) -> Option<BTreeSet<String>> {
         let mut settings = self.listeners.iter().flat_map(|listener| &listener.tls).chain([&self.tls]);
-        let hosts = self.services().flat_map(|(_, service)| service.hosts()).filter_map(|host| host.split(':').next());
+        let hosts =
+            self.services().flat_map(|(_, service)| service.hosts()).filter_map(|host| match host.strip_prefix('[') {
+                Some(ipv6) => ipv6.split(']').next(),
+                None => host.split(':').next().map(|name| name.trim_end_matches('.')),
+            });
         let hosts = hosts.filter(|host| host.is_ascii() && !matches!(*host, "" | WILDCARD));
         settings.any(|tls| tls.enabled).then(|| hosts.map(str::to_owned).collect())
     }
