@@ -76,8 +76,7 @@ fn arguments_are_checked_before_anybody_is_asked() {
     check("event -name=x a b", 1, "", "Too many command line arguments.");
     check("rtt", 1, "", "One or two node names must be specified");
     check("rtt a b c", 1, "", "One or two node names must be specified");
-    check("rtt -wan a.dc1", 1, "", "several datacenters are not here yet");
-    check("members -wan", 1, "", "several datacenters are not here yet");
+    check("rtt -wan a b", 1, "", "Node names must be specified as <node name>.<datacenter> with -wan");
     check("drain", 1, "", "Exactly one of -service or -node must be provided");
     check("drain -node -service web", 1, "", "Exactly one of -service or -node must be provided");
     check("drain -node -undo -for 1m", 1, "", "-for may not be provided with -undo");

@@ -62,8 +62,8 @@ async fn the_nearest_come_first() {
     assert_eq!((code, out.as_str()), (0, "Estimated far <-> near rtt: 80.020 ms (using LAN coordinates)\n"), "{err}");
     let (_, out, _) = lictor(Some(&client), &["rtt", "near"]);
     assert!(out.starts_with("Estimated near <-> client2 rtt: "), "{out}");
-    let (code, _, err) = lictor(Some(&client), &["rtt", "-wan", "server1.dc1", "server1.dc1"]);
-    assert!(code == 1 && err.starts_with("several datacenters are not here yet"), "{err}");
+    let (_, out, err) = lictor(Some(&client), &["rtt", "-wan", "server1.dc1", "server1.dc1"]);
+    assert!(out.ends_with("(using WAN coordinates)\n"), "{err}");
     let (code, _, err) = lictor(Some(&client), &["rtt", "far", "nobody"]);
     assert_eq!((code, err.trim_end()), (1, "Could not find a coordinate for node \"nobody\""));
 

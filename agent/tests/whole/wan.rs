@@ -54,6 +54,10 @@ async fn a_frozen_datacenter_is_refused_and_a_client_agent_keeps_its_names() {
     assert_eq!(look_up("web.service.dc2.consul").await, found);
     assert_eq!(look_up("web.service.consul").await.unwrap().0, ResponseCode::NXDomain);
 
+    assert_eq!(lictor(Some(&client), &["troubles", "-datacenter=dc2"]).0, 0);
+    assert!(lictor(Some(&client), &["doctor", "web.service.dc2.consul"]).1.contains("The service in dc2"));
+    assert!(lictor(Some(&client), &["force-leave", "-wan", "server11.dc2"]).2.contains("only servers"));
+
     away.signal(Signal::SIGSTOP);
     let (read, write) = tokio::join!(
         cluster.get(&client, "/v1/kv/a?dc=dc2&index=99999&wait=10m"),

@@ -369,7 +369,7 @@ fn the_agent_speaks_of_itself() {
     let member = r#"{"Name":"n1","Addr":"127.0.0.1","Port":8301,"Tags":{"role":"consul"},"Status":1,"ProtocolMin":1,"ProtocolMax":5,"ProtocolCur":2,"DelegateMin":2,"DelegateMax":5,"DelegateCur":4}"#;
     check("GET /v1/agent/members", world, &format!("200 [{member}]"));
     check("GET /v1/agent/members?segment=_all", world, &format!("200 [{member}]"));
-    check("GET /v1/agent/members?wan=1", world, &format!("200 [{}]", member.replace("n1", "n1.dc1")));
+    check("GET /v1/agent/members?wan=1", world, "200 null");
     let version = env!("CARGO_PKG_VERSION");
     let (arch, os) = (std::env::consts::ARCH, std::env::consts::OS);
     let xds = r#"{"SupportedProxies":{"envoy":["1.36.2","1.35.6","1.34.10","1.33.12","1.32.13","1.31.10"]},"Port":8503,"Ports":{"Plaintext":-1,"TLS":8503}}"#;

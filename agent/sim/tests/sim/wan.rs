@@ -336,7 +336,8 @@ fn the_agents_of_a_secondary_stay_trusted_when_the_primary_replaces_its_root() {
                 assert!(all.world.trusts(*server, client), "server {server} refuses its agent after {second} s");
             }
         }
-        let trusted = all.world.trusted_roots(nodes[0]);
-        assert!(trusted.contains(&all.world.trusted_roots(0)[0]) && !trusted.contains(&first));
+        let root = all.world.trusted_roots(0).remove(0);
+        assert_ne!(root, first);
+        assert!(all.stores(1).all(|store| store.intermediates().last().is_some_and(|newest| newest.root == root)));
     });
 }

@@ -35,11 +35,12 @@ const SPARED: &[&str] = &[
 ];
 
 /// Operations that cannot succeed on the single agent of a test: there is no other server to lead, nothing to recover,
-/// no lock that is held, no metrics server, no key to sign, and no key of gossip.
+/// no lock that is held, no metrics server, no key to sign, no key of gossip, and no primary datacenter.
 const FRUITLESS: &[&str] = &[
     "postOperatorRaftTransferLeader",
     "putOperatorRaftTransferLeader",
     "getOperatorRaftRecover",
+    "putOperatorReplication",
     "getLockSequencerByKey",
     "getCoordinateNodeByNode",
     "putInternalConnectSign",
