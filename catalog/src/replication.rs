@@ -204,7 +204,7 @@ impl SharedRows {
                 let token = self.acl.token(*accessor)?;
                 let is_unused = *accessor == Token::ANONYMOUS && token.grants == Grants::default();
                 let has_twin = primary.acl.token_by(&token.digest).is_some_and(|twin| twin.grants == token.grants);
-                (!is_unused && !has_twin).then(|| format!("token {accessor}"))
+                (!is_unused && !has_twin).then(|| format!("token {accessor} {:?}", token.description))
             }
             AclKey::Method(_) | AclKey::Binding(_) => None,
         }

@@ -28,15 +28,17 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         Ok(_) => Ok(Output::default()),
         Err(error) => {
             let refused = matches!(error, ClientError::Status { .. });
-            let hint = if refused { nearest_member(&client, node) } else { None };
+            let hint =
+                if refused { nearest_member(&client, node, matches.get_one("wan") == Some(&true)) } else { None };
             Err(Failure::doing("Error force leaving")(error).hint(hint))
         }
     }
 }
 
 /// The name of an existing member that may have been meant; `None` if the given one exists.
-fn nearest_member(client: &Client, node: &str) -> Option<String> {
-    let members: Vec<serde_json::Value> = client.get("/v1/agent/members", &[]).ok()?;
+fn nearest_member(client: &Client, node: &str, wan: bool) -> Option<String> {
+    let members: Vec<serde_json::Value> =
+        client.get("/v1/agent/members", wan.then(|| ("wan", "1".to_owned())).as_slice()).ok()?;
     let names: Vec<&str> = members.iter().filter_map(|member| member["Name"].as_str()).collect();
     if names.iter().any(|name| name.eq_ignore_ascii_case(node)) {
         return None;

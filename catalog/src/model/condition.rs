@@ -128,7 +128,7 @@ kinds! {
     MeshRoot "mesh-root" Warning "Root of the mesh expires"
         "Replace the root with `lictor connect ca set-config`. Envoy refuses all certificates of an expired root.";
     DatacenterLost "datacenter-lost" Critical "Datacenter unreachable"
-        "Start its servers, or open the server port between both datacenters. If it is gone for good, run `lictor force-leave -wan -prune` for each of its servers.";
+        "Start its servers, and check the server port and TLS between both datacenters. If it is gone for good, run `lictor force-leave -wan -prune NODE.DATACENTER` on a server here, for each of its servers.";
     ReplicationStalled "replication-stalled" Critical "Replication stalled"
         "Restore the connection to the primary datacenter, and check that `acl.tokens.replication` has `acl = \"write\"` there. Until then, tokens that were deleted there still work here.";
     ReplicationBlocked "replication-blocked" Critical "Replication would delete data"

@@ -26,12 +26,12 @@ pub enum RootError {
     KeyKind,
     #[error(
         "the active root may not sign another CA, so proxies would refuse each other until they have the new root; \
-         set ForceWithoutCrossSigning to accept that"
+         to accept that, use -force-without-cross-signing, or ForceWithoutCrossSigning in the API"
     )]
     PathLength,
     #[error(
         "this datacenter has no key for the active root, so proxies would refuse each other until they have the new \
-         root; set ForceWithoutCrossSigning to accept that"
+         root; to accept that, use -force-without-cross-signing, or ForceWithoutCrossSigning in the API"
     )]
     ForeignRoot,
     #[error(
@@ -69,8 +69,9 @@ pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64)
 /// # Errors
 /// [`RootError`].
 pub fn update(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u64) -> Result<CaUpdate, RootError> {
-    let successor =
-        (!describes(settings, active)?).then(|| successor(active, settings, forced, unix_ms)).transpose()?;
+    // A former secondary needs a root of its own, even with the same settings.
+    let is_replaced = (forced && active.key.is_empty()) || !describes(settings, active)?;
+    let successor = is_replaced.then(|| successor(active, settings, forced, unix_ms)).transpose()?;
     Ok(CaUpdate { signing: settings.signing.clone(), config: settings.written.clone(), forced, successor })
 }
 

@@ -36,18 +36,22 @@ pub async fn serve<H: Host>(
     conditions: &Conditions,
     call: &Call,
 ) -> (Reply, Option<&'static Route>) {
-    // This agent's own conditions are not those of another datacenter.
-    let is_local = || http::options::remote_datacenter(host.facts(), call).is_none();
     match call.path.as_str() {
         // Boxed, so that it does not make every waiting query larger.
-        PATH if call.method == Method::Get && is_local() => Box::pin(complete(host, conditions, call)).await,
+        PATH if call.method == Method::Get => Box::pin(complete(host, conditions, call)).await,
         _ => walk::serve_with(host, issuers, call).await,
     }
 }
 
 async fn complete<H: Host>(host: &H, conditions: &Conditions, call: &Call) -> (Reply, Option<&'static Route>) {
     let call = &Call { gzip: false, ..call.clone() };
-    let (reply, route) = read(host, call).await;
+    let is_remote = http::options::remote_datacenter(host.facts(), call).is_some();
+    let (reply, route) = if is_remote {
+        let (reply, route) = walk::serve(host, call).await;
+        (Some(reply), route)
+    } else {
+        read(host, call).await
+    };
     if let Some(refusal) = reply.as_ref().filter(|reply| reply.status != 200) {
         return (refusal.clone(), route);
     }
@@ -57,10 +61,13 @@ async fn complete<H: Host>(host: &H, conditions: &Conditions, call: &Call) -> (R
         Err(_) => (Who::Anonymous, May::nothing()),
     };
     let (active, seen) = (conditions.active(host.now()), Noting::new(&may));
-    // This agent's own conditions first: they may be why it knows no leader.
-    let mut known = of_this_agent(host, &active, &seen);
-    known.extend(leaderless(host, reply.as_ref(), &active, &may));
-    let announced = of_members(host, &seen);
+    let (mut known, mut announced) = (Vec::new(), Vec::new());
+    if !is_remote {
+        // This agent's own conditions first: they may be why it knows no leader.
+        known = of_this_agent(host, &active, &seen);
+        known.extend(leaderless(host, reply.as_ref(), &active, &may));
+        announced = of_members(host, &seen);
+    }
     let blind_spots = blind_spots(reply.as_ref(), &who, &may, seen.left_out());
 
     let reply = reply.unwrap_or_else(|| {

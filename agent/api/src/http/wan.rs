@@ -91,6 +91,7 @@ pub(crate) fn datacenters(context: &Context<'_>, call: &Call, status: &WanStatus
 
 /// The leader knows how replication goes.
 pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
     let config = &context.facts.config;
     Ok(match primary(config, &context.view.store) == config.datacenter {
         true => Plan::Answer(replication_status(context, call, &WanStatus::default())),

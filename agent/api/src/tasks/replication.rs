@@ -31,6 +31,8 @@ const BATCH: usize = 1 << 20;
 enum Error {
     #[error("the primary datacenter refuses acl.tokens.replication: {0}")]
     Token(String),
+    #[error("acl.tokens.replication is not set on the leader of this datacenter")]
+    NoToken,
     #[error("no server of the primary datacenter is known: check retry_join_wan")]
     NoPrimary,
     #[error(transparent)]
@@ -105,7 +107,11 @@ async fn request<H: Host, T: serde::de::DeserializeOwned>(
     host: &H,
     make: impl FnOnce(String) -> Request,
 ) -> Result<T, Error> {
-    let request = make(host.speakers().tokens().replication.reveal().to_owned());
+    let token = host.speakers().tokens().replication.reveal().to_owned();
+    if token.is_empty() && host.speakers().enabled() {
+        return Err(Error::NoToken);
+    }
+    let request = make(token);
     let primary = primary(&host.facts().config, &host.view().store).to_owned();
     Ok(wan::request(host, &primary, request, POLL_TIME + CALL_TIMEOUT).await?)
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 /// As long as the leader waits before it reports a stall, in seconds.
 const LAG_MAX: u64 = 15;
 
-/// A secondary that has never copied its primary knows no token. So its leader cannot write its conditions, and nobody
+/// A secondary that has never copied its primary knows no token. So its leader cannot write its conditions, and no client
 /// could read them. This endpoint needs no token.
 pub(super) fn examine_replication(client: &Client, report: &mut Report) {
     // Without a leader, the request would only wait.
@@ -44,4 +44,14 @@ pub(super) fn examine_join(client: &Client, config: Option<&Resolved>, report: &
              This agent's log says why the join fails.",
         ));
     }
+}
+
+/// The datacenter in a service's DNS name, unless it is the agent's own.
+pub(super) fn other_in_name(client: &Client, name: &str) -> Option<String> {
+    let name = name.to_lowercase();
+    let (label, domain) = name.trim_end_matches('.').split_once(".service.")?.1.split_once('.')?;
+    let known: Vec<String> = client.get("/v1/catalog/datacenters", &[]).ok()?;
+    // The label may also be the first of a longer domain.
+    let is_datacenter = matches!(domain, "consul" | "dc.consul") || known.iter().any(|known| known == label);
+    (is_datacenter && known.first()? != label).then(|| label.to_owned())
 }

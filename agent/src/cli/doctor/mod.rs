@@ -69,8 +69,12 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         None => {}
     }
     if let Some(name) = matches.get_one::<String>("service").filter(|_| responds) {
-        let dns = dns::Listener::find(&client, config.as_ref(), matches.get_one("dns-addr").copied());
-        report = service::examine(&client, name, &dns, has_catalog, report);
+        if let Some(datacenter) = datacenters::other_in_name(&client, name) {
+            report.unexamined(format!("The service in {datacenter}: run this command on an agent of that datacenter."));
+        } else {
+            let dns = dns::Listener::find(&client, config.as_ref(), matches.get_one("dns-addr").copied());
+            report = service::examine(&client, name, &dns, has_catalog, report);
+        }
     }
     Ok(report.output(format))
 }

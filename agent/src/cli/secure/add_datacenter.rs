@@ -40,8 +40,18 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     if name == primary_name {
         return Err(Failure::Refused(format!("{name} is the primary datacenter: choose another name")));
     }
-    if let Some(existing) = primary.secondaries()?.into_iter().find(|known| known.cluster.datacenter == name) {
-        return already_added(&existing, &servers);
+    let secondaries = primary.secondaries()?;
+    if let Some(existing) = secondaries.iter().find(|known| known.cluster.datacenter == name) {
+        return already_added(existing, &servers);
+    }
+    // Behind NAT, two datacenters may use the same private addresses.
+    for other in secondaries.iter().chain([&primary]).filter(|_| wan.is_empty()) {
+        if let Some(taken) = other.servers().into_values().find(|address| servers.contains(address)) {
+            let other = &other.cluster.datacenter;
+            return Err(Failure::Refused(format!(
+                "{taken} is a server of {other}: give the addresses of new machines"
+            )));
+        }
     }
     let model = primary.model_server()?;
     let mut config = template(&model)?;

@@ -29,7 +29,7 @@ pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> R
         Some(_) => {}
     }
     let (join, gossip_key) = (wan_addresses(client, primary, secondary)?, gossip_key(client)?);
-    let replication_token = replication_token(client, &replication_policy(client, primary)?, secondary)?;
+    let replication_token = replication_token(client, &replication_policy(client)?, secondary)?;
     Ok(Access { join, gossip_key, replication_token })
 }
 
@@ -66,14 +66,14 @@ fn gossip_key(client: &Client) -> Result<String, Failure> {
     }
 }
 
-/// The ID of the policy that all secondaries share. It applies only in the primary, where their tokens are checked.
-fn replication_policy(client: &Client, primary: &str) -> Result<String, Failure> {
+/// The ID of the policy that all secondaries share. It applies everywhere, because another datacenter may become the primary.
+fn replication_policy(client: &Client) -> Result<String, Failure> {
     let existing = client.find::<Value>(&format!("/v1/acl/policy/name/{POLICY}"), &[]);
     let policy = match existing.map_err(Failure::doing("Error reading the replication policy"))? {
         Some(policy) => policy,
         None => {
             let description = "Lets secondary datacenters copy this one";
-            let policy = json!({"Name": POLICY, "Description": description, "Rules": RULES, "Datacenters": [primary]});
+            let policy = json!({"Name": POLICY, "Description": description, "Rules": RULES});
             create(client, "policy", &policy)?
         }
     };

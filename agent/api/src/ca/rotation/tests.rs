@@ -91,5 +91,5 @@ fn a_root_of_several_datacenters_must_allow_their_longer_chains() {
 
     let copied = Authority { key: Bytes::new(), ..rotate(&short, 2, true).expect("forced") };
     assert!(matches!(rotate(&copied, 2, false), Err(RootError::ForeignRoot)));
-    assert!(rotate(&copied, 2, true).is_ok());
+    assert!(updated(&copied, &json!({}), true).expect("forced").successor.is_some());
 }

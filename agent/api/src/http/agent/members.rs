@@ -75,7 +75,9 @@ pub fn force_leave(context: &Context<'_>, call: &Call, name: &str) -> Result<Pla
         if wan::has_pool(context) {
             return Ok(Plan::Act(Act::ForceLeaveWan { node: name.to_owned(), prune: call.params.has("prune") }));
         }
-        return Err(Reply::text(500, format!("agent: No node found with name '{name}'")));
+        let hint =
+            if call.params.has("wan") && wan::is_federated(context) { "; only servers know the WAN" } else { "" };
+        return Err(Reply::text(500, format!("agent: No node found with name '{name}'{hint}")));
     }
     Ok(Plan::Act(Act::ForceLeave { node: node.to_owned(), prune: call.params.has("prune") }))
 }
