@@ -2,6 +2,7 @@
 
 use crate::cluster::{Agent, lictor, until};
 use crate::dig;
+use crate::port::client::certificate_of;
 use crate::production::Secure;
 use crate::secure_ops::{refuse, succeed};
 use hickory_proto::rr::RecordType;
@@ -80,9 +81,24 @@ async fn a_secondary_serves_the_primary_and_restarts_without_it() {
 
     let (near, far) = (secure.client(4, "app1").await, secondary_client(&secure, 14, "web1").await);
     let web = secure.service_token("web").await;
+    // An agent of the secondary is none of the primary, although that has the root of its chain.
+    let leaf = secure.ask(&server, &secure.root, "GET", "/v1/agent/connect/ca/leaf/web", Value::Null).await.1;
+    let chain = serde_json::from_str::<Value>(&leaf).unwrap()["CertPEM"].as_str().unwrap().to_owned();
+    let intermediate = chain.split_inclusive("-----END CERTIFICATE-----\n").nth(1).unwrap();
+    let agent = secure.tls(Some(&[certificate_of(&far), intermediate.into()].concat()));
+    let agent = agent.http2_prior_knowledge().build().unwrap();
+    let connects = async |to: &Agent| agent.post(format!("https://{}:8300/hello", to.ip)).send().await.is_ok();
+    assert!(connects(&server).await && !connects(&secure.servers[0]).await);
     shows(&secure, &server, "/v1/acl/tokens", r#""Name":"web""#).await;
     secure.put(&far, &web, "/v1/agent/service/register", json!({"Name": "web", "Port": 80})).await;
     resolves(&near, "web.service.dc2.consul", &far).await;
+    // The agents keep their copies of the DNS token when the original changes.
+    let dns = settings(&secure, "server1")["acl"]["tokens"]["dns"].as_str().unwrap().to_owned();
+    let (_, original) = secure.ask(&secure.servers[0], &dns, "GET", "/v1/acl/token/self", Value::Null).await;
+    let mut original: Value = serde_json::from_str(&original).unwrap();
+    original["ServiceIdentities"] = json!([{"ServiceName": "other"}]);
+    secure.order("PUT", &format!("/v1/acl/token/{}", original["AccessorID"].as_str().unwrap()), original).await;
+    resolves(&near, "web1.node.dc2.consul", &far).await;
     for agent in [&server, &far] {
         resolves(agent, "app1.node.dc1.consul", &near).await;
     }

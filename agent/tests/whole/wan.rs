@@ -226,6 +226,13 @@ async fn a_secondary_keeps_its_copy_from_an_empty_primary_and_becomes_independen
     put(&cluster, &primary, "/v1/config", entry("restored")).await;
     response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "restored")).await;
 
+    // The secondary's own backup makes the primary no secondary of itself.
+    assert_eq!(lictor(Some(&secondary), &["snapshot", "save", &file]).0, 0);
+    assert_eq!(lictor(Some(&primary), &["snapshot", "restore", &file]).0, 0);
+    let write = async || cluster.put(&primary, "/v1/config", entry("again").to_string()).await.ok();
+    until("a write in the primary", async || write().await.filter(|(status, _)| *status == 200)).await;
+    response(&cluster, &secondary, "", "/v1/config/service-defaults", (200, "again")).await;
+
     assert!(replication(&secondary, "stop").2.contains("would start again"));
     secondary.kill();
     let secondary = server(&cluster, 11, "");

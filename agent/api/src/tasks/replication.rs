@@ -69,6 +69,11 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
     let mut backoff = RETRY;
     loop {
         let leadership = host.leadership();
+        // A secondary's snapshot was restored into its primary.
+        let own = &host.facts().config.datacenter;
+        if host.view().leading && host.view().store.replication().is_some_and(|copy| copy.source == *own) {
+            let _ = write(host, ReplicationCommand::Stop).await;
+        }
         if !should_replicate(host) {
             *federation.replication() = ReplicationStatus::default();
             let has_state = host.view().store.feature_level() >= REPLICATION_LEVEL;

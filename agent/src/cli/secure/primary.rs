@@ -24,7 +24,9 @@ pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> R
     match replication.map_err(Failure::doing("Error reading the state of replication"))? {
         None => return Err(Failure::Refused(format!("{primary} runs a release without WAN federation: upgrade it"))),
         Some(status) if status["Enabled"] == true => {
-            return Err(Failure::Refused(format!("{primary} is itself a secondary: use the folder of its primary")));
+            return Err(Failure::Refused(format!(
+                "{primary} is itself a secondary: use the folder of its primary, or configure the servers by hand"
+            )));
         }
         Some(_) => {}
     }

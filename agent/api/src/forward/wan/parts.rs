@@ -50,7 +50,9 @@ fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
     let find = |secret: &str| view.store.acl().token_by(&digest(secret));
     let is_copy = find(secret).zip(find(shared.reveal())).is_some_and(|(token, original)| {
         let is_from_enrolment = token.local && token.description.starts_with(DNS_TOKEN);
-        is_from_enrolment && token.grants == original.grants && !token.has_expired(host.unix_ms())
+        // An operator may have narrowed it.
+        let is_unedited = token.create_index == token.modify_index || token.grants == original.grants;
+        is_from_enrolment && is_unedited && !token.has_expired(host.unix_ms())
     });
     outgoing_token(host, if is_copy { shared.reveal() } else { secret })
 }
