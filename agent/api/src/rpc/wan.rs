@@ -41,7 +41,7 @@ pub struct Greeting {
 pub enum Request {
     /// The response is whether the server leads.
     Probe,
-    /// The response is an [`Answered`](super::Answered). `shared`: with the header [`SHARED_INDEX`].
+    /// The response is an [`Answered`](super::Answered). `shared`: with the header `SHARED_INDEX`.
     Call { call: Box<Call>, budget_ms: u64, shared: bool },
     /// The response is a `Result` of the datacenter that the rows are from, and the rows.
     Part(PartRequest),
