@@ -51,10 +51,11 @@ async fn a_frozen_datacenter_is_refused_and_a_client_agent_keeps_its_names() {
     put(&cluster, &client, "/v1/catalog/register", web).await;
     let look_up = async |name| dig::ask(client.ip, name, RecordType::A).await;
     let found = Some((ResponseCode::NoError, vec!["192.0.2.7".to_owned()]));
-    assert_eq!(look_up("web.service.dc2.consul").await, found);
+    // The client agent learns by gossip that its server knows other datacenters.
+    until("the name", async || (look_up("web.service.dc2.consul").await == found).then_some(())).await;
     assert_eq!(look_up("web.service.consul").await.unwrap().0, ResponseCode::NXDomain);
 
-    assert_eq!(lictor(Some(&client), &["troubles", "-datacenter=dc2"]).0, 0);
+    until("no trouble", async || (lictor(Some(&client), &["troubles", "-datacenter=dc2"]).0 == 0).then_some(())).await;
     assert!(lictor(Some(&client), &["doctor", "web.service.dc2.consul"]).1.contains("The service in dc2"));
     assert!(lictor(Some(&client), &["force-leave", "-wan", "server11.dc2"]).2.contains("only servers"));
 
