@@ -8,6 +8,7 @@
 
 use super::tree::{self, Repeated};
 use serde_json::{Map, Number, Value};
+use std::ops::Range;
 
 /// Maximum nesting depth. It limits the recursion, and is far above that of any real configuration.
 const DEPTH_MAX: u32 = 64;
@@ -26,8 +27,79 @@ pub(crate) struct HclError {
 /// # Errors
 /// [`HclError`] at the first syntax error.
 pub(crate) fn parse(text: &str, repeated: &mut Repeated, containers: usize) -> Result<Map<String, Value>, HclError> {
-    let mut reader = Reader { text, at: 0, repeated, containers };
-    reader.body(false, 0).map_err(|fault| reader.locate(fault))
+    let mut reader = Reader { text, at: 0, repeated, containers, is_json: false, outline: None };
+    reader.body(false, 0).map_err(|Fault { at, message }| {
+        let (line, column) = line_and_column(text, at);
+        HclError { line, column, message }
+    })
+}
+
+/// The keys of a file in HCL or JSON, in order, up to its first syntax error.
+pub(crate) fn keys(text: &str) -> Vec<Key> {
+    let is_json = text.trim_start().starts_with('{');
+    let (repeated, outline) = (&mut Repeated::new(), Some(Outline::default()));
+    let mut reader = Reader { text, at: 0, repeated, containers: usize::MAX, is_json, outline };
+    let _ =
+        if is_json { reader.skip().and_then(|()| reader.value(0)).map(drop) } else { reader.body(false, 0).map(drop) };
+    reader.outline.unwrap_or_default().keys
+}
+
+/// The position of the byte at this offset.
+pub(crate) fn line_and_column(text: &str, at: usize) -> (usize, usize) {
+    let before = text.get(..at).unwrap_or(text);
+    let line = before.rsplit('\n').next().unwrap_or_default();
+    (before.matches('\n').count() + 1, line.chars().count() + 1)
+}
+
+/// An occurrence of a key in a file.
+#[derive(Debug)]
+pub(crate) struct Key {
+    /// With the blocks that it is in, in lower case: `service.check.interval`.
+    pub path: String,
+    /// Offset in bytes.
+    pub at: usize,
+    /// Its value, if that is a string.
+    pub text: Option<String>,
+    /// The blocks that its value consists of.
+    pub blocks: Vec<Block>,
+}
+
+/// The content of one pair of braces.
+#[derive(Debug)]
+pub(crate) struct Block {
+    /// Offset of its key, or of the brace in a list.
+    pub at: usize,
+    /// Indexes of the keys inside, at any depth.
+    pub keys: Range<usize>,
+}
+
+/// Records the keys while a file is parsed.
+#[derive(Default)]
+struct Outline {
+    keys: Vec<Key>,
+    /// Indexes of the keys whose values are being read, outermost first.
+    open: Vec<usize>,
+}
+
+impl Outline {
+    fn open(&mut self, name: &str, at: usize) {
+        let prefix = self.open.last().map(|outer| format!("{}.", self.keys[*outer].path)).unwrap_or_default();
+        self.open.push(self.keys.len());
+        self.keys.push(Key { path: prefix + &name.to_lowercase(), at, text: None, blocks: Vec::new() });
+    }
+
+    fn add_block(&mut self, at: usize, first_key: usize) {
+        let keys = first_key..self.keys.len();
+        if let Some(&owner) = self.open.last() {
+            self.keys[owner].blocks.push(Block { at, keys });
+        }
+    }
+
+    fn close(&mut self, value: &Value) {
+        if let Some(own) = self.open.pop() {
+            self.keys[own].text = value.as_str().map(str::to_owned);
+        }
+    }
 }
 
 /// An error whose position is not yet translated into line and column.
@@ -42,19 +114,12 @@ struct Reader<'a, 'b> {
     repeated: &'b mut Repeated,
     /// Number of blocks, labels and lists that may still follow.
     containers: usize,
+    /// JSON is HCL, except for its strings.
+    is_json: bool,
+    outline: Option<Outline>,
 }
 
 impl<'a> Reader<'a, '_> {
-    fn locate(&self, fault: Fault) -> HclError {
-        let before = self.text.get(..fault.at).unwrap_or(self.text);
-        let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
-        HclError {
-            line: before.matches('\n').count() + 1,
-            column: before.get(line_start..).unwrap_or_default().chars().count() + 1,
-            message: fault.message,
-        }
-    }
-
     fn fault<T>(&self, message: impl Into<String>) -> Result<T, Fault> {
         Err(Fault { at: self.at, message: message.into() })
     }
@@ -142,7 +207,15 @@ impl<'a> Reader<'a, '_> {
 
     /// `key = value`, `key { … }` or `key "label" { … }`.
     fn item(&mut self, depth: u32) -> Result<(String, Value), Fault> {
+        let at = self.at;
         let key = self.key()?;
+        self.outline.iter_mut().for_each(|outline| outline.open(&key, at));
+        let value = self.after_key(&key, at, depth)?;
+        self.outline.iter_mut().for_each(|outline| outline.close(&value));
+        Ok((key, value))
+    }
+
+    fn after_key(&mut self, key: &str, key_at: usize, depth: u32) -> Result<Value, Fault> {
         let mut labels = Vec::new();
         loop {
             self.skip()?;
@@ -150,7 +223,10 @@ impl<'a> Reader<'a, '_> {
                 Some('=' | ':') if labels.is_empty() => {
                     self.at += 1;
                     self.skip()?;
-                    return Ok((key, self.value(depth)?));
+                    if self.peek() == Some('{') {
+                        break;
+                    }
+                    return self.value(depth);
                 }
                 Some('{') => break,
                 Some(_) if labels.len() < 8 => labels.push(self.key().map_err(|fault| Fault {
@@ -160,11 +236,19 @@ impl<'a> Reader<'a, '_> {
                 _ => return self.fault(format!("after \"{key}\" comes = and a value, or a block in braces")),
             }
         }
-        self.at += 1;
         self.count(labels.len())?;
-        let inner = Value::Object(self.body(true, depth + 1)?);
+        let inner = self.block(key_at, depth)?;
         let wrap = |value, label| Value::Object(Map::from_iter([(label, value)]));
-        Ok((key, labels.into_iter().rev().fold(inner, wrap)))
+        Ok(labels.into_iter().rev().fold(inner, wrap))
+    }
+
+    /// A pair of braces, which errors will place `at` this offset.
+    fn block(&mut self, at: usize, depth: u32) -> Result<Value, Fault> {
+        self.at += 1;
+        let first_key = self.outline.as_ref().map_or(0, |outline| outline.keys.len());
+        let content = self.body(true, depth + 1)?;
+        self.outline.iter_mut().for_each(|outline| outline.add_block(at, first_key));
+        Ok(Value::Object(content))
     }
 
     fn key(&mut self) -> Result<String, Fault> {
@@ -183,10 +267,7 @@ impl<'a> Reader<'a, '_> {
     fn value(&mut self, depth: u32) -> Result<Value, Fault> {
         match self.peek() {
             Some('"') => self.string().map(Value::String),
-            Some('{') => {
-                self.at += 1;
-                self.body(true, depth + 1).map(Value::Object)
-            }
+            Some('{') => self.block(self.at, depth),
             Some('[') => {
                 self.at += 1;
                 self.list(depth + 1)
@@ -257,6 +338,9 @@ impl<'a> Reader<'a, '_> {
 
     /// A quoted string. Inside `${ … }` everything is kept as written, including quotes and newlines.
     fn string(&mut self) -> Result<String, Fault> {
+        if self.is_json {
+            return self.json_string();
+        }
         let start = self.at;
         self.at += 1;
         let mut out = String::new();
@@ -286,6 +370,13 @@ impl<'a> Reader<'a, '_> {
                 _ => out.push(c),
             }
         }
+    }
+
+    fn json_string(&mut self) -> Result<String, Fault> {
+        let mut strings = serde_json::Deserializer::from_str(self.rest()).into_iter();
+        let Some(Ok(text)) = strings.next() else { return self.fault("this is no JSON string") };
+        self.at += strings.byte_offset();
+        Ok(text)
     }
 
     fn escape(&mut self, start: usize) -> Result<char, Fault> {
@@ -417,10 +508,32 @@ mod tests {
         assert!(read(&format!("a = {}", "[".repeat(5000))).expect_err("deep").message.contains("nested deeper"));
     }
 
+    #[test]
+    fn keys_are_found_in_both_formats() {
+        let hcl = "# a\nports { http = 1 }\nservice \"x\" {\n  name = \"web\" # b\n  tags = [\"a\", { b = 1 }]\n}\nl = <<E\nx = 1\nE\nz = 2\n";
+        let json =
+            "{\"ports\": {\"http\": 1},\n \"service\": [{\"name\": \"${\\/\"}, {\"name\": \"a\\\"b\\ud83d\\ude00\"}]}";
+        let places = |text| {
+            let place = |key: &Key| {
+                let (line, column) = line_and_column(text, key.at);
+                format!("{} {line}:{column}", key.path)
+            };
+            keys(text).iter().map(place).collect::<Vec<_>>().join(", ")
+        };
+        let expected = "ports 2:1, ports.http 2:9, service 3:1, service.name 4:3, service.tags 5:3, service.tags.b 5:18, \
+                        l 7:1, z 10:1";
+        assert_eq!(places(hcl), expected);
+        assert_eq!(places(json), "ports 1:2, ports.http 1:12, service 2:2, service.name 2:15, service.name 2:33");
+        let keys = keys(json);
+        let blocks = keys[2].blocks.iter().map(|block| (line_and_column(json, block.at), block.keys.clone()));
+        assert_eq!(blocks.collect::<Vec<_>>(), [((2, 14), 3..4), ((2, 32), 4..5)]);
+        assert_eq!(keys[4].text.as_deref(), Some("a\"b\u{1f600}"));
+    }
+
     proptest! {
         #[test]
         fn anything_is_read_or_refused(text in "(?s)[a-c_ \n\"'{}\\[\\]=:,.<>#/*$0-9xE\\\\é-]{0,80}") {
-            let _ = read(&text);
+            let _ = (read(&text), keys(&text));
         }
 
         #[test]
