@@ -209,6 +209,9 @@ async fn mesh_gateways_carry_traffic_in_both_directions_and_through_a_new_root()
     let (wan, envoy) = (Federation::new().await, Some(&*program));
     let Federation { dc1, dc2, cluster } = &wan;
     let (near, far) = (wan.mesh_gateway(dc1, 10, &program).await, wan.mesh_gateway(dc2, 12, &program).await);
+    // It has the name of a gateway, but is none.
+    let namesake = json!({"ID": "namesake", "Name": "border-dc2", "Address": cluster.ip(NOWHERE), "Port": 9443});
+    wan.put(&dc2.client, "/v1/agent/service/register", namesake).await;
     let defaults = json!({"protocol": "http"});
     wan.entry(
         json!({"Kind": "proxy-defaults", "Name": "global", "Config": defaults, "MeshGateway": {"Mode": "local"}}),
@@ -236,6 +239,8 @@ async fn mesh_gateways_carry_traffic_in_both_directions_and_through_a_new_root()
     assert_eq!(wan.connections(&near, "dc2.internal").await, 0, "the mode is remote");
     wan.expect(&built_in, FIRST, "api in dc2").await;
     assert!(wan.connections(&near, "dc2.internal").await > 0, "the mode is local");
+    let unexpected = format!("{}:9443", cluster.ip(NOWHERE));
+    assert!(!wan.fetch(&near, 19000, "/clusters").await.contains(&unexpected), "only gateways are endpoints");
     wan.expect(&api, FIRST, "web in dc1").await;
     wan.expect(&direct, FIRST, &format!("{}:21000", cluster.ip(NOWHERE))).await;
 

@@ -108,7 +108,11 @@ fn an_intention_with_an_invalid_regex_denies() {
 
 /// The proxy of `web`, whose upstream `api` has a router, a splitter and failover.
 fn snapshot(config: &Value, upstream: Value, instances: &[Instance]) -> Snapshot {
-    let target = |name| json!({"Service": name, "Datacenter": "dc1", "Name": name, "SNI": name, "Subset": {"OnlyPassing": name == "v2"}});
+    snapshot_failing_over_to("dc1", config, upstream, instances)
+}
+
+fn snapshot_failing_over_to(datacenter: &str, config: &Value, upstream: Value, instances: &[Instance]) -> Snapshot {
+    let target = |name, datacenter| json!({"Service": name, "Datacenter": datacenter, "Name": name, "SNI": name, "Subset": {"OnlyPassing": name == "v2"}});
     let retried =
         json!({"RequestTimeout": "-1s", "NumRetries": 2, "RetryOnConnectFailure": true, "RetryOnStatusCodes": [503]});
     let chain = json!({
@@ -122,7 +126,7 @@ fn snapshot(config: &Value, upstream: Value, instances: &[Instance]) -> Snapshot
             "v1": {"Resolver": {"Target": "v1", "Failover": {"Targets": ["v2"]}}},
             "v2": {"Resolver": {"Target": "v2"}},
         },
-        "Targets": {"v1": target("v1"), "v2": target("v2")},
+        "Targets": {"v1": target("v1", "dc1"), "v2": target("v2", datacenter)},
     });
     let instances = ["v1", "v2"].map(|id| (id.to_owned(), instances.into())).into();
     let definition = Upstream { destination_name: "api".to_owned(), local_bind_port: 5000, ..Upstream::default() };
@@ -167,16 +171,27 @@ fn a_chain_becomes_routes_to_its_clusters() {
     assert_eq!(weights, [("h~v1".to_owned(), Some(9950)), ("h~v2".to_owned(), Some(50))]);
 }
 
+fn instance(host: &str, health: Health, weight: u16) -> Instance {
+    Instance { host: host.to_owned(), port: 1, health, weight, zone: String::new(), meta: [].into() }
+}
+
+#[test]
+fn the_last_instance_is_ejected_briefly_and_only_while_another_datacenter_can_serve() {
+    let ejection = |datacenter, health, upstream| {
+        let snapshot = snapshot_failing_over_to(datacenter, &json!({}), upstream, &[instance("10.0.0.1", health, 1)]);
+        let cluster = Resources::of(&snapshot).decode::<Cluster>(Kind::Cluster, "failover-target~0~h~v1");
+        let detection = cluster.outlier_detection.unwrap();
+        (detection.max_ejection_percent, detection.base_ejection_time.map(|time| time.seconds))
+    };
+    assert_eq!(ejection("dc2", Health::Passing, json!({})), (Some(100), Some(2)));
+    assert_eq!(ejection("dc2", Health::Critical, json!({})), (None, None));
+    assert_eq!(ejection("dc1", Health::Passing, json!({})), (None, None));
+    let own_rule = json!({"PassiveHealthCheck": {"MaxEjectionPercent": 30}});
+    assert_eq!(ejection("dc2", Health::Passing, own_rule), (Some(30), None));
+}
+
 #[test]
 fn drained_instances_stay_listed_and_host_names_are_left_out() {
-    let instance = |host: &str, health, weight| Instance {
-        host: host.to_owned(),
-        port: 1,
-        health,
-        weight,
-        zone: String::new(),
-        meta: [].into(),
-    };
     let instances = [
         instance("10.0.0.1", Health::Passing, 300),
         instance("10.0.0.2", Health::Warning, 2),

@@ -58,6 +58,20 @@ fn a_check_goes_through_the_proxy_while_that_exposes_checks() {
 }
 
 #[test]
+fn a_proxy_is_not_shown_listeners_that_its_registration_claims() {
+    let (mut bench, paths) = (Bench::new(), json!({"Paths": [{"Path": "/admin", "ListenerPort": 9}]}));
+    bench.apply(web(&["a"])).unwrap();
+    for (exposes, expected) in [(false, vec![]), (true, vec![("/a".to_owned(), 21500)])] {
+        let proxy = json!({
+            "DestinationServiceName": "web", "DestinationServiceID": "web",
+            "Expose": {"Checks": exposes}, "ExposedChecks": paths,
+        });
+        bench.apply(service(&json!({"Name": "p", "Kind": "connect-proxy", "Port": 1, "Proxy": proxy}))).unwrap();
+        assert_eq!(bench.listeners(), expected);
+    }
+}
+
+#[test]
 fn exposed_checks_get_free_ports_and_keep_them_over_a_restart() {
     let mut bench = Bench::new();
     bench.local.ports.ranges.checks = 100..=102;

@@ -204,3 +204,34 @@ async fn a_call_in_a_batch_is_sent_again_only_if_the_batch_had_no_room_for_it() 
     assert_eq!(results, [reply("a"), Err(Failed::Lost), reply("alone"), leaderless, reply("b")]);
     assert_eq!(std::iter::from_fn(|| alone.try_recv().ok()).collect::<Vec<_>>(), ["busy"]);
 }
+
+#[tokio::test]
+async fn a_large_response_of_another_datacenter_waits_for_memory_and_a_small_one_does_not() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("its address");
+    let serve = service_fn(async |request: Request<Incoming>| {
+        let is_greeting = request.uri().path() == "/hello";
+        let body = match &whole(request.into_body(), CALL_MAX).await.unwrap()[..] {
+            _ if is_greeting => Paths::of_this_release().into(),
+            b"large" => vec![0; BULK].into(),
+            _ => Bytes::from("small"),
+        };
+        Ok::<_, Infallible>(Response::new(full(body)))
+    });
+    tokio::spawn(async move {
+        let (stream, _) = listener.accept().await.unwrap();
+        let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        serving.serve_connection(TokioIo::new(stream), serve).await
+    });
+    let client = client();
+    connection(&client, address, Class::Remote).await.unwrap();
+    let length = async |body: &'static str| {
+        client.request(address, wan::REQUEST, body.into(), Duration::from_secs(60)).await.unwrap().unwrap().len()
+    };
+    let all_memory = client.responses.reserve(usize::MAX).await;
+    let mut large = std::pin::pin!(length("large"));
+    assert!(tokio::time::timeout(Duration::from_millis(300), &mut large).await.is_err());
+    assert_eq!(length("small").await, 5);
+    drop(all_memory);
+    assert_eq!(large.await, BULK);
+}

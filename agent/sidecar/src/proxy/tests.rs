@@ -63,8 +63,7 @@ fn scripted(responses: &'static [&'static str]) -> (SocketAddr, Arc<Mutex<Vec<St
 }
 
 /// The first instance is alone in the proxy's zone, and so is tried first.
-fn proxy(protocol: Protocol, instances: &[SocketAddr]) -> (SocketAddr, Arc<Upstream>) {
-    let (listener, listen) = loopback();
+fn upstream(protocol: Protocol, listen: SocketAddr, instances: &[SocketAddr]) -> Arc<Upstream> {
     let spec = UpstreamSpec::new("api".to_owned(), listen, protocol);
     let upstream = Arc::new(Upstream::new(spec, Duration::ZERO, Duration::from_secs(60)));
     let instances = instances.iter().enumerate().map(|(position, address)| Instance {
@@ -75,6 +74,12 @@ fn proxy(protocol: Protocol, instances: &[SocketAddr]) -> (SocketAddr, Arc<Upstr
     });
     upstream.update(Listing { index: 1, instances: instances.collect(), ..Listing::default() });
     upstream.set_zone("0");
+    upstream
+}
+
+fn proxy(protocol: Protocol, instances: &[SocketAddr]) -> (SocketAddr, Arc<Upstream>) {
+    let (listener, listen) = loopback();
+    let upstream = upstream(protocol, listen, instances);
     // No connection may stay with hyper; the tests of the whole binary cover those that do.
     tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(Direct(vec![Arc::clone(&upstream)])), 0));
     (listen, upstream)
@@ -152,6 +157,19 @@ async fn only_an_idempotent_request_is_repeated_once_it_was_sent() {
     }
     let ((_socket, dead), (good, _)) = (refusing(), scripted(&[OK]));
     assert_eq!(exchange(&mut connect(Protocol::Http, &[dead, good]).await, POST).await, OK);
+}
+
+#[tokio::test]
+async fn a_503_of_the_last_instance_is_repeated_at_the_failover_target_if_it_can_be() {
+    const UNAVAILABLE: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n";
+    for (request, status, repeats) in [(GET, "200", 1), (POST, "503", 0)] {
+        let ((local, _), (remote, requests)) = (scripted(&[UNAVAILABLE]), scripted(&[OK]));
+        let (listener, listen) = loopback();
+        let targets = [local, remote].map(|instance| upstream(Protocol::Http, listen, &[instance]));
+        tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(Direct(targets.into())), 0));
+        let response = exchange(&mut TcpStream::connect(listen).await.unwrap(), request).await;
+        assert_eq!((&response[9..12], requests.lock().unwrap().len()), (status, repeats), "{request}");
+    }
 }
 
 #[tokio::test]
