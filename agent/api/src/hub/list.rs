@@ -3,6 +3,7 @@
 use super::Key;
 use crate::call::{Form, Subject};
 use crate::http::wire::{Encoded, Fragment};
+use bytes::Bytes;
 use lictor_catalog::acl::Noting;
 use lictor_catalog::store::{NodeRange, NodeVersions};
 use lictor_catalog::{Index, Query, Rows, Store};
@@ -16,7 +17,6 @@ struct Block {
     /// With more rows than this, the list is divided into new blocks.
     rows_max: usize,
     fragment: Fragment,
-    hash: u64,
     filtered: bool,
 }
 
@@ -60,7 +60,7 @@ impl ListRead<'_> {
             starts.dedup();
             let block = |(at, start)| self.block(start, starts.get(at + 1)).0;
             let mut blocks: Vec<Block> = starts.iter().enumerate().map(block).collect();
-            let encoded = self.join(&mut blocks);
+            let encoded = self.join(&mut blocks, Bytes::new());
             EncodedList { nodes: self.store.node_versions(), blocks, encoded }
         })
     }
@@ -75,15 +75,15 @@ impl ListRead<'_> {
             let (new, rows) = self.block(&blocks[at].start, blocks.get(at + 1).map(|next| &next.start));
             let old = &mut blocks[at];
             old.filtered = new.filtered;
-            if new.hash != old.hash {
+            if new.fragment.hash != old.fragment.hash {
                 if rows > old.rows_max {
                     return None;
                 }
-                (old.fragment, old.hash, changed) = (new.fragment, new.hash, true);
+                (old.fragment, changed) = (new.fragment, true);
             }
         }
         if changed {
-            encoded = self.join(&mut blocks);
+            encoded = self.join(&mut blocks, encoded.body);
         }
         Some(EncodedList { nodes: self.store.node_versions(), blocks, encoded })
     }
@@ -94,19 +94,17 @@ impl ListRead<'_> {
         let noting = Noting::new(may);
         let (_, rows) = self.query.run_within(self.store, NodeRange::new(start, end.map(|end| &**end)), &noting);
         let count = node_names(&rows).len();
-        let fragment = Fragment::new(self.query, &rows, encoding, self.datacenter);
         let block = Block {
             start: Arc::clone(start),
             rows_max: 4 * count.max(self.block_rows),
-            hash: self.hasher.hash_one(fragment.bytes()),
-            fragment,
+            fragment: Fragment::new(self.query, &rows, encoding, self.datacenter, self.hasher),
             filtered: noting.left_out(),
         };
         (block, count)
     }
 
-    fn join(&self, blocks: &mut [Block]) -> Encoded {
-        Fragment::join(blocks.iter_mut().map(|block| &mut block.fragment), &self.key.1)
+    fn join(&self, blocks: &mut [Block], previous: Bytes) -> Encoded {
+        Fragment::join(blocks.iter_mut().map(|block| &mut block.fragment), previous, &self.key.1)
     }
 }
 
@@ -118,7 +116,7 @@ impl EncodedList {
 
     /// Changes with the response.
     pub(super) fn hash(&self, hasher: &RandomState) -> u64 {
-        hasher.hash_one(self.blocks.iter().map(|block| block.hash).collect::<Vec<_>>())
+        hasher.hash_one(self.blocks.iter().map(|block| block.fragment.hash).collect::<Vec<_>>())
     }
 
     /// Estimated memory in bytes.
