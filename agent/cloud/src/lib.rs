@@ -22,6 +22,7 @@ pub use arguments::SyntaxError;
 pub use error::Error;
 
 use arguments::Arguments;
+use futures_util::future::BoxFuture;
 use std::time::Duration;
 
 /// Maximum duration of one discovery, with its credentials and all pages.
@@ -31,9 +32,14 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// [`Error`], also if nothing matches.
-pub async fn discover(entry: &str) -> Result<Vec<String>, Error> {
+pub fn discover(entry: &str) -> BoxFuture<'_, Result<Vec<String>, Error>> {
+    // An `async fn` would be compiled again, with all providers, in each crate that awaits it.
+    Box::pin(search(entry))
+}
+
+async fn search(entry: &str) -> Result<Vec<String>, Error> {
     let arguments = Arguments::parse(entry)?;
-    let search = async {
+    let request = async {
         match arguments.get("provider") {
             Some("aws") => aws::discover(&arguments).await,
             Some("gce") => gce::discover(&arguments).await,
@@ -41,6 +47,6 @@ pub async fn discover(entry: &str) -> Result<Vec<String>, Error> {
             _ => Err(Error::Argument("provider must be aws, gce, k8s or mdns")),
         }
     };
-    let addresses = tokio::time::timeout(TIMEOUT, search).await.or(Err(Error::Timeout(TIMEOUT)))??;
+    let addresses = tokio::time::timeout(TIMEOUT, request).await.or(Err(Error::Timeout(TIMEOUT)))??;
     if addresses.is_empty() { Err(Error::NoMatch) } else { Ok(addresses) }
 }

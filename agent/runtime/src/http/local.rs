@@ -7,6 +7,7 @@ use hyper_util::rt::TokioIo;
 use reqwest::{Body, Request, Response};
 use std::io;
 use std::sync::Arc;
+use tokio::io::DuplexStream;
 use tokio::runtime::Handle;
 
 /// Size of the pipe in each direction, in bytes.
@@ -31,11 +32,16 @@ impl LocalApi {
     /// When the agent has stopped.
     pub async fn execute(&self, request: Request) -> io::Result<Response> {
         let request = http::Request::<Body>::try_from(request).map_err(io::Error::other)?;
-        let (client, server) = tokio::io::duplex(BUFFER);
-        self.runtime.spawn(server::serve_local(server, Arc::clone(&self.dispatcher)));
-        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(client)).await;
+        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(self.connect())).await;
         let (mut sender, connection) = handshake.map_err(io::Error::other)?;
         tokio::spawn(connection);
         Ok(sender.send_request(request).await.map_err(io::Error::other)?.map(Body::wrap).into())
+    }
+
+    /// Not part of the `async fn`, which would compile the whole server again in each crate that awaits it.
+    fn connect(&self) -> DuplexStream {
+        let (client, server) = tokio::io::duplex(BUFFER);
+        self.runtime.spawn(server::serve_local(server, Arc::clone(&self.dispatcher)));
+        client
     }
 }

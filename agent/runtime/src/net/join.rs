@@ -77,8 +77,7 @@ pub(crate) async fn discover(
                     Err(problem) => problems.push(problem),
                 }
             }
-            // Boxed, so that the futures of other actions stay small.
-            None if name.contains("provider=") => match Box::pin(lictor_cloud::discover(name)).await {
+            None if name.contains("provider=") => match lictor_cloud::discover(name).await {
                 Ok(found) => known.extend(found),
                 Err(error) => problems.push(format!("{:?}: {error}", lictor_base::redact::join_entry(name))),
             },
