@@ -272,6 +272,8 @@ impl Hub {
     /// Takes a newer view and what differs. Answers whose index rose are appended.
     pub fn published(&mut self, view: Arc<View>, touched: &Touched, answers: &mut Vec<(WaitId, Found)>) {
         self.view = view;
+        // A list whose body is still cached could not be edited in place.
+        self.recent.advance(&self.view);
         let woken: BTreeSet<u64> = if touched.all {
             let Evaluator { datacenter, hasher, thresholds, .. } = &*self.evaluator;
             self.evaluator = Arc::new(Evaluator::new(datacenter.clone(), hasher.clone(), *thresholds));
@@ -410,7 +412,7 @@ impl Hub {
     /// Caches an answer while its state is the present one: most clients wait again at once.
     fn remember(&mut self, key: &Key, found: &Found, print: Option<u64>) {
         if recent::lasts(&key.0) {
-            self.recent.get(&self.view, key);
+            self.recent.advance(&self.view);
             self.recent.put(key.clone(), found, print);
         }
     }

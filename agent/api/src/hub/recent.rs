@@ -68,11 +68,15 @@ pub(super) const fn lasts(subject: &Subject) -> bool {
 
 impl Cache {
     pub(super) fn get(&mut self, view: &Arc<View>, key: &Key) -> Option<(Found, Option<u64>)> {
-        // Answers for an earlier state are useless.
+        self.advance(view);
+        self.found.get(key).map(|(found, print)| (Found { view: Arc::clone(view), ..found.clone() }, *print))
+    }
+
+    /// Drops the answers for any other state.
+    pub(super) fn advance(&mut self, view: &View) {
         if (self.applied, self.epoch) != (view.applied, view.epoch) {
             *self = Self { applied: view.applied, epoch: view.epoch, ..Self::default() };
         }
-        self.found.get(key).map(|(found, print)| (Found { view: Arc::clone(view), ..found.clone() }, *print))
     }
 
     /// Caches an answer, if it belongs to the current state and there is room.

@@ -79,9 +79,10 @@ impl Fragment {
 
         let mut body = Vec::from(previous);
         let length = end + closing.len();
-        let capacity = length + length / 64;
+        // The limits on memory count only the length, so little is spare.
+        let spare = length / 64;
         if length > body.capacity() {
-            body.reserve_exact(capacity - body.len());
+            body.reserve_exact(length + spare - body.len());
         }
         body.resize(body.len().max(length), 0);
         let moves = layout.iter().filter_map(|(_, place, fragment)| match &fragment.content {
@@ -98,8 +99,8 @@ impl Fragment {
         }
         body.truncate(end);
         body.extend(closing);
-        if body.capacity() > capacity + length / 8 {
-            body.shrink_to(capacity);
+        if body.capacity() > length + 2 * spare {
+            body.shrink_to(length + spare);
         }
         Encoded { gzip: encoding.gzip, ..Encoded::json(body) }
     }

@@ -166,6 +166,19 @@ fn each_version_of_a_very_large_list_reserves_memory_but_waits_for_no_full_read(
 }
 
 #[test]
+fn a_watched_list_keeps_its_buffer_once_the_response_is_sent() {
+    let mut bench = Bench::new(10);
+    let buffers = [Status::Critical, Status::Passing, Status::Critical].map(|status| {
+        bench.wait(1, web(), bench.view.applied);
+        bench.finish();
+        bench.apply(register(0, "web", status));
+        bench.finish();
+        bench.answers.pop().unwrap().1.encoded.body.as_ptr()
+    });
+    assert_eq!(buffers, [buffers[0]; 3]);
+}
+
+#[test]
 fn a_failed_evaluation_answers_its_members_and_frees_its_lane() {
     let mut bench = Bench::new(10);
     for id in 0..3 {
