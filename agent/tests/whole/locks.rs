@@ -83,8 +83,9 @@ async fn a_session_lives_its_ttl_and_no_longer_when_that_is_configured() {
     let exact = "session_ttl_exact = true session_ttl_min = \"1s\"";
     let agent = cluster.agent(1, "dev1", &["-dev", "-hcl", exact]);
     cluster.leader(std::slice::from_ref(&agent)).await;
+    let made = clock::now();
     let id = session(&cluster, &agent, r#"{"TTL":"2s","NodeChecks":[]}"#).await;
-    let (made, info) = (clock::now(), format!("/v1/session/info/{id}"));
+    let info = format!("/v1/session/info/{id}");
     until("its end", async || {
         let (_, body) = cluster.get(&agent, &format!("{info}?index=1&wait=10s")).await.ok()?;
         (body.trim() == "[]").then_some(())

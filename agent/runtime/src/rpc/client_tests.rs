@@ -1,6 +1,7 @@
 //! Connections to servers, over loopback.
 
 use super::*;
+use futures_util::FutureExt as _;
 use hyper::service::service_fn;
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_config::TlsConfig;
@@ -225,13 +226,15 @@ async fn a_large_response_of_another_datacenter_waits_for_memory_and_a_small_one
     });
     let client = client();
     connection(&client, address, Class::Remote).await.unwrap();
-    let length = async |body: &'static str| {
-        client.request(address, wan::REQUEST, body.into(), Duration::from_secs(60)).await.unwrap().unwrap().len()
+    let fetch = async |body: &'static str| {
+        client.request(address, wan::REQUEST, body.into(), Duration::from_secs(60)).await.unwrap().unwrap()
     };
     let all_memory = client.responses.reserve(usize::MAX).await;
-    let mut large = std::pin::pin!(length("large"));
+    let mut large = std::pin::pin!(fetch("large"));
     assert!(tokio::time::timeout(Duration::from_millis(300), &mut large).await.is_err());
-    assert_eq!(length("small").await, 5);
+    assert_eq!(fetch("small").await, "small");
     drop(all_memory);
-    assert_eq!(large.await, BULK);
+    let body = large.await;
+    assert_eq!(body.len(), BULK);
+    assert!(client.responses.reserve(usize::MAX).now_or_never().is_none(), "the body holds its memory");
 }
