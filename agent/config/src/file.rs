@@ -76,7 +76,12 @@ fn parse_bounded(
                 // The position is reported separately, so serde_json's own at the end of the message is cut off.
                 let message = error.to_string();
                 let message = message.split(" at line ").next().unwrap_or_default().to_owned();
-                return Err(fault(error.line(), error.column(), message));
+                // Its column counts bytes, and is 0 after a line break.
+                let line_start: usize =
+                    text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
+                let at = text.floor_char_boundary((line_start + error.column()).saturating_sub(1));
+                let (line, column) = hcl::line_and_column(text, at);
+                return Err(fault(line, column, message));
             }
         },
     };
