@@ -113,7 +113,7 @@ const fn delay(kind: ConditionKind) -> Duration {
         Kind::DiskLow | Kind::ClockSkew => 15,
         Kind::NoServers | Kind::ServerConnection | Kind::ServerRefused | Kind::NoCluster | Kind::NoLeader => 8,
         Kind::AgentToken | Kind::UnknownToken | Kind::RegistrationRefused => 5,
-        Kind::NameConflict | Kind::JoinerRefused | Kind::DatacenterLost => 3,
+        Kind::NameConflict | Kind::JoinerRefused | Kind::DatacenterLost | Kind::LogUnconfirmed => 3,
         _ => 0,
     })
 }
@@ -138,12 +138,16 @@ pub(crate) const fn isolates(kind: ConditionKind) -> bool {
             | Kind::ServerRefused
             | Kind::NoCluster
             | Kind::NoLeader
+            | Kind::LogUnconfirmed
     )
 }
 
 /// The value of the gossip tag for these conditions: the names of those that keep the agent from writing to the catalog.
 pub(crate) fn tag(active: &[Active]) -> String {
-    let blocks = |one: &&Active| one.condition.status == Status::Critical && BLOCKING_WRITES.contains(&one.kind);
+    let blocks = |one: &&Active| {
+        let stops_elections = matches!(one.kind, ConditionKind::LogUnconfirmed | ConditionKind::ReplicaDiverged);
+        stops_elections || (one.condition.status == Status::Critical && BLOCKING_WRITES.contains(&one.kind))
+    };
     active.iter().filter(blocks).map(|active| active.kind.name()).collect::<Vec<_>>().join(",")
 }
 

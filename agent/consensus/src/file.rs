@@ -48,6 +48,21 @@ pub fn rename(from: &Path, to: &Path) -> Result<(), OpenError> {
     renamed.map_err(|cause| io_refused(to, cause))
 }
 
+/// The extension of files that belong to no store any more.
+pub const ORPHANED: &str = "orphaned";
+
+/// Renames a file to `*.orphaned`, without replacing an earlier one.
+///
+/// # Errors
+/// The system's error.
+pub fn orphan(file: &Path) -> io::Result<()> {
+    let mut name = file.with_added_extension(ORPHANED);
+    while name.try_exists()? {
+        name.add_extension(ORPHANED);
+    }
+    std::fs::rename(file, name)
+}
+
 fn directory(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
 }
@@ -75,7 +90,7 @@ impl FileDirectory {
             numbers => numbers.map_err(|cause| io_refused(&self.path, cause))?,
         };
         for file in numbers.iter().map(|number| self.segment(*number)) {
-            std::fs::rename(&file, file.with_added_extension("orphaned")).map_err(|cause| io_refused(&file, cause))?;
+            orphan(&file).map_err(|cause| io_refused(&file, cause))?;
         }
         Ok(numbers.len())
     }
@@ -109,6 +124,10 @@ impl Directory for FileDirectory {
         file.sync_all()?;
         File::open(&self.path)?.sync_all()?;
         Ok(Box::new(FileBackend { file }))
+    }
+
+    fn orphan(&self, number: u64) -> io::Result<()> {
+        orphan(&self.segment(number))
     }
 
     fn remove(&self, number: u64) -> io::Result<()> {

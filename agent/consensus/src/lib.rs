@@ -53,6 +53,7 @@ use lictor_base::rng::Rng;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use store::REBUILD;
 use uuid::Uuid;
 
 /// First byte of every encoded message.
@@ -163,6 +164,16 @@ impl Envelope {
         }
     }
 
+    /// Whether it asks for a vote or a promise, or gives one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_election(&self) -> bool {
+        match &self.0 {
+            Content::Raft(message) => message.is_election(),
+            Content::Paxos(message) => message.is_election(),
+        }
+    }
+
     /// Whether it is an append without entries. It may be delayed, and any later bulk message makes it needless.
     #[doc(hidden)]
     #[must_use]
@@ -202,6 +213,12 @@ fn decode<'a, T: Deserialize<'a>>(format: u8, bytes: &'a [u8]) -> Option<T> {
     }
 }
 
+/// See [`Engine::fingerprint`]. A command begins with its time and a random id, so its start identifies it.
+fn fingerprint(epoch: u64, command: Option<&Bytes>) -> u32 {
+    let start = command.map_or(&[][..], |command| &command[..command.len().min(256)]);
+    crc32c::crc32c_append(crc32c::crc32c(&epoch.to_le_bytes()), start)
+}
+
 /// Refers to the state at one index. The state itself is sent and stored separately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
@@ -234,6 +251,8 @@ pub enum Write {
     /// Every server can read a log in segments, so the store may change to that format. It does so in the background
     /// and forgets the request when it is closed; the host repeats it.
     UseSegments,
+    /// Records whether the log can be relied on.
+    Integrity(store::Integrity),
 }
 
 /// Number of a batch; later batches have greater ones.
@@ -296,6 +315,9 @@ pub enum News {
     Reconnected,
     SnapshotArrived,
     SnapshotLost,
+    /// After [`Refused::Forgotten`]. A leader never lowers what it has counted as acknowledged, so this server ends its
+    /// epoch.
+    RecordsLost,
 }
 
 /// Why the engine refused a call. Nothing has changed.
@@ -324,7 +346,7 @@ pub enum Refused {
 
 /// The end of a log, comparable only within one cluster: of two servers, the one with the greater end has every agreed
 /// entry that the other one has acknowledged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogEnd {
     epoch: u128,
     index: u64,
@@ -386,17 +408,13 @@ pub struct Status {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
-    #[error("log record {0} cannot be read by this version: run the version that wrote it, or empty the directory")]
+    #[error("log record {0} cannot be read by this version: run the version that wrote it")]
     Record(u64),
-    #[error(
-        "the snapshot's record cannot be read by this version: run the version that wrote it, or empty the directory"
-    )]
+    #[error("the snapshot's record cannot be read by this version: run the version that wrote it")]
     Snapshot,
-    #[error("the vote's record cannot be read by this version: run the version that wrote it, or empty the directory")]
+    #[error("the vote's record cannot be read by this version: run the version that wrote it")]
     Vote,
-    #[error(
-        "log, snapshot and commit index contradict each other: empty the directory, the server joins again as a new one"
-    )]
+    #[error("log, snapshot and commit index contradict each other. {REBUILD}")]
     Contradiction,
     #[error("an engine id of zero was given")]
     Id,
@@ -472,4 +490,10 @@ pub trait Engine {
     fn claim(&self, members: &Members) -> Option<Claim>;
 
     fn status(&self) -> Status;
+
+    /// A checksum of the entry at this index, equal on all servers that have the same one. `None` if it is not in the log.
+    #[doc(hidden)]
+    fn fingerprint(&self, _index: Index) -> Option<u32> {
+        None
+    }
 }

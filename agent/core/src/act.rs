@@ -56,4 +56,6 @@ pub enum Act {
         node: String,
         prune: bool,
     },
+    /// The first attempt to join has ended, so gossip shows the cluster if there is one.
+    EndSearch,
 }

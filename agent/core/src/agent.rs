@@ -164,16 +164,12 @@ impl Agent {
                 self.gossip.join(now, addresses, ticket);
             }
             Event::Envelope { from, cluster, envelope, state } => {
-                if let Some(role) = &mut self.role {
-                    role.envelope(from, envelope, state.map(|state| *state), cluster, now, effects);
-                }
+                self.with_role(|role| role.envelope(from, envelope, state.map(|state| *state), cluster, now, effects));
             }
             Event::Peer { peer, news } => self.with_role(|role| role.with_replica(|replica| replica.news(peer, news))),
-            Event::Bootstrap { message } => {
-                if let Some(role) = &mut self.role {
-                    role.bootstrap(message, now, effects);
-                }
-            }
+            Event::Bootstrap { message } => self.with_role(|role| role.bootstrap(message, now, effects)),
+            Event::Report(report) => self.with_role(|role| role.receive_report(*report, now)),
+            Event::Digest(digest) => self.with_role(|role| role.receive_digest(digest)),
             Event::ServerConfirmed(claim) => {
                 if let Some(role) = &mut self.role {
                     role.confirm(claim, &self.members, now);
@@ -185,11 +181,7 @@ impl Agent {
                     role.members(&self.members, now);
                 }
             }
-            Event::Stored { batch } => {
-                if let Some(role) = &mut self.role {
-                    role.stored(batch, now, effects);
-                }
-            }
+            Event::Stored { batch } => self.with_role(|role| role.stored(batch, now, effects)),
             Event::StoreFull { .. } => self.with_role(|role| role.with_replica(|replica| replica.disk_full())),
             Event::Write { ticket, command } => match &mut self.role {
                 Some(role) => role.write(ticket, command, now, effects),
@@ -232,17 +224,7 @@ impl Agent {
                 let answer = Answer::Fired(self.gossip.fire(now, *announcement));
                 self.answers.push(Effect::Answer { ticket, answer });
             }
-            Act::Leave => {
-                if self.leaving.is_none() {
-                    tracing::info!("leaving the cluster");
-                }
-                let deadline = now + LEAVE_TIMEOUT;
-                let leaving = Leaving { tickets: Vec::new(), deadline, next_offer: now };
-                self.leaving.get_or_insert(leaving).tickets.push(ticket);
-                // The leader is about to remove this node from the catalog: nothing may register it again.
-                self.owned.stop_syncing();
-                self.begin_to_leave(now, effects);
-            }
+            Act::Leave => self.leave(now, ticket, effects),
             Act::ForceLeave { node, prune } => {
                 if let Some(wan) = &mut self.wan {
                     wan.force_leave(now, &format!("{node}.{}", self.facts.config.datacenter), prune);
@@ -260,6 +242,10 @@ impl Agent {
             }
             Act::Keys(order) => self.gossip.rekey(now, ticket, order),
             Act::Turn => effects.push(Effect::Answer { ticket, answer: Answer::Done }),
+            Act::EndSearch => {
+                self.with_role(Role::end_search);
+                effects.push(Effect::Answer { ticket, answer: Answer::Done });
+            }
             Act::AnnounceConditions(names) => {
                 self.announced = names;
                 self.retag(now);
@@ -296,6 +282,18 @@ impl Agent {
                 effects.push(Effect::Answer { ticket, answer: Answer::Joined(Ok(0)) })
             }
         }
+    }
+
+    fn leave(&mut self, now: Instant, ticket: Ticket, effects: &mut Vec<Effect>) {
+        if self.leaving.is_none() {
+            tracing::info!("leaving the cluster");
+        }
+        let deadline = now + LEAVE_TIMEOUT;
+        let leaving = Leaving { tickets: Vec::new(), deadline, next_offer: now };
+        self.leaving.get_or_insert(leaving).tickets.push(ticket);
+        // The leader is about to remove this node from the catalog: nothing may register it again.
+        self.owned.stop_syncing();
+        self.begin_to_leave(now, effects);
     }
 
     /// A leader hands over before it leaves, so that writes do not stop for an election. A voter is removed from the
@@ -374,6 +372,7 @@ impl Agent {
     fn examine(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let mut found = conditions::of_gossip(self.gossip.diagnosis(now), &self.members, &self.facts);
         found.extend(self.role.as_ref().and_then(Role::condition));
+        found.extend(self.role.iter().flat_map(|role| role.integrity_conditions(now)));
         found.extend(self.owned.conditions());
         effects.extend(self.monitor.update(now, found).map(Effect::Conditions));
     }

@@ -2,6 +2,7 @@
 //! simulator.
 
 use crate::order::{CannotOperate, CannotRecover, Prospect, Reloaded};
+use crate::report::ReplicaReport;
 use crate::unserved::Unserved;
 use crate::view::{LocalView, View, WanView};
 use bytes::Bytes;
@@ -136,6 +137,13 @@ pub enum Effect {
     Exit(Ending),
     /// Of the WAN pool.
     Wan(WanEffect),
+    /// For the server port of a peer, if it has the path. It may be lost.
+    Report {
+        address: SocketAddr,
+        report: Box<ReplicaReport>,
+    },
+    /// Compute the digest of this state on another thread; it returns as an event.
+    Digest(Store),
 }
 
 /// The effects of gossip, for the WAN pool and its port.

@@ -3,6 +3,7 @@
 use crate::act::Act;
 use crate::effect::{Pushed, ServerClaim, Ticket};
 use crate::owned::Settings;
+use crate::report::{Digest, ReplicaReport};
 use bytes::Bytes;
 use lictor_catalog::{Command, Store};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
@@ -111,6 +112,10 @@ pub enum Event {
     Held,
     /// For the WAN pool.
     Wan(WanEvent),
+    /// From another server.
+    Report(Box<ReplicaReport>),
+    /// The result of an `Effect::Digest`.
+    Digest(Digest),
 }
 
 /// The events of gossip, for the WAN pool.

@@ -23,6 +23,7 @@ pub mod effect;
 pub mod event;
 pub mod order;
 pub mod owned;
+pub mod report;
 pub mod server;
 pub mod unserved;
 pub mod view;

@@ -48,7 +48,7 @@ use lictor_core::effect::{Ending, Job};
 use lictor_core::order::Reloaded;
 use lictor_core::owned::{Owned, Settings};
 use lictor_core::server::reconcile::VERSION_META;
-use lictor_core::server::role::{Role, RoleConfig};
+use lictor_core::server::role::{History, Role, RoleConfig};
 use lictor_core::view::CONSUL_LEVEL;
 use lictor_gossip::{Gossip, GossipConfig, Identity, Key};
 use lictor_local::{LocalOptions, SyncOptions};
@@ -166,15 +166,10 @@ pub(crate) async fn start_with(
     let (grpc, facts) = grpc::Listeners::bind(config).with_facts(facts);
     let (endings, ended) = unbounded_channel();
 
-    let log = if config.server { Some(storage::open(config, data_dir.as_ref(), node_id)?) } else { None };
+    let remembered = data_dir.as_ref().map(DataDir::peers).unwrap_or_default();
+    let server = config.server.then(|| start_role(config, data_dir.as_ref(), node_id, rng.split()));
+    let (role, log) = server.transpose()?.unzip();
     let now = clock::now();
-    let (role, log) = match log {
-        Some((found, store, log)) => {
-            let role = Role::start(role_config(config, node_id), &found, store, rng.split(), now);
-            (Some(role.map_err(|error| error.to_string())?), Some(log))
-        }
-        None => (None, None),
-    };
     let (records, kept) = open_records(data_dir.as_ref())?;
     let owned = Owned::start_with(owned_settings(config, node_id), Some(config.mesh().ports), kept, rng.split(), now);
     let gossip = gossip_value(config, keys.clone(), &facts, role.as_ref(), (starts, rng.split(), now))?;
@@ -204,7 +199,6 @@ pub(crate) async fn start_with(
         None => None,
     };
     let packets = sockets.gossip_udp.try_clone().map_err(|error| format!("a socket cannot be shared: {error}"))?;
-    let remembered = data_dir.as_ref().map(DataDir::peers).unwrap_or_default();
     let world = World {
         handle: Arc::clone(&handle),
         hub: Arc::clone(&hub),
@@ -227,6 +221,37 @@ pub(crate) async fn start_with(
     tasks.spawn(manager::show_life(Arc::clone(&handle)));
     join_cluster(&mut tasks, config, &dispatcher, remembered, endings);
     Ok(Running { node_id, handle, endings: ended, reloads, live, hub, tasks, threads, data_dir })
+}
+
+/// Opens the log store, and starts the server's role from it.
+fn start_role(
+    config: &Resolved,
+    data_dir: Option<&DataDir>,
+    node: Uuid,
+    rng: Rng,
+) -> Result<(Role, Box<dyn Storage>), String> {
+    let has_peers = data_dir.is_some_and(|dir| !dir.peers().is_empty());
+    let log = storage::open(data_dir, node, has_peers || !join_names(config).is_empty())?;
+    let now = clock::now();
+    let mut role =
+        Role::start(role_config(config, node), &log.found, log.store, rng, now).map_err(|error| error.to_string())?;
+    role.set_integrity(log.integrity, now);
+    role.set_history(match () {
+        () if log.has_orphans => History::Log,
+        () if has_peers => History::Peers,
+        () if searches_first(config) => History::Unknown,
+        () => History::None,
+    });
+    Ok((role, log.storage))
+}
+
+fn join_names(config: &Resolved) -> Vec<String> {
+    config.join.retry_join.iter().chain(&config.join.start_join).cloned().collect()
+}
+
+/// Whether a server would bootstrap alone before it has tried to join.
+fn searches_first(config: &Resolved) -> bool {
+    config.bootstrap_expect == 1 && !join_names(config).is_empty()
 }
 
 type Kept = Vec<(String, Vec<u8>)>;
@@ -508,12 +533,16 @@ fn join_cluster(
             }
         });
     }
-    let names: Vec<String> = config.join.retry_join.iter().chain(&config.join.start_join).cloned().collect();
+    let names = join_names(config);
     if names.is_empty() {
         return manager::ready();
     }
     let dispatcher = Arc::clone(dispatcher);
+    let searches = searches_first(config) && dispatcher.client.hello().cluster.is_none();
     tasks.spawn(async move {
+        if searches {
+            forward::search(&*dispatcher, &names).await;
+        }
         match forward::join(&*dispatcher, &names, interval, tries).await {
             Ok(()) => manager::ready(),
             Err(problem) => drop(endings.send(Ending::Fatal(problem))),

@@ -3,11 +3,11 @@
 use super::host::{Desk, lock};
 use super::task::{End, Origin};
 use super::tls;
-use super::world::World;
+use super::world::{SECOND, World};
 use futures_util::FutureExt as _;
 use futures_util::future::join;
 use lictor_api::call::Act;
-use lictor_api::forward::Host as _;
+use lictor_api::forward::{Host as _, hand_over};
 use lictor_api::tasks::{acl, ca, conditions, dependencies, enrol, registration, subscription};
 use lictor_catalog::model::Authority;
 use lictor_core::agent::LEAVE_TIMEOUT;
@@ -57,6 +57,21 @@ impl World {
     /// Makes an agent leave as SIGTERM does, which needs no token.
     pub(super) fn terminate(&mut self, node: usize) {
         self.spawn_own(node, async |desk| desk.act(Act::Leave, desk.now() + LEAVE_TIMEOUT).await);
+    }
+
+    /// Stops a server as SIGTERM does.
+    #[doc(hidden)]
+    pub fn stop(&mut self, node: usize) {
+        let running = Arc::new(());
+        let task = Arc::downgrade(&running);
+        self.spawn_own(node, async move |desk| {
+            hand_over(&*desk).await;
+            drop(running);
+        });
+        self.run_until(2 * SECOND, |_| task.strong_count() == 0);
+        // The runtime drains the server port for as long.
+        self.run(SECOND / 20);
+        self.crash(node, false);
     }
 
     /// Does what an agent does before it stops in an orderly way.

@@ -25,7 +25,7 @@ enum Space {
     Full,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Image {
     database: File,
     segments: BTreeMap<u64, File>,
@@ -160,6 +160,27 @@ impl ByteDisk {
         files.get_mut(chosen).map_or(0, |file| file.rot(rng))
     }
 
+    /// Damages the end of what the newest segment holds: flips one bit there, or cuts off this many bytes.
+    #[doc(hidden)]
+    pub fn damage_log_end(&self, cut: Option<usize>) {
+        let mut image = self.image();
+        let Some(file) = image.segments.values_mut().next_back() else { return };
+        let last = file.bytes().iter().rposition(|byte| *byte != 0);
+        match (last, cut) {
+            (None, _) => {}
+            (Some(last), None) => file.write(last, &[file.bytes()[last] ^ 1]),
+            (Some(last), Some(cut)) => file.set_len(last.saturating_sub(cut)),
+        }
+        file.sync();
+    }
+
+    /// Another disk with the same content.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.image().clone())))
+    }
+
     /// Whether the disk holds no data.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -274,6 +295,10 @@ impl Directory for MountedDirectory {
         image.unsynced_names.clear();
         drop(image);
         self.open(number)
+    }
+
+    fn orphan(&self, number: u64) -> io::Result<()> {
+        self.remove(number)
     }
 
     fn remove(&self, number: u64) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! Carries out effects in the simulated world, in order, as `runtime/src/driver/world.rs`, `disk.rs`, `files.rs` and `gossip.rs`
 //! do.
 
-use super::bug;
+use super::bug::{self, Bug};
 use super::call::Message;
 use super::federation::WAN_DIAL;
 use super::history::Sight;
@@ -12,7 +12,7 @@ use super::world::{Happening, MS, SECOND, World, kind};
 use bytes::Bytes;
 use lictor_api::conditions::Source;
 use lictor_api::forward::{self, By, Host as _};
-use lictor_api::hub;
+use lictor_api::{hub, rpc};
 use lictor_catalog::store::Restore;
 use lictor_catalog::{Command, Store, Touched};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
@@ -20,6 +20,7 @@ use lictor_consensus::store::WriteError;
 use lictor_consensus::{EngineId, Envelope, News, Write};
 use lictor_core::effect::{Effect, Ending, Job, ServerClaim, Ticket};
 use lictor_core::event::{Event, Lane, WanEvent};
+use lictor_core::report::Digest;
 use lictor_core::view::{LocalView, View};
 use lictor_gossip::{DialError, MemberStatus};
 use lictor_local::{Credential, SyncTicket, Ticket as RecordTicket, Write as Record};
@@ -67,6 +68,13 @@ impl World {
             Effect::GossipAnswer { ticket, body } => self.gossip_answer(node, ticket, body),
             Effect::Envelope { to, address, envelope, state } => self.envelope(node, to, address, &envelope, state),
             Effect::Bootstrap { address, message } => self.bootstrap(node, address, &message),
+            Effect::Report { address, report } => {
+                let report = rpc::decode_request(&rpc::encode(&report)).expect("an agent's own report");
+                if self.setup.bug != Some(Bug::ReplicasNotCompared) {
+                    self.send_to_server(node, address, Event::Report(report));
+                }
+            }
+            Effect::Digest(store) => self.take(node, Lane::Disk, Event::Digest(Digest::of(&store))),
             Effect::ConfirmServer(claim) => self.confirm_server(node, claim),
             Effect::Cluster(cluster) => {
                 self.see(node, Sight::Cluster(cluster));
@@ -250,6 +258,12 @@ impl World {
     }
 
     fn bootstrap(&mut self, node: usize, address: SocketAddr, message: &BootstrapMessage) {
+        let message = BootstrapMessage::decode(&message.encode()).expect("an agent's own message");
+        self.send_to_server(node, address, Event::Bootstrap { message });
+    }
+
+    /// A request whose response nothing waits for.
+    fn send_to_server(&mut self, node: usize, address: SocketAddr, event: Event) {
         let Some(target) = self.owner(address.ip()) else { return };
         let Some(process) = self.nodes[node].process.as_ref() else { return };
         let theirs = self.nodes[target].process.as_ref().map(|theirs| &theirs.hello);
@@ -259,8 +273,7 @@ impl World {
             return;
         }
         let way = self.net.way(&mut self.rng);
-        let message = BootstrapMessage::decode(&message.encode()).expect("an agent's own message");
-        self.at_any(self.now + way, target, Happening::Take(Lane::Consensus, Box::new(Event::Bootstrap { message })));
+        self.at_any(self.now + way, target, Happening::Take(Lane::Consensus, Box::new(event)));
     }
 
     fn confirm_server(&mut self, node: usize, claim: ServerClaim) {

@@ -50,6 +50,8 @@ pub(super) static FAULTS: &[Fault] = &[
     fault("server-leaves", 3, server_leaves),
     fault("server-wiped", 4, server_wiped),
     fault("rot", 4, rot),
+    fault("damaged-log-end", 4, leader::damage_log_end),
+    fault("stop-leader", 2, leader::stop),
     fault("heal", 5, |_| false),
 ];
 

@@ -111,7 +111,12 @@ impl Logs {
                 // The compacted records are removed only after they were seen as applied: they are applied before the
                 // view is published.
             }
-            Write::Vote { .. } | Write::Promise(_) | Write::Cluster(_) | Write::Forget(_) | Write::UseSegments => {}
+            Write::Vote { .. }
+            | Write::Promise(_)
+            | Write::Cluster(_)
+            | Write::Forget(_)
+            | Write::UseSegments
+            | Write::Integrity(_) => {}
         }
     }
 

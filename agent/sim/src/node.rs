@@ -16,7 +16,7 @@ use lictor_catalog::store::Restore;
 use lictor_catalog::{Autopilot, Node as CatalogNode, Store};
 use lictor_config::facts::Facts;
 use lictor_config::{self as config, Resolved};
-use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage, open_log};
+use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage, open_log, reopen_log};
 use lictor_consensus::{self as consensus, Algorithm, EngineId};
 use lictor_core::agent::{self, Agent, Parts};
 use lictor_core::effect::{Job, Ticket};
@@ -24,7 +24,7 @@ use lictor_core::event::Event;
 use lictor_core::event::{LANES, Lane};
 use lictor_core::owned::{Owned, Settings};
 use lictor_core::server::reconcile::VERSION_META;
-use lictor_core::server::role::{Role, RoleConfig};
+use lictor_core::server::role::{History, Role, RoleConfig};
 use lictor_core::view::{CONSUL_LEVEL, LocalView, View};
 use lictor_gossip::{Gossip, GossipConfig, Identity};
 use lictor_local::{LocalOptions, SyncOptions};
@@ -144,7 +144,8 @@ impl Node {
         // Some servers migrate only after a restart, so that faults also meet format 1 and the migration of a long log.
         let migrate = self.life > 1 || !self.id.as_u128().is_multiple_of(3);
         let options = self.disk.segment_options(migrate);
-        let opened = open_log(self.disk.mount(), options, Path::new(&self.name), identity, STORE_CACHE);
+        let open = if self.process.is_some() { reopen_log } else { open_log };
+        let opened = open(self.disk.mount(), options, Path::new(&self.name), identity, STORE_CACHE);
         if made && opened.is_err() {
             // The program creates the store under a temporary name, so an incomplete one is not found
             // (`runtime/src/assemble.rs`).
@@ -169,7 +170,12 @@ impl Node {
             let (found, store, log) = self.recover(rng.number())?;
             logs.recovered(at, found.snapshot.as_ref().map(|snapshot| snapshot.index.0), &found.log);
             let role = Role::start(self.role_config(&facts), &found, store, rng.split(), now);
-            (Some(role.map_err(|error| error.to_string())?), Some(bug::storage(self.bug, log)))
+            let mut role = role.map_err(|error| error.to_string())?;
+            if self.bug != Some(Bug::LossIgnored) {
+                role.set_integrity(log.integrity(), now);
+            }
+            role.set_history(if self.peers.is_empty() { History::None } else { History::Peers });
+            (Some(role), Some(bug::storage(self.bug, log)))
         } else {
             (None, None)
         };

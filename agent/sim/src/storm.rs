@@ -250,13 +250,8 @@ impl Storm {
     /// Empties the log store of a server that refuses to run with the damage, as an operator would.
     fn tend(&mut self) {
         let refuses = |rot: &Rot| {
-            let dead = |seen: &Seen| match &seen.sight {
-                Sight::Dead(_) => true,
-                // Not after other errors: emptying it after a failed sync would lose one log too many.
-                Sight::Ended(why) => why.contains("lost records that were synced"),
-                _ => false,
-            };
-            let dead = |seen: &Seen| seen.node == rot.node && seen.at >= rot.since && dead(seen);
+            let dead =
+                |seen: &Seen| seen.node == rot.node && seen.at >= rot.since && matches!(seen.sight, Sight::Dead(_));
             rot.emptied.is_none()
                 && self.world.nodes[rot.node].process.is_none()
                 && self.world.seen.iter().rev().take(64).any(dead)

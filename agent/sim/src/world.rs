@@ -598,5 +598,7 @@ pub(super) const fn kind(effect: &Effect) -> u64 {
         Effect::ConfirmServer(_) => 20,
         Effect::Conditions(_) => 21,
         Effect::Wan(_) => 22,
+        Effect::Report { .. } => 23,
+        Effect::Digest(_) => 24,
     }
 }

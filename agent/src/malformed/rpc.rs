@@ -46,6 +46,7 @@ pub(super) fn message(bytes: &[u8]) -> Verdict {
         one::<AskedCertificate>(bytes),
         one::<AskedSettings>(bytes),
         one::<Told>(bytes),
+        one::<lictor_core::report::ReplicaReport>(bytes),
         one::<wan::Greeting>(bytes),
         one::<wan::Request>(bytes),
         one::<(String, wan::PartRequest)>(bytes),

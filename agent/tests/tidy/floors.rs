@@ -20,7 +20,7 @@ const LAYERS: [(&str, &[&[&str]]); 2] = [
             &["effect"],
             &["archive"],
             &["view"],
-            &["conditions", "order", "unserved"],
+            &["conditions", "order", "report", "unserved"],
         ],
     ),
 ];

@@ -133,6 +133,10 @@ kinds! {
         "Restore the connection to the primary datacenter, and check that `acl.tokens.replication` has `acl = \"write\"` there. Until then, tokens that were deleted there still work here.";
     ReplicationBlocked "replication-blocked" Critical "Replication would delete data"
         "Create what is still needed in the primary datacenter, then run `lictor operator replication start` here. Until then, this datacenter keeps its own tokens and config entries.";
+    LogUnconfirmed "log-unconfirmed" Critical "Election waits for a server"
+        "Start the missing servers: they may have the only copy of acknowledged writes. Only if they are permanently lost, see `lictor operator raft recover`.";
+    ReplicaDiverged "replica-diverged" Critical "Servers hold different data"
+        "A disk was damaged, or a server was started from an older copy. Decide which data to keep. On each server with other data, move the directory `raft` out of the data directory and restart. If no majority is left, see `lictor operator raft recover`.";
 }
 
 #[cfg(test)]

@@ -286,6 +286,7 @@ pub(super) fn admit_act<H: Host>(host: &H, act: &Act, speaker: &Speaker, permiss
         | Act::SetToken { .. }
         | Act::Resync
         | Act::AnnounceConditions(_)
+        | Act::EndSearch
         | Act::Turn => Ok(()),
     };
     permitted.map_err(|right| denied(speaker, &right, permission))

@@ -49,6 +49,14 @@ pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries
     Ok(())
 }
 
+/// Tries `names` once, before a server may bootstrap a cluster alone.
+pub async fn search<H: Host>(host: &H, names: &[String]) {
+    host.act(Act::JoinConfigured(names.to_vec()), host.now() + ATTEMPT_TIMEOUT).await;
+    while host.act(Act::EndSearch, host.now() + ATTEMPT_TIMEOUT).await != Answer::Done {
+        host.pause(FIRST_PAUSE, host.leadership()).await;
+    }
+}
+
 /// As [`join`], for the WAN pool. A server that gives up serves its own datacenter.
 pub async fn join_wan<H: Host>(host: &H, names: &[String], interval: Duration, tries: u32) {
     match repeat(host, Act::JoinWan { names: names.to_vec(), configured: true }, "WAN ", interval, tries).await {

@@ -26,6 +26,7 @@
 //! | `/letters` | a framed [`Signature`], then an endless stream of framed Raft messages | at the end |
 //! | `/state` | a framed [`Signature`] and Raft message, then the chunks of a store | 200 when it was handled |
 //! | `/bootstrap` | one bootstrap message | 200 |
+//! | `/replica` | a `ReplicaReport` | 200 |
 //! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
 //! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
 //!
@@ -61,7 +62,7 @@ use uuid::Uuid;
 
 /// The version of all formats in this module. The previous release must be able to work with this one.
 pub const VERSION: u16 = 1;
-/// The paths that this release serves, except [`CALLS`] and those of versioned views. [`Paths::of_this_release`] has all.
+/// The paths that this release serves, except [`CALLS`], [`REPLICA`] and those of versioned views. [`Paths::of_this_release`] has all.
 pub const PATHS: [&str; 18] = [
     "/hello",
     "/call",
@@ -84,6 +85,8 @@ pub const PATHS: [&str; 18] = [
 ];
 /// The path for batches of calls.
 pub const CALLS: &str = "/calls";
+/// The path for reports about a server's replica.
+pub const REPLICA: &str = "/replica";
 /// How many of [`PATHS`] the first release served; its answer to `/hello` is empty.
 const FIRST_PATHS: usize = 8;
 /// Maximum size of a framed Raft message: a command, and room for the rest.
@@ -119,7 +122,7 @@ pub enum Refusal {
     Datacenter { name: String, ours: String, theirs: String },
     #[error(
         "this server is of cluster {ours}, {name} is of cluster {theirs}: they were bootstrapped apart; \
-         empty {name}'s data directory to let it join this one, or correct its retry_join"
+         correct retry_join, or find out which cluster has no data that is needed, and move the directory raft away on its servers"
     )]
     Cluster { name: String, ours: Uuid, theirs: Uuid },
 }
@@ -153,7 +156,7 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        Self([&PATHS[..], &views::PATHS, &wan::PATHS, &[CALLS]].concat().join("\n"))
+        Self([&PATHS[..], &views::PATHS, &wan::PATHS, &[CALLS, REPLICA]].concat().join("\n"))
     }
 
     /// Parses an answer to `/hello`.

@@ -286,6 +286,10 @@ impl Message {
         self.body.entries().iter().map(Entry::cost).sum()
     }
 
+    pub(crate) const fn is_election(&self) -> bool {
+        matches!(self.body, Body::Leaderless(_) | Body::Prepare { .. } | Body::Promise { .. })
+    }
+
     pub(crate) const fn needs_state(&self) -> Option<Index> {
         if let Body::State(handle) = &self.body { Some(Index(handle.index)) } else { None }
     }

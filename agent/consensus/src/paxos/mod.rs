@@ -191,6 +191,7 @@ impl Engine for Paxos {
             News::SnapshotArrived | News::SnapshotLost => self.learner.state_is_sent(peer),
             // The receiver finds out what a broken link has lost: see `learner.rs`.
             News::Unreachable | News::Reconnected => {}
+            News::RecordsLost => self.follow(self.log.vote.promised + 1),
         }
     }
 
@@ -203,6 +204,10 @@ impl Engine for Paxos {
             .filter_map(|(index, entry)| Some((Index(index), entry.command()?.clone())));
         let whole = self.applied == self.handed_out && !self.disk.installs();
         whole.then(|| raft::succeed(members, Index(last), self.log.vote.promised.into(), commands.collect()))
+    }
+
+    fn fingerprint(&self, index: Index) -> Option<u32> {
+        self.log.entry(index.0).map(|entry| crate::fingerprint(entry.ballot.into(), entry.command()))
     }
 
     fn status(&self) -> Status {

@@ -143,6 +143,13 @@ impl Message {
         self.kind == Kind::Append
     }
 
+    pub(crate) const fn is_election(&self) -> bool {
+        matches!(
+            self.kind,
+            Kind::RequestVote | Kind::RequestVoteResponse | Kind::RequestPreVote | Kind::RequestPreVoteResponse
+        )
+    }
+
     pub(crate) fn is_empty_append(&self) -> bool {
         self.is_append() && self.entries.is_empty()
     }

@@ -23,8 +23,7 @@ impl Raft {
             MessageType::MsgRequestPreVote => Ok(self.deaf == 0 && !self.elects()),
             MessageType::MsgTimeoutNow => Ok(!self.must_wait_for_disk()),
             MessageType::MsgAppend if !message.entries.is_empty() => Ok(self.unwritten <= UNWRITTEN_BYTES_MAX),
-            // A heartbeat never names more than this server has acknowledged in the leader's epoch.
-            MessageType::MsgHeartbeat if current && message.commit > last => {
+            MessageType::MsgHeartbeat if current && self.has_forgotten(message) => {
                 Err(Refused::Forgotten { last: Index(last), told: Index(message.commit) })
             }
             // The engine would believe it without a check.
@@ -35,6 +34,14 @@ impl Raft {
             MessageType::MsgReadIndex if raft.pending_read_count() >= ASKS_MAX => Err(Refused::Busy),
             _ => Ok(true),
         }
+    }
+
+    /// A heartbeat never names more than this server has acknowledged in the leader's epoch. If the lost entries had
+    /// replaced others, the engine would commit those.
+    fn has_forgotten(&self, heartbeat: &pb::Message) -> bool {
+        let log = &self.node.raft.raft_log;
+        let is_other_entry = heartbeat.log_term != 0 && !log.match_term(heartbeat.commit, heartbeat.log_term);
+        heartbeat.commit > log.last_index() || (heartbeat.commit > log.committed && is_other_entry)
     }
 
     /// Remembers the commit index that a leader sends with entries and heartbeats. Heartbeats of the first release

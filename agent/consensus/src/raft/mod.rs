@@ -108,11 +108,15 @@ impl Engine for Raft {
         let message = message.into_engine(from.0, self.id).map_err(|codec::Malformed| Refused::Malformed)?;
         self.hear(&message);
         let step = self.admit(&message);
+        if matches!(step, Err(Refused::Forgotten { .. })) && message.term > self.node.raft.term {
+            // An older copy has lost the term as well.
+            self.node.raft.become_follower(message.term, 0);
+        }
         if matches!(step, Ok(true)) {
             // The remaining errors, such as a peer that is no longer a member, are nothing that the sender could fix.
             let _ = self.node.step(message);
-            self.overwrite_timeout();
         }
+        self.overwrite_timeout();
         step.map(|_admitted| ())
     }
 
@@ -213,12 +217,25 @@ impl Engine for Raft {
             News::Reconnected => {}
             News::SnapshotArrived => self.node.report_snapshot(peer.0, SnapshotStatus::Finish),
             News::SnapshotLost => self.node.report_snapshot(peer.0, SnapshotStatus::Failure),
+            News::RecordsLost => {
+                // The leader's lease may still rest on this server.
+                self.deaf = self.config.election_ticks() + 1;
+                self.node.raft.become_follower(self.node.raft.term + 1, 0);
+            }
         }
         self.overwrite_timeout();
     }
 
     fn claim(&self, members: &Members) -> Option<Claim> {
         self.claimed(members)
+    }
+
+    fn fingerprint(&self, index: Index) -> Option<u32> {
+        let log = &self.node.raft.raft_log;
+        // Entries reach the storage at the end of the turn, and may replace what it holds.
+        let entry = log.store.entry(index.0).filter(|entry| log.match_term(entry.index, entry.term))?;
+        let is_command = entry.get_entry_type() == pb::EntryType::EntryNormal;
+        Some(crate::fingerprint(entry.term, is_command.then_some(&entry.data)))
     }
 
     fn status(&self) -> Status {

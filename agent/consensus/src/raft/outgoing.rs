@@ -38,6 +38,8 @@ impl Raft {
                 // The engine limits `commit` to what the peer has acknowledged; the leader's own commit index goes into
                 // `index`, for `Status::told`.
                 message.index = self.node.raft.raft_log.committed;
+                // For `has_forgotten`. The term of a compacted entry is 0.
+                message.log_term = self.node.raft.raft_log.term(message.commit).unwrap_or(0);
             }
             let to = EngineId(message.to);
             let parts = parts(message).into_iter().filter_map(Message::of);

@@ -67,6 +67,10 @@ impl Memory {
         Some(usize::try_from(index.checked_sub(self.start.0 + 1)?).ok()? + self.forgotten)
     }
 
+    pub(crate) fn entry(&self, index: u64) -> Option<&pb::Entry> {
+        self.entries.get(self.position(index)?)
+    }
+
     /// Size of the log after the snapshot, in bytes.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes

@@ -39,32 +39,37 @@ impl LogStore {
     /// Prepares the space for the next batches, so that none of them waits for it.
     pub(super) fn prepare_segment(&mut self) -> Result<(), redb::Error> {
         let segment_bytes = self.options.segment_bytes;
-        match &self.segments {
+        let is_new = match &self.segments {
             None if std::mem::take(&mut self.migration_is_due) => self.migrate()?,
             Some(segments) if segments.extents.active.length >= segment_bytes => self.roll(segments.extents.last())?,
-            _ => {}
+            _ => false,
+        };
+        let has_grown = self.segments.as_mut().map_or(Ok(false), |segments| segments.reserve(segment_bytes))?;
+        if is_new || has_grown {
+            self.checkpoint(&[], &States::new())?;
         }
         Ok(self.segments.as_mut().map_or(Ok(()), |segments| segments.preallocate(segment_bytes))?)
     }
 
     /// Nothing is copied: the records in the database stay the beginning of the log until a compaction sweeps them.
-    fn migrate(&mut self) -> Result<(), redb::Error> {
+    fn migrate(&mut self) -> io::Result<bool> {
         // Left by an interrupted migration, or by a store that was moved away.
-        let leftovers = self.witness().saw_unless_exhausted("list", self.options.directory.list())?;
-        for number in leftovers.into_iter().flatten() {
-            self.witness().saw("remove", self.options.directory.remove(number))?;
+        let leftovers = self.options.directory.list();
+        let cleared = leftovers.and_then(|numbers| numbers.into_iter().try_for_each(|number| self.clear_away(number)));
+        if self.witness().saw_unless_exhausted("remove", cleared)?.is_none() {
+            return Ok(false);
         }
-        let Some(file) = self.create(1)? else { return Ok(()) };
+        let Some(file) = self.create(1)? else { return Ok(false) };
         self.segments = Some(Segments::new(self.engine, self.witness().clone(), Extents::new(1), file));
-        self.checkpoint(&[], &States::new())
+        Ok(true)
     }
 
-    fn roll(&mut self, last: u64) -> Result<(), redb::Error> {
-        let (Some(file), Some(segments)) = (self.create(last + 1)?, &mut self.segments) else { return Ok(()) };
+    fn roll(&mut self, last: u64) -> io::Result<bool> {
+        let (Some(file), Some(segments)) = (self.create(last + 1)?, &mut self.segments) else { return Ok(false) };
         // A segment gets no frame before the manifest names it.
         segments.flush()?;
         segments.continue_in(file);
-        self.checkpoint(&[], &States::new())
+        Ok(true)
     }
 
     /// Removes the segments that hold no record from this index on.
@@ -89,7 +94,9 @@ impl LogStore {
 /// The rows of a checkpoint.
 pub(super) fn record(segments: &Segments, meta: &mut MetaTable<'_>, log: &mut LogTable<'_>) -> Result<(), redb::Error> {
     put(meta, row::FORMAT, &[SEGMENTED_FORMAT])?;
-    put(meta, row::MANIFEST, &segments.extents.manifest().encode())?;
+    let manifest = segments.extents.manifest();
+    put(meta, row::MANIFEST, &manifest.encode())?;
+    put(meta, row::RESERVED, &manifest.encode_reserved(segments.reserved))?;
     if let Some(vote) = &segments.vote {
         put(meta, row::VOTE, vote)?;
     }

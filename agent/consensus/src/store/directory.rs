@@ -29,6 +29,14 @@ pub trait Directory: Send {
     /// # Errors
     /// The system's error.
     fn remove(&self, number: u64) -> io::Result<()>;
+
+    /// Takes a segment out of the list, and keeps its content for the operator.
+    ///
+    /// # Errors
+    /// The system's error.
+    fn orphan(&self, _number: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// How a store uses segments.

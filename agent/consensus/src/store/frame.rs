@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 /// First byte of every frame.
 const FORMAT: u8 = 1;
-const HEADER: usize = 13;
+pub(super) const HEADER: usize = 13;
 
 /// The segment that a frame belongs to.
 #[derive(Clone, Copy, Debug)]
@@ -126,10 +126,15 @@ pub(super) fn scan(segment: &[u8], origin: Origin, synced: u64) -> Result<Conten
     if (valid as u64) < synced {
         return Err(Damage::Short { valid, synced });
     }
-    match (valid + 1..segment.len()).find(|at| segment[*at] == FORMAT && origin.open(segment, *at).is_some()) {
+    match next_valid(segment, origin, valid + 1) {
         Some(later) => Err(Damage::Middle { invalid: valid, later }),
         None => Ok(content),
     }
+}
+
+/// The offset of the first valid frame at or after `from`.
+pub(super) fn next_valid(segment: &[u8], origin: Origin, from: usize) -> Option<usize> {
+    (from..segment.len()).find(|at| segment[*at] == FORMAT && origin.open(segment, *at).is_some())
 }
 
 #[cfg(test)]

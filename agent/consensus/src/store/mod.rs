@@ -15,11 +15,11 @@
 //!
 //! # Damage
 //!
-//! A torn last write is rolled back to the last synced batch. With any other damage the store does not open, and the
-//! error names the file and the remedy. A batch that changes a vote, a promise or the cluster, or installs a snapshot,
-//! is committed to the database in two phases, so that later damage to it can be told from a torn write and is refused:
-//! losing it silently could elect two leaders. Batches that only append are committed with one sync. After a kill,
-//! damage to them that no intact batch follows cannot be told from a torn write and is rolled back.
+//! Batches are committed to the database in two phases, so that later damage to them can be told from a torn write. That
+//! covers every batch that changes a vote, a promise or the cluster, or installs a snapshot. After a kill, damage to the
+//! last frame cannot be told from a torn write: it is discarded, and the store's [`Integrity`] says so until the host
+//! resets it. The same holds for a last segment that was cut short, unless no other server can have its entries. With any
+//! other damage the store does not open, and the error names the file and the remedy.
 //!
 //! An append rewrites the sector in which the previous frame ends, with that frame unchanged. This relies on a disk
 //! that leaves a sector either old or new when the power fails.
@@ -37,6 +37,7 @@ mod checkpoint;
 mod compaction;
 mod directory;
 mod frame;
+mod integrity;
 #[cfg(feature = "malformed")]
 pub mod malformed;
 mod open;
@@ -53,8 +54,9 @@ mod witness;
 
 pub(crate) use directory::segment_name;
 pub use directory::{Directory, SEGMENT_BYTES, SegmentOptions};
+pub use integrity::Integrity;
 pub(crate) use open::io_refused;
-pub use open::{Identity, LogStore, OpenError, Shown, open_database, open_log};
+pub use open::{Identity, LogStore, OpenError, REBUILD, Shown, open_database, open_log, reopen_log, stored_node};
 pub use witness::Witness;
 
 use super::{EngineId, Snapshot, Write};
@@ -83,6 +85,8 @@ mod row {
     pub(super) const VOTE: &str = "vote";
     pub(super) const SNAPSHOT: &str = "snapshot";
     pub(super) const MANIFEST: &str = "manifest";
+    pub(super) const RESERVED: &str = "reserved";
+    pub(super) const INTEGRITY: &str = "integrity";
 }
 /// Maximum size of a row of state, in bytes.
 pub const CHUNK_BYTES_MAX: usize = 256 << 10;
@@ -154,7 +158,7 @@ pub enum WriteError {
     #[error("consensus log: the state at index {0} was not given")]
     StateMissing(u64),
     /// redb refused the transaction.
-    #[error("consensus log: {0}; the agent stops: restart it, and empty the directory if that does not help")]
+    #[error("consensus log: {0}; the agent stops: check the disk, then restart")]
     Refused(String),
 }
 
@@ -248,7 +252,7 @@ impl LogStore {
         let durability = if sync { redb::Durability::Immediate } else { redb::Durability::None };
         transaction.set_durability(durability)?;
         let segmented = self.segments.is_some();
-        transaction.set_two_phase_commit(segmented || (sync && batch.iter().any(is_guarded)));
+        transaction.set_two_phase_commit(segmented || sync);
         {
             let mut meta = transaction.open_table(META)?;
             let mut log = transaction.open_table(LOG)?;
@@ -264,6 +268,7 @@ impl LogStore {
                         meta.remove(row::PROMISE)?;
                     }
                     Write::Cluster(cluster) => put(&mut meta, row::CLUSTER, cluster.as_bytes())?,
+                    Write::Integrity(integrity) => put(&mut meta, row::INTEGRITY, &[*integrity as u8])?,
                     Write::Install(snapshot) => {
                         log.retain(|_, _| false)?;
                         install(&mut meta, &mut chunks, snapshot, &states[&snapshot.index.0])?;
@@ -293,7 +298,7 @@ impl LogStore {
 fn is_guarded(write: &Write) -> bool {
     match write {
         Write::Vote { guard, .. } => *guard,
-        Write::Promise(_) | Write::Cluster(_) | Write::Install(_) => true,
+        Write::Promise(_) | Write::Cluster(_) | Write::Install(_) | Write::Integrity(_) => true,
         Write::Append(_) | Write::Truncate(_) | Write::Compact(_) | Write::Forget(_) | Write::UseSegments => false,
     }
 }

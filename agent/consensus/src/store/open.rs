@@ -6,7 +6,7 @@ use super::record;
 use super::replay::Replayed;
 use super::segments::Segments;
 use super::witness::{Watched, Witness};
-use super::{CHUNKS, LOG, META, Recovered, row};
+use super::{CHUNKS, Integrity, LOG, META, Recovered, row};
 use crate::file::FileDirectory;
 use crate::{EngineId, Snapshot};
 use bytes::Bytes;
@@ -21,6 +21,10 @@ use uuid::Uuid;
 const FORMAT: u8 = 1;
 /// The format of a store whose log continues in segments.
 pub(super) const SEGMENTED_FORMAT: u8 = 2;
+
+/// The remedy for a log that cannot be used.
+pub const REBUILD: &str = "With other servers alive: move the directory raft out of the data directory and restart, this \
+     server joins again as a new one. Alone: put back a copy of raft, or move raft and the file peers away and restore a snapshot";
 
 /// The identity with which a store is opened.
 #[derive(Clone, Copy, Debug)]
@@ -42,22 +46,23 @@ pub enum OpenError {
     Io { path: Shown, cause: io::Error },
     #[error("{path}: no space left on the disk ({cause}); free some and restart")]
     Full { path: Shown, cause: io::Error },
-    #[error("{path}: is not a consensus log; move it away if the data directory is the right one")]
+    #[error("{path}: is not a consensus log; check data_dir. {REBUILD}")]
     Foreign { path: Shown },
     #[error("{path}: has format {found}, this version reads up to {SEGMENTED_FORMAT}; run the version that wrote it")]
     Format { path: Shown, found: u8 },
-    #[error("{path}: belongs to node {stored}, but this agent is node {own}; give each agent its own data directory")]
+    #[error(
+        "{path}: belongs to node {stored}, but this agent is node {own}; if it is this agent's log, write that id into the file node-id, or else give this agent its own data directory"
+    )]
     OtherNode { path: Shown, stored: Uuid, own: Uuid },
-    #[error(
-        "{path}: damaged ({what}); it was not changed. With other servers alive: move the directory of this file \
-         away and restart, this server joins again as a new one. Alone: restore a snapshot or a backup of the directory"
-    )]
+    #[error("{path}: damaged ({what}); it was not changed. {REBUILD}")]
     Damaged { path: Shown, what: String },
-    #[error(
-        "{path}: damaged log segment ({what}); nothing was changed. With other servers alive: move the directory of this \
-         file away and restart, this server joins again as a new one. Alone: restore a snapshot or a backup of the directory"
-    )]
+    #[error("{path}: damaged log segment ({what}); nothing was changed. {REBUILD}")]
     Segment { path: Shown, what: String },
+    #[error(
+        "{path}: is older than the segments beside it, which hold later writes; nothing was changed. Put back the file \
+         that belongs to them, or move the segments away to give up these writes"
+    )]
+    Outdated { path: Shown },
 }
 
 /// A path as it is printed.
@@ -83,6 +88,7 @@ pub struct LogStore {
     pub(super) migration_is_due: bool,
     pub(super) has_failed: bool,
     pub(super) discarded: usize,
+    pub(super) integrity: Integrity,
 }
 
 /// Opens the store in `backend` and `options.directory`, or creates one if `backend` is empty. `path` names the
@@ -97,21 +103,37 @@ pub fn open_log(
     identity: Identity,
     cache_bytes: usize,
 ) -> Result<(LogStore, Recovered), OpenError> {
-    let (database, witness) = open_database(backend, path, cache_bytes)?;
-    let mut store = LogStore {
-        database,
-        witness,
-        path: path.to_owned(),
-        engine: identity.fresh,
-        compaction: Compaction::default(),
-        options,
-        segments: None,
-        migration_is_due: false,
-        has_failed: false,
-        discarded: 0,
-    };
-    let recovered = store.recover(identity)?;
+    let mut store = LogStore::unverified(backend, options, path, cache_bytes)?;
+    let recovered = store.recover(identity, false)?;
     Ok((store, recovered))
+}
+
+/// As [`open_log`], after a full disk. The process knows that it has not acknowledged the incomplete write.
+///
+/// # Errors
+/// As [`open_log`].
+pub fn reopen_log(
+    backend: impl StorageBackend,
+    options: SegmentOptions,
+    path: &Path,
+    identity: Identity,
+    cache_bytes: usize,
+) -> Result<(LogStore, Recovered), OpenError> {
+    let mut store = LogStore::unverified(backend, options, path, cache_bytes)?;
+    let recovered = store.recover(identity, true)?;
+    Ok((store, recovered))
+}
+
+/// The node that the store in `backend` belongs to; `None` if it is empty.
+///
+/// # Errors
+/// As [`open_log`].
+pub fn stored_node(backend: impl StorageBackend, path: &Path) -> Result<Option<Uuid>, OpenError> {
+    LogStore::unverified(backend, beside(path), path, 0)?.uuid(row::NODE)
+}
+
+fn beside(path: &Path) -> SegmentOptions {
+    SegmentOptions { directory: Box::new(FileDirectory::beside(path)), segment_bytes: SEGMENT_BYTES, migrate: false }
 }
 
 /// Opens the database in `backend`, or creates one if it is empty. The witness knows why a later call fails. `path` is
@@ -150,9 +172,29 @@ impl LogStore {
         identity: Identity,
         cache_bytes: usize,
     ) -> Result<(Self, Recovered), OpenError> {
-        let directory = Box::new(FileDirectory::beside(path));
-        let options = SegmentOptions { directory, segment_bytes: SEGMENT_BYTES, migrate: false };
-        open_log(backend, options, path, identity, cache_bytes)
+        open_log(backend, beside(path), path, identity, cache_bytes)
+    }
+
+    fn unverified(
+        backend: impl StorageBackend,
+        options: SegmentOptions,
+        path: &Path,
+        cache_bytes: usize,
+    ) -> Result<Self, OpenError> {
+        let (database, witness) = open_database(backend, path, cache_bytes)?;
+        Ok(Self {
+            database,
+            witness,
+            path: path.to_owned(),
+            engine: EngineId::default(),
+            compaction: Compaction::default(),
+            options,
+            segments: None,
+            migration_is_due: false,
+            has_failed: false,
+            discarded: 0,
+            integrity: Integrity::Intact,
+        })
     }
 
     /// Size in bytes of the incomplete write that was cut off the last segment when the store was opened.
@@ -182,9 +224,10 @@ impl LogStore {
         damaged(&self.path, format!("{what} does not match its checksum"))
     }
 
-    pub(super) fn recover(&mut self, identity: Identity) -> Result<Recovered, OpenError> {
+    pub(super) fn recover(&mut self, identity: Identity, is_reopened: bool) -> Result<Recovered, OpenError> {
         let empty = self.is_empty().map_err(|error| self.damaged(error))?;
         if empty {
+            self.engine = identity.fresh;
             return match self.initialise(identity) {
                 Ok(()) => Ok(Recovered { engine: identity.fresh, was_new: true, ..Recovered::default() }),
                 Err(error) => Err(self.write_refused(error)),
@@ -192,6 +235,13 @@ impl LogStore {
         }
         let (recovered, replayed) = self.read(identity)?;
         self.verify_state()?;
+        let has_peers = recovered.snapshot.as_ref().is_none_or(|snapshot| snapshot.members.voters.len() > 1);
+        let found = match &replayed {
+            _ if is_reopened => Integrity::Intact,
+            Some(replayed) => self.judge_end(replayed, has_peers)?,
+            None => self.refuse_later_segments().map(|()| Integrity::Intact)?,
+        };
+        self.load_integrity(found)?;
         replayed.map_or(Ok(()), |replayed| self.resume(replayed))?;
         Ok(recovered)
     }
@@ -215,7 +265,7 @@ impl LogStore {
         Ok(())
     }
 
-    fn write_refused(&self, error: redb::Error) -> OpenError {
+    pub(super) fn write_refused(&self, error: redb::Error) -> OpenError {
         let path = Shown(self.path.clone());
         match self.witness.first() {
             Some(failure) if failure.is_full() => OpenError::Full { path, cause: failure.cause() },

@@ -2,10 +2,10 @@
 //! write.
 
 use super::directory::segment_name;
-use super::frame::{self, Content, Origin};
+use super::frame::{self, Content, HEADER, Origin};
 use super::open::{OpenError, Shown, io_refused};
 use super::segments::{Extents, Manifest, Segments};
-use super::{LogStore, row};
+use super::{Integrity, LogStore, row};
 use bytes::Bytes;
 use redb::StorageBackend;
 use std::io;
@@ -26,6 +26,9 @@ pub(super) struct Replayed {
     tail: Option<(u64, Vec<u8>)>,
     /// Size in bytes of the incomplete write that follows the last frame.
     discarded: usize,
+    /// Length of the last segment's file, and what the last checkpoint says that it has at least.
+    file_length: u64,
+    reserved: u64,
     /// The last vote after the checkpoint.
     pub(super) vote: Option<Bytes>,
     /// Segments that the manifest does not name.
@@ -36,7 +39,9 @@ impl LogStore {
     /// Applies all segments to `log`, which holds the records of the database.
     pub(super) fn replay(&self, log: &mut Vec<(u64, Bytes)>) -> Result<Replayed, OpenError> {
         let manifest = self.meta(row::MANIFEST)?.and_then(|payload| Manifest::decode(&payload));
-        let Manifest { first, mut lengths } = manifest.ok_or_else(|| self.broken("the list of segments"))?;
+        let manifest = manifest.ok_or_else(|| self.broken("the list of segments"))?;
+        let reserved = self.meta(row::RESERVED)?.and_then(|row| manifest.decode_reserved(&row)).unwrap_or(0);
+        let Manifest { first, mut lengths } = manifest;
         let synced = lengths.pop().unwrap_or_default();
         let mut extents = Extents::new(first);
         for length in lengths {
@@ -54,42 +59,74 @@ impl LogStore {
         let discarded = bytes[content.length..].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         apply(content, &mut extents, log);
         let leftovers = self.leftovers(first, extents.last())?;
-        Ok(Replayed { extents, file, tail, discarded, vote, leftovers })
+        Ok(Replayed { extents, file, tail, discarded, file_length: bytes.len() as u64, reserved, vote, leftovers })
+    }
+
+    /// What the end of the last segment says about the log. `has_peers`: other servers can replace what is missing.
+    pub(super) fn judge_end(&self, replayed: &Replayed, has_peers: bool) -> Result<Integrity, OpenError> {
+        let &Replayed { discarded, file_length, reserved, .. } = replayed;
+        // No frame follows zeros, so a cut behind them has removed none.
+        let ends_in_zeros = discarded == 0 && file_length >= replayed.extents.active.length + HEADER as u64;
+        if file_length >= reserved || ends_in_zeros {
+            Ok(if discarded > 0 { Integrity::Torn } else { Integrity::Intact })
+        } else if has_peers {
+            Ok(Integrity::Shortened)
+        } else {
+            let what = format!("it was cut from {reserved} to {file_length} bytes");
+            Err(self.segment_damaged(replayed.extents.last(), what))
+        }
+    }
+
+    /// A database of format 1 with frames of its own beside it is a copy from before the migration.
+    pub(super) fn refuse_later_segments(&self) -> Result<(), OpenError> {
+        if !self.options.migrate {
+            return Ok(());
+        }
+        for number in self.options.directory.list().map_err(|cause| io_refused(self.path(), cause))? {
+            let bytes = self.options.directory.open(number).and_then(|file| read(&*file));
+            let bytes = bytes.map_err(|cause| io_refused(&self.segment_path(number), cause))?;
+            if frame::next_valid(&bytes, Origin { engine: self.engine, segment: number }, 0).is_some() {
+                return Err(OpenError::Outdated { path: Shown(self.path().to_owned()) });
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes room for a segment with this number. A file with unknown content is never removed.
+    pub(super) fn clear_away(&self, number: u64) -> io::Result<()> {
+        let directory = &self.options.directory;
+        let is_blank = read(&*directory.open(number)?)?.iter().all(|byte| *byte == 0);
+        if is_blank { directory.remove(number) } else { directory.orphan(number) }
     }
 
     /// Makes exactly what was replayed durable, and continues from there.
     pub(super) fn resume(&mut self, replayed: Replayed) -> Result<(), OpenError> {
-        let Replayed { extents, file, tail, discarded, vote, leftovers } = replayed;
+        let Replayed { extents, file, tail, discarded, file_length, reserved, vote, leftovers } = replayed;
         let repair = || -> io::Result<()> {
             // The rest of a torn frame must not end up between later ones.
-            file.set_len(extents.active.length)?;
+            file.write(extents.active.length, &vec![0; discarded])?;
             // After a failed sync the kernel may show a frame that it will never write.
             tail.iter().try_for_each(|(offset, frame)| file.write(*offset, frame))?;
             file.sync_data()
         };
         repair().map_err(|cause| io_refused(&self.segment_path(extents.last()), cause))?;
         for number in leftovers {
-            let removed = self.witness().saw_unless_exhausted("remove", self.options.directory.remove(number));
+            let is_covered = number < extents.last();
+            let removed = if is_covered { self.options.directory.remove(number) } else { self.clear_away(number) };
+            let removed = self.witness().saw_unless_exhausted("remove", removed);
             removed.map_err(|cause| io_refused(&self.segment_path(number), cause))?;
         }
         let mut segments = Segments::new(self.engine, self.witness().clone(), extents, file);
         (segments.vote, segments.changed) = (vote, tail.is_some());
+        segments.reserved = if file_length < reserved { 0 } else { reserved };
         self.segments = Some(segments);
         self.discarded = discarded;
         Ok(())
     }
 
     fn segment(&self, number: u64, synced: u64) -> Result<Segment, OpenError> {
-        let read = || -> io::Result<_> {
-            let file = self.options.directory.open(number)?;
-            let length = usize::try_from(file.len()?).map_err(io::Error::other)?;
-            let mut bytes = Vec::new();
-            bytes.try_reserve_exact(length)?;
-            bytes.resize(length, 0);
-            file.read(0, &mut bytes)?;
-            Ok((file, bytes))
-        };
-        let (file, bytes) = read().map_err(|cause| match cause.kind() {
+        let opened = self.options.directory.open(number).and_then(|file| Ok((read(&*file)?, file)));
+        let (bytes, file) = opened.map_err(|cause| match cause.kind() {
             io::ErrorKind::NotFound => self.segment_damaged(number, "the file is missing".to_owned()),
             _ => io_refused(&self.segment_path(number), cause),
         })?;
@@ -120,6 +157,15 @@ impl LogStore {
 }
 
 const OUTDATED: &str = "it is newer than the list of segments";
+
+fn read(file: &dyn StorageBackend) -> io::Result<Vec<u8>> {
+    let length = usize::try_from(file.len()?).map_err(io::Error::other)?;
+    let mut bytes = Vec::new();
+    bytes.try_reserve_exact(length)?;
+    bytes.resize(length, 0);
+    file.read(0, &mut bytes)?;
+    Ok(bytes)
+}
 
 fn apply(content: Content, extents: &mut Extents, log: &mut Vec<(u64, Bytes)>) {
     extents.active.length = content.length as u64;

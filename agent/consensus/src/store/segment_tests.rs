@@ -90,6 +90,7 @@ fn format_2_is_pinned() {
     write(&mut store, &[Write::Truncate(6), vote("term", true)]);
     assert_eq!(store.meta(row::FORMAT).unwrap().unwrap(), [2].as_slice());
     assert_eq!(hex(&store.meta(row::MANIFEST).unwrap().unwrap()), "010134");
+    assert_eq!(hex(&store.meta(row::RESERVED).unwrap().unwrap()), "0101340010000000000000");
     let bytes = fs::read(scratch.0.join("0000000001.segment")).unwrap();
     let frames = [
         "011500000099006cbb4887084e000106636f6d6d6974010502046669766503736978",
@@ -183,4 +184,37 @@ fn a_new_store_does_not_read_the_segments_of_one_that_was_moved_away() {
     fs::remove_file(scratch.database()).unwrap();
     drop(scratch.migrated());
     assert_eq!((scratch.open().unwrap().1.log.len(), scratch.numbers()), (4, vec![1]));
+    assert!(scratch.0.join("0000000001.segment.orphaned").exists());
+}
+
+#[test]
+fn a_database_from_before_the_migration_is_refused() {
+    let scratch = Scratch::new("unmigrated");
+    drop(scratch.open().unwrap());
+    let outdated = fs::read(scratch.database()).unwrap();
+    write(&mut scratch.migrated(), &[records(5..6, 2)]);
+    let current = fs::read(scratch.database()).unwrap();
+    fs::write(scratch.database(), outdated).unwrap();
+    assert!(scratch.refusal().contains("is older than the segments beside it"));
+    fs::write(scratch.database(), current).unwrap();
+    assert_eq!(scratch.open().unwrap().1.log.len(), 5);
+}
+
+#[test]
+fn a_cut_segment_is_remembered_until_the_host_resets_it() {
+    for (length, expected) in [(0, Integrity::Shortened), (700, Integrity::Shortened), (2000, Integrity::Intact)] {
+        let scratch = Scratch::new("cut");
+        let mut store = scratch.migrated();
+        write(&mut store, &[records(5..6, 2)]);
+        // As a kill: no last checkpoint.
+        store.has_failed = true;
+        drop(store);
+        fs::File::options().write(true).open(scratch.segment(1)).unwrap().set_len(length).unwrap();
+        write(&mut scratch.open().unwrap().0, &[]);
+        let (mut store, _) = scratch.open().unwrap();
+        assert_eq!(store.integrity(), expected, "{length} bytes");
+        write(&mut store, &[Write::Integrity(Integrity::Intact)]);
+        drop(store);
+        assert_eq!(scratch.open().unwrap().0.integrity(), Integrity::Intact);
+    }
 }

@@ -35,6 +35,16 @@ impl Manifest {
         // The numbers must not overflow while the store runs.
         (!manifest.lengths.is_empty() && manifest.first < u64::MAX / 2).then_some(manifest)
     }
+
+    /// The row with the length of the last segment's file. It repeats the manifest, so that it is void once an earlier
+    /// release, which shortens that file, has written another.
+    pub(super) fn encode_reserved(&self, length: u64) -> Vec<u8> {
+        [&self.encode()[..], &length.to_le_bytes()].concat()
+    }
+
+    pub(super) fn decode_reserved(&self, row: &[u8]) -> Option<u64> {
+        row.strip_prefix(&self.encode()[..])?.try_into().ok().map(u64::from_le_bytes)
+    }
 }
 
 /// What one segment holds.
@@ -100,6 +110,8 @@ pub(super) struct Segments {
     file: Box<dyn StorageBackend>,
     /// The file has zeros from its last frame up to here.
     allocated: u64,
+    /// The file is durably at least this long; 0 until [`Self::reserve`] has succeeded.
+    pub(super) reserved: u64,
     /// Size of the last frame.
     last_bytes: u64,
     /// What waits for the next sync. It is not written earlier, so that only one frame is ever unsynced.
@@ -112,7 +124,7 @@ pub(super) struct Segments {
 }
 
 impl Segments {
-    /// `file` ends with its last frame.
+    /// `file` has only zeros after its last frame.
     pub(super) fn new(engine: EngineId, witness: Witness, extents: Extents, file: Box<dyn StorageBackend>) -> Self {
         Self {
             engine,
@@ -120,6 +132,7 @@ impl Segments {
             allocated: extents.active.length,
             extents,
             file,
+            reserved: 0,
             last_bytes: 0,
             staged: Frame::default(),
             staged_bytes: 0,
@@ -142,7 +155,12 @@ impl Segments {
                 self.staged.vote = Some(record.clone());
                 self.vote = Some(record.clone());
             }
-            Write::Compact(_) | Write::Forget(_) | Write::Promise(_) | Write::Cluster(_) | Write::UseSegments => return,
+            Write::Compact(_)
+            | Write::Forget(_)
+            | Write::Promise(_)
+            | Write::Cluster(_)
+            | Write::UseSegments
+            | Write::Integrity(_) => return,
         }
         self.changed = true;
     }
@@ -185,7 +203,22 @@ impl Segments {
     /// Continues in an empty file.
     pub(super) fn continue_in(&mut self, file: Box<dyn StorageBackend>) {
         self.extents.seal();
-        (self.file, self.allocated) = (file, 0);
+        (self.file, self.allocated, self.reserved) = (file, 0, 0);
+    }
+
+    /// Gives the file its full length, without allocating it. No power failure shortens it after that, so a shorter one
+    /// is damaged. Returns whether a checkpoint has to record that.
+    pub(super) fn reserve(&mut self, segment_bytes: u64) -> io::Result<bool> {
+        if self.reserved > 0 {
+            return Ok(false);
+        }
+        let grown = self.file.set_len(segment_bytes.max(self.allocated));
+        if self.witness.saw_unless_exhausted("grow", grown)?.is_none() {
+            return Ok(false);
+        }
+        self.witness.saw("sync", self.file.sync_data())?;
+        self.reserved = segment_bytes;
+        Ok(true)
     }
 
     /// Writes zeros ahead of the frames, so that the sync of a frame has no metadata to write. On a full disk, frames

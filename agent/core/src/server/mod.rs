@@ -16,8 +16,10 @@ pub mod reconcile;
 pub mod replica;
 pub mod reports;
 pub mod role;
+mod sampler;
 pub mod tags;
 pub(crate) mod trust;
+mod verifier;
 pub mod voters;
 
 #[cfg(test)]

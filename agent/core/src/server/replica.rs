@@ -12,9 +12,10 @@ use super::health::Pulse;
 use super::log_time::LogClock;
 use super::notices::Notices;
 use super::reads::{CatchUp, Reads};
+use super::sampler::Sampler;
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::unserved::Unserved;
-use crate::view::{Leader, OUTDATED_AFTER, Server, View};
+use crate::view::{Leader, OUTDATED_AFTER, SILENT_AFTER, Server, View};
 use failover::Failover;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -22,6 +23,7 @@ use lictor_catalog::command::SEGMENTS_LEVEL;
 use lictor_catalog::model::NodeName;
 use lictor_catalog::{Command, Entry, Index, Outcome, Store, Touched, Watch};
 use lictor_consensus::lease::Lease;
+use lictor_consensus::store::REBUILD;
 use lictor_consensus::{
     Batch, Claim, Committed, Engine, EngineId, Envelope, Members, News, Ready, Refused, Status, Write,
 };
@@ -59,18 +61,21 @@ pub enum Diverging {
     /// Written by a release that this one cannot read.
     #[error("log entry {index}: {cause}")]
     Unreadable { index: Index, cause: lictor_catalog::command::Unreadable },
-    #[error(
-        "the snapshot at index {0} was installed, but its catalog is not here: this is a bug of lictor; empty the data directory \
-         and start again, the server is copied from the others"
-    )]
+    #[error("the snapshot at index {0} was installed, but its catalog is not here: this is a bug of lictor. {REBUILD}")]
     NoState(Index),
-    /// When the log is opened, damage inside the newest batch looks like a torn write; only the leader can tell the
-    /// difference.
+    /// Only the leader can tell that a log is an older copy. A [`Role`](super::role::Role) repairs that instead of stopping.
     #[error(
-        "the consensus log lost records that were synced: it ends at index {last}, this server had acknowledged index {told}; check \
-         the disk, empty the data directory and start again, the server is copied from the others"
+        "the consensus log lost records that were synced: it ends at index {last}, this server had acknowledged index {told}"
     )]
     Forgotten { last: Index, told: Index },
+    #[error("the end of the consensus log is missing, and no other server has it. {REBUILD}")]
+    Shortened,
+    #[error(
+        "this server's data differs from that of a majority of the servers, and is kept. It may hold writes that they have \
+         lost. To go on with their data, move the directory raft out of the data directory and restart. To go on with this \
+         server's, stop the others, restart it, and run `lictor operator raft recover` here"
+    )]
+    Outvoted,
 }
 
 /// See the module documentation.
@@ -106,6 +111,7 @@ pub struct Replica {
     deferred: Deferred,
     notices: Notices<Envelope>,
     failover: Failover,
+    sampler: Sampler,
     diverging: Option<Diverging>,
 }
 
@@ -144,6 +150,7 @@ impl Replica {
             deferred: Deferred::default(),
             notices: Notices::new(),
             failover: Failover::default(),
+            sampler: Sampler::default(),
             diverging: None,
         }
     }
@@ -193,6 +200,18 @@ impl Replica {
         }
     }
 
+    /// The voters whose node runs with another log store now.
+    pub(super) fn replaced_voters(&self) -> Vec<EngineId> {
+        let engine_of = |node| self.peers.get(node).filter(|peer| peer.alive)?.engine;
+        let voters = self.status.members.voters.iter();
+        let replaced = voters.filter(|voter| engine_of(&voter.node).is_some_and(|engine| engine != voter.engine));
+        replaced.map(|voter| voter.engine).collect()
+    }
+
+    pub(super) fn knows(&self, peers: &BTreeMap<Uuid, Peer>) -> bool {
+        self.peers == *peers
+    }
+
     /// Takes the current addresses of the servers from gossip.
     pub fn peers(&mut self, peers: BTreeMap<Uuid, Peer>) {
         if self.peers != peers {
@@ -222,6 +241,34 @@ impl Replica {
             }
             Err(refused) => tracing::debug!("refused a message from {from}: {refused}"),
         }
+    }
+
+    /// Takes over the handling of a [`Diverging::Forgotten`] that the last message has shown. Also returns its epoch.
+    pub(super) fn take_loss(&mut self) -> Option<(Diverging, u64)> {
+        Some((self.diverging.take()?, self.engine.status().epoch))
+    }
+
+    /// See [`Engine::fingerprint`]; `None` unless the entry is committed.
+    pub(super) fn fingerprint(&self, index: Index) -> Option<u32> {
+        self.engine.fingerprint(index).filter(|_| index <= self.status.committed)
+    }
+
+    pub(super) const fn request_sample(&mut self, time_ms: u64, now: Instant) {
+        self.sampler.request(time_ms, now);
+    }
+
+    pub(super) fn take_sample(&mut self, now: Instant) -> Option<Store> {
+        self.sampler.take((self.status.applied >= self.status.told).then_some(&self.store), now)
+    }
+
+    /// Whether this follower has applied all that its present leader had committed when it was asked.
+    pub(super) const fn has_caught_up(&self) -> bool {
+        self.catch_up.done && self.status.settled
+    }
+
+    /// On the leader: whether a peer responds.
+    pub(super) fn hears(&self, peer: EngineId, now: Instant) -> bool {
+        self.pulse.heard_within(peer, SILENT_AFTER / 4, now)
     }
 
     pub fn news(&mut self, peer: EngineId, news: News) {
@@ -497,7 +544,7 @@ impl Replica {
 
     /// The address of a log store, as gossip knows it: a server that is being added does not know the members yet, and
     /// a node whose directory was emptied must not get the messages of its former store.
-    fn address(&self, peer: EngineId) -> Option<SocketAddr> {
+    pub(super) fn address(&self, peer: EngineId) -> Option<SocketAddr> {
         self.peers.values().find(|found| found.engine == Some(peer)).map(|found| found.rpc)
     }
 
@@ -506,6 +553,7 @@ impl Replica {
         match committed {
             Committed::Command { index, command } => {
                 let entry = Entry::decode(&command).map_err(|cause| Diverging::Unreadable { index, cause })?;
+                self.sampler.before_entry(entry.time_ms, &self.store);
                 let applied = self.store.apply(index, &entry);
                 self.nodes_changed |= applied.touched.all || applied.touched.watches.contains(&Watch::Nodes);
                 self.replaced |= applied.touched.all;

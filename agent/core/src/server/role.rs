@@ -3,17 +3,22 @@
 //!
 //! No socket, disk or clock: messages, membership changes and time come in, effects go out.
 
+mod history;
+mod integrity;
 mod membership;
 pub mod operate;
 pub mod recovery;
 mod sessions;
 mod strangers;
 
+pub use history::History;
+
 use super::claims::Claims;
 use super::reconcile::Reconciler;
 use super::replica::{Diverging, Peer, Replica};
 use super::reports::Reports;
 use super::tags::{OwnServer, ServerTags};
+use super::verifier::Verifier;
 use super::voters::{Electorate, Progress, keeps_quorum};
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::unserved::Unserved;
@@ -48,9 +53,10 @@ const REASON_LASTS: Duration = Duration::from_secs(1);
 const CLOCK_OFF_MAX_MS: u64 = 10_000;
 /// Maximum number of writes in one pass; the next pass continues.
 const WRITES_A_PASS: usize = 256;
-/// Batch numbers of writes that bypass the engine, whose own numbers start at 1: a cluster id, a recovered state and a
-/// promise.
+/// Batch numbers of writes that bypass the engine, whose own numbers start at 1: a cluster id, the log's integrity, a
+/// recovered state and a promise.
 const FOUNDED: u64 = 0;
+const INTEGRITY: u64 = u64::MAX - 2;
 const RECOVERED: u64 = u64::MAX - 1;
 const PROMISED: u64 = u64::MAX;
 
@@ -119,6 +125,8 @@ pub struct Role {
     engine: EngineId,
     cluster: Option<Uuid>,
     replica: Option<Replica>,
+    verifier: Verifier,
+    history: History,
     bootstrap: Bootstrap,
     next_poll: Instant,
     /// Why there is no cluster yet.
@@ -177,6 +185,8 @@ impl Role {
             engine,
             cluster,
             replica,
+            verifier: Verifier::new(engine, rng.number()),
+            history: History::None,
             bootstrap,
             next_poll: now,
             waiting: None,
@@ -248,7 +258,8 @@ impl Role {
                 (member.id, Peer { name: member.name.clone(), rpc: tags.rpc, engine, alive })
             })
             .collect();
-        if let Some(replica) = &mut self.replica {
+        if let Some(replica) = self.replica.as_mut().filter(|replica| !replica.knows(&peers)) {
+            self.verifier.report_now();
             replica.peers(peers);
         }
     }
@@ -289,17 +300,16 @@ impl Role {
                 self.found(cluster, None, now, effects);
             }
         }
-        if let Some(replica) = &mut self.replica
-            && cluster == self.cluster
-        {
-            replica.envelope(from, envelope, state, now);
+        if cluster == self.cluster {
+            self.deliver(from, envelope, state, now, effects);
         }
     }
 
     /// A message about bootstrapping. Servers that lag are still answered after the start. Messages that arrive while
     /// the cluster id is being written are dropped; they are repeated.
     pub fn bootstrap(&mut self, message: BootstrapMessage, now: Instant, effects: &mut Vec<Effect>) {
-        if self.recovering.is_some() || (self.cluster.is_some() && !self.bootstrap.has_joined()) {
+        let is_writing = self.recovering.is_some() || (self.cluster.is_some() && !self.bootstrap.has_joined());
+        if is_writing || self.bootstrap_obstacle().is_some() {
             return;
         }
         let outputs = self.bootstrap.receive(message);
@@ -328,6 +338,7 @@ impl Role {
 
     pub fn stored(&mut self, batch: u64, now: Instant, effects: &mut Vec<Effect>) {
         match (batch, self.cluster, &mut self.replica) {
+            (INTEGRITY, ..) => {}
             (RECOVERED, ..) => self.recovered(now, effects),
             (FOUNDED, Some(cluster), _) => self.bootstrap.joined(cluster),
             (PROMISED, ..) => {
@@ -345,13 +356,15 @@ impl Role {
         self.replica.as_ref().is_some_and(Replica::serves)
     }
 
-    /// The other living voter whose log reaches furthest, as far as the leader knows.
-    fn heir(&self) -> Option<EngineId> {
-        let status = self.replica.as_ref()?.status();
+    /// The other living voter whose log reaches furthest, as far as the leader knows. Gossip takes seconds to notice
+    /// a failure, so those that respond come first.
+    fn heir(&self, now: Instant) -> Option<EngineId> {
+        let replica = self.replica.as_ref()?;
+        let status = replica.status();
         let others = status.members.voters.iter().filter(|voter| voter.engine != self.engine);
         let living = others.filter(|voter| alive(&self.members, voter) && !self.is_leaving(voter));
         living
-            .max_by_key(|voter| status.progress.get(&voter.engine).copied().unwrap_or_default())
+            .max_by_key(|voter| (replica.hears(voter.engine, now), status.progress.get(&voter.engine)))
             .map(|voter| voter.engine)
     }
 
@@ -370,7 +383,7 @@ impl Role {
     /// leadership now.
     pub fn waits_to_leave(&mut self, offer: bool, now: Instant, effects: &mut Vec<Effect>) -> bool {
         self.leaving = true;
-        let heir = self.heir();
+        let heir = self.heir(now);
         let Some(replica) = &mut self.replica else { return false };
         let status = replica.status();
         let needed = status.members.is_voter(self.engine) && heir.is_some();
@@ -424,6 +437,7 @@ impl Role {
         let Some(replica) = &mut self.replica else { return Ok(()) };
         replica.timer(now);
         replica.finish(now, effects)?;
+        self.verify(now, effects)?;
         self.mind_leader(now);
         if !self.orders.is_empty() {
             self.carry_out_orders(now, effects);
@@ -532,9 +546,11 @@ impl Role {
         }
         let confirmed = self.members.iter().filter_map(|member| self.candidate(member));
         let candidates: Vec<Candidate> = confirmed.chain(self.established.iter().copied()).collect();
-        let outputs = self.bootstrap.poll(now, &candidates, &mut self.rng);
-        self.carry_out(outputs, now, effects);
-        let waiting = self.bootstrap.waiting();
+        let waiting = self.bootstrap_obstacle().or_else(|| {
+            let outputs = self.bootstrap.poll(now, &candidates, &mut self.rng);
+            self.carry_out(outputs, now, effects);
+            self.bootstrap.waiting()
+        });
         match (waiting, &mut self.waiting) {
             (Some(reason), Some(told)) if reason == told.reason => {
                 // Most reasons are gone with the next message: log only those that last.
@@ -644,8 +660,11 @@ impl Role {
     }
 }
 
+/// A node that has returned with another log is not that voter any more.
 fn alive(members: &[Member], voter: &Voter) -> bool {
-    members.iter().any(|member| member.id == voter.node && member.status == MemberStatus::Alive)
+    let has_log =
+        |member| ServerTags::of(member).and_then(|tags| tags.engine).is_none_or(|engine| engine == voter.engine);
+    members.iter().any(|member| member.id == voter.node && member.status == MemberStatus::Alive && has_log(member))
 }
 
 fn no_leader(ticket: Ticket) -> Effect {

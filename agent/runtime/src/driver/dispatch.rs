@@ -481,6 +481,7 @@ impl Host for Dispatcher {
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {
         /// Where clients change what DNS shows.
         const SHOWN: [&str; 3] = ["/v1/catalog/", "/v1/query", "/v1/txn"];
+        let _in_flight = (!waiting).then(|| self.handle.in_flight.subscribe());
         let answered = match waiting {
             true => self.client.call(to, forwarded, true).await,
             false => self.client.call_soon(to, forwarded).await,
@@ -494,6 +495,7 @@ impl Host for Dispatcher {
     }
 
     async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
+        let _in_flight = self.handle.in_flight.subscribe();
         let response = self.asked(self.client.submit(to, submission).await)?;
         self.followed.submitted(&submission.command, &response, clock::now());
         Ok(response)

@@ -52,6 +52,8 @@ pub struct Handle {
     pub applied: watch::Sender<u64>,
     /// Signals that the agent is about to stop.
     pub(crate) stopping: watch::Sender<()>,
+    /// Has a receiver for each write and each forwarded request that a stop waits for.
+    pub(crate) in_flight: watch::Sender<()>,
     tickets: AtomicU64,
     waiting: Mutex<Waiting>,
 }
@@ -79,6 +81,7 @@ impl Handle {
             leadership: watch::Sender::new(0),
             applied: watch::Sender::new(0),
             stopping: watch::Sender::new(()),
+            in_flight: watch::Sender::new(()),
             tickets: AtomicU64::new(1),
             waiting: Mutex::default(),
         }
@@ -145,6 +148,7 @@ impl Handle {
             Command::Prepared(_) => Some(meter::Event::PreparedApply),
             _ => None,
         };
+        let _in_flight = self.in_flight.subscribe();
         self.meter.count(meter::Event::RaftApply, 1);
         let begun = clock::now();
         let answer = self.ask(deadline, |ticket| Event::Write { ticket, command }).await;

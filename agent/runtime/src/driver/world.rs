@@ -15,19 +15,25 @@ use crate::storage::keyring;
 use crate::telemetry::meter::Event as Figure;
 use lictor_api::conditions::Source;
 use lictor_api::forward::{self, By};
-use lictor_api::hub;
+use lictor_api::{hub, rpc};
+use lictor_catalog::{Command, Store};
 use lictor_consensus::News;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_core::effect::{Effect, Ending, Job, ServerClaim};
 use lictor_core::event::Event;
+use lictor_core::report::{Digest, ReplicaReport};
 use lictor_core::view::{LocalView, View};
 use lictor_gossip::{Key, MemberStatus};
-use lictor_local::SyncTicket;
 use lictor_local::checks::Probe;
+use lictor_local::{Credential, SyncTicket};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
+use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
+
+/// By then, later reports have replaced it.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Everything that an agent's effects need.
 pub struct World {
@@ -68,6 +74,8 @@ impl World {
                 }
             }
             Effect::Bootstrap { address, message } => self.bootstrap(address, message),
+            Effect::Report { address, report } => self.report(address, &report),
+            Effect::Digest(store) => self.digest(store),
             Effect::ConfirmServer(claim) => self.confirm_server(claim),
             Effect::Cluster(cluster) => self.client.introduce(|hello| hello.cluster = Some(cluster)),
             Effect::Store(job) => {
@@ -96,18 +104,7 @@ impl World {
             Effect::PublishLocal(local) => self.publish_local(local),
             Effect::Answer { ticket, answer } => self.handle.answer(ticket, answer),
             Effect::Fetch { ticket, known } => self.fetch(ticket, known),
-            Effect::Push { ticket, command, credential } => {
-                let dispatcher = Arc::clone(&self.dispatcher);
-                tokio::spawn(async move {
-                    let tell = |event| {
-                        let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
-                    };
-                    let token = dispatcher.speakers.credential(&credential);
-                    let by = By::Token(&token);
-                    let result = forward::submit(&*dispatcher, command, by, || tell(Event::Held)).await;
-                    tell(Event::Pushed { ticket, result });
-                });
-            }
+            Effect::Push { ticket, command, credential } => self.push(ticket, command, credential),
             Effect::Told { after } => self.handle.meter.took(Figure::ToCatalog, after),
             Effect::Conditions(found) => self.handle.meter.conditions.set(Source::StateMachine, found, clock::now()),
             Effect::Wan(effect) => {
@@ -125,6 +122,18 @@ impl World {
             if let Err(failed) = client.bootstrap(address, &message).await {
                 tracing::debug!("a bootstrap message to {address} was lost: {failed:?}");
             }
+        });
+    }
+
+    fn report(&self, address: SocketAddr, report: &ReplicaReport) {
+        let (client, body) = (Arc::clone(&self.client), rpc::encode(report));
+        tokio::spawn(async move { client.request(address, rpc::REPLICA, body, REPORT_TIMEOUT).await });
+    }
+
+    fn digest(&self, store: Store) {
+        let handle = Arc::clone(&self.handle);
+        tokio::task::spawn_blocking(move || {
+            let _ = handle.mailbox.push(Lane::Disk, Event::Digest(Digest::of(&store)));
         });
     }
 
@@ -194,6 +203,18 @@ impl World {
             self.peers.clone_from(&peers);
             self.files.keep_peers(peers);
         }
+    }
+
+    fn push(&self, ticket: SyncTicket, command: Command, credential: Credential) {
+        let dispatcher = Arc::clone(&self.dispatcher);
+        tokio::spawn(async move {
+            let tell = |event| {
+                let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
+            };
+            let token = dispatcher.speakers.credential(&credential);
+            let result = forward::submit(&*dispatcher, command, By::Token(&token), || tell(Event::Held)).await;
+            tell(Event::Pushed { ticket, result });
+        });
     }
 
     fn fetch(&self, ticket: SyncTicket, known: Option<u64>) {

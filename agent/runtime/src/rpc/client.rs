@@ -274,10 +274,7 @@ impl Client {
         };
         sender.ready().await.or(Err(Failed::NotSent)).inspect_err(note)?;
         let asked = async {
-            let response = post(&mut sender, path, full(body())).await.map_err(|error| {
-                // A request that was never sent is reported as cancelled.
-                if error.is_canceled() { Failed::NotSent } else { Failed::Lost }
-            })?;
+            let response = post(&mut sender, path, full(body())).await.map_err(|error| failure(&error))?;
             if response.status() != StatusCode::OK {
                 return Err(refusal(response).await);
             }
@@ -478,6 +475,14 @@ impl Client {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
+}
+
+/// A request that was never sent is reported as cancelled. One that a stopping server has not read gets its GOAWAY.
+fn failure(error: &hyper::Error) -> Failed {
+    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<h2::Error>());
+    let is_unread =
+        |cause: &h2::Error| cause.is_go_away() && cause.is_remote() && cause.reason() == Some(h2::Reason::NO_ERROR);
+    if error.is_canceled() || cause.is_some_and(is_unread) { Failed::NotSent } else { Failed::Lost }
 }
 
 fn class_of(path: &str) -> Class {

@@ -35,7 +35,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -69,23 +69,34 @@ pub(super) struct Connection {
     pub(super) batched: Arc<Semaphore>,
 }
 
-/// Serves the port until the task is dropped.
+/// Serves the port until the task is dropped, or the agent is about to stop.
 pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
+    let mut stopping = dispatcher.handle.stopping.subscribe();
     loop {
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
-        let (stream, _) = listener::next_client(|| listener.accept()).await;
+        let (stream, _) = tokio::select! {
+            client = listener::next_client(|| listener.accept()) => client,
+            _ = stopping.changed() => return,
+        };
+        let stopping = stopping.clone();
         dispatcher.handle.meter.count(Figure::RpcAccept, 1);
         let (dispatcher, tls, bytes) = (Arc::clone(&dispatcher), Arc::clone(&tls), Arc::clone(&bytes));
         tokio::spawn(async move {
-            connection(stream, dispatcher, &tls, bytes).await;
+            connection(stream, dispatcher, &tls, bytes, stopping).await;
             drop(place);
         });
     }
 }
 
-async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls, bytes: Arc<Semaphore>) {
+async fn connection(
+    stream: TcpStream,
+    dispatcher: Arc<Dispatcher>,
+    tls: &Tls,
+    bytes: Arc<Semaphore>,
+    mut stopping: watch::Receiver<()>,
+) {
     let _ = stream.set_nodelay(true);
     let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
     let caller = Caller::new(session.peer(), session.encrypted);
@@ -117,10 +128,13 @@ async fn connection(stream: TcpStream, dispatcher: Arc<Dispatcher>, tls: &Tls, b
     );
     let drained = pin!(async {
         let open_for = session.remaining().checked_sub(DRAIN).unwrap_or(DRAIN);
-        if timeout(open_for, serving.as_mut()).await.is_err() {
-            serving.as_mut().graceful_shutdown();
-            let _ = serving.await;
+        tokio::select! {
+            _ = serving.as_mut() => return,
+            _ = timeout(open_for, stopping.changed()) => {}
         }
+        // The caller learns which requests were not read, and may send those elsewhere.
+        serving.as_mut().graceful_shutdown();
+        let _ = serving.await;
     });
     tokio::select! {
         () = unless_silent(drained, || caller.hello().is_some() || caller.remote().is_some(), GREETING_TIMEOUT) => {}
@@ -235,6 +249,11 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
         Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
         Endpoint::State => state(body, dispatcher, caller).await?,
         Endpoint::Bootstrap => bootstrap(body, connection).await?,
+        Endpoint::Replica => {
+            let report = connection.message(body, MESSAGE_MAX).await?;
+            let _ = dispatcher.handle.mailbox.push(Lane::Consensus, Event::Report(report));
+            reply(StatusCode::OK, Bytes::new())
+        }
     })
 }
 

@@ -9,6 +9,7 @@
 //! raft/log.redb        servers: vote and snapshot, and the log below feature level 7
 //! raft/*.segment       servers: the log
 //! local.redb           what is registered with this agent, and the status of its checks
+//! local.commits        how many batches that file must have
 //! acl-tokens.json      the agent's own tokens that were set over the API
 //! auto-config.json     settings from the servers
 //! parts                client agents: what is known of the services and nodes that were asked for
@@ -16,6 +17,8 @@
 //! ```
 
 use crate::os::clock;
+use lictor_consensus::file::FileBackend;
+use lictor_consensus::store::{OpenError, stored_node};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Write as _};
@@ -32,13 +35,11 @@ const PEERS_MAX: usize = 256;
 pub enum DataDirError {
     #[error("data directory {dir}: another agent is running in it; stop that one, or give this one its own data_dir")]
     InUse { dir: PathBuf },
-    #[error(
-        "data directory: cannot {what} {path}: {cause}; make it writable for this user, or choose another data_dir"
-    )]
+    #[error("data directory: cannot {what} {path}: {cause}; {}, or choose another data_dir", remedy(cause))]
     Io { what: &'static str, path: PathBuf, cause: io::Error },
     #[error(
         "data directory: {path} holds {found:?}, which is not a node id (a UUID); is this a directory of another program? \
-         Choose another data_dir, or remove the file to give the node a new id"
+         Choose another data_dir, or remove the file: a server then takes the id in its log, and a client agent a new one"
     )]
     BadNodeId { path: PathBuf, found: String },
     #[error(
@@ -46,12 +47,23 @@ pub enum DataDirError {
          remove node_id from the configuration, or the file if the node is really another one now"
     )]
     OtherNodeId { path: PathBuf, kept: Uuid, given: Uuid },
+    /// The node id is missing, and the log cannot be asked for it.
+    #[error(transparent)]
+    Log(#[from] OpenError),
+}
+
+fn remedy(cause: &io::Error) -> &'static str {
+    match cause.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space",
+        _ => "make it writable for this user",
+    }
 }
 
 /// The file that a running agent has locked.
 const LOCK: &str = "lock";
 
 const STARTS: &str = "starts";
+const LOG_STORE: &str = "raft/log.redb";
 
 /// [`DataDir::starts`] of the agent that has last opened this directory.
 pub(crate) fn last_start(path: &Path) -> Option<u64> {
@@ -85,7 +97,7 @@ impl DataDir {
             move |cause| DataDirError::Io { what, path, cause }
         };
         for dir in [path.to_owned(), path.join("raft")] {
-            DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(io("create", &dir))?;
+            create_directory(&dir).map_err(io("create", &dir))?;
         }
         let lock_path = path.join(LOCK);
         let mut options = OpenOptions::new();
@@ -107,7 +119,7 @@ impl DataDir {
 
     #[must_use]
     pub fn log_store(&self) -> PathBuf {
-        self.path.join("raft/log.redb")
+        self.path.join(LOG_STORE)
     }
 
     #[must_use]
@@ -138,15 +150,32 @@ impl DataDir {
 }
 
 fn read(path: &Path) -> Result<Option<String>, DataDirError> {
-    match fs::read_to_string(path) {
-        Ok(text) => Ok(Some(text)),
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(cause) => Err(DataDirError::Io { what: "read", path: path.to_owned(), cause }),
     }
 }
 
+/// Whether a file exists and is not empty. If that cannot be found out, opening it reports why.
+pub(super) fn has_content(path: &Path) -> bool {
+    path.metadata().map_or_else(|error| error.kind() != io::ErrorKind::NotFound, |file| file.len() > 0)
+}
+
+/// Creates a private directory and its parents, so that they survive a power failure.
+fn create_directory(path: &Path) -> io::Result<()> {
+    let missing: Vec<_> = path.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    missing.into_iter().try_for_each(|dir| match File::open(dir.join("..")) {
+        // A parent may be writable without being readable.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        parent => parent?.sync_all(),
+    })
+}
+
 fn keep_node_id(path: &Path, given: Option<Uuid>) -> Result<Uuid, DataDirError> {
-    if let Some(text) = read(path)? {
+    let log = path.with_file_name(LOG_STORE);
+    if let Some(text) = read(path)?.filter(|text| !(text.trim().is_empty() && has_content(&log))) {
         let Ok(kept) = text.trim().parse() else {
             return Err(DataDirError::BadNodeId { path: path.to_owned(), found: text.trim().to_owned() });
         };
@@ -155,8 +184,12 @@ fn keep_node_id(path: &Path, given: Option<Uuid>) -> Result<Uuid, DataDirError> 
             _ => Ok(kept),
         };
     }
-    let id = match given {
-        Some(given) => given,
+    let known = match given {
+        None if has_content(&log) => stored_node(FileBackend::open(&log)?, &log)?,
+        given => given,
+    };
+    let id = match known {
+        Some(known) => known,
         None => random_uuid().map_err(|cause| DataDirError::Io {
             what: "generate a node id for",
             path: path.to_owned(),
@@ -175,7 +208,7 @@ fn keep_node_id(path: &Path, given: Option<Uuid>) -> Result<Uuid, DataDirError> 
 /// The system's error; the old file stays.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(parent) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
+        create_directory(parent)?;
     }
     replace_via(path, &path.with_extension("new"), content)?;
     File::open(path.with_file_name("."))?.sync_all()

@@ -4,39 +4,65 @@ use super::datadir::{self, DataDir};
 use super::disk::Reopen;
 use lictor_catalog::Store;
 use lictor_catalog::store::Restore;
-use lictor_config::Resolved;
 use lictor_consensus::EngineId;
 use lictor_consensus::file::{self, FileBackend, FileDirectory};
 use lictor_consensus::store::{
-    Identity as StoreIdentity, LogStore, OpenError, Recovered, SEGMENT_BYTES, SegmentOptions, Storage, Volatile,
-    open_log,
+    Directory as _, Identity as StoreIdentity, Integrity, LogStore, OpenError, REBUILD, Recovered, SEGMENT_BYTES,
+    SegmentOptions, Shown, Storage, Volatile, open_log, reopen_log,
 };
+use std::io;
 use std::path::Path;
 use uuid::Uuid;
 
 /// Cache size of the log store in bytes. It is small because the log is read only at the start.
 const STORE_CACHE: usize = 1 << 20;
-/// Opens the log store, or an empty one in memory for `-dev`.
-pub(crate) fn open(
-    config: &Resolved,
-    data_dir: Option<&DataDir>,
-    node: Uuid,
-) -> Result<(Recovered, Store, Box<dyn Storage>), String> {
+
+/// A log store, and what it held.
+pub(crate) struct OpenLog {
+    pub(crate) storage: Box<dyn Storage>,
+    pub(crate) found: Recovered,
+    /// The catalog at the snapshot.
+    pub(crate) store: Store,
+    pub(crate) integrity: Integrity,
+    /// The remains of an earlier log are beside it.
+    pub(crate) has_orphans: bool,
+}
+
+/// Opens the log store, or an empty one in memory for `-dev`. `joins`: other servers may be able to replace a lost log.
+pub(crate) fn open(data_dir: Option<&DataDir>, node: Uuid, joins: bool) -> Result<OpenLog, String> {
     let fresh = fresh_engine()?;
-    let (found, storage, store): (_, Box<dyn Storage>, Store) = match data_dir {
-        None => (Volatile::recovered(fresh), Box::new(Volatile), Store::default()),
+    let log = match data_dir {
+        None => OpenLog {
+            storage: Box::new(Volatile),
+            found: Volatile::recovered(fresh),
+            store: Store::default(),
+            integrity: Integrity::Intact,
+            has_orphans: false,
+        },
         Some(dir) => {
             let path = dir.log_store();
-            let (log, found) = open_store(&path, StoreIdentity { fresh, node }).map_err(|error| error.to_string())?;
+            let (log, found) =
+                open_store(&path, StoreIdentity { fresh, node }, joins).map_err(|error| error.to_string())?;
             let store = recover_state(&log, &path)?;
             if found.log.is_empty() && store.index().0 == 0 {
                 super::takeover::warn_of_server_log(dir.path());
             }
-            (found, Box::new(log), store)
+            let has_orphans = has_orphans(&path).map_err(|cause| unreadable(&path, cause).to_string())?;
+            OpenLog { integrity: log.integrity(), storage: Box::new(log), found, store, has_orphans }
         }
     };
-    tracing::info!(engine = %found.engine, entries = found.log.len(), index = %store.index(), server = config.server, "log opened");
-    Ok((found, store, storage))
+    let OpenLog { found, store, .. } = &log;
+    tracing::info!(engine = %found.engine, entries = found.log.len(), index = %store.index(), server = true, "log opened");
+    Ok(log)
+}
+
+fn has_orphans(database: &Path) -> io::Result<bool> {
+    let entries = std::fs::read_dir(database.with_file_name("."))?.collect::<io::Result<Vec<_>>>()?;
+    Ok(entries.iter().any(|entry| entry.path().extension().is_some_and(|extension| extension == file::ORPHANED)))
+}
+
+fn unreadable(path: &Path, cause: io::Error) -> OpenError {
+    OpenError::Io { path: Shown(path.to_owned()), cause }
 }
 
 fn fresh_engine() -> Result<EngineId, String> {
@@ -47,38 +73,19 @@ fn fresh_engine() -> Result<EngineId, String> {
 
 /// Opens the log store. A new one is created under a temporary name and renamed once it is complete, so that an
 /// interrupted first start leaves nothing that looks like a damaged log.
-fn open_store(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recovered), OpenError> {
-    if !path.exists() || path.metadata().is_ok_and(|file| file.len() == 0) {
-        set_segments_aside(path)?;
-    }
-    if !path.exists() {
+fn open_store(path: &Path, identity: StoreIdentity, joins: bool) -> Result<(LogStore, Recovered), OpenError> {
+    if !datadir::has_content(path) {
+        set_remains_aside(path, joins)?;
         let unfinished = path.with_extension("unfinished");
         // An earlier start may have left an unfinished file. If it cannot be removed, creating the log reports why.
         let _ = std::fs::remove_file(&unfinished);
         drop(LogStore::open(FileBackend::open(&unfinished)?, &unfinished, identity, STORE_CACHE)?);
         file::rename(&unfinished, path)?;
     }
-    open_made(path, identity)
-}
-
-/// Renames segments that have lost their database. The new store would overwrite them.
-fn set_segments_aside(database: &Path) -> Result<(), OpenError> {
-    let count = FileDirectory::beside(database).set_aside()?;
-    if count > 0 {
-        tracing::warn!(
-            "{} is missing or empty, so this server starts with an empty log. Its {count} segments are kept as *.orphaned: \
-             delete them once the server has its data again",
-            database.display()
-        );
-    }
-    Ok(())
-}
-
-fn open_made(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recovered), OpenError> {
-    let directory = Box::new(FileDirectory::beside(path));
-    let options = SegmentOptions { directory, segment_bytes: SEGMENT_BYTES, migrate: true };
-    let (log, found) = open_log(FileBackend::open(path)?, options, path, identity, STORE_CACHE)?;
-    if log.discarded_bytes() > 0 {
+    let (log, found) = open_log(FileBackend::open(path)?, options(path), path, identity, STORE_CACHE)?;
+    if log.integrity() == Integrity::Shortened {
+        tracing::error!("the end of the log is missing; it is copied from the other servers. Check the disk");
+    } else if log.discarded_bytes() > 0 {
         tracing::warn!(
             bytes = log.discarded_bytes(),
             "discarded an incomplete write at the end of the log, which is expected after a crash or a full disk"
@@ -87,14 +94,34 @@ fn open_made(path: &Path, identity: StoreIdentity) -> Result<(LogStore, Recovere
     Ok((log, found))
 }
 
+/// Renames what is left of a store whose database is missing or empty.
+fn set_remains_aside(database: &Path, joins: bool) -> Result<(), OpenError> {
+    let segments = FileDirectory::beside(database);
+    let exists = database.symlink_metadata().is_ok();
+    if !exists && segments.list().map_err(|cause| unreadable(database, cause))?.is_empty() {
+        return Ok(());
+    }
+    if !joins {
+        return Err(OpenError::Damaged { path: Shown(database.to_owned()), what: "it is missing or empty".to_owned() });
+    }
+    let count = segments.set_aside()?;
+    if exists {
+        file::orphan(database).map_err(|cause| unreadable(database, cause))?;
+    }
+    tracing::warn!(
+        "{} is missing or empty, so this server starts with an empty log. Its {count} segments are kept as *.orphaned: \
+         delete them once the server has its data again",
+        database.display()
+    );
+    Ok(())
+}
+
+fn options(database: &Path) -> SegmentOptions {
+    SegmentOptions { directory: Box::new(FileDirectory::beside(database)), segment_bytes: SEGMENT_BYTES, migrate: true }
+}
+
 fn recover_state(log: &LogStore, path: &Path) -> Result<Store, String> {
-    let damaged = |cause: String| {
-        format!(
-            "{}: the stored catalog is damaged ({cause}); with other servers alive, empty the data directory and start again: \
-             it is copied from them. With none, restore a backup",
-            path.display()
-        )
-    };
+    let damaged = |cause: String| format!("{}: the stored catalog is damaged ({cause}). {REBUILD}", path.display());
     let mut restore = Restore::new();
     let mut empty = true;
     for chunk in log.chunks().map_err(|error| error.to_string())? {
@@ -112,11 +139,13 @@ pub(crate) fn reopening(data_dir: Option<&DataDir>, node: Uuid, engine: Option<E
     Box::new(move || {
         let Some(path) = &path else { return Ok(Box::new(Volatile)) };
         let other = || format!("{}: the log of this server is gone; put it back", path.display());
-        if !path.exists() {
+        if !datadir::has_content(path) {
             return Err(other());
         }
         let identity = StoreIdentity { fresh: fresh_engine()?, node };
-        let (log, found) = open_made(path, identity).map_err(|error| error.to_string())?;
+        let reopened =
+            FileBackend::open(path).and_then(|file| reopen_log(file, options(path), path, identity, STORE_CACHE));
+        let (log, found) = reopened.map_err(|error| error.to_string())?;
         if Some(found.engine) == engine { Ok(Box::new(log)) } else { Err(other()) }
     })
 }
@@ -131,7 +160,7 @@ mod tests {
         std::fs::create_dir_all(&directory).expect("a directory");
         std::fs::write(directory.join("0000000001.segment"), "entries").expect("a file");
         let identity = StoreIdentity { fresh: EngineId(1), node: Uuid::from_u128(1) };
-        drop(open_store(&directory.join("log.redb"), identity).expect("a new store"));
+        drop(open_store(&directory.join("log.redb"), identity, true).expect("a new store"));
         let kept = std::fs::read_to_string(directory.join("0000000001.segment.orphaned"));
         std::fs::remove_dir_all(&directory).expect("it is ours");
         assert_eq!(kept.expect("it was renamed"), "entries");

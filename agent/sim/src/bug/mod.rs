@@ -59,10 +59,14 @@ pub enum Bug {
     RunawayClock,
     /// A lost answer to a forwarded call is mistaken for a refused connection, and the write is repeated.
     LostTakenForUnsent,
+    /// A server that has discarded the end of its log votes as if it had never acknowledged it.
+    LossIgnored,
+    /// Servers never compare their replicas, so those that differ all go on serving.
+    ReplicasNotCompared,
 }
 
 impl Bug {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self::VoteNotPersisted,
         Self::AckBeforeSync,
         Self::StaleReadIndex,
@@ -77,6 +81,8 @@ impl Bug {
         Self::SnapshotOfEarlier,
         Self::RunawayClock,
         Self::LostTakenForUnsent,
+        Self::LossIgnored,
+        Self::ReplicasNotCompared,
     ];
 
     /// The name used in the command that replays a run.
@@ -97,6 +103,8 @@ impl Bug {
             Self::SnapshotOfEarlier => "snapshot-of-earlier",
             Self::RunawayClock => "runaway-clock",
             Self::LostTakenForUnsent => "lost-taken-for-unsent",
+            Self::LossIgnored => "loss-ignored",
+            Self::ReplicasNotCompared => "replicas-not-compared",
         }
     }
 

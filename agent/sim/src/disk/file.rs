@@ -5,13 +5,13 @@ use lictor_base::rng::Rng;
 /// Size of the unit that a disk writes atomically.
 pub(super) const SECTOR: usize = 512;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Change {
     Write { offset: usize, data: Vec<u8> },
     Length(usize),
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct File {
     synced: Vec<u8>,
     current: Vec<u8>,

@@ -1,5 +1,6 @@
 //! Faults of the leader in an otherwise healthy cluster, each with the requests that would expose a wrong reaction.
 
+use crate::storm::Rot;
 use crate::{MS, Mode, SECOND, Sight, Storm, World};
 use lictor_api::call::Method;
 
@@ -66,5 +67,37 @@ pub(super) fn isolate_slow(storm: &mut Storm) -> bool {
     put(world, world.leader().unwrap_or(leader), "leased");
     world.run(100 * MS);
     world.get(slow, "leased", Mode::Default);
+    true
+}
+
+/// Leaves some writes on a bare majority, damages them on one follower, and restarts the servers without them first.
+pub(super) fn damage_log_end(storm: &mut Storm) -> bool {
+    let Some((leader, damaged)) = repair(storm).filter(|_| storm.sound()) else { return false };
+    let cut = (storm.below(2) == 0).then(|| storm.below(400));
+    storm.note(format!("all is repaired, then all servers restart, {damaged} with a damaged log (cut: {cut:?})"));
+    let servers = storm.machines(true);
+    let others = servers.iter().copied().filter(|server| ![leader, damaged].contains(server));
+    let behind: Vec<usize> = others.take((servers.len() - 1) / 2).collect();
+    let world = &mut storm.world;
+    behind.iter().for_each(|server| world.crash(*server, false));
+    for _ in 0..3 {
+        let write = put(world, leader, "key-0");
+        world.run_until(SECOND, |world| world.history[write].ended.is_some());
+    }
+    for server in servers {
+        world.crash(server, false);
+        world.start_later(server, if server == damaged || behind.contains(&server) { MS } else { 3 * SECOND });
+    }
+    world.nodes[damaged].disk.damage_log_end(cut);
+    storm.rotten.push(Rot { node: damaged, since: world.now, emptied: None });
+    true
+}
+
+/// A planned restart, in whatever state the cluster is.
+pub(super) fn stop(storm: &mut Storm) -> bool {
+    let Some(leader) = storm.world.leader() else { return false };
+    storm.note(format!("leader {leader} hands over and restarts"));
+    storm.world.stop(leader);
+    storm.world.start_later(leader, SECOND);
     true
 }

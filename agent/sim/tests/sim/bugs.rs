@@ -2,6 +2,7 @@
 //! within a few fixed seeds; without the bug the same seeds must pass. A run with a bug prints the command that replays
 //! exactly that run.
 
+use crate::damage;
 use crate::plain;
 use crate::provoke::{self, Ran, Violation};
 use crate::replay;
@@ -44,6 +45,8 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::SnapshotOfEarlier => (provoke::restarts_from_snapshots, 3, "state_machine"),
         Bug::RunawayClock => (provoke::wanted_lock, 5, "holders"),
         Bug::LostTakenForUnsent => (provoke::lost_answers, 3, "refused"),
+        Bug::LossIgnored => (damage::damaged_voter, 2, "survives"),
+        Bug::ReplicasNotCompared => (damage::older_copy, 2, "reported"),
     }
 }
 
@@ -180,6 +183,21 @@ fn a_clock_that_runs_away() {
 #[test]
 fn a_lost_answer_taken_for_an_unsent_call() {
     caught(Bug::LostTakenForUnsent);
+}
+
+#[test]
+fn a_vote_after_a_lost_log_end() {
+    caught(Bug::LossIgnored);
+}
+
+/// An older copy loses writes with or without the bug, so the other invariants do not apply.
+#[test]
+fn replicas_that_are_not_compared() {
+    let (situation, seeds, invariant) = case(Bug::ReplicasNotCompared);
+    replay::each(seeds, "bugs::replicas", |seed| {
+        assert_eq!(situation(seed, None).violated, None);
+        assert_eq!(situation(seed, Some(Bug::ReplicasNotCompared)).violated.map(|(name, _)| name), Some(invariant));
+    });
 }
 
 /// The situations that test the rules of elections and leases, on more seeds: the number in `LICTOR_SEEDS`.

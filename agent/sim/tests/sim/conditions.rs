@@ -10,7 +10,7 @@ use serde_json::Value;
 const CLIENT: usize = 3;
 
 /// The conditions in the troubles at this node, as `node/condition`.
-fn conditions(world: &mut World, node: usize) -> Vec<String> {
+pub(crate) fn conditions(world: &mut World, node: usize) -> Vec<String> {
     let op = world.call(node, Method::Get, "/v1/health/troubles", "");
     assert!(world.run_until(10 * SECOND, |world| world.history[op].ended.is_some()), "no response");
     let troubles: Vec<Value> =

@@ -118,7 +118,7 @@ fn without_whom_there_is_no_quorum_is_not_removed() {
 }
 
 /// Shows what a recovery would do, and confirms it.
-fn recover(world: &mut World, at: usize) -> Reply {
+pub(crate) fn recover(world: &mut World, at: usize) -> Reply {
     let shown = ask(world, at, Method::Get, "/v1/operator/raft/recover");
     if shown.status != 200 {
         return shown;

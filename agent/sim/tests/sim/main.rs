@@ -4,6 +4,7 @@
 mod bugs;
 mod cluster;
 mod conditions;
+mod damage;
 mod disk;
 mod drain;
 mod failover;

@@ -23,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 29] = [
+const TABLE: [(&str, &str); 30] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -47,6 +47,7 @@ const TABLE: [(&str, &str); 29] = [
     ("/letters", "-----Y-"),
     ("/state", "-----Y-"),
     ("/bootstrap", "-----Y-"),
+    ("/replica", "-----Y-"),
     ("/certificate", "------Y"),
     ("/settings", "-------"),
     ("/relay/part", "--ooooY"),
@@ -115,7 +116,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
     let served = match (status, path) {
         (403, _) => return '-',
         // The empty message has reached its decoder.
-        (400, "/letters" | "/state" | "/bootstrap") => true,
+        (400, "/letters" | "/state" | "/bootstrap" | "/replica") => true,
         (200, "/hello" | "/wan/hello" | "/save" | "/save/2" | "/wan/save" | "/certificate" | "/settings") => true,
         (200, "/submit" | "/submit/2") => decode(&body) == Ok(Submitted::Applied(Outcome::Done)),
         (200, "/identify") => decode::<Told>(&body).unwrap().unwrap().rights.service_read(SECRET),
@@ -179,10 +180,10 @@ async fn a_server_of_another_datacenter_needs_a_token_and_never_reaches_consensu
     let port = Port::open(&secure, Some(&[read(""), read("-key")].concat()), "db1").await;
 
     let mut anonymous = String::new();
-    for path in ["/wan", "/wan/hello", "/wan", "/wan/save", "/letters", "/state", "/bootstrap"] {
+    for path in ["/wan", "/wan/hello", "/wan", "/wan/save", "/letters", "/state", "/bootstrap", "/replica"] {
         anonymous.push(verdict(&port, path, "").await);
     }
-    assert_eq!(anonymous, "-Yo----");
+    assert_eq!(anonymous, "-Yo-----");
     for path in ["/wan", "/wan/save"] {
         assert_eq!(verdict(&port, path, &secure.root).await, 'Y', "{path}");
     }

@@ -57,6 +57,7 @@ pub enum Endpoint {
     RemoteHello,
     /// A backup of another datacenter.
     RelaySave,
+    Replica,
 }
 
 /// A request with one response.
@@ -121,6 +122,7 @@ impl Endpoint {
             "/letters" => Self::Letters,
             "/state" => Self::State,
             "/bootstrap" => Self::Bootstrap,
+            rpc::REPLICA => Self::Replica,
             _ => return None,
         })
     }
@@ -195,7 +197,7 @@ pub fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint,
             return caller.encrypted.then_some(endpoint).ok_or(PortError::PlainText);
         }
         _ if caller.peer == Peer::Unverified => return Err(PortError::Unverified),
-        Endpoint::Letters | Endpoint::State | Endpoint::Bootstrap => {
+        Endpoint::Letters | Endpoint::State | Endpoint::Bootstrap | Endpoint::Replica => {
             if caller.peer != Peer::Server {
                 return Err(PortError::NotServer);
             }

@@ -46,7 +46,7 @@ impl Role {
             Some(None) => to.map(CannotOperate::NotAVoter),
             Some(Some(heir)) if !alive(&self.members, heir) => Some(CannotOperate::NoHeir),
             Some(Some(_)) => None,
-            None => self.heir().is_none().then_some(CannotOperate::NoHeir),
+            None => self.heir(now).is_none().then_some(CannotOperate::NoHeir),
         };
         let want = Want::Transfer(heir.flatten().map(|heir| heir.engine));
         self.order(ticket, want, refused, now, effects);
@@ -120,7 +120,7 @@ impl Role {
         let offered = match order.want {
             Want::Transfer(Some(heir)) => Some(heir),
             Want::Remove(node) if node != self.config.me => None,
-            Want::Transfer(None) | Want::Remove(_) => self.heir(),
+            Want::Transfer(None) | Want::Remove(_) => self.heir(now),
         };
         let Some(replica) = &mut self.replica else { return };
         if let Some(heir) = offered {

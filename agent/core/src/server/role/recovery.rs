@@ -2,7 +2,7 @@
 //!
 //! That is safe only if no living server knows more. While there is no leader, each server announces in its tags how
 //! far its log reaches ([`LogEnd`]); one that has less than another living server refuses, and every server refuses
-//! while a majority is alive. Writes that only the lost servers had are lost. The cluster goes on under the id of its
+//! while a majority can elect. Writes that only the lost servers had are lost. The cluster goes on under the id of its
 //! next generation ([`lineage`]), so that the others, when they come back with their old logs, stop instead of electing
 //! a second leader. It goes on with Raft, as every cluster does that begins with one server.
 //!
@@ -13,9 +13,11 @@ use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::order::{CannotRecover, Prospect};
 use crate::server::lineage;
 use crate::server::tags::ServerTags;
+use crate::server::verifier::Verifier;
 use crate::server::voters::keeps_quorum;
 use lictor_base::time::Instant;
 use lictor_catalog::{Entry, Store};
+use lictor_consensus::store::Integrity;
 use lictor_consensus::{Algorithm, LogEnd, Member as Voter, Members, Write};
 use lictor_gossip::MemberStatus;
 use std::time::Duration;
@@ -53,8 +55,8 @@ impl Role {
                 && self.claims.as_ref().is_none_or(|claims| claims.supersedes(member.id, ours))
         })?;
         Some(format!(
-            "this server's cluster was recovered at {} ({}) without it, and what its log holds no longer counts: empty the \
-             directory raft in its data directory and start it again, then it is copied from the others",
+            "this server's cluster was recovered at {} ({}) without it, and what its log holds no longer counts: move the \
+             directory raft out of its data directory and start it again, then it is copied from the others",
             later.name, later.address
         ))
     }
@@ -80,11 +82,15 @@ impl Role {
             return Err(CannotRecover::NotAVoter(voters.iter().map(name).collect::<Vec<_>>().join(", ")));
         }
         let (living, lost): (Vec<Voter>, Vec<Voter>) = voters.iter().partition(|voter| self.lives(voter));
-        if keeps_quorum(living.len(), voters.len()) {
+        // An unconfirmed log waits for all voters, and conflicting logs do not vote for each other.
+        let able = living.iter().filter(|voter| lost.is_empty() || !self.is_unconfirmed(voter.engine));
+        let (conflicting, alike): (Vec<&Voter>, Vec<_>) =
+            able.partition(|voter| self.verifier.conflicts_with(voter.engine));
+        if keeps_quorum(conflicting.len().max(alike.len()), voters.len()) {
             return Err(CannotRecover::Majority { alive: living.len(), voters: voters.len() });
         }
         let others: Vec<&Voter> = living.iter().filter(|voter| voter.engine != self.engine).collect();
-        for other in &others {
+        for other in others.iter().filter(|other| !conflicting.contains(other)) {
             let tags = self.members.iter().find(|member| member.id == other.node).and_then(ServerTags::of);
             match tags.and_then(|tags| tags.log_end) {
                 None => return Err(CannotRecover::Silent(name(other))),
@@ -136,6 +142,7 @@ impl Role {
         let (snapshot, vote) = (claim.snapshot, claim.vote);
         let writes = vec![
             Write::Cluster(cluster),
+            Write::Integrity(Integrity::Intact),
             Write::Install(snapshot.clone()),
             Write::Vote { record: vote.clone(), guard: true },
         ];
@@ -146,6 +153,7 @@ impl Role {
             old.abandon(effects);
         }
         self.cluster = Some(cluster);
+        self.verifier = Verifier::new(self.engine, self.rng.number());
         let held = Recovered {
             engine: self.engine,
             cluster: Some(cluster),

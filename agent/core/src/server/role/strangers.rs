@@ -30,8 +30,8 @@ fn strangeness(member: &Member, ours: Uuid) -> Option<String> {
     let related = theirs == ours || lineage::supersedes(theirs, ours) || lineage::supersedes(ours, theirs);
     (!related).then(|| {
         format!(
-            "belongs to cluster {theirs}, this one to {ours}: they were bootstrapped apart and stay two; empty the data \
-             directory of one of them to let it join the other, or correct its retry_join"
+            "belongs to cluster {theirs}, this one to {ours}: they were bootstrapped apart and stay two; correct retry_join, or \
+             find out which cluster has no data that is needed, and move the directory raft away on its servers"
         )
     })
 }

@@ -1,0 +1,29 @@
+//! What a leader does before a planned stop.
+
+use super::Host;
+use crate::call::Act;
+use lictor_core::effect::Answer;
+use std::time::Duration;
+
+/// Maximum duration. An election would take about as long.
+const TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Hands leadership to another voter, if this server has it. Returns once it follows that one, which needs its vote and
+/// reports the outcome of its last writes.
+pub async fn hand_over<H: Host>(host: &H) {
+    let view = host.view();
+    if !view.leading || view.servers.iter().filter(|server| server.voter).count() < 2 {
+        return;
+    }
+    let deadline = host.now() + TIMEOUT;
+    let has_begun = host.act(Act::TransferLeadership(None), deadline).await == Answer::Transferred;
+    let deposed = host.now();
+    while has_begun && host.now() < deadline {
+        if host.view().heard > deposed && !host.view().leading {
+            return tracing::info!("handed leadership over");
+        }
+        host.pause(POLL_INTERVAL, host.leadership()).await;
+    }
+    tracing::warn!("no other server has taken over leadership");
+}

@@ -1,0 +1,53 @@
+//! Whether a log can be relied on. It is stored, since opening the store removes the traces of a loss.
+
+use super::{LogStore, OpenError, States, row};
+use crate::Write;
+use serde::{Deserialize, Serialize};
+
+/// What is known against a log, the least serious first. The numbers are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Integrity {
+    /// As far as this server knows, it holds all that it has acknowledged.
+    #[default]
+    Intact = 0,
+    /// An invalid last write was discarded. A power failure tore it, or it was acknowledged and then damaged.
+    Torn = 1,
+    /// Its end is missing in a way that no power failure explains.
+    Shortened = 2,
+    /// Its committed data differs from that of a majority.
+    Diverged = 3,
+}
+
+impl Integrity {
+    /// Whether acknowledged entries may be missing.
+    #[must_use]
+    pub const fn is_unconfirmed(self) -> bool {
+        matches!(self, Self::Torn | Self::Shortened)
+    }
+}
+
+impl LogStore {
+    /// As of the time when the store was opened.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn integrity(&self) -> Integrity {
+        self.integrity
+    }
+
+    /// Reads the stored value, and durably raises it to `found`.
+    pub(super) fn load_integrity(&mut self, found: Integrity) -> Result<(), OpenError> {
+        let stored = match self.meta(row::INTEGRITY)?.as_deref() {
+            None | Some([0]) => Integrity::Intact,
+            Some([1]) => Integrity::Torn,
+            Some([2]) => Integrity::Shortened,
+            Some([3]) => Integrity::Diverged,
+            Some(_) => return Err(self.broken("the record \"integrity\"")),
+        };
+        if found > stored {
+            self.transact(&[Write::Integrity(found)], &States::new(), true)
+                .map_err(|error| self.write_refused(error))?;
+        }
+        self.integrity = stored.max(found);
+        Ok(())
+    }
+}

@@ -1,0 +1,61 @@
+//! Keeps a server without a log from creating a second cluster beside the one that it belongs to.
+
+use super::Role;
+use crate::server::tags::ServerTags;
+use lictor_gossip::MemberStatus;
+
+/// What a server without a cluster knows of an earlier one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum History {
+    #[default]
+    None,
+    /// Its first attempt to join may find one. [`Act::EndSearch`](crate::act::Act::EndSearch) follows that.
+    Unknown,
+    /// It remembers other members.
+    Peers,
+    /// The remains of a log are in its data directory.
+    Log,
+}
+
+impl Role {
+    /// To be called before the first turn.
+    #[doc(hidden)]
+    pub const fn set_history(&mut self, history: History) {
+        self.history = history;
+    }
+
+    pub(crate) fn end_search(&mut self) {
+        if self.history == History::Unknown {
+            self.history = History::None;
+        }
+    }
+
+    /// Why this server takes no part in a bootstrap, whatever the live servers say.
+    pub(super) fn bootstrap_obstacle(&self) -> Option<String> {
+        if self.config.expect == 0
+            || self.cluster.is_some()
+            || self.bootstrap.is_bound()
+            || !self.established.is_empty()
+        {
+            return None;
+        }
+        let remedy = match self.history {
+            History::None => return None,
+            History::Unknown => return Some("looking for an existing cluster".to_owned()),
+            History::Log => {
+                "move the directory raft and the file peers out of its data directory, and restart it".to_owned()
+            }
+            History::Peers if self.config.expect == 1 => {
+                "stop it, remove the file peers from its data directory, and start it again".to_owned()
+            }
+            History::Peers => {
+                let mut failed = self.members.iter().filter(|member| member.status == MemberStatus::Dead);
+                let server = failed.find(|member| ServerTags::of(member).is_some_and(|tags| tags.cluster.is_some()))?;
+                format!("run `lictor force-leave` for the failed server {}", server.name)
+            }
+        };
+        Some(format!(
+            "this server has lost its log, and waits to be added by its cluster; to create an empty cluster instead, {remedy}"
+        ))
+    }
+}

@@ -1,0 +1,200 @@
+//! Checks this server's replica against those of its peers, by the reports that they exchange. It works alike with both
+//! engines, and writes nothing to the log.
+//!
+//! [`loss`] keeps a log that may have lost its end from deciding an election. [`comparison`] finds replicas that differ.
+
+mod comparison;
+mod loss;
+#[cfg(test)]
+mod tests;
+
+use super::replica::{Diverging, Replica};
+use crate::effect::Effect;
+use crate::report::{Digest, ReplicaReport};
+use comparison::Schedule;
+use lictor_base::time::Instant;
+use lictor_catalog::Index;
+use lictor_consensus::store::Integrity;
+use lictor_consensus::{EngineId, Envelope, Status};
+use loss::Loss;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Interval between two reports to each peer.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// A peer whose last report is older counts as absent.
+const ABSENT_AFTER: Duration = Duration::from_secs(3);
+/// How long a diverged server goes on, so that its disk and its peers learn of it.
+const EXIT_DELAY: Duration = Duration::from_millis(1500);
+/// Maximum number of peers whose reports are kept. A server that lags does not know all members.
+const PEERS_MAX: usize = 256;
+
+/// The last report of a peer, and what follows from its reports.
+struct PeerState {
+    report: ReplicaReport,
+    received: Instant,
+    /// An index at which it has committed another entry.
+    conflict: Option<Index>,
+    /// The result of the last comparison of digests.
+    agrees: Option<bool>,
+}
+
+pub(super) struct Verifier {
+    me: EngineId,
+    nonce: u64,
+    integrity: Integrity,
+    /// Present while the log is unconfirmed.
+    loss: Option<Loss>,
+    led: Option<u64>,
+    peers: BTreeMap<EngineId, PeerState>,
+    /// Voters whose log is gone, so that waiting for them saves nothing.
+    replaced: Vec<EngineId>,
+    digest: Option<Digest>,
+    schedule: Schedule,
+    next_report: Instant,
+    exit_at: Option<Instant>,
+}
+
+impl Verifier {
+    pub(super) fn new(me: EngineId, nonce: u64) -> Self {
+        Self {
+            me,
+            nonce,
+            integrity: Integrity::Intact,
+            loss: None,
+            led: None,
+            peers: BTreeMap::new(),
+            replaced: Vec::new(),
+            digest: None,
+            schedule: Schedule::default(),
+            next_report: Instant::default(),
+            exit_at: None,
+        }
+    }
+
+    pub(super) const fn integrity(&self) -> Integrity {
+        self.integrity
+    }
+
+    /// Takes what was found out about the log, which has been written up to `epoch`.
+    pub(super) fn set_integrity(&mut self, integrity: Integrity, epoch: u64, now: Instant) {
+        self.integrity = integrity;
+        self.loss = integrity.is_unconfirmed().then(|| Loss::new(epoch, now));
+        if self.loss.is_some() {
+            self.nonce = self.nonce.wrapping_add(1);
+            self.led = None;
+        }
+        self.report_now();
+    }
+
+    /// That of this server, or what a peer has reported last.
+    pub(super) fn integrity_of(&self, server: EngineId) -> Option<Integrity> {
+        if server == self.me { Some(self.integrity) } else { self.peers.get(&server).map(|peer| peer.report.integrity) }
+    }
+
+    pub(super) const fn report_now(&mut self) {
+        self.next_report = Instant(0);
+    }
+
+    /// Whether a message may reach the engine.
+    pub(super) fn admits(&self, from: EngineId, envelope: &Envelope, status: &Status) -> bool {
+        !self.conflicts_with(from) && (!envelope.is_election() || self.may_elect_with(from, status))
+    }
+
+    pub(super) fn receive(&mut self, report: ReplicaReport, replica: &mut Replica, now: Instant) {
+        let from = report.from;
+        let earlier = self.peers.remove(&from).filter(|peer| peer.report.nonce == report.nonce);
+        if from == self.me || self.peers.len() >= PEERS_MAX {
+            return;
+        }
+        if replica.status().leader == Some(from) {
+            self.schedule.follow(report.digest_time_ms, replica, now);
+        }
+        let known = earlier.as_ref().and_then(|peer| peer.conflict);
+        let conflict = known.or_else(|| self.find_conflict(&report, replica));
+        if earlier.is_none() || conflict != known {
+            self.report_now();
+        }
+        let agrees = earlier.and_then(|peer| peer.agrees);
+        self.peers.insert(from, PeerState { report, received: now, conflict, agrees });
+        self.compare_digests();
+    }
+
+    /// A peer that has reported lately, and knew of this server's present state then.
+    fn present(&self, peer: EngineId, now: Instant) -> Option<&PeerState> {
+        let is_current =
+            |peer: &&PeerState| peer.report.echo == Some(self.nonce) && now.since(peer.received) < ABSENT_AFTER;
+        self.peers.get(&peer).filter(is_current)
+    }
+
+    fn is_absent(&self, voter: EngineId, now: Instant) -> bool {
+        voter != self.me && self.present(voter, now).is_none() && !self.replaced.contains(&voter)
+    }
+
+    /// The other voters that do not report.
+    pub(super) fn absent_voters(&self, status: &Status, now: Instant) -> Vec<EngineId> {
+        voters(status).filter(|voter| self.is_absent(*voter, now)).collect()
+    }
+
+    /// Ends a turn, after the replica's.
+    pub(super) fn finish(
+        &mut self,
+        cluster: Uuid,
+        replica: &mut Replica,
+        now: Instant,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Diverging> {
+        self.confirm(replica.status(), replica.has_caught_up(), now)?;
+        if replica.status().leading {
+            self.led = Some(replica.status().epoch);
+        }
+        effects.extend(replica.take_sample(now).map(Effect::Digest));
+        if now >= self.next_report {
+            self.replaced = replica.replaced_voters();
+            let status = replica.status();
+            self.peers.retain(|id, peer| status.members.node(*id).is_some() || now.since(peer.received) < ABSENT_AFTER);
+            if self.exit_at.is_none() && self.is_outvoted(status, now) {
+                self.set_integrity(Integrity::Diverged, status.epoch, now);
+                self.exit_at = Some(now + EXIT_DELAY);
+            }
+            self.schedule_digest(replica, now);
+            self.send_reports(cluster, replica, effects);
+            self.next_report = now + INTERVAL;
+        }
+        if self.exit_at.is_some_and(|at| now >= at) { Err(Diverging::Outvoted) } else { Ok(()) }
+    }
+
+    fn send_reports(&self, cluster: Uuid, replica: &Replica, effects: &mut Vec<Effect>) {
+        let status = replica.status();
+        let report = ReplicaReport {
+            cluster,
+            from: self.me,
+            nonce: self.nonce,
+            echo: None,
+            integrity: self.integrity,
+            end: status.end,
+            voters: voters(status).collect(),
+            led: self.led,
+            leader: status.leader.filter(|_| status.settled),
+            committed: replica.fingerprint(status.committed).map(|fingerprint| (status.committed, fingerprint)),
+            conflict: None,
+            digest_time_ms: self.schedule.time_ms.filter(|_| status.leading),
+            digest: self.digest,
+        };
+        let members = status.members.all().map(|member| member.engine).filter(|id| *id != self.me);
+        let others = self.peers.keys().copied().filter(|id| status.members.node(*id).is_none());
+        for to in members.chain(others) {
+            let Some(address) = replica.address(to) else { continue };
+            let peer = self.peers.get(&to);
+            let echo = peer.map(|peer| peer.report.nonce);
+            let conflict = peer.and_then(|peer| peer.conflict);
+            effects
+                .push(Effect::Report { address, report: Box::new(ReplicaReport { echo, conflict, ..report.clone() }) });
+        }
+    }
+}
+
+fn voters(status: &Status) -> impl Iterator<Item = EngineId> {
+    status.members.voters.iter().map(|voter| voter.engine)
+}

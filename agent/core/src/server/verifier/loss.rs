@@ -1,0 +1,63 @@
+//! A log that may have lost acknowledged entries must not help a log without them to win an election.
+//!
+//! The server first needs a *bound*: the end of a log that has every committed entry that it may have lost. That is the log
+//! of a server that has led the epoch of the loss or a later one. It is also the longest log of all voters, since a
+//! committed entry is on two disks or more. The server then takes part in elections only with peers that reach the bound, so
+//! each quorum that it belongs to includes one of them. Once its own log reaches the bound, it is confirmed.
+
+use super::{ABSENT_AFTER, Verifier, voters};
+use crate::server::replica::Diverging;
+use lictor_base::time::Instant;
+use lictor_consensus::store::Integrity;
+use lictor_consensus::{EngineId, LogEnd, Status};
+
+#[derive(Clone, Copy)]
+pub(super) struct Loss {
+    /// No entry of a later epoch was lost.
+    epoch: u64,
+    since: Instant,
+    bound: Option<LogEnd>,
+}
+
+impl Loss {
+    pub(super) const fn new(epoch: u64, since: Instant) -> Self {
+        Self { epoch, since, bound: None }
+    }
+}
+
+impl Verifier {
+    pub(super) fn may_elect_with(&self, peer: EngineId, status: &Status) -> bool {
+        let Some(loss) = self.loss else { return true };
+        let end = self.peers.get(&peer).map(|peer| peer.report.end);
+        status.leader == Some(peer) || (loss.bound.is_some() && end >= loss.bound)
+    }
+
+    /// Looks for a bound, and confirms the log once it reaches that.
+    pub(super) fn confirm(&mut self, status: &Status, has_caught_up: bool, now: Instant) -> Result<(), Diverging> {
+        // After a start, the members are known only once the log is replayed.
+        let Some(mut loss) = self.loss.filter(|_| status.applied >= status.committed) else { return Ok(()) };
+        if self.integrity == Integrity::Shortened && voters(status).eq([self.me]) {
+            return Err(Diverging::Shortened);
+        }
+        let reports = self.peers.keys().filter_map(|peer| self.present(*peer, now)).map(|peer| &peer.report);
+        let of_leaders = reports.filter(|report| report.led >= Some(loss.epoch)).map(|report| report.end);
+        loss.bound = of_leaders.chain(self.longest_of_all(status, now)).chain(loss.bound).min();
+        self.loss = Some(loss);
+
+        // A leader of an earlier release sends no reports.
+        let is_silent = |leader| self.present(leader, now).is_none() && now.since(loss.since) > ABSENT_AFTER;
+        let follows = has_caught_up && status.leader.is_some_and(is_silent);
+        if follows || loss.bound.is_some_and(|bound| status.end >= bound) {
+            self.set_integrity(Integrity::Intact, status.epoch, now);
+        }
+        Ok(())
+    }
+
+    /// The end of the longest log, if all voters that it names are present.
+    fn longest_of_all(&self, status: &Status, now: Instant) -> Option<LogEnd> {
+        let reports = self.peers.keys().filter_map(|peer| self.present(*peer, now)).map(|peer| &peer.report);
+        let longer = reports.filter(|report| report.end > status.end).max_by_key(|report| report.end);
+        let all = longer.map_or_else(|| voters(status).collect(), |report| report.voters.clone());
+        all.iter().all(|voter| !self.is_absent(*voter, now)).then(|| longer.map_or(status.end, |report| report.end))
+    }
+}
