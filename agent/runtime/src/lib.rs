@@ -162,8 +162,14 @@ impl Started {
     }
 
     async fn stop(self, code: ExitCode) -> ExitCode {
-        if self.running.handle.stopping.send(()).is_ok() {
+        let handle = &self.running.handle;
+        if handle.stopping.send(()).is_ok() {
+            // The server port takes no more requests. A write that it has taken must get its response.
             tokio::time::sleep(LAST_WORDS).await;
+            if self.config.server && !handle.in_flight.is_closed() {
+                let _ = tokio::time::timeout(STOP_TIMEOUT, handle.in_flight.closed()).await;
+                tokio::time::sleep(LAST_WORDS).await;
+            }
         }
         self.running.stop(code).await
     }
@@ -231,6 +237,10 @@ async fn until_the_end(mut agent: Started, mut commands: Signals, mut stops: Sig
     manager::stopping();
     if leaves {
         return leave(agent, stops).await;
+    }
+    tokio::select! {
+        () = lictor_api::forward::hand_over(&*agent.running.live.dispatcher) => {}
+        _ = stops.next() => {}
     }
     match agent.config.dev {
         true => tracing::info!("stopping; the state in memory is lost"),
