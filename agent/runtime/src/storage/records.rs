@@ -4,15 +4,24 @@
 //! Each record carries its own checksum and verifies itself; this module only knows whether the file holds what was
 //! written. When the disk is full, a batch is refused, and the next one tries again. After any other failure nothing
 //! more is written: the content on disk is unknown (the kernel forgets a failed sync) and must not be made worse.
+//!
+//! After a kill, redb takes damage to the last batch for a torn write, and silently rolls it back. A second sync for each
+//! batch would prevent that. Instead, the number of batches is copied to a file that is never synced, and so never ahead.
 
+use super::datadir::has_content;
 use lictor_consensus::file::FileBackend;
 use lictor_consensus::store::{OpenError, Witness, open_database};
 use lictor_local::Write;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
+use std::fs::OpenOptions;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// Records by name.
 const RECORDS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("records");
+/// The number of batches so far.
+const COMMITS: TableDefinition<'static, (), u64> = TableDefinition::new("commits");
 /// Cache size in bytes. Records are read only once, at the start; only the upper pages of the tree are worth caching.
 const CACHE_BYTES: usize = 256 << 10;
 
@@ -40,6 +49,7 @@ pub struct Records {
     given_up: Option<String>,
     /// No batch had ever been written when the file was opened.
     unwritten: bool,
+    commits: u64,
 }
 
 impl Records {
@@ -48,9 +58,26 @@ impl Records {
     /// # Errors
     /// [`Unreadable`].
     pub fn open(path: PathBuf) -> Result<(Self, Found), Unreadable> {
+        let copied = read_copy(&path).filter(|_| path.exists());
+        if path.exists() && !has_content(&path) && copied != Some(0) {
+            return Err(damaged(&path, "it is empty".to_owned()));
+        }
+        if !path.exists() {
+            // So that an interrupted first start is not taken for damage.
+            write_copy(&path, 0);
+        }
         let open = open(&path)?;
         let all = read_all(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
-        Ok((Self { path, open: Some(open), given_up: None, unwritten: all.is_none() }, all.unwrap_or_default()))
+        let commits = read_commits(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
+        if copied > Some(commits) {
+            tracing::warn!(
+                "{}: the last changes are lost, since the file is damaged or an older copy; check the disk, and repeat the last \
+                 registrations and deregistrations",
+                path.display()
+            );
+        }
+        let records = Self { path, open: Some(open), given_up: None, unwritten: all.is_none(), commits };
+        Ok((records, all.unwrap_or_default()))
     }
 
     pub(crate) const fn is_unwritten(&self) -> bool {
@@ -69,7 +96,9 @@ impl Records {
             Some(open) => open,
             None => open(&self.path).map_err(|error| error.to_string())?,
         };
-        let Err(refused) = transact(&database, writes) else {
+        let Err(refused) = transact(&database, writes, self.commits + 1) else {
+            self.commits += 1;
+            write_copy(&self.path, self.commits);
             self.open = Some((database, witness));
             return Ok(());
         };
@@ -89,6 +118,7 @@ fn open(path: &Path) -> Result<(Database, Witness), Unreadable> {
     let opened = FileBackend::open(path).and_then(|file| open_database(file, path, CACHE_BYTES));
     opened.map_err(|error| match error {
         OpenError::Damaged { what, .. } => damaged(path, what),
+        OpenError::Foreign { .. } => damaged(path, "it is not a database".to_owned()),
         error => Unreadable::Open(error),
     })
 }
@@ -111,7 +141,36 @@ fn read_all(database: &Database) -> Result<Option<Found>, redb::Error> {
     Ok(Some(records))
 }
 
-fn transact<'w>(database: &Database, writes: impl Iterator<Item = &'w Write>) -> Result<(), redb::Error> {
+fn read_commits(database: &Database) -> Result<u64, redb::Error> {
+    match database.begin_read()?.open_table(COMMITS) {
+        Err(redb::TableError::TableDoesNotExist(_)) => Ok(0),
+        table => Ok(table?.get(())?.map_or(0, |count| count.value())),
+    }
+}
+
+/// The copy of the number of batches: a format byte, the number, and its complement as a check.
+fn encode_copy(commits: u64) -> Vec<u8> {
+    [&[1][..], &commits.to_le_bytes(), &(!commits).to_le_bytes()].concat()
+}
+
+fn read_copy(database: &Path) -> Option<u64> {
+    let bytes = std::fs::read(database.with_extension("commits")).ok()?;
+    let commits = u64::from_le_bytes(*bytes.get(1..)?.first_chunk()?);
+    (bytes == encode_copy(commits)).then_some(commits)
+}
+
+/// A failure only leaves the copy behind.
+fn write_copy(database: &Path, commits: u64) {
+    let file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(database.with_extension("commits"));
+    let _ = file.and_then(|mut file| file.write_all(&encode_copy(commits)));
+}
+
+fn transact<'w>(database: &Database, writes: impl Iterator<Item = &'w Write>, commits: u64) -> Result<(), redb::Error> {
     let transaction = database.begin_write()?;
     {
         let mut table = transaction.open_table(RECORDS)?;
@@ -122,6 +181,7 @@ fn transact<'w>(database: &Database, writes: impl Iterator<Item = &'w Write>) ->
             }
         }
     }
+    transaction.open_table(COMMITS)?.insert((), commits)?;
     transaction.commit()?;
     Ok(())
 }
@@ -146,6 +206,7 @@ mod tests {
     impl Drop for Scratch {
         fn drop(&mut self) {
             let _ = fs::remove_file(&self.0);
+            let _ = fs::remove_file(self.0.with_extension("commits"));
         }
     }
 
