@@ -20,6 +20,7 @@ mod consensus;
 mod coordinates;
 #[cfg(target_os = "linux")]
 mod cost;
+mod damage;
 mod dashboard;
 mod debug;
 mod dev;
