@@ -91,6 +91,12 @@ pub enum BadJwt {
     Timeless,
     #[error("error validating claims: {0}")]
     Claims(&'static str),
+    #[error("error converting claim '{0}' to string: it is a list or an object; correct ClaimMappings")]
+    Value(String),
+    #[error(
+        "error converting claim '{0}' to a list of strings: it holds an object, a list or null; correct ListClaimMappings"
+    )]
+    List(String),
 }
 
 /// What a login is known by: the claims that the auth method names.
@@ -268,7 +274,7 @@ impl Trust {
         }
         self.check_time(&claims, i64::try_from(unix_s).unwrap_or(i64::MAX))?;
         self.check_audience(&claims)?;
-        Ok(self.named(&claims))
+        self.named(&claims)
     }
 
     fn check_time(&self, claims: &Value, now: i64) -> Result<(), BadJwt> {
@@ -315,22 +321,31 @@ impl Trust {
         Ok(())
     }
 
-    /// The claims that the auth method names, by those names.
-    fn named(&self, claims: &Value) -> Claims {
-        let claim = |path: &str| if path.starts_with('/') { claims.pointer(path) } else { claims.get(path) };
+    /// The claims that the auth method names, by those names. One that cannot be converted is an error: left out, it
+    /// would pass a negative selector.
+    fn named(&self, claims: &Value) -> Result<Claims, BadJwt> {
+        let claim = |path: &str| {
+            let found = if path.starts_with('/') { claims.pointer(path) } else { claims.get(path) };
+            found.filter(|value| !value.is_null())
+        };
         let text = |value: &Value| match value {
             Value::String(text) => Some(text.clone()),
             Value::Number(number) => Some(number.to_string()),
             Value::Bool(flag) => Some(flag.to_string()),
             Value::Null | Value::Array(_) | Value::Object(_) => None,
         };
-        let list = |value: &Value| match value {
-            Value::Array(items) => items.iter().filter_map(text).collect(),
-            one => text(one).into_iter().collect::<Vec<_>>(),
-        };
-        let values = self.values.iter().filter_map(|(path, name)| Some((name.clone(), text(claim(path)?)?)));
-        let lists = self.lists.iter().filter_map(|(path, name)| Some((name.clone(), list(claim(path)?))));
-        Claims { values: values.collect(), lists: lists.collect() }
+        let mut named = Claims::default();
+        for (path, name) in &self.values {
+            let Some(value) = claim(path) else { continue };
+            named.values.insert(name.clone(), text(value).ok_or_else(|| BadJwt::Value(path.clone()))?);
+        }
+        for (path, name) in &self.lists {
+            let Some(value) = claim(path) else { continue };
+            let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+            let texts = items.iter().filter(|item| *item != "").map(text).collect::<Option<_>>();
+            named.lists.insert(name.clone(), texts.ok_or_else(|| BadJwt::List(path.clone()))?);
+        }
+        Ok(named)
     }
 }
 
@@ -518,6 +533,22 @@ mod tests {
         for damaged in ["", "a", "a.b", "a.b.c.d", "!.!.!", "e30.e30."] {
             assert!(trust.claims(damaged, NOW).is_err(), "{damaged}");
         }
+    }
+
+    #[test]
+    fn a_mapped_claim_is_converted_or_refused() {
+        let config = json!({"JWTValidationPubKeys": [signer().1], "ClaimMappings": {"v": "v"}, "ListClaimMappings": {"/l": "l"}});
+        let trust = Trust::read(&config).expect("sound");
+        for value in [json!(["test"]), json!([]), json!({"a": "test"})] {
+            assert_eq!(trust.named(&json!({"v": value})), Err(BadJwt::Value("v".to_owned())));
+        }
+        for list in [json!(["a", ["test"]]), json!([{}]), json!([null]), json!({"a": "test"})] {
+            assert_eq!(trust.named(&json!({"l": list})), Err(BadJwt::List("/l".to_owned())));
+        }
+        for (list, expected) in [(json!(""), &[][..]), (json!("a"), &["a"]), (json!(["", 1, true]), &["1", "true"])] {
+            assert_eq!(trust.named(&json!({"l": list})).expect("converted").lists["l"], expected);
+        }
+        assert_eq!(trust.named(&json!({"v": null, "l": null})), Ok(Claims::default()));
     }
 
     #[test]

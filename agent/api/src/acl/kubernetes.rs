@@ -41,6 +41,8 @@ pub(crate) enum ReviewError {
     Unauthenticated,
     #[error("lookup failed: username returned is not a service account")]
     NotServiceAccount,
+    #[error("the {0} of the service account is not a string; check that Host is a Kubernetes API server")]
+    NotText(&'static str),
     #[error("annotation lookup failed: {0}; check that ServiceAccountJWT may get serviceaccounts")]
     Annotation(RequestError),
 }
@@ -103,10 +105,15 @@ impl Kubernetes {
         let (namespace, name) = names.ok_or(ReviewError::NotServiceAccount)?;
         let request = self.request(&format!("/api/v1/namespaces/{namespace}/serviceaccounts/{name}"), None);
         let account = fetch_json(transport, request).await.map_err(ReviewError::Annotation)?;
+        let text = |value: &Value, field, default: &str| match value {
+            Value::Null => Ok(default.to_owned()),
+            Value::String(text) => Ok(text.clone()),
+            _ => Err(ReviewError::NotText(field)),
+        };
         Ok(ServiceAccount {
             namespace: namespace.to_owned(),
-            name: account["metadata"]["annotations"][NAME_ANNOTATION].as_str().unwrap_or(name).to_owned(),
-            uid: status["user"]["uid"].as_str().unwrap_or_default().to_owned(),
+            name: text(&account["metadata"]["annotations"][NAME_ANNOTATION], NAME_ANNOTATION, name)?,
+            uid: text(&status["user"]["uid"], "uid", "")?,
         })
     }
 
