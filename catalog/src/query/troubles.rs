@@ -114,7 +114,11 @@ pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) 
             of_services.entry((check.service_name.folded(), &check.name)).or_default().push(check);
         }
     }
-    let failing = of_services.iter().filter_map(|((service, _), checks)| of_service(store, service, checks, uncounted));
+    let mut sizes = BTreeMap::new();
+    let failing = of_services.iter().filter_map(|((name, _), checks)| {
+        let count = || store.services.of_name(name).filter(|service| uncounted.node_read(&service.node)).count();
+        of_service(store, checks, *sizes.entry(name).or_insert_with(count))
+    });
     let mut of_services: Vec<_> = failing.chain(of_maintenance(store, &maintenance, may)).collect();
     if !of_services.is_empty() {
         let askers = askers(store, uncounted);
@@ -147,7 +151,7 @@ fn of_node(store: &Store, check: &Arc<Check>, may: &dyn Authorizer) -> Trouble {
     }
 }
 
-fn of_service(store: &Store, name: &str, checks: &[&Arc<Check>], may: &dyn Authorizer) -> Option<Trouble> {
+fn of_service(store: &Store, checks: &[&Arc<Check>], of: usize) -> Option<Trouble> {
     let worst = checks.iter().max_by_key(|check| (check.status, Reverse(since_ms(store, check))))?;
     let instance = |check: &&Arc<Check>| {
         let service = store.service(&check.node, &check.service_id)?;
@@ -157,7 +161,6 @@ fn of_service(store: &Store, name: &str, checks: &[&Arc<Check>], may: &dyn Autho
     // One instance may have several checks of one name.
     let mut seen = BTreeSet::new();
     failing.retain(|(node, service)| seen.insert((node.name.folded(), service.id.folded())));
-    let of = store.services.of_name(name).filter(|service| may.node_read(&service.node)).count();
     Some(Trouble {
         cause: Cause::Service { check: Arc::clone(worst), failing, of },
         status: worst.status,
