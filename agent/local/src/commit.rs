@@ -102,6 +102,7 @@ impl Local {
         let key = service.id.folded();
         let old = self.services.get(&key).map(|owned| Arc::clone(&owned.row));
         let same = old.as_ref().is_some_and(|old| **old == service);
+        let ids = [old.as_ref().map(|old| old.id.clone()), Some(service.id.clone())];
         let row = old.filter(|_| same).unwrap_or_else(|| Arc::new(service));
         self.exposure.define(&key, Some(&row));
         let from_file = origin == Origin::File;
@@ -109,7 +110,7 @@ impl Local {
         self.services.insert(Arc::clone(&key), OwnedService { row, token, from_file, is_sidecar: false });
         // Another token may be allowed to write what was denied.
         if !same || self.credential_of(&key) != old_credential {
-            self.touch_service(&key);
+            ids.iter().flatten().for_each(|id| self.touch_service(id));
             self.relabel_checks(&key);
         }
         let fresh: Vec<Key> = checks.iter().map(|check| check.id.folded()).collect();
@@ -211,19 +212,19 @@ impl Local {
         }
         if let Some(old) = old {
             let former = old.row.service_id.folded();
-            self.by_service.remove(&(Arc::clone(&former), Arc::clone(&key)));
-            self.touch_checks_of(&former);
+            self.by_service.remove(&(former, Arc::clone(&key)));
+            self.touch_check(&old.row);
         }
-        self.by_service.insert((Arc::clone(&service), key));
-        self.touch_checks_of(&service);
+        self.by_service.insert((service, key));
+        self.touch_check(&row);
     }
 
     pub(super) fn remove_service(&mut self, key: &Key, effects: &mut Vec<Effect>) {
         let checks: Vec<Key> = self.checks_of(key).cloned().collect();
         checks.iter().for_each(|check| self.remove_check(check, effects));
-        if self.services.remove(key).is_some() {
+        if let Some(old) = self.services.remove(key) {
             self.exposure.define(key, None);
-            self.touch_service(key);
+            self.touch_service(&old.row.id);
         }
     }
 
@@ -235,8 +236,8 @@ impl Local {
         self.drains.remove(key);
         effects.extend(self.runs.end(key).map(Effect::Stop));
         let service = old.row.service_id.folded();
-        self.by_service.remove(&(Arc::clone(&service), Arc::clone(key)));
-        self.touch_checks_of(&service);
+        self.by_service.remove(&(service, Arc::clone(key)));
+        self.touch_check(&old.row);
     }
 
     /// Checks repeat the name and tags of their service.
@@ -249,7 +250,7 @@ impl Local {
                 && let Some(check) = self.checks.get_mut(&key)
             {
                 check.row = row;
-                self.touch_checks_of(service);
+                self.touch_check(&old);
             }
         }
     }
@@ -258,7 +259,8 @@ impl Local {
     pub(super) fn adopt_tags(&mut self, key: &Key, tags: &[String]) {
         let Some(owned) = self.services.get_mut(key).filter(|owned| owned.row.tags != tags) else { return };
         owned.row = Arc::new(Service { tags: tags.to_vec(), ..(*owned.row).clone() });
-        self.touch_service(key);
+        let id = owned.row.id.clone();
+        self.touch_service(&id);
         self.relabel_checks(key);
     }
 

@@ -83,8 +83,10 @@ impl Local {
         }
         self.exposure.ports = ports;
         if listeners != self.exposure.listeners {
+            let proxies = listeners.keys().chain(self.exposure.listeners.keys());
+            let ids: Vec<_> = proxies.filter_map(|key| Some(self.services.get(key)?.row.id.clone())).collect();
+            ids.iter().for_each(|id| self.republish_service(id));
             self.exposure.listeners = listeners;
-            self.republish_services();
         }
         self.store_ports(effects);
     }
@@ -163,8 +165,8 @@ impl Local {
         self.runs.redirect(key, spec);
         if let Some(check) = self.checks.get_mut(key).filter(|check| check.row.exposed_port != exposed_port) {
             check.row = Arc::new(Check { exposed_port, ..Check::clone(&check.row) });
-            let service = check.row.service_id.folded();
-            self.touch_checks_of(&service);
+            let row = Arc::clone(&check.row);
+            self.touch_check(&row);
         }
     }
 }

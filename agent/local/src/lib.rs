@@ -20,6 +20,7 @@ mod maintenance;
 pub mod malformed;
 pub mod meta;
 mod ports;
+mod publisher;
 mod record;
 pub mod records;
 mod remote;

@@ -210,8 +210,8 @@ impl Local {
         let (status, output) = (state.status, state.output);
         check.critical_since = (status == Status::Critical).then_some(now);
         check.row = Arc::new(lictor_catalog::Check { status, output, ..(*check.row).clone() });
-        let service = check.row.service_id.folded();
-        self.touch_checks_of(&service);
+        let row = Arc::clone(&check.row);
+        self.touch_check(&row);
         if matches!(spec.kind, Kind::Ttl(_)) {
             self.runs.begin(now, &key, spec, Some(left));
         }

@@ -13,6 +13,7 @@ use super::change::{Change, Refused};
 use super::effect::{Effect, Ticket, Write};
 use super::expose::Exposure;
 use super::ports::Ports;
+use super::publisher::Publisher;
 use super::record::{Record, RecordKey, RecordKind, State};
 use crate::checks::{CheckSpec, Checks, Flaps, Judged, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
@@ -139,8 +140,8 @@ pub struct Local {
 /// The maps that readers have, reused until something in them changes.
 #[derive(Debug, Default)]
 struct Published {
-    services: Option<Services>,
-    checks: Option<ChecksById>,
+    services: Publisher<ServiceId, Arc<Service>>,
+    checks: Publisher<CheckId, Arc<Check>>,
 }
 
 impl Local {
@@ -250,7 +251,7 @@ impl Local {
         let Some(change) = self.staged.remove(&ticket) else { return Ok(()) };
         if let (Change::Drain(drain), Err(_)) = (&change, &result) {
             // The catalog may have its check already, which anti-entropy must remove.
-            self.touch_checks_of(&drain.service_id.folded());
+            self.touch(&drain.service_id.folded());
             self.settle(now, effects);
         }
         result.map_err(Refused::NotPersisted)?;
@@ -299,16 +300,14 @@ impl Local {
 
     /// The services and checks as readers see them; the same maps until something in them changes.
     pub fn view(&mut self) -> (Services, ChecksById) {
-        let (services, checks) = (&self.services, &self.checks);
-        let services = self.published.services.get_or_insert_with(|| {
-            let shown =
-                |(key, owned): (&Key, &OwnedService)| (owned.row.id.clone(), self.exposure.shown(key, &owned.row));
-            Arc::new(services.iter().map(shown).collect())
+        // An ID that was registered again in another case is gone.
+        let services = self.published.services.publish(|id| {
+            let (key, owned) = self.services.get_key_value(&id.folded())?;
+            (owned.row.id == *id).then(|| self.exposure.shown(key, &owned.row))
         });
-        let checks = self.published.checks.get_or_insert_with(|| {
-            Arc::new(checks.values().map(|owned| (owned.row.id.clone(), Arc::clone(&owned.row))).collect())
-        });
-        (Arc::clone(services), Arc::clone(checks))
+        let check =
+            |id: &CheckId| self.checks.get(&id.folded()).map(|owned| &owned.row).filter(|row| row.id == *id).cloned();
+        (services, self.published.checks.publish(check))
     }
 
     /// This agent's node as the catalog should have it.
@@ -317,23 +316,23 @@ impl Local {
         &self.node
     }
 
-    pub(super) fn touch_service(&mut self, key: &Key) {
-        self.touch(key);
-        self.republish_services();
+    pub(super) fn touch_service(&mut self, id: &ServiceId) {
+        self.touch(&id.folded());
+        self.republish_service(id);
     }
 
-    pub(super) fn republish_services(&mut self) {
-        self.published.services = None;
+    pub(super) fn republish_service(&mut self, id: &ServiceId) {
+        self.published.services.invalidate(id);
         self.changed = true;
     }
 
-    pub(super) fn touch_checks_of(&mut self, service: &Key) {
-        self.touch(service);
-        self.published.checks = None;
-        self.changed = true;
+    pub(super) fn touch_check(&mut self, row: &Check) {
+        self.touch(&row.service_id.folded());
+        self.published.checks.invalidate(&row.id);
     }
 
     fn touch(&mut self, service: &Key) {
+        self.changed = true;
         self.touched.insert(Arc::clone(service));
         if !self.aliases.is_empty() {
             self.moved.insert(Arc::clone(service));
@@ -466,8 +465,8 @@ impl Local {
             check.critical_since = (status == Status::Critical).then_some(now);
         }
         check.row = Arc::new(Check { status, output, ..(*check.row).clone() });
-        let service = check.row.service_id.folded();
-        self.touch_checks_of(&service);
+        let row = Arc::clone(&check.row);
+        self.touch_check(&row);
         if switched {
             self.remember(key, effects);
         }
