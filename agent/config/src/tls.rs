@@ -15,7 +15,7 @@ pub struct TlsConfig {
     /// The name in the certificate of every server of this datacenter; `None` if any certificate of the authority will do.
     pub server_name: Option<String>,
     pub auto_encrypt: AutoEncrypt,
-    /// What is missing, so that no agent starts. As in Consul, the configuration counts as valid all the same.
+    /// What is missing, so that no agent starts.
     pub incomplete: Option<String>,
 }
 

@@ -18,6 +18,8 @@ mod grpc;
 pub mod http;
 pub mod net;
 pub mod os;
+#[doc(hidden)]
+pub mod preflight;
 pub mod probe;
 pub mod reload;
 mod reloader;

@@ -5,6 +5,7 @@ use super::{host, watches};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_config::flags::switch;
 use lictor_config::{self as config, AgentArgs, Format, Host, Sources};
+use lictor_runtime::preflight;
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -40,10 +41,14 @@ fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, Failure> 
     // An agent starts without such an entry, which is not what the author of the file wants.
     let sources = [&Host::any(), here].into_iter().find_map(|host| Sources::load(args.clone(), host).ok());
     if let Some(problem) = sources.as_ref().and_then(|(sources, _)| sources.mesh_bootstrap().problems.first()) {
-        return Err(Failure::Refused(format!("Config validation failed: {problem}")));
+        return Err(invalid(problem));
     }
     let output = if quiet { Output::default() } else { Output::line("Configuration is valid!") };
     Ok(Output { stderr, ..output })
+}
+
+fn invalid(cause: impl std::fmt::Display) -> Failure {
+    Failure::Refused(format!("Config validation failed: {cause}"))
 }
 
 /// Whether files are valid does not depend on the machine. Settings that only fail on this machine are warnings.
@@ -52,11 +57,16 @@ pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, Fai
         (Ok(resolved), at_home) => (resolved, at_home.err()),
         // A template may fail for every address, and still work on this machine.
         (Err(_), Ok(resolved)) => (resolved, None),
-        (Err(error), Err(_)) => return Err(Failure::Refused(format!("Config validation failed: {error}"))),
+        (Err(error), Err(_)) => return Err(invalid(error)),
     };
+    watches::read(&resolved).map_err(invalid)?;
+    let mut local = Vec::from_iter(amiss.map(|error| error.to_string()));
+    match preflight::check(&resolved) {
+        Err(error) if error.is_local() => local.push(error.to_string()),
+        result => result.map_err(invalid)?,
+    }
     let mut warnings = resolved.warnings.clone();
-    warnings.extend(amiss.map(|error| format!("on this machine no agent would start with it: {error}")));
-    warnings.extend(watches::read(&resolved).err().map(|error| format!("no agent starts with it: {error}")));
+    warnings.extend(local.iter().map(|error| format!("on this machine no agent would start with it: {error}")));
     warnings.extend(lictor_runtime::tls::problems(&resolved.tls).iter().map(|problem| format!("TLS: {problem}")));
     Ok(warnings)
 }
@@ -64,6 +74,36 @@ pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, Fai
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn validate(text: &str) -> Result<Output, Failure> {
+        let args = AgentArgs { fragments: vec![format!("data_dir = \"/d\"\n{text}")], ..AgentArgs::default() };
+        check(&args, &Host::any(), true)
+    }
+
+    #[test]
+    fn what_stops_every_start_is_invalid() {
+        for (text, cause) in [
+            ("auto_encrypt { tls = true }", "auto_encrypt.tls: servers are verified"),
+            ("verify_outgoing = true", "verify_outgoing: servers are verified"),
+            ("verify_incoming = true ca_file = \"missing\"", "needs a certificate"),
+            ("ca_file = \"/dev/null\"", "holds no certificate"),
+            ("watches = [{ type = \"key\" }]", "watches: number 1"),
+            ("domain = \"a..b\" ca_file = \"missing\"", "domain"),
+            (&format!("addresses {{ http = \"unix:///{}\" }}", "a".repeat(200)), "addresses.http"),
+        ] {
+            let failure = validate(text).map(drop).expect_err(text).to_string();
+            assert!(failure.starts_with("Config validation failed: ") && failure.contains(cause), "{failure}");
+        }
+    }
+
+    #[test]
+    fn a_file_that_this_machine_lacks_is_a_warning() {
+        let warnings = validate("ca_file = \"missing\"").expect("valid").stderr;
+        assert!(
+            warnings.contains("on this machine no agent would start with it: missing: cannot be read"),
+            "{warnings}"
+        );
+    }
 
     #[test]
     fn the_file_is_judged_and_not_the_machine() {

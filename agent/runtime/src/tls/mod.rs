@@ -300,6 +300,11 @@ impl Tls {
     }
 }
 
+/// Fails where [`Tls::new`] would, without its warnings.
+pub(crate) fn check(config: &TlsConfig) -> Result<(), TlsError> {
+    Parts::read(config)?.faces().map(drop)
+}
+
 /// What is wrong with the content of the configured files. Files that this machine lacks are no problem.
 #[must_use]
 pub fn problems(config: &TlsConfig) -> Vec<TlsError> {
