@@ -7,7 +7,7 @@ use super::snapshot::INDEX_MAX;
 use super::tables::{insert_check, insert_coordinate, insert_service, insert_session};
 use super::{Damaged, Store};
 use crate::command::{AclRow, FEATURE_LEVEL};
-use crate::mesh::ConfigRow;
+use crate::mesh::{ConfigRow, Kind};
 use crate::model::{
     AclPolicy, Authority, Autopilot, Check, Index, KvRow, Node, NodeCoordinate, PreparedQuery, Rotation, Service,
     Session, folded,
@@ -91,6 +91,12 @@ impl Import {
             }
             ImportRow::Rotation(rotation) => store.mesh.rotation = Some(Arc::new(rotation)),
         }
+    }
+
+    /// Removes a config entry.
+    #[doc(hidden)]
+    pub fn remove_entry(&mut self, kind: Kind, name: &str) {
+        self.store.mesh.entries.remove(kind, name);
     }
 
     /// Adds the built-in policies that are missing.

@@ -5,7 +5,7 @@ use super::state::{BadRow, State, StateError, check_tenant, indexes};
 use crate::report::Reason;
 use lictor_base::json::Object;
 use lictor_catalog::Index;
-use lictor_catalog::mesh::{ConfigEntry, ConfigRow, Kind};
+use lictor_catalog::mesh::{ChainRequest, ConfigEntry, ConfigRow, Kind};
 use lictor_catalog::store::ImportRow;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -14,6 +14,10 @@ use std::sync::Arc;
 
 const UNKNOWN_KINDS: Reason = Reason::skipped("config entries", "lictor does not have their kind");
 const UNREADABLE: Reason = Reason::skipped("config entries", "lictor cannot read them; write them again");
+const BROKEN_CHAINS: Reason = Reason::skipped(
+    "config entries",
+    "their discovery chains do not compile in lictor; simplify them and write them again",
+);
 const UNKNOWN_SETTINGS: Reason = Reason::changed("config entries", "lictor does not have these settings");
 const MANUAL_ADDRESSES: Reason =
     Reason::changed("virtual IP addresses", "those that were assigned by hand are dropped");
@@ -114,6 +118,30 @@ fn insert(state: &mut State, value: &Value) -> Result<(), BadRow> {
     let (create_index, modify_index) = indexes(&Object::of(value)?)?;
     state.import.insert(ImportRow::ConfigEntry(ConfigRow { entry: Arc::new(entry), create_index, modify_index }));
     Ok(())
+}
+
+/// Skips the entries that begin a chain beyond lictor's limits, which would also block every write of `proxy-defaults`.
+pub(super) fn skip_broken_chains(state: &mut State) {
+    // From the start of a chain to its end, so that a sound resolver outlives the router before it.
+    let kinds = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+    // A skipped resolver takes its subsets with it, which other chains may use.
+    while kinds.into_iter().any(|kind| skip_broken(state, kind)) {}
+}
+
+/// Returns whether an entry of this kind was skipped.
+fn skip_broken(state: &mut State, kind: Kind) -> bool {
+    let entries = state.import.store().config_entries().clone();
+    let mut has_skipped = false;
+    for name in entries.of_kind(kind).map(|row| row.entry.name()) {
+        let request =
+            ChainRequest { service: name.to_owned(), datacenter: "dc1".to_owned(), ..ChainRequest::default() };
+        if let Err(cause) = entries.compile(&request, "") {
+            state.report.add(BROKEN_CHAINS, format_args!("{kind} {name:?}: {cause}"));
+            state.import.remove_entry(kind, name);
+            has_skipped = true;
+        }
+    }
+    has_skipped
 }
 
 impl LegacyIntentions {

@@ -250,6 +250,7 @@ impl State {
     pub fn finish(mut self, index: Index) -> Result<(Store, Report), StateError> {
         Authorities::finish(&mut self);
         LegacyIntentions::finish(&mut self)?;
+        mesh::skip_broken_chains(&mut self);
         let target = self.target_datacenter.take();
         acl::finish(&mut self, target.as_deref());
         Ok((self.import.finish(index.max(self.last_index))?, self.report))

@@ -209,6 +209,21 @@ fn an_unknown_setting_is_reported_but_refused_in_an_intention() {
 }
 
 #[test]
+fn chains_beyond_the_limits_are_skipped_and_reported() {
+    let mut snapshot = encode(&[]);
+    let header = snapshot.len();
+    for at in 0..35 {
+        let resolver = json!({"Name": format!("r{at}"), "Redirect": {"Service": format!("r{}", at + 1)}});
+        snapshot.extend(&with_entry("service-resolver", &resolver)[header..]);
+    }
+    let (store, report) = read(&snapshot).unwrap();
+    let missing: Vec<_> = (0..35).filter(|at| store.config_entries().resolver(&format!("r{at}")).is_none()).collect();
+    assert_eq!(missing, [0, 1, 2, 3]);
+    assert_eq!(report.notes[0].count, 4);
+    assert_eq!(report.notes[0].examples[0], r#"service-resolver "r0": more than 32 redirects lead to "r32""#);
+}
+
+#[test]
 fn intentions_of_old_releases_become_entries_and_keep_their_ids() {
     let intention = |number: u64, source: &str, action: &str| {
         let id = id(number.into());
