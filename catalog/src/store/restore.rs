@@ -9,9 +9,6 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-/// Maximum length of a frame: a longer row would not have fitted into an entry of the log.
-const FRAME_LEN_MAX: usize = 1 << 28;
-
 /// Maximum number of bytes that are buffered before they are searched for whole frames, so that little is held beside
 /// the current frame.
 const PIECE_LEN: usize = 64 * 1024;
@@ -262,7 +259,8 @@ fn whole_frame(bytes: &[u8]) -> Result<Option<&[u8]>, Damaged> {
     if crc32c::crc32c(&head[..8]) != number(head, 8) {
         return Err(Damaged::Checksum);
     }
-    let len = usize::try_from(number(head, 0)).ok().filter(|len| *len <= FRAME_LEN_MAX).ok_or(Damaged::Frame)?;
+    // Earlier releases wrote rows of any length. Memory is used only for the bytes that have arrived.
+    let len = usize::try_from(number(head, 0)).or(Err(Damaged::Frame))?;
     let Some(payload) = rest.get(..len) else { return Ok(None) };
     if crc32c::crc32c(payload) != number(head, 4) {
         return Err(Damaged::Checksum);
