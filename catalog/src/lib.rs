@@ -12,6 +12,7 @@
 
 pub mod acl;
 pub mod command;
+mod cost;
 pub mod mesh;
 pub mod model;
 pub mod query;

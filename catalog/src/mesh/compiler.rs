@@ -3,9 +3,10 @@
 use super::document::{SignedDuration, is_default, or};
 use super::{
     Chain, ChainFailover, ChainNode, ChainOverrides, ChainResolver, ChainRoute, ChainSplit, ChainTarget, ConfigEntries,
-    DEFAULT, HeaderModifiers, HttpMatch, Invalid, Route, RouteDestination, RouteMatch, ServiceResolver, ServiceRouter,
-    ServiceSplitter, Split, TargetReference, TextDuration, TransparentProxy, WILDCARD, Weight, is_http,
+    DEFAULT, HeaderModifiers, HttpMatch, Invalid, LoadBalancer, Route, RouteDestination, RouteMatch, ServiceResolver,
+    ServiceRouter, ServiceSplitter, Split, TargetReference, TextDuration, TransparentProxy, WILDCARD, Weight, is_http,
 };
+use crate::cost::{Budget, Overrun, READ_MAX, weight};
 use std::collections::BTreeMap;
 
 /// The connect timeout of a target unless one is set.
@@ -17,11 +18,26 @@ const DEPTH_MAX: usize = 32;
 /// Maximum number of splits of a node. Nested splitters multiply theirs.
 const SPLITS_MAX: usize = 1024;
 
-/// Bounds the time and the memory of one compilation, which is part of applying a write. In bytes that it may copy.
+/// Limits the steps and the nested splits of a chain. It decides what an entry of the log does, so neither it nor what
+/// it counts may change. A [`Budget`] counts the rest too.
 const WORK_MAX: usize = 8 << 20;
 
 /// The work of one step towards a target, apart from its name.
 const STEP_WORK: usize = 512;
+
+/// The cost of looking up a destination or a failover target, apart from its name.
+const LOOKUP_COST: usize = 64;
+
+/// How often a chain repeats the names of a target: in keys, IDs and SNIs.
+const NAME_COPIES: usize = 8;
+
+/// How much of a chain is built. Its errors and its cost are the same for both.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Detail {
+    Full,
+    /// Without the settings that nodes and targets copy from entries. Enough to check a write.
+    Outline,
+}
 
 /// The chain to compile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -38,8 +54,18 @@ impl ConfigEntries {
     /// Compiles the discovery chain of a service. `trust_domain` ends the names of its targets.
     ///
     /// # Errors
-    /// If the entries contradict each other. The store refuses writes that would cause this.
+    /// If the entries contradict each other, or the chain is too large. Writes that would cause this are refused.
     pub fn compile(&self, request: &ChainRequest, trust_domain: &str) -> Result<Chain, Invalid> {
+        self.compile_within(request, trust_domain, Detail::Full, &mut Budget::new(READ_MAX))
+    }
+
+    pub(crate) fn compile_within(
+        &self,
+        request: &ChainRequest,
+        trust_domain: &str,
+        detail: Detail,
+        budget: &mut Budget,
+    ) -> Result<Chain, Invalid> {
         let ChainRequest { service, datacenter, overrides } = request;
         let mut compiler = Compiler {
             entries: self,
@@ -50,6 +76,8 @@ impl ConfigEntries {
             effective: ChainOverrides::default(),
             open_splitters: Vec::new(),
             work: 0,
+            detail,
+            budget,
             nodes: BTreeMap::new(),
             targets: BTreeMap::new(),
         };
@@ -70,8 +98,9 @@ impl ConfigEntries {
             protocol.clone_from(&overrides.protocol);
             effective.protocol.clone_from(&protocol);
         }
-        let own = self.service_defaults(service);
-        let extensions = [self.proxy_defaults().map(|all| &all.envoy_extensions), own.map(|own| &own.envoy_extensions)];
+        let own = self.service_defaults(service).filter(|_| detail == Detail::Full);
+        let global = self.proxy_defaults().filter(|_| detail == Detail::Full);
+        let extensions = [global.map(|all| &all.envoy_extensions), own.map(|own| &own.envoy_extensions)];
         Ok(Chain {
             service_name: service.clone(),
             namespace: DEFAULT.to_owned(),
@@ -116,6 +145,8 @@ struct Compiler<'a> {
     open_splitters: Vec<String>,
     /// See [`WORK_MAX`].
     work: usize,
+    detail: Detail,
+    budget: &'a mut Budget,
     nodes: BTreeMap<String, ChainNode>,
     targets: BTreeMap<String, ChainTarget>,
 }
@@ -140,13 +171,29 @@ impl<'a> Compiler<'a> {
 
     fn spend(&mut self, work: usize) -> Result<(), Invalid> {
         self.work += work;
-        let service = &self.request.service;
-        ensure!(self.work <= WORK_MAX, "discovery chain {service:?} is too large; use fewer routes, splits or targets");
-        Ok(())
+        let fits = self.work <= WORK_MAX;
+        // Using up the budget keeps such a write out of the log.
+        self.charge(|| if fits { work } else { usize::MAX })?;
+        if fits { Ok(()) } else { Err(self.too_large()) }
+    }
+
+    fn charge(&mut self, cost: impl FnOnce() -> usize) -> Result<(), Invalid> {
+        self.budget.charge(cost).map_err(|Overrun| self.too_large())
+    }
+
+    fn too_large(&self) -> Invalid {
+        Invalid(format!("discovery chain {:?} is too large; use fewer routes, splits or targets", self.request.service))
+    }
+
+    /// A setting of an entry, for a node or a target.
+    fn copy<T: Clone + Default + serde::Serialize>(&mut self, setting: Option<&T>) -> Result<T, Invalid> {
+        self.charge(|| setting.map_or(0, weight))?;
+        Ok(setting.filter(|_| self.detail == Detail::Full).cloned().unwrap_or_default())
     }
 
     fn require_protocol(&mut self, service: &str) -> Result<(), Invalid> {
         let own = self.entries.protocol(service);
+        self.charge(|| own.len())?;
         let common = self.protocol.get_or_insert_with(|| own.clone());
         ensure!(
             *common == own,
@@ -166,16 +213,19 @@ impl<'a> Compiler<'a> {
         let mut routes = Vec::new();
         for route in router.routes.iter().chain([&rest]) {
             let (name, subset) = route.destination.as_ref().map_or(("", ""), |to| (&to.service, &to.service_subset));
-            routes.push(ChainRoute {
-                definition: route.clone(),
-                next_node: self.destination(or(name, service), subset)?,
-            });
+            let next_node = self.destination(or(name, service), subset)?;
+            if self.detail == Detail::Outline {
+                // Each would hold the name of its destination.
+                routes.clear();
+            }
+            routes.push(ChainRoute { definition: self.copy(Some(route))?, next_node });
         }
         Ok(self.add("router", qualified(service), ChainNode { routes, ..ChainNode::default() }))
     }
 
     /// Naming a subset bypasses the service's splitter.
     fn destination(&mut self, service: &str, subset: &str) -> Result<String, Invalid> {
+        self.charge(|| LOOKUP_COST + weight(&service) + subset.len())?;
         match self.unless_tcp(self.entries.splitter(service).filter(|_| subset.is_empty())) {
             Some(splitter) => self.splitter(service, splitter),
             None => self.resolver(service, subset),
@@ -195,20 +245,27 @@ impl<'a> Compiler<'a> {
             "splitters are nested more than {DEPTH_MAX} deep at {service:?}"
         );
         let mut node = ChainNode::default();
+        let mut hashing = None;
         for split in &splitter.splits {
             let name = or(&split.service, service);
             let next_node = match name == service {
                 true => self.resolver(name, &split.service_subset)?,
                 false => self.destination(name, &split.service_subset)?,
             };
+            self.charge(|| weight(split))?;
             let next = &self.nodes[&next_node];
-            if next.resolver.is_some() {
-                let hashing = next.load_balancer.as_ref().filter(|balancer| balancer.is_hash_based());
-                node.load_balancer = node.load_balancer.or_else(|| hashing.cloned());
+            if let Some(resolver) = &next.resolver {
+                let entry = self.entries.resolver(&self.targets[&resolver.target].service);
+                let balancer = entry.map(|entry| &entry.load_balancer);
+                hashing = hashing.or(balancer.filter(|own| own.as_ref().is_some_and(LoadBalancer::is_hash_based)));
                 node.splits.push(ChainSplit { definition: split.clone(), weight: split.weight, next_node });
             } else {
                 self.spend(json_size(split) * next.splits.len() + json_size(&next.splits))?;
-                node.splits.extend(self.nodes[&next_node].splits.iter().map(|inner| nested(split, inner)));
+                let inner = &self.nodes[&next_node].splits;
+                self.budget
+                    .charge(|| weight(split) * inner.len() + weight(inner))
+                    .map_err(|Overrun| self.too_large())?;
+                node.splits.extend(inner.iter().map(|inner| nested(split, inner)));
             }
             ensure!(
                 node.splits.len() <= SPLITS_MAX,
@@ -221,6 +278,7 @@ impl<'a> Compiler<'a> {
             "the splitter of {service:?} has a negative weight"
         );
         self.open_splitters.pop();
+        node.load_balancer = self.copy(hashing)?;
         Ok(self.add("splitter", qualified(service), node))
     }
 
@@ -238,11 +296,19 @@ impl<'a> Compiler<'a> {
         let failover = entry.failover.get(&found.service_subset).or_else(|| entry.failover.get(WILDCARD));
         for reference in failover.into_iter().flat_map(|failover| failover.references()) {
             let other = self.follow(&found, &reference);
+            self.charge(|| {
+                LOOKUP_COST
+                    + other.service.len()
+                    + other.service_subset.len()
+                    + other.datacenter.len()
+                    + other.peer.len()
+            })?;
             if other != found {
                 targets.push(id_of(&self.target(other)?.0));
             }
         }
-        let bare = ServiceResolver { name: entry.name.clone(), meta: entry.meta.clone(), ..ServiceResolver::default() };
+        let meta = self.copy(Some(&entry.meta))?;
+        let bare = ServiceResolver { name: entry.name.clone(), meta, ..ServiceResolver::default() };
         let resolver = ChainResolver {
             connect_timeout: self.targets[&id].connect_timeout,
             default: *entry == bare && found.peer.is_empty(),
@@ -250,7 +316,7 @@ impl<'a> Compiler<'a> {
             target: id.clone(),
             failover: (!targets.is_empty()).then_some(ChainFailover { targets }),
         };
-        let load_balancer = entry.load_balancer.clone();
+        let load_balancer = self.copy(Some(&entry.load_balancer))?;
         Ok(self.add("resolver", id, ChainNode { resolver: Some(resolver), load_balancer, ..ChainNode::default() }))
     }
 
@@ -272,11 +338,13 @@ impl<'a> Compiler<'a> {
         let mut visited = Vec::new();
         loop {
             self.spend(STEP_WORK + at.service.len() + at.datacenter.len() + at.peer.len())?;
+            self.charge(|| at.service_subset.len())?;
             if at.peer.is_empty() {
                 self.require_protocol(&at.service)?;
             }
-            let is_repeat = visited.contains(&id_of(&at));
-            visited.push(id_of(&at));
+            let id = id_of(&at);
+            let is_repeat = visited.contains(&id);
+            visited.push(id);
             ensure!(!is_repeat, "detected circular resolver redirect: [{}]", visited.join(" -> "));
             ensure!(visited.len() <= DEPTH_MAX, "more than {DEPTH_MAX} redirects lead to {:?}", at.service);
             let entry = self.entries.resolver(&at.service).unwrap_or(self.plain_resolver);
@@ -299,8 +367,9 @@ impl<'a> Compiler<'a> {
             "service {service:?} does not have a subset named {subset:?}"
         );
         let (own, global) = (self.entries.service_defaults(service), self.entries.proxy_defaults());
-        let external_sni = own.map_or("", |own| &own.external_sni);
-        let external = !external_sni.is_empty();
+        self.charge(|| NAME_COPIES * weight(&[service.as_str(), subset, datacenter, peer].concat()))?;
+        let external_sni = own.map(|own| &own.external_sni).filter(|sni| !sni.is_empty());
+        let external = external_sni.is_some();
         for (what, is_set) in [
             ("redirects", entry.redirect.is_some()),
             ("subsets", !entry.subsets.is_empty()),
@@ -317,15 +386,14 @@ impl<'a> Compiler<'a> {
             (connect_timeout, self.effective.connect_timeout) = (overrides.connect_timeout, overrides.connect_timeout);
         }
         let gateways = [own.map(|own| &own.mesh_gateway), global.map(|global| &global.mesh_gateway)];
-        let gateway = gateways.into_iter().flatten().find(|gateway| !external && !is_default(*gateway));
-        let mut mesh_gateway = gateway.cloned().unwrap_or_default();
-        if !external && !is_default(&overrides.mesh_gateway) && overrides.mesh_gateway != mesh_gateway {
-            mesh_gateway.clone_from(&overrides.mesh_gateway);
-            self.effective.mesh_gateway.clone_from(&mesh_gateway);
+        let mut gateway = gateways.into_iter().flatten().find(|gateway| !external && !is_default(*gateway));
+        if !external && !is_default(&overrides.mesh_gateway) && Some(&overrides.mesh_gateway) != gateway {
+            gateway = Some(&overrides.mesh_gateway);
+            self.effective.mesh_gateway.clone_from(&overrides.mesh_gateway);
         }
         let dialed_directly = own.is_some_and(|own| own.transparent_proxy.dialed_directly)
             || global.is_some_and(|global| global.transparent_proxy.dialed_directly);
-        let name = match peer.is_empty() {
+        let name = match peer.is_empty() && self.detail == Detail::Full {
             true => format!("{}{service}.{DEFAULT}.{datacenter}.internal.{}", label(subset), self.trust_domain),
             false => String::new(),
         };
@@ -338,11 +406,11 @@ impl<'a> Compiler<'a> {
             partition: DEFAULT.to_owned(),
             datacenter: datacenter.clone(),
             peer: peer.clone(),
-            mesh_gateway,
-            subset: entry.subsets.get(subset).cloned().unwrap_or_default(),
+            mesh_gateway: self.copy(gateway)?,
+            subset: self.copy(entry.subsets.get(subset))?,
             transparent_proxy: TransparentProxy { dialed_directly, outbound_listener_port: 0 },
             external,
-            sni: or(external_sni, &name).to_owned(),
+            sni: or(&self.copy(external_sni)?, &name).to_owned(),
             name,
         })
     }

@@ -1,7 +1,8 @@
 //! Merges `proxy-defaults` and `service-defaults` into the settings of a proxy.
 
 use super::document::is_default;
-use super::{ConfigEntries, Opaque, Proxy, ProxyDefaults, ServiceDefaults, Upstream, UpstreamConfig};
+use super::{ConfigEntries, Invalid, Opaque, Proxy, ProxyDefaults, ServiceDefaults, Upstream, UpstreamConfig};
+use crate::cost::{Budget, Overrun, READ_MAX, weight};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -59,6 +60,30 @@ impl Proxy {
         self.upstreams.iter().filter(|upstream| upstream.is_service()).map(|upstream| &*upstream.destination_name)
     }
 
+    /// As [`Self::merge`], with a limit on what all upstreams together inherit.
+    ///
+    /// # Errors
+    /// [`Invalid`]; then nothing is merged.
+    #[doc(hidden)]
+    pub fn try_merge(&mut self, defaults: &CentralDefaults) -> Result<(), Invalid> {
+        let CentralDefaults { proxy: global, service, .. } = defaults;
+        let common = weight(&(global.protocol(), [&self.mesh_gateway, &service.mesh_gateway, &global.mesh_gateway]));
+        let search = service.upstream_config.as_ref().map_or(0, |configuration| configuration.overrides.len());
+        // The result is copied several times on its way to a response.
+        let mut budget = Budget::new(READ_MAX / 2);
+        for upstream in &self.upstreams {
+            let own = (upstream.configs(defaults), defaults.protocols.get(&upstream.destination_name));
+            budget.charge(|| common + search + weight(&own)).map_err(|Overrun| {
+                Invalid(
+                    "the proxy is too large with its central defaults; use fewer upstreams or a smaller UpstreamConfig"
+                        .to_owned(),
+                )
+            })?;
+        }
+        self.merge(defaults);
+        Ok(())
+    }
+
     /// Fills in what the registration leaves open: from `service-defaults` first, then from `proxy-defaults`.
     pub fn merge(&mut self, defaults: &CentralDefaults) {
         let CentralDefaults { proxy: global, service, .. } = defaults;
@@ -94,12 +119,17 @@ impl Proxy {
 }
 
 impl Upstream {
-    fn merge(&mut self, defaults: &CentralDefaults, registered_gateway: &str) {
+    /// Its override, and the defaults of all upstreams.
+    fn configs<'a>(&self, defaults: &'a CentralDefaults) -> [Option<&'a UpstreamConfig>; 2] {
         let configuration = defaults.service.upstream_config.as_ref();
         let is_own =
             |config: &&UpstreamConfig| config.name == self.destination_name && config.peer == self.destination_peer;
         let own = configuration.and_then(|configuration| configuration.overrides.iter().rfind(is_own));
-        let common = configuration.and_then(|configuration| configuration.defaults.as_ref());
+        [own, configuration.and_then(|configuration| configuration.defaults.as_ref())]
+    }
+
+    fn merge(&mut self, defaults: &CentralDefaults, registered_gateway: &str) {
+        let [own, common] = self.configs(defaults);
         for config in own.into_iter().chain(common) {
             inherit_keys(
                 &mut self.config,

@@ -36,6 +36,10 @@ pub struct ConfigEntries {
     references: OrdSet<(Arc<str>, RowKey)>,
     /// The destinations of the intentions that have an ID, by that ID.
     intention_ids: OrdMap<String, Arc<str>>,
+    /// The [weight](ConfigEntry::weight) of each entry.
+    weights: OrdMap<RowKey, usize>,
+    /// Their sums, in the order of [`Kind::ALL`].
+    totals: [u64; Kind::ALL.len()],
     /// The last change of any entry.
     pub(crate) index: Index,
 }
@@ -116,12 +120,30 @@ impl ConfigEntries {
         &self.rows
     }
 
+    /// The cost of reading an entry; 0 if there is none.
+    pub(crate) fn weight(&self, kind: Kind, name: &str) -> usize {
+        self.weights.get(&row_key(kind, name)).copied().unwrap_or(0)
+    }
+
+    /// The cost of reading all entries of these kinds.
+    pub(crate) fn total_weight(&self, kinds: &[Kind]) -> usize {
+        kinds.iter().map(|kind| self.totals[*kind as usize]).sum::<u64>().try_into().unwrap_or(usize::MAX)
+    }
+
+    /// The cost of the central defaults of a service.
+    pub(crate) fn defaults_weight(&self, service: &str) -> usize {
+        self.total_weight(&[Kind::ProxyDefaults]) + self.weight(Kind::ServiceDefaults, service)
+    }
+
     /// Adds or replaces an entry without any check.
     pub(crate) fn insert(&mut self, row: ConfigRow) {
         let key = row_key(row.entry.kind(), row.entry.name());
         self.remove(key.0, &key.1);
         self.references.extend(references(&row.entry, &key));
         self.intention_ids.extend(intention_ids(&row.entry).map(|id| (id.to_owned(), Arc::clone(&key.1))));
+        let weight = row.entry.weight();
+        self.totals[key.0 as usize] += weight as u64;
+        self.weights.insert(key.clone(), weight);
         self.rows.insert(key, row);
     }
 
@@ -137,6 +159,7 @@ impl ConfigEntries {
     pub(crate) fn remove(&mut self, kind: Kind, name: &str) {
         let key = row_key(kind, name);
         let Some(row) = self.rows.remove(&key) else { return };
+        self.totals[kind as usize] -= self.weights.remove(&key).unwrap_or(0) as u64;
         for reference in references(&row.entry, &key) {
             self.references.remove(&reference);
         }

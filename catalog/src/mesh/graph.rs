@@ -1,90 +1,44 @@
 //! The rules between config entries: no write leaves a chain that does not compile, or a gateway or an intention that
 //! contradicts a service's protocol.
 
-use super::{Chain, ChainRequest, ConfigEntries, ConfigEntry, IngressGateway, Invalid, Kind, WILDCARD, is_http};
+use super::{
+    Chain, ChainRequest, ConfigEntries, ConfigEntry, Detail, IngressGateway, Invalid, Kind, WILDCARD, is_http,
+};
+use crate::cost::{Budget, CHAIN_MAX, ENTRY_MAX, Overrun, WRITE_MAX};
 use crate::model::folded;
-use std::collections::BTreeSet;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The kinds that a service's chain is compiled from, apart from `proxy-defaults`.
 const CHAIN_KINDS: [Kind; 4] =
     [Kind::ServiceDefaults, Kind::ServiceResolver, Kind::ServiceRouter, Kind::ServiceSplitter];
 
+/// The cost of following one reference between entries, apart from the name.
+const REFERENCE_COST: usize = 128;
+
 impl ConfigEntries {
     /// Checks these entries, which differ from `before` in the one with this kind and name.
     pub(crate) fn check_change(&self, before: &Self, kind: Kind, name: &str) -> Result<(), Invalid> {
-        let entry = self.get(kind, name).map(|row| &*row.entry);
-        let was_permissive = before.get(kind, name).is_some_and(|row| is_permissive(&row.entry));
-        let allowed = self.settings().is_some_and(|mesh| mesh.allow_enabling_permissive_mutual_tls);
+        Checker::new(self, Budget::UNLIMITED).check_change(before, kind, name)
+    }
+
+    /// Checks only the cost of writing or deleting an entry, and of reading the result.
+    pub(crate) fn check_cost(&self, kind: Kind, name: &str, entry: Option<Arc<ConfigEntry>>) -> Result<(), Invalid> {
+        if self.get(kind, name).map(|row| &row.entry) == entry.as_ref() {
+            return Ok(());
+        }
+        let mut after = self.clone();
+        after.set(kind, name, entry, self.index);
+        // An entry of an earlier release may be larger, and can shrink step by step.
         ensure!(
-            !entry.is_some_and(is_permissive) || was_permissive || allowed,
-            "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry"
+            after.weight(kind, name) <= ENTRY_MAX.max(self.weight(kind, name)),
+            "{kind} {name:?} is too large: reading it would take more than {} MiB; use fewer or shorter values",
+            ENTRY_MAX >> 20
         );
-        match (kind, entry) {
-            (_, Some(ConfigEntry::IngressGateway(gateway))) => {
-                self.check_name_is_free(kind, name, Kind::TerminatingGateway)?;
-                let mut services = gateway.services().filter(|(_, service)| service.name != WILDCARD);
-                services.try_for_each(|(listener, service)| {
-                    require_protocol(&self.chain(&service.name)?, &listener.protocol)
-                })
-            }
-            (Kind::TerminatingGateway, Some(_)) => self.check_name_is_free(kind, name, Kind::IngressGateway),
-            (_, Some(ConfigEntry::ServiceIntentions(intentions))) => {
-                let missing: BTreeSet<_> =
-                    intentions.providers().filter(|name| self.get(Kind::JwtProvider, name).is_none()).collect();
-                let problem = |name| format!("Referenced JWT Provider does not exist. Provider Name: {name}");
-                Invalid::unless_empty(&missing.into_iter().map(problem).collect::<Vec<_>>())?;
-                self.check_permissions(&self.chain(name)?)
-            }
-            (Kind::JwtProvider, None) => self.check_provider_is_unused(name),
-            (Kind::ProxyDefaults, _) => {
-                let kinds = CHAIN_KINDS.into_iter().chain([Kind::ServiceIntentions]);
-                let named = kinds.flat_map(|kind| self.of_kind(kind)).map(|row| row.entry.name());
-                let offered = self.of_kind(Kind::IngressGateway).flat_map(|row| row.entry.destinations());
-                named.chain(offered).collect::<BTreeSet<_>>().into_iter().try_for_each(|name| self.check_service(name))
-            }
-            _ if CHAIN_KINDS.contains(&kind) => {
-                self.dependents(name).into_iter().try_for_each(|name| self.check_service(name))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// This service, then all whose chains lead to it.
-    fn dependents<'a>(&'a self, service: &'a str) -> Vec<&'a str> {
-        let mut seen = BTreeSet::from([folded(service)]);
-        let (mut found, mut next) = (vec![service], 0);
-        while let Some(name) = found.get(next) {
-            let owners = self.referring_to(name).filter(|row| CHAIN_KINDS.contains(&row.entry.kind()));
-            found.extend(owners.map(|row| row.entry.name()).filter(|owner| seen.insert(folded(owner))));
-            next += 1;
-        }
-        found
-    }
-
-    /// Whether a chain compiles depends neither on the datacenter nor on the trust domain.
-    fn chain(&self, service: &str) -> Result<Chain, Invalid> {
-        let request =
-            ChainRequest { service: service.to_owned(), datacenter: "dc1".to_owned(), ..ChainRequest::default() };
-        self.compile(&request, "")
-    }
-
-    fn check_service(&self, service: &str) -> Result<(), Invalid> {
-        let chain = self.chain(service)?;
-        for row in self.referring_to(service).filter(|_| service != WILDCARD) {
-            if let ConfigEntry::IngressGateway(gateway) = &*row.entry {
-                check_listeners(gateway, &chain)?;
-            }
-        }
-        self.check_permissions(&chain)
-    }
-
-    fn check_permissions(&self, chain: &Chain) -> Result<(), Invalid> {
-        let Chain { service_name, protocol, .. } = chain;
-        ensure!(
-            is_http(protocol) || !self.service_intentions(service_name).is_some_and(|entry| entry.has_permissions()),
-            "service {service_name:?} has protocol {protocol:?}, which is incompatible with L7 intentions permissions"
-        );
-        Ok(())
+        let mut checker = Checker::new(&after, Budget::new(WRITE_MAX));
+        let result = checker.check_change(self, kind, name);
+        if checker.has_large_chain || checker.budget.is_overrun() { result } else { Ok(()) }
     }
 
     fn check_name_is_free(&self, kind: Kind, name: &str, other: Kind) -> Result<(), Invalid> {
@@ -109,22 +63,148 @@ impl ConfigEntries {
     }
 }
 
+/// The protocols of a gateway's listeners, by the folded names of their services.
+type Listeners<'a> = BTreeMap<Cow<'a, str>, Vec<&'a str>>;
+
+/// The checks of one write, which share a budget.
+struct Checker<'a> {
+    entries: &'a ConfigEntries,
+    budget: Budget,
+    /// Whether a chain has exceeded its own limit.
+    has_large_chain: bool,
+    /// By name, so that a gateway is not searched again for each of its services.
+    gateways: BTreeMap<&'a str, Listeners<'a>>,
+}
+
+impl<'a> Checker<'a> {
+    const fn new(entries: &'a ConfigEntries, budget: Budget) -> Self {
+        Self { entries, budget, has_large_chain: false, gateways: BTreeMap::new() }
+    }
+
+    fn charge(&mut self, cost: usize) -> Result<(), Invalid> {
+        let text = "the discovery chains that depend on this entry are too large together; \
+                    first remove routes, splits, redirects or failover targets from them";
+        self.budget.charge(|| cost).map_err(|Overrun| Invalid(text.to_owned()))
+    }
+
+    fn check_change(&mut self, before: &ConfigEntries, kind: Kind, name: &'a str) -> Result<(), Invalid> {
+        let entries = self.entries;
+        let entry = entries.get(kind, name).map(|row| &*row.entry);
+        let was_permissive = before.get(kind, name).is_some_and(|row| is_permissive(&row.entry));
+        let allowed = entries.settings().is_some_and(|mesh| mesh.allow_enabling_permissive_mutual_tls);
+        ensure!(
+            !entry.is_some_and(is_permissive) || was_permissive || allowed,
+            "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry"
+        );
+        match (kind, entry) {
+            (_, Some(ConfigEntry::IngressGateway(gateway))) => {
+                entries.check_name_is_free(kind, name, Kind::TerminatingGateway)?;
+                let mut services = gateway.services().filter(|(_, service)| service.name != WILDCARD);
+                services.try_for_each(|(listener, service)| {
+                    require_protocol(&self.chain(&service.name)?, &listener.protocol)
+                })
+            }
+            (Kind::TerminatingGateway, Some(_)) => entries.check_name_is_free(kind, name, Kind::IngressGateway),
+            (_, Some(ConfigEntry::ServiceIntentions(intentions))) => {
+                let missing: BTreeSet<_> =
+                    intentions.providers().filter(|name| entries.get(Kind::JwtProvider, name).is_none()).collect();
+                let problem = |name| format!("Referenced JWT Provider does not exist. Provider Name: {name}");
+                Invalid::unless_empty(&missing.into_iter().map(problem).collect::<Vec<_>>())?;
+                let chain = self.chain(name)?;
+                self.check_permissions(&chain)
+            }
+            (Kind::JwtProvider, None) => entries.check_provider_is_unused(name),
+            (Kind::ProxyDefaults, _) => {
+                let kinds = CHAIN_KINDS.into_iter().chain([Kind::ServiceIntentions]);
+                let named = kinds.flat_map(|kind| entries.of_kind(kind)).map(|row| row.entry.name());
+                let offered = entries.of_kind(Kind::IngressGateway).flat_map(|row| row.entry.destinations());
+                named.chain(offered).collect::<BTreeSet<_>>().into_iter().try_for_each(|name| self.check_service(name))
+            }
+            _ if CHAIN_KINDS.contains(&kind) => {
+                self.dependents(name)?.into_iter().try_for_each(|name| self.check_service(name))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// This service, then all whose chains lead to it.
+    fn dependents(&mut self, service: &'a str) -> Result<Vec<&'a str>, Invalid> {
+        let mut seen = BTreeSet::from([folded(service)]);
+        let (mut found, mut next) = (vec![service], 0);
+        while let Some(name) = found.get(next) {
+            for row in self.entries.referring_to(name) {
+                let owner = row.entry.name();
+                self.charge(REFERENCE_COST + owner.len())?;
+                if CHAIN_KINDS.contains(&row.entry.kind()) && seen.insert(folded(owner)) {
+                    found.push(owner);
+                }
+            }
+            next += 1;
+        }
+        Ok(found)
+    }
+
+    /// Whether a chain compiles depends neither on the datacenter nor on the trust domain.
+    fn chain(&mut self, service: &str) -> Result<Chain, Invalid> {
+        let request =
+            ChainRequest { service: service.to_owned(), datacenter: "dc1".to_owned(), ..ChainRequest::default() };
+        let mut budget = self.budget.part(CHAIN_MAX);
+        let chain = self.entries.compile_within(&request, "", Detail::Outline, &mut budget);
+        self.has_large_chain |= budget.is_overrun();
+        let chain = chain?;
+        self.charge(budget.spent())?;
+        Ok(chain)
+    }
+
+    fn check_service(&mut self, service: &str) -> Result<(), Invalid> {
+        let chain = self.chain(service)?;
+        for row in self.entries.referring_to(service).filter(|_| service != WILDCARD) {
+            self.charge(REFERENCE_COST + row.entry.name().len())?;
+            if let ConfigEntry::IngressGateway(gateway) = &*row.entry {
+                self.check_listeners(gateway, &chain)?;
+            }
+        }
+        self.check_permissions(&chain)
+    }
+
+    /// A service behind a TCP listener may change its protocol, as long as it needs no routing. Otherwise neither could
+    /// ever change.
+    fn check_listeners(&mut self, gateway: &'a IngressGateway, chain: &Chain) -> Result<(), Invalid> {
+        if !self.gateways.contains_key(&*gateway.name) {
+            self.charge(self.entries.weight(Kind::IngressGateway, &gateway.name))?;
+            let listeners = self.gateways.entry(&gateway.name).or_default();
+            for (listener, service) in gateway.services() {
+                let protocols = listeners.entry(folded(&service.name)).or_default();
+                if !protocols.contains(&&*listener.protocol) {
+                    protocols.push(&listener.protocol);
+                }
+            }
+        }
+        let is_plain = chain.nodes.len() == 1;
+        let protocols = self.gateways[&*gateway.name].get(&*folded(&chain.service_name)).into_iter().flatten();
+        protocols
+            .filter(|protocol| **protocol != "tcp" || !is_plain)
+            .try_for_each(|protocol| require_protocol(chain, protocol))
+    }
+
+    fn check_permissions(&mut self, chain: &Chain) -> Result<(), Invalid> {
+        let Chain { service_name, protocol, .. } = chain;
+        let Some(intentions) = self.entries.service_intentions(service_name) else { return Ok(()) };
+        self.charge(intentions.sources.len())?;
+        ensure!(
+            is_http(protocol) || !intentions.has_permissions(),
+            "service {service_name:?} has protocol {protocol:?}, which is incompatible with L7 intentions permissions"
+        );
+        Ok(())
+    }
+}
+
 fn is_permissive(entry: &ConfigEntry) -> bool {
     match entry {
         ConfigEntry::ProxyDefaults(defaults) => defaults.mutual_tls_mode == "permissive",
         ConfigEntry::ServiceDefaults(defaults) => defaults.mutual_tls_mode == "permissive",
         _ => false,
     }
-}
-
-/// A service behind a TCP listener may change its protocol, as long as it needs no routing. Otherwise neither could
-/// ever change.
-fn check_listeners(gateway: &IngressGateway, chain: &Chain) -> Result<(), Invalid> {
-    let is_plain = chain.nodes.len() == 1;
-    let listeners = gateway.services().filter(|(_, service)| folded(&service.name) == folded(&chain.service_name));
-    let mut protocols =
-        listeners.map(|(listener, _)| &listener.protocol).filter(|protocol| *protocol != "tcp" || !is_plain);
-    protocols.try_for_each(|protocol| require_protocol(chain, protocol))
 }
 
 fn require_protocol(chain: &Chain, listener: &str) -> Result<(), Invalid> {

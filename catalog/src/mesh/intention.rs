@@ -5,7 +5,9 @@ use super::{
     ConfigEntries, ConfigEntry, ConfigRow, DEFAULT, Invalid, JwtRequirement, Kind, Meta, Permission, ServiceIntentions,
     Source, WILDCARD,
 };
+use crate::cost::{Budget, Overrun, weight};
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 document! {
     /// Whether one service may connect to another.
@@ -106,7 +108,7 @@ impl Intention {
         Invalid::unless_empty(&problems)
     }
 
-    fn of(row: &ConfigRow, entry: &ServiceIntentions, source: &Source) -> Self {
+    fn of(IntentionRef { row, entry, source }: IntentionRef<'_>) -> Self {
         Self {
             created_at: source.legacy_create_time.clone(),
             updated_at: source.legacy_update_time.clone(),
@@ -145,54 +147,88 @@ impl Intention {
     }
 }
 
-fn intentions_of(row: &ConfigRow, is_wanted: impl Fn(&Source) -> bool) -> Vec<Intention> {
-    let ConfigEntry::ServiceIntentions(entry) = &*row.entry else { return Vec::new() };
-    entry.sources.iter().filter(|source| is_wanted(source)).map(|source| Intention::of(row, entry, source)).collect()
+/// An intention in its entry. Reads select these first, because an [`Intention`] copies fields of the entry.
+#[derive(Clone, Copy)]
+pub(crate) struct IntentionRef<'a> {
+    row: &'a ConfigRow,
+    pub(crate) entry: &'a ServiceIntentions,
+    pub(crate) source: &'a Source,
 }
 
-fn sorted(mut intentions: Vec<Intention>) -> Vec<Intention> {
-    fn key(one: &Intention) -> impl Ord {
-        (Reverse(one.precedence), &one.source_peer, &one.source_name, &one.destination_name)
+impl<'a> IntentionRef<'a> {
+    /// Copies intentions, the highest precedence first.
+    pub(crate) fn collect(all: impl Iterator<Item = Self>, budget: &mut Budget) -> Result<Vec<Intention>, Overrun> {
+        sorted(all).map(|one| budget.charge(|| weight(&one)).map(|()| one)).collect()
     }
-    intentions.sort_by(|a, b| key(a).cmp(&key(b)));
-    intentions
+
+    fn rank(&self) -> impl Ord + use<'a> {
+        (Reverse(self.source.precedence), &self.source.peer, &self.source.name, &self.entry.name)
+    }
+
+    fn matches_source(&self, service: &str) -> bool {
+        self.source.peer.is_empty() && [service, WILDCARD].contains(&&*self.source.name)
+    }
+}
+
+fn intentions_of(row: &ConfigRow) -> impl DoubleEndedIterator<Item = IntentionRef<'_>> {
+    let entry = if let ConfigEntry::ServiceIntentions(entry) = &*row.entry { Some(entry) } else { None };
+    entry.into_iter().flat_map(move |entry| entry.sources.iter().map(move |source| IntentionRef { row, entry, source }))
+}
+
+fn sorted<'a>(intentions: impl Iterator<Item = IntentionRef<'a>>) -> impl Iterator<Item = Intention> {
+    let mut intentions: Vec<_> = intentions.collect();
+    intentions.sort_by_key(IntentionRef::rank);
+    intentions.into_iter().map(Intention::of)
 }
 
 impl ConfigEntries {
     /// Every intention, the highest precedence first.
     #[must_use]
     pub fn intentions(&self) -> Vec<Intention> {
-        sorted(self.of_kind(Kind::ServiceIntentions).flat_map(|row| intentions_of(row, |_| true)).collect())
+        sorted(self.intention_refs()).collect()
+    }
+
+    pub(crate) fn intention_refs(&self) -> impl Iterator<Item = IntentionRef<'_>> {
+        self.of_kind(Kind::ServiceIntentions).flat_map(intentions_of)
     }
 
     /// The intentions that apply to this service on one side, the highest precedence first.
     #[must_use]
     pub fn matching_intentions(&self, side: Side, service: &str) -> Vec<Intention> {
-        sorted(match side {
-            Side::Source => {
-                let matches = |source: &Source| source.peer.is_empty() && [service, WILDCARD].contains(&&*source.name);
-                self.of_kind(Kind::ServiceIntentions).flat_map(|row| intentions_of(row, matches)).collect()
-            }
+        sorted(self.matching_refs(side, service)).collect()
+    }
+
+    pub(crate) fn matching_refs<'a>(
+        &'a self,
+        side: Side,
+        service: &'a str,
+    ) -> Box<dyn Iterator<Item = IntentionRef<'a>> + 'a> {
+        match side {
+            Side::Source => Box::new(self.intention_refs().filter(|one| one.matches_source(service))),
             Side::Destination => {
                 let names = [service].into_iter().chain((service != WILDCARD).then_some(WILDCARD));
-                let rows = names.filter_map(|name| self.get(Kind::ServiceIntentions, name));
-                rows.flat_map(|row| intentions_of(row, |_| true)).collect()
+                Box::new(names.filter_map(|name| self.get(Kind::ServiceIntentions, name)).flat_map(intentions_of))
             }
-        })
+        }
+    }
+
+    /// The intention that decides about a connection.
+    pub(crate) fn deciding_intention(&self, source: &str, destination: &str) -> Option<Intention> {
+        sorted(self.matching_refs(Side::Destination, destination).filter(|one| one.matches_source(source))).next()
     }
 
     /// The intention with exactly these names.
     #[must_use]
     pub fn intention(&self, source: &str, destination: &str) -> Option<Intention> {
         let row = self.get(Kind::ServiceIntentions, destination)?;
-        intentions_of(row, |known| known.peer.is_empty() && known.name == source).pop()
+        intentions_of(row).rfind(|one| one.source.peer.is_empty() && one.source.name == source).map(Intention::of)
     }
 
     /// The intention with this ID.
     #[must_use]
     pub fn intention_by_id(&self, id: &str) -> Option<Intention> {
         let row = self.get(Kind::ServiceIntentions, self.destination_of_intention(id)?)?;
-        intentions_of(row, |source| source.legacy_id == id).pop()
+        intentions_of(row).rfind(|one| one.source.legacy_id == id).map(Intention::of)
     }
 }
 
@@ -208,8 +244,8 @@ impl IntentionChange {
         }
     }
 
-    /// The entry after the change. It is to be deleted if no source is left.
-    pub(crate) fn apply(&self, entries: &ConfigEntries) -> Result<ServiceIntentions, Invalid> {
+    /// The name of the entry, and the entry after the change; `None` if no source is left.
+    pub(crate) fn apply(&self, entries: &ConfigEntries) -> Result<(String, Option<Arc<ConfigEntry>>), Invalid> {
         let name = self.destination(entries).ok_or_else(|| match self {
             Self::Update(intention) => Invalid(format!("Cannot modify non-existent intention: '{}'", intention.id)),
             Self::DeleteById(id) => Invalid(format!("Cannot delete non-existent intention: '{id}'")),
@@ -252,10 +288,11 @@ impl IntentionChange {
             Self::DeleteById(id) => entry.sources.retain(|source| source.legacy_id != *id),
         }
         entry.normalize();
-        if !entry.sources.is_empty() {
-            ensure!(!entry.name.is_empty(), "Name is required");
-            entry.validate()?;
+        if entry.sources.is_empty() {
+            return Ok((entry.name, None));
         }
-        Ok(entry)
+        ensure!(!entry.name.is_empty(), "Name is required");
+        entry.validate()?;
+        Ok((entry.name.clone(), Some(Arc::new(ConfigEntry::ServiceIntentions(Box::new(entry))))))
     }
 }

@@ -20,6 +20,7 @@ mod intention;
 mod proxy;
 
 pub use chain::{Chain, ChainFailover, ChainNode, ChainOverrides, ChainResolver, ChainRoute, ChainSplit, ChainTarget};
+pub(crate) use compiler::Detail;
 pub use compiler::{CONNECT_TIMEOUT, ChainRequest};
 pub use defaults::CentralDefaults;
 pub use document::{Invalid, Meta, NanoDuration, Opaque, SignedDuration, TextDuration, Weight, or};
@@ -33,6 +34,7 @@ pub use entry::resolver::*;
 pub use entry::routing::*;
 pub use entry::settings::*;
 pub use entry::{ConfigEntry, DecodeError, Kind};
+pub(crate) use intention::IntentionRef;
 pub use intention::{Intention, IntentionChange, Side};
 pub use proxy::*;
 

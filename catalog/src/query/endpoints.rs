@@ -2,6 +2,7 @@
 
 use super::{Instance, Wanted, health, may_read_instance, services};
 use crate::acl::Authorizer;
+use crate::cost::{Budget, Overrun, weight};
 use crate::mesh::{ConfigEntry, ConfigRow, GatewayService, Kind, Named, WILDCARD};
 use crate::model::{Index, Service, ServiceAddress, ServiceKind, Status, folded};
 use crate::store::{NodeRange, Store, Watch};
@@ -138,15 +139,22 @@ impl Store {
     }
 }
 
-pub(super) fn gateway_services(store: &Store, gateway: &str, may: &dyn Authorizer) -> Vec<GatewayService> {
+pub(super) fn gateway_services(
+    store: &Store,
+    gateway: &str,
+    may: &dyn Authorizer,
+    budget: &mut Budget,
+) -> Result<Vec<GatewayService>, Overrun> {
     let entries = store.config_entries();
     let row = entries.get(Kind::IngressGateway, gateway).or_else(|| entries.get(Kind::TerminatingGateway, gateway));
-    let Some(row) = row else { return Vec::new() };
+    let Some(row) = row else { return Ok(Vec::new()) };
+    budget.charge(|| entries.weight(row.entry.kind(), gateway))?;
     let (wildcards, mut links): (Vec<_>, Vec<_>) =
         links(row).into_iter().partition(|link| link.service.name == WILDCARD);
     let explicit: BTreeSet<_> = links.iter().map(|link| (folded(&link.service.name).into_owned(), link.port)).collect();
     let names = if wildcards.is_empty() { Vec::new() } else { store.wildcard_names(row.entry.kind()) };
     for wildcard in wildcards {
+        budget.charge(|| names.len().saturating_mul(weight(&wildcard)).saturating_add(weight(&names)))?;
         let names = names.iter().filter(|name| !explicit.contains(&(folded(name).into_owned(), wildcard.port)));
         links.extend(names.map(|name| GatewayService {
             service: Named { name: name.clone() },
@@ -157,7 +165,7 @@ pub(super) fn gateway_services(store: &Store, gateway: &str, may: &dyn Authorize
     }
     links.retain(|link| may.service_read(&link.service.name));
     links.sort_by(|a, b| (&a.service.name, a.port).cmp(&(&b.service.name, b.port)));
-    links
+    Ok(links)
 }
 
 /// The services of a gateway as its entry lists them.

@@ -3,9 +3,10 @@
 use super::endpoints::{self, EndpointQuery};
 use super::{Instance, Query, Rows, Summary, SummaryQuery, with};
 use crate::acl::{Access, Authorizer, Resource, Right};
+use crate::cost::{Budget, Overrun, READ_MAX, json_weight};
 use crate::mesh::{
-    CentralDefaults, Chain, ChainRequest, ConfigEntries, ConfigRow, GatewayService, Intention, Invalid, Kind, Proxy,
-    Side, WILDCARD,
+    CentralDefaults, Chain, ChainRequest, ConfigEntries, ConfigRow, GatewayService, Intention, IntentionRef, Invalid,
+    Kind, Proxy, Side, WILDCARD,
 };
 use crate::model::{Authority, Index, Rotation, Service, folded};
 use crate::store::{Store, Watch};
@@ -67,6 +68,8 @@ pub enum MeshRows {
     Summary(Box<Summary>),
     /// The active root, the earlier ones, and this datacenter's intermediates under the active one in DER.
     Roots(Option<Arc<Authority>>, Option<Arc<Rotation>>, Vec<Bytes>),
+    /// The result would take more memory than one read may.
+    TooLarge,
 }
 
 /// A name may follow a namespace and a partition, which are ignored: there are only the default ones.
@@ -83,14 +86,21 @@ pub fn qualified_name(service: &str) -> String {
 
 impl MeshQuery {
     pub(super) fn run(&self, store: &Store, may: &dyn Authorizer) -> (Index, Rows) {
+        self.run_within(store, may, &mut Budget::new(READ_MAX)).unwrap_or_else(|Overrun| {
+            (store.config_entries().index.max(store.services.index), Rows::Mesh(MeshRows::TooLarge))
+        })
+    }
+
+    fn run_within(&self, store: &Store, may: &dyn Authorizer, budget: &mut Budget) -> Result<(Index, Rows), Overrun> {
         let entries = store.config_entries();
-        let is_shown =
-            |one: &Intention| reads_source(one, may) || may.shows(Resource::Intention, &one.destination_name);
+        let is_shown = |IntentionRef { entry, source, .. }: &IntentionRef<'_>| {
+            reads_source(&source.peer, &source.name, may) || may.shows(Resource::Intention, &entry.name)
+        };
         let rows = match self {
             Self::Entry(kind, name) => {
                 let row = entries.get(*kind, name);
                 let index = row.map_or(entries.index, |row| row.modify_index);
-                return (index, Rows::Mesh(MeshRows::Entries(row.into_iter().cloned().collect())));
+                return Ok((index, Rows::Mesh(MeshRows::Entries(row.into_iter().cloned().collect()))));
             }
             Self::Entries(kind) => {
                 let kinds = kind.as_ref().map_or(Kind::ALL, std::slice::from_ref);
@@ -101,44 +111,48 @@ impl MeshQuery {
                 };
                 MeshRows::Entries(rows.filter(is_readable).cloned().collect())
             }
-            Self::Chain(request) => return with(chain(store, request), Rows::Mesh),
-            Self::Intentions => MeshRows::Intentions(entries.intentions().into_iter().filter(is_shown).collect()),
+            Self::Chain(request) => return Ok(with(chain(store, request), Rows::Mesh)),
+            Self::Intentions => {
+                MeshRows::Intentions(IntentionRef::collect(entries.intention_refs().filter(is_shown), budget)?)
+            }
             Self::Intention(source, destination) => {
                 MeshRows::Intentions(Vec::from_iter(entries.intention(source, destination)))
             }
             Self::IntentionById(id) => MeshRows::Intentions(Vec::from_iter(entries.intention_by_id(id))),
             Self::Matches(side, names) => {
-                let matches = |name: &String| (name.clone(), entries.matching_intentions(*side, bare_name(name)));
-                MeshRows::Matches(names.iter().map(matches).collect())
+                let matches = |name: &String| {
+                    Ok((name.clone(), IntentionRef::collect(entries.matching_refs(*side, bare_name(name)), budget)?))
+                };
+                MeshRows::Matches(names.iter().map(matches).collect::<Result<_, _>>()?)
             }
             Self::Decision(source, destination) => {
-                let mut candidates = entries.matching_intentions(Side::Destination, destination).into_iter();
-                MeshRows::Intentions(Vec::from_iter(candidates.find(|one| one.matches_source(source))))
+                MeshRows::Intentions(Vec::from_iter(entries.deciding_intention(source, destination)))
             }
             Self::Defaults(service, upstreams) => {
                 MeshRows::Defaults(Box::new(entries.central_defaults(service, upstreams.iter().map(String::as_str))))
             }
-            Self::Endpoints(query) => return with(query.run(store, may), Rows::Instances),
+            Self::Endpoints(query) => return Ok(with(query.run(store, may), Rows::Instances)),
             Self::GatewayServices(gateway) => {
-                let rows = MeshRows::GatewayServices(endpoints::gateway_services(store, gateway, may));
-                return (entries.index.max(store.services.index), Rows::Mesh(rows));
+                let rows = MeshRows::GatewayServices(endpoints::gateway_services(store, gateway, may, budget)?);
+                return Ok((entries.index.max(store.services.index), Rows::Mesh(rows)));
             }
             Self::GatewayIntentions(gateway) => {
-                let links = endpoints::gateway_services(store, gateway, may);
+                let links = endpoints::gateway_services(store, gateway, may, budget)?;
                 let names: BTreeSet<_> = links.iter().map(|link| folded(&link.service.name)).collect();
-                let is_about = |one: &Intention| {
-                    !names.is_empty() && one.destination_name == WILDCARD
-                        || names.contains(&folded(&one.destination_name))
+                let is_about = |IntentionRef { entry, .. }: &IntentionRef<'_>| {
+                    !names.is_empty() && entry.name == WILDCARD || names.contains(&folded(&entry.name))
                 };
-                let found = entries.intentions().into_iter().filter(is_about).filter(is_shown).collect();
-                return (entries.index.max(store.services.index), Rows::Mesh(MeshRows::Intentions(found)));
+                let found = IntentionRef::collect(entries.intention_refs().filter(is_about).filter(is_shown), budget)?;
+                return Ok((entries.index.max(store.services.index), Rows::Mesh(MeshRows::Intentions(found))));
             }
             Self::Summary(query) => {
-                return with(query.run(store, may), |summary| Rows::Mesh(MeshRows::Summary(Box::new(summary))));
+                return Ok(with(query.run(store, may, budget)?, |summary| {
+                    Rows::Mesh(MeshRows::Summary(Box::new(summary)))
+                }));
             }
             Self::Merged(query) => {
                 let (index, rows) = query.run(store, may);
-                return (index.max(entries.index), merged(rows, entries));
+                return Ok((index.max(entries.index), merged(rows, entries, budget)?));
             }
             Self::Roots => {
                 let index = store.authority().map_or(Index(0), |authority| authority.modify_index);
@@ -146,10 +160,10 @@ impl MeshQuery {
                 let own =
                     store.intermediates().iter().filter(|one| active.as_ref().is_some_and(|root| root.id == one.root));
                 let own = own.map(|one| one.authority.certificate.clone()).collect();
-                return (index, Rows::Mesh(MeshRows::Roots(active, store.rotation().cloned(), own)));
+                return Ok((index, Rows::Mesh(MeshRows::Roots(active, store.rotation().cloned(), own))));
             }
         };
-        (entries.index, Rows::Mesh(rows))
+        Ok((entries.index, Rows::Mesh(rows)))
     }
 
     pub(super) fn watches(&self) -> Vec<Watch> {
@@ -175,7 +189,7 @@ impl MeshQuery {
     pub(crate) fn permit(&self, store: &Store, may: &dyn Authorizer) -> Result<(), Right> {
         let entries = store.config_entries();
         let read = |resource, name: &str| may.ask(Access::Read, resource, name);
-        let either_side = |one: &Intention| match reads_source(one, may) {
+        let either_side = |one: &Intention| match reads_source(&one.source_peer, &one.source_name, may) {
             true => Ok(()),
             false => read(Resource::Intention, &one.destination_name),
         };
@@ -200,8 +214,8 @@ impl MeshQuery {
     }
 }
 
-fn reads_source(intention: &Intention, may: &dyn Authorizer) -> bool {
-    intention.source_peer.is_empty() && may.allows(Access::Read, Resource::Intention, &intention.source_name)
+fn reads_source(peer: &str, source: &str, may: &dyn Authorizer) -> bool {
+    peer.is_empty() && may.allows(Access::Read, Resource::Intention, source)
 }
 
 fn chain(store: &Store, request: &ChainRequest) -> (Index, MeshRows) {
@@ -212,17 +226,18 @@ fn chain(store: &Store, request: &ChainRequest) -> (Index, MeshRows) {
     (entries.index.max(authority.map_or(Index(0), |authority| authority.create_index)), MeshRows::Chain(chain))
 }
 
-fn merged(mut rows: Rows, entries: &ConfigEntries) -> Rows {
-    let merge = |service: &mut Arc<Service>| {
-        let Some(mut proxy) = Proxy::of(service) else { return };
+fn merged(mut rows: Rows, entries: &ConfigEntries, budget: &mut Budget) -> Result<Rows, Overrun> {
+    let mut merge = |service: &mut Arc<Service>| {
+        let Some(mut proxy) = Proxy::of(service) else { return Ok(()) };
         let defaults = entries.central_defaults(proxy.subject(&service.name), proxy.upstream_services());
-        proxy.merge(&defaults);
-        Arc::make_mut(service).proxy = proxy.to_json();
+        proxy.try_merge(&defaults).or(Err(Overrun))?;
+        let registered = std::mem::replace(&mut Arc::make_mut(service).proxy, proxy.to_json());
+        budget.charge(|| json_weight(&service.proxy).saturating_sub(json_weight(&registered)))
     };
     match &mut rows {
-        Rows::Instances(instances) => instances.iter_mut().for_each(|Instance { service, .. }| merge(service)),
-        Rows::Node(Some((_, services))) => services.iter_mut().for_each(merge),
+        Rows::Instances(instances) => instances.iter_mut().try_for_each(|Instance { service, .. }| merge(service))?,
+        Rows::Node(Some((_, services))) => services.iter_mut().try_for_each(merge)?,
         _ => {}
     }
-    rows
+    Ok(rows)
 }

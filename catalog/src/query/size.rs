@@ -1,7 +1,8 @@
 //! What a read will cost, known before it runs.
 
-use super::{AclQuery, MeshQuery, Query, resolve};
-use crate::mesh::Side;
+use super::{AclQuery, MeshQuery, Query, bare_name, resolve};
+use crate::cost::{Budget, READ_MAX};
+use crate::mesh::{ChainRequest, ConfigEntries, Detail, Kind, Side, WILDCARD};
 use crate::model::{KvRow, Status, folded};
 use crate::store::{Scope, Store};
 use crate::txn::TxnLook;
@@ -12,6 +13,8 @@ const ROW: usize = 512;
 const SKIPPED_ROW: usize = 16;
 /// Maximum number of keys that are counted. A prefix with more is taken for the whole table.
 const COUNTED_KEYS_MAX: usize = 16_384;
+/// Maximum cost of a chain that is measured. A larger one is taken for the largest.
+const MEASURED_CHAIN_MAX: usize = 256 << 10;
 
 impl Query {
     /// A rough size in bytes of the encoded result, without regard to filters and permissions. Much cheaper than
@@ -23,9 +26,7 @@ impl Query {
             Self::Nodes { .. } | Self::Coordinates => sizes.nodes * ROW,
             Self::Services { .. } => sizes.instances * SKIPPED_ROW,
             Self::Node { name } | Self::HealthNode { name } | Self::Dump { node: Some(name) } => node(store, name),
-            Self::Dump { node: None } | Self::Standings { .. } | Self::Mesh(MeshQuery::Summary(_)) => {
-                (sizes.nodes + sizes.instances + sizes.checks) * ROW
-            }
+            Self::Dump { node: None } | Self::Standings { .. } => (sizes.nodes + sizes.instances + sizes.checks) * ROW,
             Self::ServiceNodes { name, .. }
             | Self::HealthService { name, .. }
             | Self::HealthChecks { service: name, .. } => service(store, name),
@@ -43,17 +44,8 @@ impl Query {
             Self::Txn { looks } => looks.iter().map(|look| transaction(store, look)).fold(0, usize::saturating_add),
             Self::Acl(AclQuery::Tokens(_)) => store.acl().tokens().size_hint().0 * ROW,
             Self::Acl(AclQuery::Policies) => store.acl().policies().size_hint().0 * ROW,
-            Self::Mesh(MeshQuery::Endpoints(query)) => endpoints(store, &query.service),
-            Self::Mesh(MeshQuery::Merged(query)) => query.estimate_size(store),
-            Self::Mesh(
-                MeshQuery::Entries(_)
-                | MeshQuery::Intentions
-                | MeshQuery::GatewayIntentions(_)
-                | MeshQuery::Matches(Side::Source, _),
-            ) => store.config_entries().rows().len() * ROW,
-            Self::Mesh(MeshQuery::GatewayServices(_)) => sizes.services * SKIPPED_ROW,
+            Self::Mesh(query) => mesh(store, query),
             Self::Acl(_)
-            | Self::Mesh(_)
             | Self::History { .. }
             | Self::Coordinate { .. }
             | Self::Session { .. }
@@ -77,6 +69,47 @@ impl Scope {
             Self::Servers | Self::Ingress(_) | Self::Virtual(_) => ROW,
         }
     }
+}
+
+fn mesh(store: &Store, query: &MeshQuery) -> usize {
+    let entries = store.config_entries();
+    let intentions = entries.total_weight(&[Kind::ServiceIntentions]).min(READ_MAX);
+    let of_destination = |name: &str| entries.weight(Kind::ServiceIntentions, bare_name(name)).min(READ_MAX);
+    let links = || {
+        let wildcards = entries.referring_to(WILDCARD).map(|row| entries.weight(row.entry.kind(), row.entry.name()));
+        let expanded = wildcards.fold(SKIPPED_ROW, usize::saturating_add).saturating_mul(store.sizes().services);
+        entries.total_weight(&[Kind::IngressGateway, Kind::TerminatingGateway]).saturating_add(expanded).min(READ_MAX)
+    };
+    match query {
+        MeshQuery::Entry(kind, name) => entries.weight(*kind, name),
+        MeshQuery::Entries(kind) => entries.total_weight(kind.as_ref().map_or(Kind::ALL, std::slice::from_ref)),
+        MeshQuery::Chain(request) => chain(entries, request),
+        MeshQuery::Intentions => intentions,
+        MeshQuery::Matches(Side::Source, names) => intentions.saturating_mul(names.len()).min(READ_MAX),
+        MeshQuery::Matches(Side::Destination, names) => {
+            let each = names.iter().map(|name| of_destination(name) + of_destination(WILDCARD));
+            each.fold(0, usize::saturating_add).min(READ_MAX)
+        }
+        MeshQuery::Defaults(service, _) => entries.defaults_weight(service),
+        MeshQuery::Endpoints(query) => endpoints(store, &query.service),
+        MeshQuery::GatewayServices(_) => links(),
+        MeshQuery::GatewayIntentions(_) => links() + intentions,
+        MeshQuery::Summary(query) => {
+            Query::Dump { node: None }.estimate_size(store) + links() + query.subject.as_ref().map_or(0, |_| intentions)
+        }
+        MeshQuery::Merged(query) => {
+            let plain = query.estimate_size(store);
+            let service = if let Query::Mesh(MeshQuery::Endpoints(query)) = &**query { &*query.service } else { "" };
+            plain + (plain / ROW).saturating_mul(entries.defaults_weight(service)).min(READ_MAX)
+        }
+        MeshQuery::Intention(..) | MeshQuery::IntentionById(_) | MeshQuery::Decision(..) | MeshQuery::Roots => ROW,
+    }
+}
+
+fn chain(entries: &ConfigEntries, request: &ChainRequest) -> usize {
+    let mut budget = Budget::new(MEASURED_CHAIN_MAX);
+    let _outline = entries.compile_within(request, "", Detail::Outline, &mut budget);
+    if budget.is_overrun() { READ_MAX } else { budget.spent() + entries.defaults_weight(&request.service) }
 }
 
 /// Each instance comes with its node, and with as many checks as instances have on average.

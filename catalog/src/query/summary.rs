@@ -2,7 +2,8 @@
 
 use super::{NodeDump, dump, endpoints};
 use crate::acl::Authorizer;
-use crate::mesh::{GatewayService, Intention, Kind, Side, WILDCARD};
+use crate::cost::{Budget, Overrun};
+use crate::mesh::{GatewayService, Intention, IntentionRef, Kind, Side, WILDCARD};
 use crate::model::{Index, folded};
 use crate::store::Store;
 
@@ -31,20 +32,32 @@ pub struct Summary {
 }
 
 impl SummaryQuery {
-    pub(super) fn run(&self, store: &Store, may: &dyn Authorizer) -> (Index, Summary) {
+    pub(super) fn run(
+        &self,
+        store: &Store,
+        may: &dyn Authorizer,
+        budget: &mut Budget,
+    ) -> Result<(Index, Summary), Overrun> {
         let ((index, nodes), entries) = (dump::all(store, may), store.config_entries());
         let gateways = entries.of_kind(Kind::IngressGateway).chain(entries.of_kind(Kind::TerminatingGateway));
         let gateways = gateways.map(|row| row.entry.name()).filter(|name| may.service_read(name));
         let subject = self.subject.as_deref();
         let sides = subject.into_iter().flat_map(|name| [(Side::Source, name), (Side::Destination, name)]);
+        let mut links = Vec::new();
+        for name in gateways {
+            links.extend(endpoints::gateway_services(store, name, may, budget)?);
+        }
         let summary = Summary {
             nodes,
-            links: gateways.flat_map(|name| endpoints::gateway_services(store, name, may)).collect(),
+            links,
             protocol: subject.map(|name| entries.protocol(name)).unwrap_or_default(),
-            intentions: sides.flat_map(|(side, name)| entries.matching_intentions(side, name)).collect(),
+            intentions: IntentionRef::collect(
+                sides.flat_map(|(side, name)| entries.matching_refs(side, name)),
+                budget,
+            )?,
             allows_by_default: self.allows_by_default,
         };
-        (index.max(entries.index), summary)
+        Ok((index.max(entries.index), summary))
     }
 }
 

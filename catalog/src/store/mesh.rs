@@ -118,9 +118,7 @@ impl Store {
     }
 
     fn write_intention(&mut self, write: &IntentionChange, change: &mut Change) -> Result<(), Invalid> {
-        let entry = write.apply(&self.mesh.entries)?;
-        let name = entry.name.clone();
-        let entry = (!entry.sources.is_empty()).then(|| Arc::new(ConfigEntry::ServiceIntentions(Box::new(entry))));
+        let (name, entry) = write.apply(&self.mesh.entries)?;
         self.replace_entry(Kind::ServiceIntentions, &name, entry, change)
     }
 

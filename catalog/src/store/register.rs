@@ -321,6 +321,6 @@ fn labelled(check: &Check, service: &Service) -> Check {
 }
 
 /// Callers set the id. If it is missing, the name takes its place, as in Consul.
-fn instance_id(service: &Service) -> &str {
+pub(super) fn instance_id(service: &Service) -> &str {
     if service.id.is_empty() { &service.name } else { &service.id }
 }

@@ -124,7 +124,9 @@ async fn proxy<H: Host>(host: &H, way: &Way<'_>, read: Read, required: bool) -> 
             };
             match serde_json::from_slice::<CentralDefaults>(&reply.body) {
                 Ok(defaults) => {
-                    proxy.merge(&defaults);
+                    if let Err(invalid) = proxy.try_merge(&defaults) {
+                        return Reply::text(500, invalid.to_string());
+                    }
                     // Only here does the agent learn the defaults, which it reads with the token of the running proxy.
                     let is_enabled = proxy.expose.checks && registered.kind == ServiceKind::ConnectProxy;
                     if required && is_enabled != proxy.exposed_checks.is_some() {

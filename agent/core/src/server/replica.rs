@@ -4,6 +4,7 @@
 //! It turns committed entries into a newer [`View`] and publishes it once per batch, before that batch's answers are given.
 //! It never touches a disk or a socket: what the engine asks for leaves as effects, in order.
 
+mod admission;
 mod failover;
 
 use super::deferred::Deferred;
@@ -15,6 +16,7 @@ use super::reads::{CatchUp, Reads};
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::unserved::Unserved;
 use crate::view::{Leader, OUTDATED_AFTER, Server, View};
+use admission::Admission;
 use failover::Failover;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -86,6 +88,7 @@ pub struct Replica {
     saved: Option<(Index, Store)>,
     writes: BTreeMap<Index, (Ticket, u64)>,
     next_write: u64,
+    admission: Admission,
     reads: Reads,
     clock: Option<LogClock>,
     /// What is published, and what has changed since.
@@ -127,6 +130,7 @@ impl Replica {
             compacting: None,
             writes: BTreeMap::new(),
             next_write: rng.number(),
+            admission: Admission::default(),
             reads: Reads { next_ask: rng.number() >> 1, ..Reads::default() },
             clock: None,
             touched: BTreeSet::new(),
@@ -240,18 +244,6 @@ impl Replica {
         self.disk.fail();
     }
 
-    pub fn write(&mut self, ticket: Ticket, command: Command, now: Instant) {
-        match self.propose(command, now) {
-            Ok((index, id)) => {
-                // An earlier proposal at this index is not in the log of this leader, and so surely lost.
-                if let Some((lost, _)) = self.writes.insert(index, (ticket, id)) {
-                    self.answers.push((lost, Answer::Unserved(Unserved::NoLeader)));
-                }
-            }
-            Err(why) => self.answers.push((ticket, Answer::Unserved(why))),
-        }
-    }
-
     /// The log's time now; `None` unless this server leads and may propose.
     #[must_use]
     pub fn log_time(&self, now: Instant) -> Option<u64> {
@@ -317,6 +309,7 @@ impl Replica {
     /// Gives up this replica, and answers everything that waits for it.
     pub fn abandon(&mut self, effects: &mut Vec<Effect>) {
         let writes = std::mem::take(&mut self.writes).into_values().map(|(ticket, _)| (ticket, Answer::Unknown));
+        let writes = writes.chain(self.admission.refuse_all(Unserved::NoLeader));
         self.reads.strand(u64::MAX);
         let reads = self.reads.queued.drain(..).map(|ticket| (ticket, Answer::Unserved(Unserved::NoLeader)));
         effects.extend(writes.chain(reads).map(|(ticket, answer)| Effect::Answer { ticket, answer }));
@@ -388,7 +381,7 @@ impl Replica {
                 self.carry_out(ready, effects)?;
             }
             self.status = self.engine.status();
-            if !self.begin_compaction() && !self.ask_again(now) {
+            if !self.begin_compaction() && !self.ask_again(now) && !self.admit_next(now) {
                 break;
             }
         }

@@ -7,7 +7,8 @@ use crate::view::View;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::KvCommand;
-use lictor_catalog::{Command, Outcome, Store};
+use lictor_catalog::mesh::{Intention, IntentionChange};
+use lictor_catalog::{Command, MeshCommand, Outcome, Store};
 use lictor_consensus::lease::Lease;
 use lictor_consensus::raft::{self, Raft};
 use lictor_consensus::store::Recovered;
@@ -15,6 +16,9 @@ use lictor_consensus::{EngineId, Member as Voter, Members};
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
+
+/// Lower tickets are those of keys.
+const FIRST_INTENTION: u64 = 1 << 32;
 
 struct Solo {
     replica: Replica,
@@ -57,7 +61,7 @@ impl Solo {
                         if let Answer::ReadAt(index) = answer {
                             assert!(index <= self.view.applied || self.view.applied.0 == 0);
                         }
-                        if matches!(answer, Answer::Applied(_)) {
+                        if matches!(answer, Answer::Applied(_)) && ticket < FIRST_INTENTION {
                             assert!(self.view.store.key(&format!("k{ticket}")).is_some());
                         }
                         self.answers.push((ticket, answer));
@@ -85,6 +89,43 @@ impl Solo {
         let set = KvCommand::Set { key: format!("k{ticket}"), value: vec![1].into(), flags: 0 };
         self.replica.write(ticket, Command::Kv(set), self.now);
     }
+
+    /// Adds a source of 3 MiB to one entry.
+    fn write_intention(&mut self, number: u64) {
+        let intention = Intention {
+            source_name: number.to_string().repeat(3 << 20),
+            destination_name: "db".to_owned(),
+            action: "allow".to_owned(),
+            ..Intention::default()
+        };
+        let command = Command::Mesh(MeshCommand::Intention(IntentionChange::Put(Box::new(intention))));
+        self.replica.write(FIRST_INTENTION + number, command, self.now);
+    }
+}
+
+#[test]
+fn concurrent_writes_cannot_exceed_a_limit_together() {
+    let mut solo = Solo::new(1, &[1]);
+    solo.pass(Duration::from_secs(2));
+    let before = solo.view.applied.0;
+    (0..7).for_each(|number| solo.write_intention(number));
+    solo.pass(Duration::from_secs(1));
+    let words = solo.answers.iter().map(|(_, answer)| match answer {
+        Answer::Unserved(Unserved::Busy) => "busy",
+        Answer::Applied(Outcome::Done) => "done",
+        Answer::Applied(Outcome::Refused(_)) => "refused",
+        other => panic!("{other:?}"),
+    });
+    assert_eq!(Vec::from_iter(words), ["busy", "done", "done", "refused", "refused", "refused", "refused"]);
+    assert_eq!(solo.view.applied.0, before + 2, "refused writes stay out of the log");
+}
+
+#[test]
+fn a_config_write_does_not_wait_at_a_server_that_does_not_lead() {
+    let mut solo = Solo::new(1, &[1, 2, 3]);
+    solo.write_intention(0);
+    solo.turn();
+    assert!(matches!(solo.answers[..], [(FIRST_INTENTION, Answer::Unserved(Unserved::NoLeader))]));
 }
 
 #[test]

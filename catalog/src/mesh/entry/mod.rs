@@ -12,6 +12,7 @@ pub(super) mod settings;
 use super::document::meta_problems;
 use super::{DEFAULT, Invalid, Meta};
 use crate::acl::{Access, Authorizer, Resource, Right};
+use crate::cost::{json_weight, weight};
 use api_gateway::{ApiGateway, Certificate, HttpRoute, TcpRoute};
 use defaults::{ProxyDefaults, ServiceDefaults};
 use gateway::{IngressGateway, TerminatingGateway};
@@ -31,6 +32,9 @@ use std::fmt;
 
 /// Maximum nesting of the objects and lists of an entry.
 const DEPTH_MAX: usize = 32;
+
+/// The weight of the keys and indexes that a read adds to a source, or to a service of a gateway.
+const ROW_WEIGHT: usize = 128;
 
 macro_rules! kinds {
     ($($kind:ident($type:ty) = $word:literal,)*) => {
@@ -271,6 +275,17 @@ impl ConfigEntry {
             Self::TcpRoute(entry) => entry.validate(),
             Self::TerminatingGateway(entry) => entry.validate(),
         }
+    }
+
+    /// The cost of reading it. Intentions and the services of gateways are read as rows that repeat parts of their entry.
+    pub(super) fn weight(&self) -> usize {
+        let (rows, repeated) = match self {
+            Self::ServiceIntentions(entry) => (entry.sources.len(), weight(&(&entry.name, &entry.meta, &entry.jwt))),
+            Self::IngressGateway(entry) => (entry.services().count(), weight(&entry.name)),
+            Self::TerminatingGateway(entry) => (entry.services.len(), weight(&entry.name)),
+            _ => (0, 0),
+        };
+        json_weight(&self.to_json()).saturating_add(rows.saturating_mul(ROW_WEIGHT + repeated))
     }
 
     /// The other services that it sends traffic to. For a gateway, they may include the wildcard.

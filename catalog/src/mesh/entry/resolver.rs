@@ -172,16 +172,16 @@ impl ServiceResolver {
 
 impl ResolverFailover {
     /// Its targets in order, in whichever form they were written.
-    pub(in crate::mesh) fn references(&self) -> Vec<TargetReference> {
-        let (service, service_subset) = (self.service.clone(), self.service_subset.clone());
-        let one = TargetReference { service, service_subset, ..TargetReference::default() };
-        match (&*self.datacenters, &*self.targets) {
-            ([], []) => vec![one],
-            ([], targets) => targets.to_vec(),
-            (names, _) => {
-                names.iter().map(|name| TargetReference { datacenter: name.clone(), ..one.clone() }).collect()
-            }
-        }
+    pub(in crate::mesh) fn references(&self) -> impl Iterator<Item = TargetReference> {
+        let at = |datacenter: &str| TargetReference {
+            service: self.service.clone(),
+            service_subset: self.service_subset.clone(),
+            datacenter: datacenter.to_owned(),
+            peer: String::new(),
+        };
+        let targets = if self.datacenters.is_empty() { &*self.targets } else { &[] };
+        let here = (self.datacenters.is_empty() && targets.is_empty()).then_some("");
+        self.datacenters.iter().map(String::as_str).chain(here).map(at).chain(targets.iter().cloned())
     }
 }
 

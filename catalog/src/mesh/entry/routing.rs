@@ -2,7 +2,7 @@
 
 use crate::mesh::document::{count_set, first_repeat, or, validate_methods, validate_path};
 use crate::mesh::{DEFAULT, Invalid, Meta, TextDuration, Weight};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 document! {
     /// Sends a service's requests to the destination of the first route that matches.
@@ -196,7 +196,8 @@ impl HeaderModifiers {
         let mut both = first.clone();
         both.add.extend(second.add.clone());
         both.set.extend(second.set.clone());
-        both.remove.extend(second.remove.iter().filter(|name| !first.remove.contains(name)).cloned());
+        let removed: BTreeSet<_> = first.remove.iter().collect();
+        both.remove.extend(second.remove.iter().filter(|name| !removed.contains(name)).cloned());
         Some(both)
     }
 }

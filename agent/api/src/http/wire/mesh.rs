@@ -19,10 +19,15 @@ pub(in crate::http) struct Allowed {
     allowed: bool,
 }
 
+const TOO_LARGE: &str =
+    "the result is too large to compute: request fewer names, or read the config entries themselves at /v1/config";
+
 pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datacenter: &str) -> Encoded {
     let is_kept = |text: &String| encoding.filter.as_ref().is_none_or(|filter| filter.keeps(&Verbatim(text)));
-    let list =
-        |items: &mut dyn Iterator<Item = String>| format!("[{}]", items.filter(is_kept).collect::<Vec<_>>().join(","));
+    let list = |items: &mut dyn Iterator<Item = String>| {
+        let separated = |list: String| if list == "[" { list } else { list + "," };
+        items.filter(is_kept).fold("[".to_owned(), |list, item| separated(list) + &item) + "]"
+    };
     let query = if let Query::Mesh(query) = query { Some(query) } else { None };
     let body = match (rows, query) {
         (MeshRows::Entries(rows), Some(MeshQuery::Entry(kind, name))) => match rows.first() {
@@ -32,6 +37,7 @@ pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datace
         (MeshRows::Entries(rows), _) => list(&mut rows.iter().map(entry)),
         (MeshRows::Chain(Ok(chain)), _) => format!("{{\"Chain\":{}}}", text(chain)),
         (MeshRows::Chain(Err(invalid)), _) => return Encoded { status: 500, ..Encoded::no(invalid.to_string()) },
+        (MeshRows::TooLarge, _) => return Encoded { status: 500, ..Encoded::no(TOO_LARGE) },
         (MeshRows::Intentions(all), Some(MeshQuery::Intentions | MeshQuery::GatewayIntentions(_))) => {
             list(&mut all.iter().map(text))
         }

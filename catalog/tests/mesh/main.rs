@@ -1,5 +1,7 @@
 //! Config entries, chains, intentions and endpoints, through the store's commands and queries.
 
+mod cost;
+
 use lictor_catalog::acl::{Access, Authorizer, Resource};
 use lictor_catalog::command::{Deregister, Entry, MESH_LEVEL, Register};
 use lictor_catalog::mesh::{Chain, ChainRequest, ConfigEntry, Kind, Proxy, Side, Weight};

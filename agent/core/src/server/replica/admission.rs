@@ -1,0 +1,91 @@
+//! Checks the cost of a write before it is proposed.
+//!
+//! What a config entry costs depends on all others. Writes that change them therefore take turns: each is checked once
+//! the one before it is applied. That also leaves time for heartbeats and other writes between two expensive ones.
+
+use super::Replica;
+use crate::effect::{Answer, Ticket};
+use crate::unserved::Unserved;
+use lictor_base::time::Instant;
+use lictor_catalog::{Command, Entry, Index, Outcome, RestoreCommand};
+use std::collections::VecDeque;
+
+/// Encoded bytes of waiting writes from which more are refused.
+const QUEUED_MAX: usize = 16 << 20;
+/// Minimum size that is counted for a write, which bounds their number.
+const SIZE_MIN: usize = 4 << 10;
+
+/// The writes that wait for their turn.
+#[derive(Default)]
+pub(super) struct Admission {
+    /// Each with its size.
+    queue: VecDeque<(Ticket, Command, usize)>,
+    queued_bytes: usize,
+    /// The epoch and the index of the last one that was proposed.
+    last: Option<(u64, Index)>,
+    /// The tick in which one was refused. A refusal takes work too, and has no commit to wait for.
+    refusal_tick: Option<u64>,
+}
+
+impl Admission {
+    /// Empties the queue. Nothing in it was proposed, so callers may try again.
+    pub(super) fn refuse_all(&mut self, why: Unserved) -> impl Iterator<Item = (Ticket, Answer)> {
+        self.queued_bytes = 0;
+        self.queue.drain(..).map(move |(ticket, ..)| (ticket, Answer::Unserved(why)))
+    }
+}
+
+impl Replica {
+    pub fn write(&mut self, ticket: Ticket, command: Command, now: Instant) {
+        let changes_entries = matches!(
+            command,
+            Command::Mesh(_) | Command::Replication(_) | Command::Restore(RestoreCommand::Commit { .. })
+        );
+        if !changes_entries {
+            self.admit(ticket, command, now);
+        } else if self.admission.queued_bytes >= QUEUED_MAX {
+            self.answers.push((ticket, Answer::Unserved(Unserved::Busy)));
+        } else {
+            let entry = Entry { time_ms: 0, id: 0, command };
+            let size = entry.encode().len().max(SIZE_MIN);
+            self.admission.queued_bytes += size;
+            self.admission.queue.push_back((ticket, entry.command, size));
+        }
+    }
+
+    /// Gives the next waiting write its turn. Returns `true` when the engine has more to do.
+    pub(super) fn admit_next(&mut self, now: Instant) -> bool {
+        if !self.settled() {
+            self.answers.extend(self.admission.refuse_all(Unserved::NoLeader));
+        } else if self.disk.has_failed() {
+            self.answers.extend(self.admission.refuse_all(Unserved::Busy));
+        }
+        let is_pending = |(epoch, index)| epoch == self.status.epoch && index > self.status.applied;
+        if self.admission.last.is_some_and(is_pending) || self.admission.refusal_tick == Some(self.ticks) {
+            return false;
+        }
+        let Some((ticket, command, size)) = self.admission.queue.pop_front() else { return false };
+        self.admission.queued_bytes -= size;
+        let index = self.admit(ticket, command, now);
+        self.admission.last = index.map(|index| (self.status.epoch, index));
+        self.admission.refusal_tick = index.is_none().then_some(self.ticks);
+        index.is_some()
+    }
+
+    /// Proposes a write and returns its index, or answers it.
+    fn admit(&mut self, ticket: Ticket, command: Command, now: Instant) -> Option<Index> {
+        let answer = match self.store.check_cost(&command).map(|()| self.propose(command, now)) {
+            Ok(Ok((index, id))) => {
+                // An earlier proposal at this index is not in the log of this leader, and so surely lost.
+                if let Some((lost, _)) = self.writes.insert(index, (ticket, id)) {
+                    self.answers.push((lost, Answer::Unserved(Unserved::NoLeader)));
+                }
+                return Some(index);
+            }
+            Ok(Err(why)) => Answer::Unserved(why),
+            Err(refusal) => Answer::Applied(Outcome::Refused(refusal)),
+        };
+        self.answers.push((ticket, answer));
+        None
+    }
+}

@@ -1,0 +1,89 @@
+//! Refuses a write that costs too much before it enters the log, from where every server applies it, at every start.
+
+use super::register::instance_id;
+use super::{Refusal, Store};
+use crate::command::{Command, MeshCommand};
+use crate::cost::WRITE_MAX;
+use crate::mesh::{Invalid, Kind};
+use crate::model::{Check, Service, folded};
+use crate::txn::{TxnOp, TxnPut};
+use std::sync::Arc;
+
+/// Maximum length of a root certificate. All retired ones share a row, which a restore puts into one entry of the log.
+const ROOT_MAX: usize = 256 << 10;
+
+impl Store {
+    /// Checks the cost of a command as the next entry. Whether it is valid is left to [`Self::apply`].
+    ///
+    /// # Errors
+    /// [`Refusal::Mesh`], whose text agents of earlier releases can show.
+    #[doc(hidden)]
+    pub fn check_cost(&self, command: &Command) -> Result<(), Refusal> {
+        let result = match command {
+            Command::Mesh(command) if self.replication().is_none() => self.check_mesh_cost(command),
+            Command::Register(register) => {
+                let node = &*register.node.name;
+                let services = register.service.iter().map(|service| (node, service));
+                self.check_tag_cost(services, register.checks.iter().map(|check| (node, check)))
+            }
+            Command::Txn(txn) => {
+                let services = txn.ops.iter().filter_map(|op| match op {
+                    TxnOp::Put(TxnPut::Service(service), _) => Some((&*service.node, &**service)),
+                    _ => None,
+                });
+                let checks = txn.ops.iter().filter_map(|op| match op {
+                    TxnOp::Put(TxnPut::Check(check), _) => Some((&*check.node, &**check)),
+                    _ => None,
+                });
+                self.check_tag_cost(services, checks)
+            }
+            // Replication and restores compile nothing, and must take the rows that an earlier release has accepted.
+            _ => Ok(()),
+        };
+        result.map_err(|invalid| Refusal::Mesh(invalid.0))
+    }
+
+    fn check_mesh_cost(&self, command: &MeshCommand) -> Result<(), Invalid> {
+        let entries = self.config_entries();
+        match command {
+            MeshCommand::Put { entry, .. } => entries.check_cost(entry.kind(), entry.name(), Some(Arc::clone(entry))),
+            MeshCommand::Delete { kind, name, .. } => entries.check_cost(*kind, name, None),
+            MeshCommand::Intention(write) => write
+                .apply(entries)
+                .map_or(Ok(()), |(name, entry)| entries.check_cost(Kind::ServiceIntentions, &name, entry)),
+            MeshCommand::ConfigureCa(update)
+                if update.successor.as_ref().is_some_and(|next| next.root.certificate.len() > ROOT_MAX) =>
+            {
+                Err(Invalid(format!("the root certificate is larger than {} KiB; use a smaller one", ROOT_MAX >> 10)))
+            }
+            MeshCommand::ConfigureCa(_) | MeshCommand::PruneRoots { .. } => Ok(()),
+        }
+    }
+
+    /// Each check has a copy of the tags of its service, whichever of the two is written later. Rows come with their node.
+    fn check_tag_cost<'a>(
+        &self,
+        services: impl Iterator<Item = (&'a str, &'a Service)>,
+        mut checks: impl Iterator<Item = (&'a str, &'a Check)>,
+    ) -> Result<(), Invalid> {
+        let tags =
+            |service: &Service| service.tags.iter().map(|tag| tag.len() + 2 * size_of::<String>()).sum::<usize>();
+        let mut cost = 0_usize;
+        let mut largest = 0;
+        for (node, service) in services.filter(|(_, service)| !service.tags.is_empty()) {
+            let copies = self.checks.of_instance(&folded(node), &folded(instance_id(service))).len();
+            cost = cost.saturating_add(copies.saturating_mul(tags(service)));
+            largest = largest.max(tags(service));
+        }
+        let fits = cost <= WRITE_MAX
+            && checks.all(|(node, check)| {
+                cost += self.service(node, &check.service_id).map_or(0, |service| tags(service)).max(largest);
+                cost <= WRITE_MAX
+            });
+        fits.then_some(()).ok_or_else(|| {
+            Invalid(
+                "the tags of the service are too large to repeat in its checks; use fewer tags or checks".to_owned(),
+            )
+        })
+    }
+}
