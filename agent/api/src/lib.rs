@@ -9,7 +9,7 @@
 //! 4. a blocking query waits in the [`hub`].
 //!
 //! The async functions have no runtime. Sockets, timers and the log come from a [`forward::Host`], which the runtime
-//! and the simulator implement. `Host` is closed: a new capability gets a small trait of its own, as in [`tasks`].
+//! and the simulator implement. Prefer a small trait for a new capability, as in [`tasks`], to a method of `Host`.
 //!
 //! # Features built on this path
 //!
@@ -19,7 +19,7 @@
 //! - A backup is streamed from any server that may serve the read. A restore is validated whole, staged through the log,
 //!   and replaces the tables in its last step.
 //! - A service's private key stays at the agent that was called; the leader signs with the root in the catalog ([`ca`]).
-//! - [`http::mesh`] responds as Consul does while no mesh is configured.
+//! - [`http::mesh`] serves config entries, intentions and discovery chains.
 
 pub mod acl;
 pub mod ca;

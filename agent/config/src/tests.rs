@@ -483,8 +483,8 @@ fn tls_counts_where_it_is_said_and_has_all_that_it_needs() {
     );
     assert_eq!((named.verify_outgoing, named.server_name.as_deref()), (true, Some("server.east.consul")));
     for (text, lacking) in [
-        ("tls { defaults { verify_outgoing = true } }", "servers are verified by their authority"),
-        ("verify_incoming = true", "clients are verified by their authority"),
+        ("tls { defaults { verify_outgoing = true } }", "verifying servers needs a CA"),
+        ("verify_incoming = true", "verifying clients needs a CA"),
         ("verify_incoming = true ca_file = \"ca\"", "needs a certificate of the agent's own"),
     ] {
         let told = tls(text).incomplete.expect(text);

@@ -147,9 +147,7 @@ impl Stanza<'_> {
     fn lacks(&self, face: &TlsFace, certified: bool) -> Option<String> {
         let problem = match face {
             TlsFace { verify_incoming: false, .. } => return None,
-            face if !face.has_authorities() => {
-                "clients are verified by their authority: name it with ca_file or ca_path"
-            }
+            face if !face.has_authorities() => "verifying clients needs a CA: name it with ca_file or ca_path",
             TlsFace { own: None, .. } if !certified => {
                 "needs a certificate of the agent's own: cert_file and key_file, or auto_encrypt"
             }
@@ -203,9 +201,9 @@ pub(super) fn read(
     };
     config.incomplete = if config.verify_outgoing && !config.rpc.has_authorities() {
         let key = rpc.path(if named { "verify_server_hostname" } else { "verify_outgoing" });
-        Some(format!("{key}: servers are verified by their authority: name it with ca_file or ca_path"))
+        Some(format!("{key}: verifying servers needs a CA: name it with ca_file or ca_path"))
     } else if config.auto_encrypt.take && !config.rpc.has_authorities() {
-        Some("auto_encrypt.tls: servers are verified by their authority: name it with ca_file or ca_path".to_owned())
+        Some("auto_encrypt.tls: verifying servers needs a CA: name it with ca_file or ca_path".to_owned())
     } else {
         rpc.lacks(&config.rpc, certified).or_else(|| https.lacks(&config.https, certified))
     };

@@ -127,7 +127,7 @@ struct Own {
 }
 
 fn identify(config: &Resolved) -> Result<Own, String> {
-    let seed = datadir::random().map_err(|error| format!("the system gives no randomness: {error}"))?;
+    let seed = datadir::random().map_err(|error| format!("cannot generate random data: {error}"))?;
     let rng = Rng::new(u64::from_le_bytes(seed));
     match &config.data_dir {
         Some(path) => {
@@ -135,7 +135,7 @@ fn identify(config: &Resolved) -> Result<Own, String> {
             Ok(Own { node_id: data_dir.node_id, starts: data_dir.starts, rng, data_dir: Some(data_dir) })
         }
         None => {
-            let random = datadir::random_uuid().map_err(|error| format!("the system gives no randomness: {error}"))?;
+            let random = datadir::random_uuid().map_err(|error| format!("cannot generate random data: {error}"))?;
             Ok(Own { node_id: config.node_id.unwrap_or(random), starts: clock::unix_ms(), rng, data_dir: None })
         }
     }
@@ -299,7 +299,7 @@ impl Drop for Guard {
 }
 
 fn no_thread(error: &std::io::Error) -> String {
-    format!("the system gives no thread: {error}")
+    format!("cannot create a thread: {error}")
 }
 
 fn role_config(config: &Resolved, me: Uuid) -> RoleConfig {
@@ -379,7 +379,7 @@ fn gossip_value(
     role: Option<&Role>,
     (starts, rng, now): (u64, Rng, Instant),
 ) -> Result<Gossip, String> {
-    let nonce_seed = datadir::random().map_err(|error| format!("the system gives no randomness: {error}"))?;
+    let nonce_seed = datadir::random().map_err(|error| format!("cannot generate random data: {error}"))?;
     let mut gossip = GossipConfig::lan(&config.datacenter, nonce_seed);
     gossip.keys = keys;
     gossip.reconnect_timeout = config.reconnect_timeout;

@@ -93,7 +93,7 @@ fn new_runtime() -> Result<tokio::runtime::Runtime, String> {
         .max_blocking_threads(64)
         .enable_all()
         .build()
-        .map_err(|error| format!("the system gives no threads: {error}"))
+        .map_err(|error| format!("cannot create threads: {error}"))
 }
 
 /// A running agent, alone in its process or embedded.

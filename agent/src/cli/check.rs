@@ -79,6 +79,6 @@ fn refused(client: &Client, id: &str) -> impl FnOnce(client::ClientError) -> Fai
         } else {
             None
         };
-        Failure::doing(format!("Error asking about check {id:?}"))(error).hint(meant)
+        Failure::doing(format!("Error querying check {id:?}"))(error).hint(meant)
     }
 }

@@ -14,7 +14,7 @@ pub(crate) fn run(_: &ArgMatches, _: &World) -> Result<Output, Failure> {
     let mut key = [0; 32];
     SystemRandom::new()
         .fill(&mut key)
-        .map_err(|_unspecified| Failure::Refused("Error reading random data: the system gives none".to_owned()))?;
+        .map_err(|_unspecified| Failure::Refused("Error reading random data from the operating system".to_owned()))?;
     Ok(Output::line(STANDARD.encode(key)))
 }
 

@@ -2,7 +2,7 @@
 //! and a `run` that returns what to print. Only `verb.rs` prints, and `agent`, `debug`, `lock`, `monitor` and `watch`,
 //! which keep running. All of them print through `terminal.rs`. `sidecar`, `connect proxy` and `snapshot agent` only log.
 //!
-//! Client commands talk to an agent over HTTP, like any other client, and use none of its internals.
+//! Client commands reach an agent only over HTTP. They share its wire types, configuration parser and TLS code.
 
 mod absent;
 mod acl;
@@ -76,10 +76,10 @@ enum Verb {
 }
 
 const VERBS: &[Verb] = &[
-    Verb::Group("acl", "Access control: who may do what", acl::VERBS),
+    Verb::Group("acl", "Manages ACL tokens, policies, roles and logins", acl::VERBS),
     Verb::Group(
         "catalog",
-        "Looks into the catalog",
+        "Lists datacenters, nodes and services",
         &[
             Verb::Leaf(
                 "datacenters",
@@ -91,10 +91,10 @@ const VERBS: &[Verb] = &[
             Verb::Leaf("services", "Lists the services", catalog::services::arguments, catalog::services::run),
         ],
     ),
-    Verb::Leaf("changes", "Shows what has changed lately", troubles::changes_arguments, troubles::changes),
+    Verb::Leaf("changes", "Lists recent changes", troubles::changes_arguments, troubles::changes),
     Verb::Group(
         "check",
-        "Runs checks, and shows how they fared",
+        "Runs health checks and shows their history",
         &[
             Verb::Leaf(
                 "history",
@@ -107,21 +107,21 @@ const VERBS: &[Verb] = &[
     ),
     Verb::Group("config", "Reads and writes the config entries of the service mesh", config::VERBS),
     Verb::Group("connect", "Runs the service mesh's proxies, and configures its CA", connect::VERBS),
-    Verb::Leaf("debug", "Records for a while what the agent does, into an archive", debug::arguments, debug::run),
+    Verb::Leaf("debug", "Records the agent's logs, metrics and state in an archive", debug::arguments, debug::run),
     Verb::Leaf("doctor", "Finds out why this agent or a service does not work", doctor::arguments, doctor::run),
     Verb::Leaf(
         "drain",
-        "Takes a service or the node out of all answers, if enough remain",
+        "Removes a service or the node from discovery, if enough instances remain",
         drain::arguments,
         drain::run,
     ),
     Verb::Leaf("event", "Fires a user event at every agent", event::arguments, event::run),
     Verb::Leaf("force-leave", "Forces a failed member into the left state", force_leave::arguments, force_leave::run),
-    Verb::Leaf("info", "Shows what the agent tells about itself", info::arguments, info::run),
+    Verb::Leaf("info", "Shows the agent's statistics", info::arguments, info::run),
     Verb::Group("intention", "Controls which services of the mesh may connect", intention::VERBS),
     Verb::Leaf("join", "Makes the agent join the members at these addresses", join::arguments, join::run),
-    Verb::Leaf("keygen", "Makes a key for the encryption of gossip", keygen::arguments, keygen::run),
-    Verb::Leaf("keyring", "Shows and changes the keys of gossip on all agents", keyring::arguments, keyring::run),
+    Verb::Leaf("keygen", "Generates a gossip key", keygen::arguments, keygen::run),
+    Verb::Leaf("keyring", "Shows and changes the gossip keys on all agents", keyring::arguments, keyring::run),
     Verb::Group(
         "kv",
         "Reads and writes keys",
@@ -134,15 +134,15 @@ const VERBS: &[Verb] = &[
                 kv::export::run,
             ),
             Verb::Leaf("get", "Shows values", kv::get::arguments, kv::get::run),
-            Verb::Leaf("import", "Writes the keys that kv export showed", kv::import::arguments, kv::import::run),
+            Verb::Leaf("import", "Imports the output of kv export", kv::import::arguments, kv::import::run),
             Verb::Leaf("put", "Writes a value", kv::put::arguments, kv::put::run),
         ],
     ),
     Verb::Leaf("leave", "Makes the agent leave the cluster and stop", leave::arguments, leave::run),
     Verb::Leaf("lock", "Runs a program while a lock is held", lock::arguments, lock::run),
-    Verb::Leaf("login", "Gets a token for a client that is known elsewhere", login::arguments, login::run),
-    Verb::Leaf("logout", "Gives back the token of a login", login::logout_arguments, login::logout),
-    Verb::Leaf("maint", "Takes the node or a service out of service and back", maint::arguments, maint::run),
+    Verb::Leaf("login", "Exchanges an auth method's credential for an ACL token", login::arguments, login::run),
+    Verb::Leaf("logout", "Deletes the token of a login", login::logout_arguments, login::logout),
+    Verb::Leaf("maint", "Enables or disables maintenance of the node or a service", maint::arguments, maint::run),
     Verb::Leaf("members", "Lists the members of the cluster", members::arguments, members::run),
     Verb::Group("migrate", "Prepares and verifies a move from Consul", migrate::VERBS),
     Verb::Leaf("monitor", "Shows the agent's log as it is written, until Ctrl-C", monitor::arguments, monitor::run),
@@ -176,7 +176,7 @@ const VERBS: &[Verb] = &[
             ),
             Verb::Group(
                 "raft",
-                "The servers' consensus",
+                "Manages the servers' consensus",
                 &[
                     Verb::Leaf(
                         "list-peers",
@@ -192,13 +192,13 @@ const VERBS: &[Verb] = &[
                     ),
                     Verb::Leaf(
                         "remove-peer",
-                        "Takes a server off the configuration",
+                        "Removes a server from the configuration",
                         operator::raft::remove_peer_arguments,
                         operator::raft::remove_peer,
                     ),
                     Verb::Leaf(
                         "transfer-leader",
-                        "Hands leadership to another server",
+                        "Transfers leadership to another server",
                         operator::raft::transfer_leader_arguments,
                         operator::raft::transfer_leader,
                     ),
@@ -206,7 +206,7 @@ const VERBS: &[Verb] = &[
             ),
             Verb::Group(
                 "replication",
-                "How this datacenter copies its primary",
+                "Manages replication from the primary datacenter",
                 &[
                     Verb::Leaf(
                         "start",
@@ -216,7 +216,7 @@ const VERBS: &[Verb] = &[
                     ),
                     Verb::Leaf(
                         "status",
-                        "Shows how far replication is, and what keeps it from starting",
+                        "Shows the progress of replication, and what blocks it",
                         operator::replication::status_arguments,
                         operator::replication::status,
                     ),
@@ -230,7 +230,7 @@ const VERBS: &[Verb] = &[
             ),
             Verb::Group(
                 "usage",
-                "How much the catalog holds",
+                "Reports the size of the catalog",
                 &[Verb::Leaf(
                     "instances",
                     "Counts instances of services",
@@ -240,28 +240,28 @@ const VERBS: &[Verb] = &[
             ),
         ],
     ),
-    Verb::Leaf("reload", "Has the agent read its configuration again", reload::arguments, reload::run),
+    Verb::Leaf("reload", "Reloads the agent's configuration", reload::arguments, reload::run),
     Verb::Leaf("rtt", "Estimates the time of a round trip between two nodes", rtt::arguments, rtt::run),
     Verb::Group(
         "secure",
-        "Sets up a cluster in which only its own agents and clients take part",
+        "Sets up a cluster with TLS, gossip encryption and ACLs",
         &[
             Verb::Leaf(
                 "add-datacenter",
-                "Makes the files of another datacenter",
+                "Generates the files of another datacenter",
                 secure::add_datacenter::arguments,
                 secure::add_datacenter::run,
             ),
             Verb::Leaf(
                 "add-server",
-                "Makes the files of another server",
+                "Generates the files of another server",
                 secure::add_server::arguments,
                 secure::add_server::run,
             ),
-            Verb::Leaf("init", "Makes all files of a new cluster", secure::init::arguments, secure::init::run),
+            Verb::Leaf("init", "Generates all files of a new cluster", secure::init::arguments, secure::init::run),
             Verb::Leaf(
                 "join",
-                "Makes the files of an agent that was invited",
+                "Writes the configuration of an invited agent",
                 secure::invitation::join_arguments,
                 secure::invitation::join,
             ),
@@ -274,7 +274,7 @@ const VERBS: &[Verb] = &[
             Verb::Leaf("renew", "Renews the certificates of the servers", secure::renew::arguments, secure::renew::run),
             Verb::Leaf(
                 "revoke",
-                "Withdraws the access of an invited agent",
+                "Revokes the access of an invited agent",
                 secure::revoke::arguments,
                 secure::revoke::run,
             ),
@@ -286,7 +286,7 @@ const VERBS: &[Verb] = &[
         &[
             Verb::Leaf(
                 "deregister",
-                "Takes services off the agent",
+                "Deregisters services from the agent",
                 services::deregister::arguments,
                 services::deregister::run,
             ),
@@ -317,7 +317,7 @@ const VERBS: &[Verb] = &[
             ),
             Verb::Leaf(
                 "restore",
-                "Puts a saved snapshot in place of the whole catalog",
+                "Replaces the whole catalog with a snapshot",
                 snapshot::restore_arguments,
                 snapshot::restore,
             ),
@@ -326,29 +326,20 @@ const VERBS: &[Verb] = &[
     ),
     Verb::Group(
         "tls",
-        "Makes certificates for agents",
+        "Creates a CA and certificates for agents",
         &[
-            Verb::Group(
-                "ca",
-                "The authority that signs them",
-                &[Verb::Leaf("create", "Makes an authority", tls::ca_arguments, tls::ca)],
-            ),
+            Verb::Group("ca", "Manages the CA", &[Verb::Leaf("create", "Creates a CA", tls::ca_arguments, tls::ca)]),
             Verb::Group(
                 "cert",
-                "The certificates",
-                &[Verb::Leaf("create", "Makes a certificate", tls::cert_arguments, tls::cert)],
+                "Manages certificates",
+                &[Verb::Leaf("create", "Creates a certificate", tls::cert_arguments, tls::cert)],
             ),
         ],
     ),
     Verb::Leaf("troubles", "Shows what is wrong, one line for each cause", troubles::arguments, troubles::run),
     Verb::Leaf("validate", "Checks configuration files", validate::arguments, validate::run),
     Verb::Leaf("version", "Prints the version", version::arguments, version::run),
-    Verb::Leaf(
-        "watch",
-        "Shows what is watched, or runs a program with it at each change",
-        watch::arguments,
-        watch::run,
-    ),
+    Verb::Leaf("watch", "Prints a query's result, or runs a program whenever it changes", watch::arguments, watch::run),
 ];
 
 impl Verb {
@@ -383,7 +374,7 @@ pub(crate) fn root(named: impl Fn(&str) -> bool) -> Command {
         .about("Service discovery and health checks, speaking Consul's API")
         .after_help(
             "Flags take one dash or two, as in -dev. All commands but agent, keygen, secure, snapshot inspect, tls, validate and version\n\
-             ask the agent at -http-addr or CONSUL_HTTP_ADDR, or else at 127.0.0.1:8500. Begin with: lictor agent -dev",
+             call the agent at -http-addr or CONSUL_HTTP_ADDR, or else at 127.0.0.1:8500. Begin with: lictor agent -dev",
         )
         // No wrapping: every help text stays on the line of its flag.
         .term_width(0)

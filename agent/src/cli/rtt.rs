@@ -12,7 +12,7 @@ use serde::Deserialize;
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(
         command.args([
-            switch("wan", "The nodes are servers, as node.datacenter, and the way between datacenters counts"),
+            switch("wan", "The nodes are servers, as node.datacenter; use their WAN coordinates"),
             Arg::new("nodes")
                 .value_name("NODE")
                 .help("Two nodes, or one to measure from the agent's own")

@@ -77,8 +77,8 @@ pub(crate) fn cert_arguments(command: Command) -> Command {
             text("dc", "NAME", "Datacenter").default_value("dc1"),
             domain(),
             days("365"),
-            text("ca", "FILE", "Certificate of the authority; by default DOMAIN-agent-ca.pem"),
-            text("key", "FILE", "Key of the authority; by default DOMAIN-agent-ca-key.pem"),
+            text("ca", "FILE", "Certificate of the CA; by default DOMAIN-agent-ca.pem"),
+            text("key", "FILE", "Key of the CA; by default DOMAIN-agent-ca-key.pem"),
             texts("additional-dnsname", "NAME", "Another name that it is valid for; may be repeated"),
             texts("additional-ipaddress", "IP", "Another address that it is valid for; may be repeated"),
         ])

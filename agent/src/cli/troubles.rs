@@ -56,7 +56,7 @@ fn remedies(troubles: &[WireTrouble]) -> String {
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let (client, format) = (world.client(matches)?, Format::read(matches)?);
-    let troubles = client.block_on(read(&client)).map_err(Failure::doing("Error asking"))?;
+    let troubles = client.block_on(read(&client)).map_err(Failure::doing("Error querying the agent"))?;
     let code = if troubles.is_empty() { 0 } else { 2 };
     if format == Format::Json {
         return Ok(Output { code, ..format::json(&troubles) });
@@ -129,7 +129,7 @@ pub(crate) fn changes(matches: &ArgMatches, world: &World) -> Result<Output, Fai
     let since = (since != "0").then_some(("since", since));
     let others = ["kind", "about"].into_iter().filter_map(|name| Some((name, text(name)?)));
     let query: Vec<(&str, String)> = since.into_iter().chain(others).collect();
-    let changes: Vec<Change> = client.get("/v1/changes", &query).map_err(Failure::doing("Error asking"))?;
+    let changes: Vec<Change> = client.get("/v1/changes", &query).map_err(Failure::doing("Error querying the agent"))?;
     if format == Format::Json {
         return Ok(format::json(&changes));
     }

@@ -51,7 +51,7 @@ async fn plain_text(secure: &Secure) {
     let client = reqwest::Client::builder().no_proxy().http2_prior_knowledge().build().unwrap();
     let answer = client.post(format!("http://{}:8300/hello", secure.servers[0].ip)).send().await.unwrap();
     assert_eq!(answer.status(), 403);
-    assert!(answer.text().await.unwrap().contains("certificate of its authority"));
+    assert!(answer.text().await.unwrap().contains("certificate of its CA"));
 }
 
 async fn agents_certificate(secure: &Secure) {
@@ -60,7 +60,7 @@ async fn agents_certificate(secure: &Secure) {
     let (status, told) = secure.told(Some(&secure.certificate("-server")), "/letters", Vec::new()).await;
     assert!(status == 403 && told.contains("say hello first"), "a server is heard: {status} {told}");
     let (status, told) = secure.told(None, "/hello", Vec::new()).await;
-    assert!(status == 403 && told.contains("certificate of its authority"), "{status} {told}");
+    assert!(status == 403 && told.contains("certificate of its CA"), "{status} {told}");
 }
 
 async fn name_of_its_choice(secure: &Secure) {

@@ -78,12 +78,12 @@ impl NewCertificate {
 /// Why a certificate was not made.
 #[derive(Debug, thiserror::Error)]
 pub enum NotSigned {
-    #[error("the authority's certificate cannot be read: it must be in PEM form")]
+    #[error("the CA's certificate cannot be read: it must be in PEM form")]
     Certificate,
-    #[error("the authority's key cannot be read: it must be an unencrypted ECDSA, Ed25519 or RSA key in PEM form")]
+    #[error("the CA's key cannot be read: it must be an unencrypted ECDSA, Ed25519 or RSA key in PEM form")]
     Key,
     #[error(
-        "the authority's own certificate does not cover it ({}): does the key belong to it, and are these names allowed?",
+        "the CA's own certificate does not cover it ({}): does the key belong to it, and are these names allowed?",
         lictor_pki::describe(.0)
     )]
     NotCovered(rustls::Error),

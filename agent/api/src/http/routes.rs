@@ -109,7 +109,7 @@ pub static ROUTES: &[Route] = &[
         list::<WireTrouble>(),
     ),
     get("/v1/changes", Filtered, Catalog, changes::list).says(
-        "What has changed lately, the newest first; an addition to Consul's API",
+        "Recent changes, the newest first; an addition to Consul's API",
         &[p::READ, p::CHANGES],
         list::<WireChange<'_>>(),
     ),
@@ -139,7 +139,7 @@ pub static ROUTES: &[Route] = &[
         .may_read(json::<Option<b::SessionRequest>>())
         .or(&[SENSELESS]),
     change(Method::Put, "/v1/session/destroy/{session}", Filtered, Body::None, session::destroy).says(
-        "Ends a session; one that is unknown counts as ended",
+        "Ends a session; also succeeds for an unknown one",
         &[p::HERE],
         TRUE,
     ),
@@ -417,7 +417,7 @@ pub static ROUTES: &[Route] = &[
         one::<String>(),
     ),
     get("/v1/status/servers", Filtered, Catalog, servers::list).says(
-        "Which server leads, and how the others are, also without a leader; an addition to Consul's API",
+        "The leader and the state of each server, also without a leader; an addition to Consul's API",
         &[p::ANYONE],
         one::<servers::Servers<'_>>(),
     ),
@@ -441,24 +441,24 @@ pub static ROUTES: &[Route] = &[
         Body::None,
         operator::transfer_leader,
     )
-    .says("Hands leadership to another server", &[p::SUCCESSOR], one::<b::Success>())
+    .says("Transfers leadership to another server", &[p::SUCCESSOR], one::<b::Success>())
     .or(&[words(500, "No other server can take it.")]),
     change(Method::Put, "/v1/operator/raft/transfer-leader", Write(R::Operator), Body::None, operator::transfer_leader)
-        .says("Hands leadership to another server", &[p::SUCCESSOR], one::<b::Success>())
+        .says("Transfers leadership to another server", &[p::SUCCESSOR], one::<b::Success>())
         .or(&[words(500, "No other server can take it.")]),
     get("/v1/operator/keyring", Read(R::Keyring), Agent, keyring::list)
-        .says("The keys of gossip, and how many members have them", &[p::KEYRING, p::POOLS], list::<keyring::Ring>())
+        .says("The gossip keys, and how many members have them", &[p::KEYRING, p::POOLS], list::<keyring::Ring>())
         .or(&[NOT_REKEYED]),
     change_key(Method::Post)
-        .says("Installs a key of gossip on all members", &[p::KEYRING], &[])
+        .says("Installs a gossip key on all members", &[p::KEYRING], &[])
         .reads(json::<b::GossipKey>())
         .or(&[NOT_REKEYED]),
     change_key(Method::Put)
-        .says("Seals gossip with an installed key from now on", &[p::KEYRING], &[])
+        .says("Encrypts gossip with an installed key from now on", &[p::KEYRING], &[])
         .reads(json::<b::GossipKey>())
         .or(&[NOT_REKEYED]),
     change_key(Method::Delete)
-        .says("Removes a key of gossip from all members", &[p::KEYRING], &[])
+        .says("Removes a gossip key from all members", &[p::KEYRING], &[])
         .reads(json::<b::GossipKey>())
         .or(&[NOT_REKEYED]),
     get("/v1/operator/autopilot/configuration", Read(R::Operator), Catalog, autopilot::configuration).says(
@@ -533,14 +533,14 @@ pub static ROUTES: &[Route] = &[
     ),
     put("/v1/agent/join/{address}", Write(R::Agent), Body::None, agent::members::join)
         .says("Joins a member", &[p::WAN], &[])
-        .or(&[words(500, "It does not answer, or refuses.")]),
+        .or(&[words(500, "It does not respond, or refuses.")]),
     put("/v1/agent/leave", Write(R::Agent), Body::None, agent::members::leave).says(
         "Leaves, and ends the agent",
         &[],
         &[],
     ),
     put("/v1/agent/reload", Write(R::Agent), Body::None, agent::members::reload)
-        .says("Reads the configuration again", &[p::REPORT], one::<Reloaded>())
+        .says("Reloads the configuration", &[p::REPORT], one::<Reloaded>())
         .or(&[words(500, "The text names each mistake. What such a file held before stays in effect.")]),
     put("/v1/agent/force-leave/{node}", Write(R::Operator), Body::None, agent::members::force_leave)
         .says("Forces a failed member into the left state", &[p::SEND_AWAY], &[])
@@ -593,7 +593,7 @@ pub static ROUTES: &[Route] = &[
         .says("Removes a check of this agent", &[], &[])
         .or(&[ABSENT]),
     put("/v1/agent/check/run/{check}", Filtered, Body::None, agent::checks::run)
-        .says("Runs a check of this agent now, and answers when that is done; an addition to Consul's API", &[], &[])
+        .says("Runs a check of this agent now, and responds when that is done; an addition to Consul's API", &[], &[])
         .or(&[ABSENT, words(500, "It is never run.")]),
     get("/v1/agent/check/history/{check}", Filtered, Catalog, agent::checks::history)
         .says(
@@ -642,11 +642,11 @@ pub static ROUTES: &[Route] = &[
         )
         .or(UNWELL_SEVERAL),
     change(Method::Put, "/v1/acl/bootstrap", Open, Body::Json, acl::tokens::bootstrap)
-        .says("Creates the first token, which may do everything", &[], one::<WireToken<'_>>())
+        .says("Creates the bootstrap token, which has all permissions", &[], one::<WireToken<'_>>())
         .may_read(json::<Option<a::BootstrapRequest>>())
-        .or(&[OFF, words(403, "There has been a first token."), SENSELESS]),
+        .or(&[OFF, words(403, "ACLs are already bootstrapped."), SENSELESS]),
     get("/v1/acl/replication", Open, Catalog, acl::replication)
-        .says("How far this datacenter has copied its primary", &[p::HERE], one::<wan::Replication<'_>>())
+        .says("The progress of replication from the primary", &[p::HERE], one::<wan::Replication<'_>>())
         .or(&[OFF]),
     get("/v1/operator/replication", Read(R::Operator), Catalog, wan::replication)
         .says("The same with or without ACLs; an addition to Consul's API", &[p::HERE], one::<wan::Replication<'_>>())
@@ -660,7 +660,7 @@ pub static ROUTES: &[Route] = &[
     change(Method::Post, "/v1/acl/login", Open, Body::Json, acl::login::login)
         .says("Creates a token for a client that an auth method knows", &[], one::<WireToken<'_>>())
         .reads(json::<a::LoginRequest>())
-        .or(&[OFF, words(403, "There is no such auth method, or its rules give nothing."), SENSELESS]),
+        .or(&[OFF, words(403, "There is no such auth method, or its rules grant nothing."), SENSELESS]),
     change(Method::Post, "/v1/acl/logout", Filtered, Body::None, acl::login::logout)
         .says("Deletes the client's token, which a login has made", &[], TRUE)
         .or(&[OFF]),
@@ -668,7 +668,7 @@ pub static ROUTES: &[Route] = &[
         .says("All tokens", &[p::READ, p::TOKENS], list::<WireToken<'_>>())
         .or(&[OFF, SENSELESS]),
     get("/v1/acl/token/self", Own, Catalog, acl::tokens::own)
-        .says("The token that the client speaks with", &[], one::<WireToken<'_>>())
+        .says("The caller's token", &[], one::<WireToken<'_>>())
         .or(&[OFF]),
     change(Method::Put, "/v1/acl/token", Write(R::Acl), Body::Json, acl::tokens::put)
         .says("Creates a token", &[], one::<WireToken<'_>>())
@@ -678,14 +678,14 @@ pub static ROUTES: &[Route] = &[
         .says("A token", &[p::READ, p::EXPANDED], &[json::<WireToken<'_>>(), json::<WireExpanded<'_>>()])
         .or(&[OFF, SENSELESS]),
     change(Method::Put, "/v1/acl/token/{id}", Write(R::Acl), Body::Json, acl::tokens::put)
-        .says("Replaces what a token gives", &[], one::<WireToken<'_>>())
+        .says("Updates a token", &[], one::<WireToken<'_>>())
         .reads(json::<a::TokenDefinition>())
         .or(&[OFF, SENSELESS]),
     change(Method::Delete, "/v1/acl/token/{id}", Write(R::Acl), Body::None, acl::tokens::delete)
         .says("Deletes a token", &[], TRUE)
         .or(&[OFF, ABSENT, SENSELESS]),
     change(Method::Put, "/v1/acl/token/{id}/clone", Write(R::Acl), Body::Json, acl::tokens::clone)
-        .says("Creates a token that gives what another one gives", &[], one::<WireToken<'_>>())
+        .says("Creates a token with the permissions of another", &[], one::<WireToken<'_>>())
         .reads(json::<a::TokenDefinition>())
         .or(&[OFF, SENSELESS]),
     get("/v1/acl/policies", Read(R::Acl), Catalog, acl::policies::list)
@@ -769,7 +769,7 @@ pub static ROUTES: &[Route] = &[
         .says("A template for policies", &[], one::<WireTemplate>())
         .or(&[OFF]),
     change(Method::Post, "/v1/acl/templated-policy/preview/{name}", Read(R::Acl), Body::Json, acl::templates::preview)
-        .says("The policy that a template comes to", &[], one::<WirePolicy<'_>>())
+        .says("The policy that a template generates", &[], one::<WirePolicy<'_>>())
         .reads(json::<a::Variables>())
         .or(&[OFF]),
     Route {
@@ -787,7 +787,7 @@ pub static ROUTES: &[Route] = &[
         )
         .or(&[OFF]),
     put("/v1/agent/token/{name}", Write(R::Agent), Body::Json, acl::agent::set)
-        .says("Gives the agent another token of its own", &[], &[])
+        .says("Sets one of the agent's tokens", &[], &[])
         .reads(json::<a::AgentTokenGiven>())
         .or(&[OFF, ABSENT]),
 ];

@@ -343,7 +343,7 @@ impl Host for Dispatcher {
             if said == last
                 && let Err(error) = std::fs::remove_file(&path)
             {
-                tracing::error!("{} cannot be removed, and allows another first token: {error}", path.display());
+                tracing::error!("{} cannot be removed, and allows another bootstrap token: {error}", path.display());
             }
             Some(said)
         })

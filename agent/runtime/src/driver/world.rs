@@ -180,7 +180,10 @@ impl World {
         if let Some(dir) = config.data_dir.as_ref().filter(|_| !config.disable_keyring_file)
             && let Err(error) = keyring::write(dir, keys)
         {
-            tracing::error!("after a restart the old keys of gossip count: {} is not written: {error}", dir.display());
+            tracing::error!(
+                "cannot persist the gossip keys in {}, so a restart restores the old ones: {error}",
+                dir.display()
+            );
         }
     }
 

@@ -39,7 +39,7 @@ impl Wan {
         let bound = sockets::wan(address)
             .inspect_err(|error| tracing::warn!("this server reaches no other datacenter: {error}"));
         let Ok((tcp, udp)) = bound else { return Ok(None) };
-        let nonce_seed = datadir::random().map_err(|error| format!("the system gives no randomness: {error}"))?;
+        let nonce_seed = datadir::random().map_err(|error| format!("cannot generate random data: {error}"))?;
         let me =
             Identity { id: facts.node_id, counter: starts, address: SocketAddr::new(config.advertise, address.port()) };
         let pool = WanPool::new(Arc::clone(facts), GossipConfig { keys, ..config.gossip(nonce_seed) }, me, rng, now);

@@ -10,7 +10,7 @@ use clap::{Arg, ArgMatches, Command};
 use serde_json::json;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let file = Arg::new("file").value_name("FILE | -").help("Holds the secret; drawn at random if not given");
+    let file = Arg::new("file").value_name("FILE | -").help("Holds the secret; generated if not given");
     client::server_options(command.args(show::flags()).arg(file))
 }
 

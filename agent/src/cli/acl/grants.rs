@@ -11,8 +11,8 @@ pub(super) fn flags() -> [Arg; 5] {
     [
         texts("policy-id", "ID", "A policy, by its id; may be repeated"),
         texts("policy-name", "NAME", "A policy, by its name; may be repeated"),
-        texts("service-identity", "NAME[:DC,DC]", "The rights of a service; may be repeated"),
-        texts("node-identity", "NAME:DC", "The rights of an agent; may be repeated"),
+        texts("service-identity", "NAME[:DC,DC]", "The permissions of a service; may be repeated"),
+        texts("node-identity", "NAME:DC", "The permissions of an agent; may be repeated"),
         texts("var", "name:VALUE", "What the templates are filled in with"),
     ]
 }
@@ -20,7 +20,7 @@ pub(super) fn flags() -> [Arg; 5] {
 /// Flags about templates where something is created.
 pub(super) fn template_flags() -> [Arg; 2] {
     [
-        texts("templated-policy", "NAME", "The rights that a template gives; may be repeated"),
+        texts("templated-policy", "NAME", "The permissions of a template; may be repeated"),
         texts("templated-policy-file", "FILE | -", "Templates and what they are filled in with"),
     ]
 }
@@ -28,9 +28,9 @@ pub(super) fn template_flags() -> [Arg; 2] {
 /// Flags about templates where something is changed.
 pub(super) fn template_changes() -> [Arg; 4] {
     [
-        texts("append-templated-policy", "NAME", "The rights that a template gives, added"),
+        texts("append-templated-policy", "NAME", "The permissions of a template, added"),
         texts("append-templated-policy-file", "FILE | -", "Templates that are added, and what they are filled in with"),
-        texts("replace-templated-policy", "NAME", "The rights that a template gives, in place of the present ones"),
+        texts("replace-templated-policy", "NAME", "The permissions of a template, in place of the present ones"),
         texts(
             "replace-templated-policy-file",
             "FILE | -",
@@ -53,8 +53,8 @@ pub(super) fn added_flags() -> [Arg; 6] {
         texts("append-policy-name", "NAME", "A policy that is added, by its name"),
         texts("append-role-id", "ID", "A role that is added, by its id"),
         texts("append-role-name", "NAME", "A role that is added, by its name"),
-        texts("append-service-identity", "NAME[:DC,DC]", "The rights of a service, added"),
-        texts("append-node-identity", "NAME:DC", "The rights of an agent, added"),
+        texts("append-service-identity", "NAME[:DC,DC]", "The permissions of a service, added"),
+        texts("append-node-identity", "NAME:DC", "The permissions of an agent, added"),
     ]
 }
 

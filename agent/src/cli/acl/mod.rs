@@ -30,7 +30,7 @@ use serde_json::{Map, Value};
 pub(super) const VERBS: &[Verb] = &[
     Verb::Group(
         "auth-method",
-        "Whose word counts when clients log in",
+        "Manages auth methods, which verify logins",
         &[
             Verb::Leaf("create", "Creates an auth method", auth_method::create_arguments, auth_method::create),
             Verb::Leaf("delete", "Deletes an auth method", auth_method::delete_arguments, auth_method::delete),
@@ -41,7 +41,7 @@ pub(super) const VERBS: &[Verb] = &[
     ),
     Verb::Group(
         "binding-rule",
-        "What clients get that log in",
+        "Manages binding rules, which grant permissions to logins",
         &[
             Verb::Leaf("create", "Creates a binding rule", binding_rule::create_arguments, binding_rule::create),
             Verb::Leaf("delete", "Deletes a binding rule", binding_rule::delete_arguments, binding_rule::delete),
@@ -50,10 +50,15 @@ pub(super) const VERBS: &[Verb] = &[
             Verb::Leaf("update", "Changes a binding rule", binding_rule::update_arguments, binding_rule::update),
         ],
     ),
-    Verb::Leaf("bootstrap", "Makes the first token, which may do everything", bootstrap::arguments, bootstrap::run),
+    Verb::Leaf(
+        "bootstrap",
+        "Creates the bootstrap token, which has all permissions",
+        bootstrap::arguments,
+        bootstrap::run,
+    ),
     Verb::Group(
         "policy",
-        "Rules under a name",
+        "Manages policies: named sets of rules",
         &[
             Verb::Leaf("create", "Creates a policy", policy::create_arguments, policy::create),
             Verb::Leaf("delete", "Deletes a policy", policy::delete_arguments, policy::delete),
@@ -64,7 +69,7 @@ pub(super) const VERBS: &[Verb] = &[
     ),
     Verb::Group(
         "role",
-        "Policies and identities under a name",
+        "Manages roles: named sets of policies and identities",
         &[
             Verb::Leaf("create", "Creates a role", role::create_arguments, role::create),
             Verb::Leaf("delete", "Deletes a role", role::delete_arguments, role::delete),
@@ -73,15 +78,15 @@ pub(super) const VERBS: &[Verb] = &[
             Verb::Leaf("update", "Changes a role", role::update_arguments, role::update),
         ],
     ),
-    Verb::Leaf("set-agent-token", "Gives the agent another token of its own", agent_token::arguments, agent_token::run),
+    Verb::Leaf("set-agent-token", "Sets one of the agent's tokens", agent_token::arguments, agent_token::run),
     Verb::Group(
         "templated-policy",
-        "Rules that need not be written",
+        "Shows the built-in policy templates",
         &[
             Verb::Leaf("list", "Lists the templates", show::list_arguments, templated_policy::list),
             Verb::Leaf(
                 "preview",
-                "Shows the policy that a template comes to",
+                "Shows the policy that a template generates",
                 templated_policy::preview_arguments,
                 templated_policy::preview,
             ),
@@ -90,11 +95,11 @@ pub(super) const VERBS: &[Verb] = &[
     ),
     Verb::Group(
         "token",
-        "What clients prove by their secrets that they may do",
+        "Manages tokens",
         &[
             Verb::Leaf(
                 "clone",
-                "Creates a token that gives what another one gives",
+                "Creates a token with the permissions of another",
                 token::clone_arguments,
                 token::clone,
             ),
@@ -105,7 +110,7 @@ pub(super) const VERBS: &[Verb] = &[
             Verb::Leaf("update", "Changes a token", token::update_arguments, token::update),
         ],
     ),
-    Verb::Leaf("why", "Says which rule allows something to a token, or lacks", why::arguments, why::run),
+    Verb::Leaf("why", "Shows the rule that grants a permission, or the missing one", why::arguments, why::run),
 ];
 
 /// Length of a whole id.

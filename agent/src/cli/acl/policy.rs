@@ -16,7 +16,7 @@ fn content_flags() -> [Arg; 3] {
     [
         text("description", "TEXT", "What it is for"),
         text("rules", "RULES | @FILE | -", "Its rules, a file that holds them, or standard input"),
-        texts("valid-datacenter", "NAME", "Where it counts, if not everywhere; may be repeated"),
+        texts("valid-datacenter", "NAME", "Datacenter in which it applies, if not everywhere; may be repeated"),
     ]
 }
 

@@ -36,11 +36,11 @@ fn by_id(client: &Client, start: &str) -> Result<String, Failure> {
 
 pub(crate) fn create_arguments(command: Command) -> Command {
     let flags = [
-        text("accessor", "UUID", "Its accessor; drawn at random if not given"),
-        text("secret", "UUID", "Its secret; drawn at random if not given"),
+        text("accessor", "UUID", "Its accessor; generated if not given"),
+        text("secret", "UUID", "Its secret; generated if not given"),
         text("description", "TEXT", "What it is for"),
-        text("expires-ttl", "DURATION", "How long it counts; for ever if not given"),
-        switch("local", "It counts in this datacenter only"),
+        text("expires-ttl", "DURATION", "Its lifetime; unlimited if not given"),
+        switch("local", "It is valid in this datacenter only"),
     ];
     let what = command.args(flags).args(grants::flags()).args(grants::template_flags()).args(grants::role_flags());
     client::server_options(what.args(show::flags()))

@@ -71,7 +71,7 @@ pub(crate) fn causes(error: &reqwest::Error) -> String {
 fn distrust(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer => {
-            "no known authority signed it; name the one that did with -ca-file or CONSUL_CACERT".to_owned()
+            "no trusted CA signed it; name the one that did with -ca-file or CONSUL_CACERT".to_owned()
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             "it is for another name; say which with -tls-server-name or CONSUL_TLS_SERVER_NAME".to_owned()

@@ -19,8 +19,8 @@ pub(crate) fn options(command: Command) -> Command {
         text("http-addr", "Address of the agent [env: CONSUL_HTTP_ADDR] [default: http://127.0.0.1:8500]"),
         text("token", "ACL token [env: CONSUL_HTTP_TOKEN]"),
         text("token-file", "File that holds the ACL token [env: CONSUL_HTTP_TOKEN_FILE]"),
-        text("ca-file", "Certificate authority to trust [env: CONSUL_CACERT]"),
-        text("ca-path", "Directory of certificate authorities to trust [env: CONSUL_CAPATH]"),
+        text("ca-file", "CA certificate to trust [env: CONSUL_CACERT]"),
+        text("ca-path", "Directory of CA certificates to trust [env: CONSUL_CAPATH]"),
         text("client-cert", "Client certificate [env: CONSUL_CLIENT_CERT]"),
         text("client-key", "Key of the client certificate [env: CONSUL_CLIENT_KEY]"),
         text("tls-server-name", "Name expected in the server's certificate [env: CONSUL_TLS_SERVER_NAME]"),
@@ -31,7 +31,7 @@ pub(crate) fn options(command: Command) -> Command {
 
 /// Adds the options of commands that read the catalog.
 pub(crate) fn server_options(command: Command) -> Command {
-    leader_options(command).arg(switch("stale", "Let any server answer, not only the leader"))
+    leader_options(command).arg(switch("stale", "Let any server respond, not only the leader"))
 }
 
 /// Adds the options of commands that ask the servers but cannot use a stale answer.
@@ -40,7 +40,7 @@ pub(crate) fn leader_options(command: Command) -> Command {
         Arg::new("datacenter")
             .long("datacenter")
             .value_name("NAME")
-            .help("Datacenter to ask; the agent's own if not given"),
+            .help("Datacenter to query; the agent's own if not given"),
     )
 }
 
@@ -86,7 +86,7 @@ impl Options {
             "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
             "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
             word => {
-                warnings.push(format!("CONSUL_{name}={word} counts for nothing: it is true or false"));
+                warnings.push(format!("CONSUL_{name}={word} is ignored: write true or false"));
                 None
             }
         };
@@ -318,6 +318,6 @@ pub(super) mod tests {
         assert!(options_of(&["--client-cert=/c"], &[]).is_err());
         let options = options_of(&[], &[("CONSUL_HTTP_SSL", "no")]).expect("options");
         assert_eq!(options.address(), "http://127.0.0.1:8500");
-        assert_eq!(options.warnings, ["CONSUL_HTTP_SSL=no counts for nothing: it is true or false"]);
+        assert_eq!(options.warnings, ["CONSUL_HTTP_SSL=no is ignored: write true or false"]);
     }
 }

@@ -7,7 +7,7 @@ mod proxy;
 use super::Verb;
 
 pub(super) const VERBS: &[Verb] = &[
-    Verb::Group("ca", "The certificate authority of the mesh", ca::VERBS),
+    Verb::Group("ca", "Manages the CA of the mesh", ca::VERBS),
     Verb::Leaf("envoy", "Runs Envoy as a sidecar or a gateway", envoy::arguments, envoy::run),
     Verb::Leaf("proxy", "Runs the built-in proxy for a service", proxy::arguments, proxy::run),
 ];

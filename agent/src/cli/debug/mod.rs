@@ -42,7 +42,7 @@ pub(crate) fn arguments(command: Command) -> Command {
                 valued("duration", "DURATION", "How long to record, at least 10s")
                     .value_parser(parse_duration)
                     .default_value("5m"),
-                valued("interval", "DURATION", "How often to capture the figures, at least 5s and no longer than -duration")
+                valued("interval", "DURATION", "How often to capture the metrics, at least 5s and no longer than -duration")
                     .value_parser(parse_duration)
                     .default_value("30s"),
                 valued("output", "PATH", "Where to put it; consul-debug-<time>, in this directory, if not given"),

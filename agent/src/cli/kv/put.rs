@@ -16,7 +16,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             switch("acquire", "Lock the key for -session"),
             switch("base64", "The value is in base64"),
             switch("cas", "Write only if the key is still at -modify-index; without one, only if the key is new"),
-            number("flags", "A number kept with the value"),
+            number("flags", "A number stored with the value"),
             number("modify-index", "The index that -cas compares with"),
             switch("release", "Unlock the key that -session holds"),
             super::sequencer(),

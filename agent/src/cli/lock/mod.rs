@@ -48,7 +48,7 @@ pub(crate) fn arguments(command: Command) -> Command {
                 valued("timeout", "DURATION", "Give up after waiting this long for the lock; never if not given")
                     .value_parser(parse_duration),
                 valued("try", "DURATION", "Consul's old name of -timeout").value_parser(parse_duration),
-                switch("verbose", "Say what is done"),
+                switch("verbose", "Log each step"),
                 Arg::new("words")
                     .value_names(["PREFIX", "PROGRAM"])
                     .help("What the lock's keys begin with, and what to run while it is held")

@@ -9,7 +9,7 @@ use super::verb::{Failure, World};
 use clap::{Arg, ArgMatches};
 
 pub(super) const VERBS: &[Verb] = &[
-    Verb::Leaf("check", "Says what will move from Consul, and what will not", check::arguments, check::run),
+    Verb::Leaf("check", "Reports what will move from Consul, and what will not", check::arguments, check::run),
     Verb::Leaf("verify", "Compares this cluster with Consul after the move", verify::arguments, verify::run),
 ];
 

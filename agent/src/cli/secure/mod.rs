@@ -59,5 +59,5 @@ fn random_uuid() -> Result<String, Failure> {
 }
 
 fn no_randomness() -> Failure {
-    Failure::Refused("the system gives no randomness".to_owned())
+    Failure::Refused("cannot generate random data".to_owned())
 }

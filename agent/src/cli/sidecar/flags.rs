@@ -50,7 +50,7 @@ fn own_arguments(command: Command) -> Command {
         .next_help_heading("Program")
         .args([
             text("restart", "POLICY", "no, or on-failure [default: no]"),
-            text("drain", "DURATION", "Time between leaving the answers and signalling the program [default: 5s]"),
+            text("drain", "DURATION", "Time between leaving discovery and signalling the program [default: 5s]"),
             text("grace", "DURATION", "Time between signalling the program and killing it [default: 20s]"),
         ])
         .next_help_heading("Balancing")

@@ -152,7 +152,7 @@ pub enum PortError {
     )]
     PlainText,
     #[error(
-        "this server speaks only with agents that have a certificate of its authority: set cert_file, key_file and \
+        "this server accepts only agents that have a certificate of its CA: set cert_file, key_file and \
          verify_outgoing in tls.internal_rpc, or auto_encrypt.tls"
     )]
     Unverified,

@@ -129,17 +129,17 @@ const DC: Param = Param::new("dc", Datacenter, "The datacenter; by default the a
 const DATACENTER: Param =
     Param::new("datacenter", Datacenter, "Another name for `dc`; it takes precedence.").refused(500);
 const STALE: Param =
-    Param::new("stale", Flag, "Any server that has caught up once may answer, however old its state is.");
+    Param::new("stale", Flag, "Any server that has caught up once may respond, however old its state is.");
 const CONSISTENT: Param =
-    Param::new("consistent", Flag, "The leader asks a majority before it answers. Not with `stale`.");
+    Param::new("consistent", Flag, "The leader contacts a majority before it responds. Not with `stale`.");
 const MAX_STALE: Param =
-    Param::new("max_stale", Span, "As `stale`, but the leader answers if the state is older than this.").refused(400);
+    Param::new("max_stale", Span, "As `stale`, but the leader responds if the state is older than this.").refused(400);
 const CACHED: Param =
-    Param::new("cached", Flag, "Report in `X-Cache` whether the answer was cached. Not with `consistent`.");
+    Param::new("cached", Flag, "Report in `X-Cache` whether the response was cached. Not with `consistent`.");
 const INDEX: Param = Param::new(
     "index",
     Number,
-    "Wait until the index of the answer is above this one, the `X-Consul-Index` of the last answer.",
+    "Wait until the index of the response is above this one, the `X-Consul-Index` of the last response.",
 )
 .refused(400);
 const WAIT: Param =
@@ -175,7 +175,7 @@ pub const HASH: &[Param] = &[
     Param::new(
         "hash",
         Text,
-        "Wait until the hash of the service differs from this one, the `ContentHash` of the last answer.",
+        "Wait until the hash of the service differs from this one, the `ContentHash` of the last response.",
     ),
     WAIT,
 ];
@@ -192,12 +192,12 @@ pub const FILTER: &[Param] =
     &[Param::new("filter", Filter, "Only rows for which this expression is true.").refused(400)];
 /// Whose check it is.
 pub const ON: &[Param] =
-    &[Param::new("node", Text, "The node that has the check; by default that of the agent that is asked.")];
+    &[Param::new("node", Text, "The node that has the check; by default that of the called agent.")];
 /// Sorts the rows of a list.
 pub const NEAR: &[Param] = &[Param::new(
     "near",
     Text,
-    "Rows of nodes near this one first. `_agent` is the agent that is asked, `_ip` the node at the client's address.",
+    "Rows of nodes near this one first. `_agent` is the called agent, `_ip` the node at the client's address.",
 )];
 /// Filters rows by their nodes.
 pub const META: &[Param] =
@@ -280,7 +280,7 @@ pub const WATCH: &[Param] = &[
     Param::new("troubles", Word(&[""]), "What is wrong, as `health/troubles`.").refused(400),
     Param::new("changes", Word(&[""]), "The last changes, as `changes`.").refused(400),
     Param::new("members", Word(&[""]), "The members of the cluster, as `agent/members`.").refused(400),
-    Param::new("state", Word(&[""]), "Which server leads, and how the others are, as `status/servers`.").refused(400),
+    Param::new("state", Word(&[""]), "The leader and the state of each server, as `status/servers`.").refused(400),
     Param::new("last-event-id", Text, "The event to resume after; the header `Last-Event-ID` takes precedence."),
     DC,
     DATACENTER,
@@ -302,10 +302,10 @@ pub const SETTINGS: &[Param] =
 pub const KEYRING: &[Param] = &[
     DC,
     DATACENTER,
-    Param::new("relay-factor", Number, "From 0 to 5; no effect, as members are asked directly.").refused(400),
+    Param::new("relay-factor", Number, "From 0 to 5; no effect, as members are contacted directly.").refused(400),
 ];
 pub const POOLS: &[Param] = &[Param::new("local-only", Flag, "Without the keys for other datacenters.")];
-pub const GLOBAL: &[Param] = &[Param::new("global", Flag, "All datacenters; there is only one.")];
+pub const GLOBAL: &[Param] = &[Param::new("global", Flag, "Include all datacenters.")];
 pub const CONFIRM: &[Param] = &[Param::new("confirm", Text, "The code that GET shows.").required()];
 
 pub const CHAIN: &[Param] =
@@ -342,7 +342,7 @@ pub const SEND_AWAY: &[Param] = &[
     Param::new("wan", Flag, "The name ends with that of the datacenter."),
 ];
 pub const REPORT: &[Param] =
-    &[Param::new("report", Flag, "Answer with what has changed; an addition to Consul's API.")];
+    &[Param::new("report", Flag, "Respond with what has changed; an addition to Consul's API.")];
 const OWN_NODE: Param =
     Param::new("node", Text, "The request is refused unless it reaches this node's agent.").refused(400);
 pub const MAINTENANCE: &[Param] = &[
@@ -367,11 +367,11 @@ pub const TOKENS: &[Param] = &[
     Param::new("policy", Text, "Only tokens that name the policy with this id.").refused(500),
     Param::new("role", Text, "Only tokens with the role of this id.").refused(500),
     Param::new("authmethod", Text, "Only tokens that logins by this auth method have made."),
-    Param::new("servicename", Text, "Only tokens with the rights of this service."),
+    Param::new("servicename", Text, "Only tokens with the permissions of this service."),
 ];
 pub const ROLES: &[Param] = &[Param::new("policy", Text, "Only roles with the policy of this id.").refused(500)];
 pub const RULES: &[Param] = &[Param::new("authmethod", Text, "Only rules of this auth method.")];
-pub const EXPANDED: &[Param] = &[Param::new("expanded", Flag, "With the policies and roles that the token comes to.")];
+pub const EXPANDED: &[Param] = &[Param::new("expanded", Flag, "With the token's effective policies and roles.")];
 pub const WHY: &[Param] = &[
     Param::new("resource", Text, "The resource, by its word in rules.").required().refused(400),
     Param::new("segment", Text, "Its name."),
