@@ -5,6 +5,7 @@ use crate::cluster::{Agent, Cluster, LICTOR, lictor, skipped, until, write};
 use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGKILL, SIGTERM};
 use std::net::TcpListener;
 use std::process::Command;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// Prints its process id and each line of its input, and exits with the code on a line `exit N`.
 const ECHO: &str = r#"echo $$; while read -r word code; do [ "$word" = exit ] && exit "$code"; echo "$word"; done"#;
@@ -60,6 +61,8 @@ async fn an_instance_gets_traffic_once_it_is_healthy_and_leaves_with_its_program
 #[tokio::test]
 async fn the_program_is_signalled_after_the_drain_and_killed_after_the_grace_period() {
     let setup = Setup::new().await;
+    // Under `nohup`, children inherit that SIGHUP is ignored. A handler here gives them the default action.
+    let _handler = signal(SignalKind::hangup()).unwrap();
     let program = ["sh", "-c", "trap 'echo hup' HUP; trap 'echo term' TERM; echo ready; while :; do sleep 0.05; done"];
     let mut sidecar = setup.sidecar("-name=web -drain=1h -grace=1s", &program);
     sidecar.prints("ready").await;
