@@ -8,14 +8,20 @@
 //! All requests go through [`client::Client`], which logins also use to reach their identity providers. The process
 //! must have installed a default rustls provider.
 
+#[cfg(feature = "providers")]
 mod api;
 mod arguments;
+#[cfg(feature = "providers")]
 mod aws;
 pub mod client;
 mod error;
+#[cfg(feature = "providers")]
 mod gce;
+#[cfg(feature = "providers")]
 mod k8s;
+#[cfg(feature = "providers")]
 mod signing;
+#[cfg(feature = "providers")]
 mod system;
 
 pub use arguments::SyntaxError;
@@ -41,12 +47,19 @@ async fn search(entry: &str) -> Result<Vec<String>, Error> {
     let arguments = Arguments::parse(entry)?;
     let request = async {
         match arguments.get("provider") {
+            #[cfg(feature = "providers")]
             Some("aws") => aws::discover(&arguments).await,
+            #[cfg(feature = "providers")]
             Some("gce") => gce::discover(&arguments).await,
+            #[cfg(feature = "providers")]
             Some("k8s") => k8s::discover(&arguments).await,
+            #[cfg(not(feature = "providers"))]
+            Some("aws" | "gce" | "k8s") => {
+                Err(Error::Argument("this build has no cloud auto-join: build without --no-default-features"))
+            }
             _ => Err(Error::Argument("provider must be aws, gce, k8s or mdns")),
         }
     };
-    let addresses = tokio::time::timeout(TIMEOUT, request).await.or(Err(Error::Timeout(TIMEOUT)))??;
+    let addresses: Vec<String> = tokio::time::timeout(TIMEOUT, request).await.or(Err(Error::Timeout(TIMEOUT)))??;
     if addresses.is_empty() { Err(Error::NoMatch) } else { Ok(addresses) }
 }

@@ -4,12 +4,18 @@ use lictor_config::{AclConfig, HttpAddr, Resolved, TlsConfig};
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+const BUILD_WARNING: &str = if cfg!(debug_assertions) {
+    "==> This build is unoptimised and not for production: use cargo build --release\n"
+} else {
+    ""
+};
+
 /// The banner of a starting agent: its name, role and addresses, and a first command to try. `node_id` is given if only
 /// the runtime knows it.
 #[must_use]
 pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
     let mut out = format!(
-        "==> lictor v{} walks ahead (speaks Consul {})\n",
+        "==> lictor v{} walks ahead (speaks Consul {})\n{BUILD_WARNING}",
         lictor_core::view::VERSION,
         lictor_core::view::CONSUL_LEVEL
     );
@@ -57,6 +63,7 @@ pub(crate) fn log(resolved: &Resolved, node_id: uuid::Uuid) {
     tracing::info!(
         target: "lictor_agent",
         version = lictor_core::view::VERSION,
+        optimised = !cfg!(debug_assertions),
         node = %resolved.node_name,
         %node_id,
         datacenter = %resolved.datacenter,
@@ -175,6 +182,9 @@ mod tests {
     #[track_caller]
     fn check(args: AgentArgs, expected: &str) {
         let host = Host::new("box", &[("eth0", [10, 0, 0, 7].into())]);
+        let version = lictor_core::view::VERSION;
+        let expected =
+            format!("==> lictor v{version} walks ahead (speaks Consul 1.22.0)\n{BUILD_WARNING}{}", &expected[1..]);
         assert_eq!(banner(&config::load(&args, &host).expect("a configuration"), None), expected);
     }
 
@@ -182,7 +192,7 @@ mod tests {
     fn the_first_steps_fit_the_addresses() {
         check(
             AgentArgs { dev: true, ..AgentArgs::default() },
-            "==> lictor v0.1.0 walks ahead (speaks Consul 1.22.0)
+            "
             Node: box
       Datacenter: dc1
             Role: server, forms a cluster alone, everything in memory
@@ -204,7 +214,7 @@ mod tests {
             ports { dns = 53 } node_id = "8f246b77-f3e1-ff88-5b48-8ec93abf3e05" encrypt = "MDEyMzQ1Njc4OWFiY2RlZg==""#;
         check(
             AgentArgs { fragments: vec![settings.to_owned()], ..AgentArgs::default() },
-            "==> lictor v0.1.0 walks ahead (speaks Consul 1.22.0)
+            "
             Node: box
          Node ID: 8f246b77-f3e1-ff88-5b48-8ec93abf3e05
       Datacenter: dc1
