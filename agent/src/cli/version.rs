@@ -55,9 +55,10 @@ mod tests {
         assert_eq!((&json["Version"], &json["Revision"]), (&"1.22.0".into(), &"0a1b2c3d".into()));
         assert_eq!(json["RPC"]["Max"], 3);
         assert!(
-            pretty(false, "0a1b2c3d")
-                .starts_with("lictor v0.1.0 (speaks Consul 1.22.0)\nRevision 0a1b2c3d\nProtocol 2 spoken")
+            pretty(false, "0a1b2c3d").starts_with(&format!(
+                "lictor v{VERSION} (speaks Consul 1.22.0)\nRevision 0a1b2c3d\nProtocol 2 spoken"
+            ))
         );
-        assert!(pretty(true, "").starts_with("Consul v1.22.0\nlictor v0.1.0\nProtocol 2 spoken"));
+        assert!(pretty(true, "").starts_with(&format!("Consul v1.22.0\nlictor v{VERSION}\nProtocol 2 spoken")));
     }
 }
