@@ -35,6 +35,16 @@ pub struct ServiceOptions {
     pub connect: Option<ConnectOptions>,
 }
 
+impl ServiceOptions {
+    /// The checks in the form of a registration.
+    ///
+    /// # Errors
+    /// When a URL describes no check.
+    pub fn check_definitions(&self) -> Result<Vec<Value>, DefinitionError> {
+        self.checks.iter().filter(|url| *url != "none").map(|url| check(url, self.check_interval)).collect()
+    }
+}
+
 /// Fields of the service's proxy in the mesh.
 #[derive(Debug, Default)]
 pub struct ConnectOptions {
@@ -88,8 +98,8 @@ impl Definition {
         // In the mesh, the program should not listen where others could bypass its proxy.
         let host = if options.connect.is_some() { "127.0.0.1" } else { host };
         options.connect.iter().for_each(|connect| fields.add_proxy(connect, &id));
-        for url in options.checks.iter().filter(|url| *url != "none") {
-            fields.push("Checks", check(url, options.check_interval)?);
+        for check in options.check_definitions()? {
+            fields.push("Checks", check);
         }
         if options.checks.is_empty() && service.port != 0 && fields.parse()?.checks.is_empty() {
             let url = match host.parse::<Ipv6Addr>() {

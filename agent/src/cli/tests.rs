@@ -63,6 +63,9 @@ fn help_unknown_commands_and_wrong_flags() {
 
 #[test]
 fn arguments_are_checked_before_anybody_is_asked() {
+    check("services register -name=a -check=a:80", 1, "", "-check=a:80: write an http://");
+    check("services register -check=tcp://a:80 a.hcl", 1, "", "-check needs -name");
+    check("services register -name=a -check-interval=1s", 1, "", "-check-interval needs -check");
     check("force-leave", 1, "", "A single node name must be specified to force leave.");
     check("force-leave a b", 1, "", "A single node name must be specified to force leave.");
     check("config read -kind=mesh", 1, "", "Must specify the -name parameter");

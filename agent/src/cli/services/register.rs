@@ -1,6 +1,7 @@
 //! `services register`: from files, or from flags.
 
 use crate::cli::client;
+use crate::cli::sidecar::{Flags, check_flags};
 use crate::cli::verb::{Failure, Output, World};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use serde_json::{Map, Value, json};
@@ -12,7 +13,7 @@ pub(crate) fn arguments(command: Command) -> Command {
     };
     let many =
         |name: &'static str, value: &'static str, help: &'static str| text(name, value, help).action(ArgAction::Append);
-    client::options(command.args([
+    client::options(command.args(check_flags("none")).args([
         text("address", "ADDRESS", "Where the service listens; the node's address if not given"),
         text("id", "ID", "Id of this instance; its name if not given"),
         text("kind", "KIND", "connect-proxy, mesh-gateway, …"),
@@ -29,6 +30,12 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let paths: Vec<PathBuf> = matches.get_many("files").into_iter().flatten().cloned().collect();
     let named = matches.get_one::<String>("name").is_some();
+    if !named && matches.contains_id("check") {
+        return Err(Failure::Usage("-check needs -name; a file defines its own checks".to_owned()));
+    }
+    if matches.contains_id("check-interval") && !matches.contains_id("check") {
+        return Err(Failure::Usage("-check-interval needs -check".to_owned()));
+    }
     let (definitions, stderr) = match (paths.is_empty(), named) {
         (true, false) => {
             let text = "Service registration requires at least one file, or -name; see -help";
@@ -89,6 +96,12 @@ fn from_flags(matches: &ArgMatches) -> Result<Value, Failure> {
     }
     if !tagged.is_empty() {
         definition.insert("TaggedAddresses".to_owned(), tagged.into());
+    }
+    // The sidecar's variables describe the sidecar's own service.
+    let options = Flags { matches, env: |_| None }.check_options()?;
+    let checks = options.check_definitions().map_err(|error| Failure::Usage(error.to_string()))?;
+    if !checks.is_empty() {
+        definition.insert("Checks".to_owned(), checks.into());
     }
     Ok(Value::Object(definition))
 }

@@ -44,9 +44,8 @@ fn own_arguments(command: Command) -> Command {
             texts("tag", "TAG", "Tag (repeatable)"),
             texts("meta", "KEY=VALUE", "Metadata (repeatable)"),
             text("weight", "N", "Share of the traffic, relative to other instances [default: 1]"),
-            texts("check", "URL", "http://, https://, tcp://, grpc:// or none (repeatable) [default: TCP to the port]"),
-            text("check-interval", "DURATION", "Time between checks [default: 2s]"),
         ])
+        .args(check_flags("TCP to the port"))
         .next_help_heading("Program")
         .args([
             text("restart", "POLICY", "no, or on-failure [default: no]"),
@@ -67,6 +66,12 @@ fn own_arguments(command: Command) -> Command {
             switch("connect", "Be the service's proxy in the mesh: mutual TLS, intentions and routes"),
             text("connect-port", "PORT", "Port for connections from other proxies [default: chosen by the agent]"),
         ])
+}
+
+/// The flags that `services register` has too.
+pub(crate) fn check_flags(default: &str) -> [Arg; 2] {
+    let help = format!("Health check: http://, https://, tcp://, grpc:// or none (repeatable) [default: {default}]");
+    [texts("check", "URL", "").help(help), text("check-interval", "DURATION", "Time between checks [default: 2s]")]
 }
 
 /// The flags that `connect proxy` has too.
@@ -238,6 +243,12 @@ impl Flags<'_> {
         })
     }
 
+    /// Options with only those of [`check_flags`].
+    pub(crate) fn check_options(&self) -> Result<ServiceOptions, Failure> {
+        let check_interval = self.duration("check-interval", 2)?;
+        Ok(ServiceOptions { checks: self.many("check"), check_interval, ..ServiceOptions::default() })
+    }
+
     fn service(
         &self,
         file: Option<Map<String, Value>>,
@@ -262,10 +273,9 @@ impl Flags<'_> {
             meta: self.many("meta").into_iter().map(pair).collect::<Result<_, _>>()?,
             weight: self.positive("weight")?,
             zone: self.one("zone"),
-            checks: self.many("check"),
-            check_interval: self.duration("check-interval", 2)?,
             slow_start: self.duration("slow-start", 0)?,
             connect,
+            ..self.check_options()?
         };
         let hostname = nix::unistd::gethostname().unwrap_or_default();
         let definition = Definition::new(file.unwrap_or_default(), &options, &hostname.to_string_lossy());

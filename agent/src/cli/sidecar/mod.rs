@@ -3,7 +3,7 @@
 mod embedded;
 mod flags;
 
-pub(crate) use flags::{Flags, arguments, proxy_flags};
+pub(crate) use flags::{Flags, arguments, check_flags, proxy_flags};
 
 use super::client::{self, Client};
 use super::verb::{Failure, Output, World};
