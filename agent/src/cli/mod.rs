@@ -1,6 +1,7 @@
 //! The command line, with Consul's commands, flags, texts and exit codes. A command is a file with `arguments` for clap
-//! and a `run` that returns what to print. Only `verb.rs` prints, and `agent`, `debug`, `lock`, `monitor` and `watch`,
-//! which keep running. All of them print through `terminal.rs`. `sidecar`, `connect proxy` and `snapshot agent` only log.
+//! and a `run` that returns what to print. Only `verb.rs` prints, and `agent`, `debug`, `health`, `lock`, `monitor` and
+//! `watch`, which keep running. All of them escape what they print to a terminal. `sidecar`, `connect proxy` and
+//! `snapshot agent` only log.
 //!
 //! Client commands reach an agent only over HTTP. They share its wire types, configuration parser and TLS code.
 
@@ -23,6 +24,7 @@ mod event;
 mod explain;
 mod force_leave;
 mod format;
+mod health;
 mod host;
 mod info;
 mod intention;
@@ -117,6 +119,7 @@ const VERBS: &[Verb] = &[
     ),
     Verb::Leaf("event", "Fires a user event at every agent", event::arguments, event::run),
     Verb::Leaf("force-leave", "Forces a failed member into the left state", force_leave::arguments, force_leave::run),
+    Verb::Leaf("health", "Shows where services run, and whether they are healthy", health::arguments, health::run),
     Verb::Leaf("info", "Shows the agent's statistics", info::arguments, info::run),
     Verb::Group("intention", "Controls which services of the mesh may connect", intention::VERBS),
     Verb::Leaf("join", "Makes the agent join the members at these addresses", join::arguments, join::run),

@@ -49,6 +49,8 @@ pub(crate) fn arguments(command: Command) -> Command {
 enum Form {
     /// Unchanged.
     Whole,
+    /// Unchanged, and passed on again when ACLs begin or cease to hide rows.
+    List,
     /// One key: the only row, or null.
     Key,
     /// Keys: an empty list when there are none.
@@ -66,6 +68,10 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
+    pub(super) const fn list(path: String) -> Self {
+        Self { path, query: Vec::new(), form: Form::List }
+    }
+
     pub(super) fn read(matches: &ArgMatches) -> Result<Self, Failure> {
         let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
         let usage = |text: &str| Failure::Usage(text.to_owned());
@@ -127,6 +133,8 @@ impl Wanted {
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     pub(super) index: u64,
+    /// Whether ACLs hid rows of the last response.
+    pub(super) filtered: bool,
     /// The last payload that was passed on.
     payload: Option<String>,
     event: Option<String>,
@@ -141,7 +149,9 @@ impl Seen {
         let payload = match form {
             Form::Key if answer.status == 404 => "null".to_owned(),
             Form::Keys if answer.status == 404 => "[]".to_owned(),
-            Form::Whole | Form::Keys => serde_json::from_slice::<&RawValue>(&answer.body)?.get().to_owned(),
+            Form::Whole | Form::List | Form::Keys => {
+                serde_json::from_slice::<&RawValue>(&answer.body)?.get().to_owned()
+            }
             Form::Key => {
                 let rows: Vec<&RawValue> = serde_json::from_slice(&answer.body)?;
                 rows.first().map_or_else(|| "null".to_owned(), |row| outdented(row.get()))
@@ -151,7 +161,8 @@ impl Seen {
                 None => return Ok(None),
             },
         };
-        if self.payload.as_ref() == Some(&payload) {
+        let was_filtered = std::mem::replace(&mut self.filtered, answer.filtered);
+        if self.payload.as_ref() == Some(&payload) && (form != Form::List || was_filtered == answer.filtered) {
             return Ok(None);
         }
         self.payload = Some(payload.clone());
@@ -240,7 +251,7 @@ async fn follow(client: &Client, wanted: &Wanted, program: &Program, mut seen: S
     }
 }
 
-fn complain(problem: &str) {
+pub(super) fn complain(problem: &str) {
     let _ = writeln!(terminal::stderr(), "{problem}");
 }
 
@@ -274,7 +285,7 @@ pub(super) async fn next(
     }
 }
 
-async fn poll(client: &Client, wanted: &Wanted, index: u64, pretty: bool) -> Result<Answer, ClientError> {
+pub(super) async fn poll(client: &Client, wanted: &Wanted, index: u64, pretty: bool) -> Result<Answer, ClientError> {
     let mut query = wanted.query.clone();
     if index > 0 {
         query.extend([("index", index.to_string()), ("wait", WAIT.to_owned())]);

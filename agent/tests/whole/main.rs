@@ -36,6 +36,7 @@ mod faces;
 mod faults;
 mod gossip_keys;
 mod gossip_trust;
+mod health;
 mod host;
 mod inputs;
 mod json_log;

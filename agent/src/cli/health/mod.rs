@@ -1,0 +1,153 @@
+//! `health`: the instances of a service, or the counts of all services.
+
+mod instance;
+mod report;
+
+use super::args::{is_on, texts, words};
+use super::client::{self, Client, ClientError};
+use super::format::{self, Format};
+use super::verb::{Failure, Output, World};
+use super::watch::{self, Seen, Wanted};
+use super::{terminal, troubles};
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Arg, ArgMatches, Command};
+use instance::{Instance, ServiceEntry, Status};
+use lictor_base::cause::cause;
+use lictor_catalog::model::{Token, folded};
+use lictor_config::flags::switch;
+use report::Report;
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use uuid::Uuid;
+
+const ALL_INSTANCES: &str = "/v1/health/services";
+
+pub(crate) fn arguments(command: Command) -> Command {
+    let service = Arg::new("service").value_name("SERVICE").value_parser(NonEmptyStringValueParser::new());
+    let command = command.args([
+        service.help("List this service's instances, instead of counting those of all services"),
+        texts("tag", "TAG", "Only instances with this tag (repeatable)"),
+        switch("passing", "Only instances whose checks all pass"),
+        switch("watch", "Print again after each change, until Ctrl-C"),
+        format::flag(),
+    ]);
+    client::leader_options(command).after_help(
+        "The exit code is 0 if all instances pass (with -passing: at least one), 2 if one does not or there is none,\n\
+         3 if ACLs may hide the instances that decide this, and 1 if the request fails.",
+    )
+}
+
+/// The instances that the command line selects.
+struct Selection {
+    service: Option<String>,
+    tags: Vec<String>,
+    only_passing: bool,
+}
+
+impl Selection {
+    fn path(&self) -> String {
+        // A service's own endpoint is neither woken by other services nor marked as filtered for them.
+        let of_service = |name| format!("/v1/health/service/{}", client::escape(name));
+        self.service.as_deref().map_or_else(|| ALL_INSTANCES.to_owned(), of_service)
+    }
+
+    fn includes(&self, instance: &Instance) -> bool {
+        let has_tag = |wanted: &String| instance.tags.iter().any(|tag| folded(tag) == folded(wanted));
+        self.tags.iter().all(has_tag) && (!self.only_passing || instance.status == Status::Passing)
+    }
+
+    /// The selected instances in a response from [`Self::path`].
+    fn instances(&self, client: &Client, body: &[u8]) -> Result<Vec<Instance>, ClientError> {
+        let mut instances: Vec<Instance> = match self.service {
+            Some(_) => client.parse::<Vec<ServiceEntry>>(body)?.into_iter().map(Instance::from).collect(),
+            None => client.parse(body)?,
+        };
+        instances.retain(|instance| self.includes(instance));
+        if self.service.is_some()
+            && !instances.is_empty()
+            && let Err(error) = add_times(client, &mut instances)
+        {
+            watch::complain(&format!("Warning: cannot read since when the statuses hold: {error}"));
+        }
+        Ok(instances)
+    }
+}
+
+/// Fills in `since`, which Consul's endpoint lacks. It stays empty where the status has changed between the two reads.
+fn add_times(client: &Client, instances: &mut [Instance]) -> Result<(), ClientError> {
+    // Filters are case-sensitive, and service names are not.
+    let condition = |one: &Instance| format!("Service.Service == {}", serde_json::json!(one.service));
+    let conditions: BTreeSet<String> = instances.iter().map(condition).collect();
+    let dated: Vec<Instance> = client.get(ALL_INSTANCES, &[("filter", Vec::from_iter(conditions).join(" or "))])?;
+    let times: BTreeMap<_, _> = dated.iter().map(|one| ((&one.node, &one.id, one.status), &one.since)).collect();
+    for instance in instances {
+        if let Some(&since) = times.get(&(&instance.node, &instance.id, instance.status)) {
+            instance.since.clone_from(since);
+        }
+    }
+    Ok(())
+}
+
+/// Whether ACLs may hide instances without a mark on the response, as they do from anonymous callers.
+fn may_hide_silently(client: &Client) -> Result<bool, ClientError> {
+    #[derive(Deserialize)]
+    struct Caller {
+        #[serde(rename = "AccessorID")]
+        accessor: Uuid,
+    }
+    match client.get::<Caller>("/v1/acl/token/self", &[]) {
+        Ok(caller) if caller.accessor != Token::ANONYMOUS => Ok(false),
+        // ACLs are disabled.
+        Err(ClientError::Status { status: 401, .. }) => Ok(false),
+        _ => Ok(client.block_on(troubles::read(client))?.iter().any(|trouble| trouble.kind == "visibility")),
+    }
+}
+
+pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let format = Format::read(matches)?;
+    let client = world.client(matches)?;
+    let selection = Selection {
+        service: matches.get_one("service").cloned(),
+        tags: words(matches, "tag"),
+        only_passing: is_on(matches, "passing"),
+    };
+    let wanted = Wanted::list(selection.path());
+    // Not retried, even in a watch: a wrong address or token is a mistake in the command.
+    let first =
+        client.block_on(watch::poll(&client, &wanted, 0, false)).map_err(Failure::doing("Error reading health"))?;
+    let may_hide = may_hide_silently(&client).map_err(Failure::doing("Error reading the caller's permissions"))?;
+    let render = |body: &[u8], is_filtered: bool| -> Result<Output, Failure> {
+        let instances = selection.instances(&client, body)?;
+        Ok(Report { selection: &selection, instances, is_complete: !is_filtered && !may_hide }
+            .render(format, world.bold))
+    };
+    if !is_on(matches, "watch") {
+        return render(&first.body, first.filtered);
+    }
+    let mut seen = Seen::default();
+    let mut last = None;
+    loop {
+        let body = client.block_on(watch::next(&client, &wanted, &mut seen, false, watch::complain))?;
+        let output = render(body.as_bytes(), seen.filtered)?;
+        if last.as_ref() == Some(&output) {
+            continue;
+        }
+        match print_update(&output, format) {
+            Ok(()) => last = Some(output),
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(Output::default()),
+            Err(error) => return Err(Failure::Refused(format!("Error writing to standard output: {}", cause(&error)))),
+        }
+    }
+}
+
+/// Prints one line of JSON, or a table and an empty line.
+fn print_update(output: &Output, format: Format) -> io::Result<()> {
+    let text = String::from_utf8_lossy(&output.stdout);
+    let _ = terminal::stderr().write_all(output.stderr.as_bytes());
+    match format {
+        Format::Json => writeln!(terminal::stdout(), "{}", watch::compact(&text)),
+        // The only control characters in a table are its colours.
+        Format::Pretty => writeln!(io::stdout(), "{text}"),
+    }
+}
