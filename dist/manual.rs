@@ -1,4 +1,6 @@
-//! Writes man pages and completions into a directory, made from the definition of the command line.
+//! Writes man pages, completions and the command reference into a directory, from the definition of the command line.
+
+mod reference;
 
 use clap::Command;
 use clap_complete::{Shell, generate_to};
@@ -15,8 +17,8 @@ Configuration of the agent that the service manager runs, in HCL or JSON.
 \fI/var/lib/lictor\fR
 Its data directory.
 .SH "EXIT STATUS"
-0 after success, 1 after a failure, 127 for a command that does not exist. \fBlictor members\fR ends with 2 if no member
-matches.
+0 after success, 1 after a failure, 127 for a command that does not exist. Commands that test something, such as
+\fBlictor health\fR, end with 2 if the result is negative.
 The agent ends with 0 after it has left the cluster, and with 1 otherwise, also when SIGTERM stops a server.
 .SH EXAMPLES
 .TP
@@ -37,6 +39,7 @@ fn main() -> Result<(), Error> {
         generate_to(shell, &mut root, "lictor", &directory)?;
     }
     root.build();
+    std::fs::write(directory.join("commands.md"), reference::page(&root))?;
     pages(&root, &directory)?;
     std::fs::OpenOptions::new().append(true).open(directory.join("lictor.1"))?.write_all(MORE.as_bytes())
 }
