@@ -134,7 +134,7 @@ fn a_shown_line_fits_what_it_stands_for() {
     }
 }
 
-/// Runs one test at a time, because they may share the machine's ports.
+/// Runs one test at a time where they share the machine's ports.
 static TURN: Mutex<()> = Mutex::const_new(());
 
 /// The network in which commands run.
@@ -184,7 +184,7 @@ impl Network {
 
 /// Pastes blocks into one shell in this directory; each must print what is shown below it.
 async fn check(folder: &Path, blocks: &[Block]) {
-    let _turn = TURN.lock().await;
+    let turn = TURN.lock().await;
     let network = match Network::find() {
         Ok(network) => network,
         Err(reason) => {
@@ -193,6 +193,7 @@ async fn check(folder: &Path, blocks: &[Block]) {
             return;
         }
     };
+    let _turn = matches!(network, Network::Shared).then_some(turn);
     let printed = paste(folder, &network, blocks).await;
     // bash's notes on jobs are no command's.
     let lines = printed.lines().filter(|line| !line.starts_with("./pasted: line "));
@@ -270,9 +271,16 @@ async fn the_tour_does_what_it_says() {
 }
 
 #[tokio::test]
+async fn the_mesh_tour_leads_from_secure_init_to_a_request() {
+    let blocks = blocks(&page("docs/mesh-tour.md"));
+    assert!(blocks.len() > 5, "the tour has its commands");
+    check(&Folder::new("mesh-tour").0, &blocks).await;
+}
+
+#[tokio::test]
 async fn the_commands_of_other_pages_work() {
     // These have a test of their own.
-    let own = ["docs/tour.md", "docs/migration.md"];
+    let own = ["docs/tour.md", "docs/mesh-tour.md", "docs/migration.md"];
     for name in pages().into_iter().filter(|name| !own.contains(&name.as_str())) {
         let commands = blocks(&page(&name));
         if !commands.is_empty() {
