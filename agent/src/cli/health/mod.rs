@@ -12,6 +12,7 @@ use super::{terminal, troubles};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use instance::{Instance, ServiceEntry, Status};
+use lictor_api::http::wire::WireTrouble;
 use lictor_base::cause::cause;
 use lictor_catalog::model::{Token, folded};
 use lictor_config::flags::switch;
@@ -100,7 +101,7 @@ fn may_hide_silently(client: &Client) -> Result<bool, ClientError> {
         Ok(caller) if caller.accessor != Token::ANONYMOUS => Ok(false),
         // ACLs are disabled.
         Err(ClientError::Status { status: 401, .. }) => Ok(false),
-        _ => Ok(client.block_on(troubles::read(client))?.iter().any(|trouble| trouble.kind == "visibility")),
+        _ => Ok(client.block_on(troubles::read(client))?.iter().any(|trouble| trouble.kind == WireTrouble::VISIBILITY)),
     }
 }
 
