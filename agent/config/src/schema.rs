@@ -255,7 +255,7 @@ const TABLE: &[Row] = rows! {
     "enable_script_checks" Boolean Works("false") "Allows [script checks](security.md#script-checks) from files and from the HTTP API.";
     "enable_syslog" Boolean Works("false") "Also logs to syslog.";
     "encrypt" Text Works("") "[Gossip key](security.md#encrypt-gossip): 16, 24 or 32 bytes in base64.";
-    "encrypt_verify_incoming" Boolean Works("true") "Refuses unencrypted gossip. Off while a cluster [moves to encryption](tls.md#encrypt-gossip-in-a-running-cluster).";
+    "encrypt_verify_incoming" Boolean Works("true") "Refuses unencrypted gossip. Off while a cluster [moves to encryption](security.md#encrypt-gossip-in-a-running-cluster).";
     "encrypt_verify_outgoing" Boolean Works("true") "Encrypts outgoing gossip. Off in the first step of a move to encryption.";
     "experiments" Texts Moot("") "Experimental features.";
     "gossip_lan.gossip_interval" Duration Unused("200ms") "Interval between gossip messages.";
