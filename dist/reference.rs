@@ -17,9 +17,14 @@ struct FlagSet<'a> {
 }
 
 pub(crate) fn page(root: &Command) -> String {
-    let set = |title, name| FlagSet { title, flags: root.find_subcommand(name).map(arguments).unwrap_or_default() };
+    let flags_of = |name| root.find_subcommand(name).map(arguments).unwrap_or_default();
+    let mut query_flags = flags_of("watch");
+    query_flags.retain(|flag| matches!(flag.get_long(), Some("datacenter" | "stale")));
     // `leave` has no flags of its own.
-    let sets = [set("Connection flags", "leave"), set("Agent flags", "agent")];
+    let sets = [
+        FlagSet { title: "Connection flags", flags: flags_of("leave") },
+        FlagSet { title: "Query flags", flags: query_flags },
+    ];
     let mut page = format!("{INTRODUCTION}\n| Command | Purpose |\n|---|---|\n");
     for command in root.get_subcommands() {
         page += &format!("| [`{0}`](#{0}) | {1} |\n", command.get_name(), about(command));
@@ -34,13 +39,17 @@ fn section(command: &Command, parent: &str, sets: &[FlagSet<'_>]) -> String {
     let level = if parent.is_empty() { "##" } else { "###" };
     let mut text = format!("\n{level} {name}\n\n{}.", about(command));
     let mut own = arguments(command);
-    let has = |flags: &[&Arg], flag: &Arg| flags.iter().any(|other| other.get_id() == flag.get_id());
+    let has = |flags: &[&Arg], flag: &Arg| flags.iter().any(|other| row(other) == row(flag));
+    let mut links = Vec::new();
     for FlagSet { title, flags } in sets {
         if flags.iter().all(|flag| has(&own, flag)) {
-            own.retain(|flag| !flags.iter().any(|shared| row(shared) == row(flag)));
+            own.retain(|flag| !has(flags, flag));
             let title = title.to_lowercase();
-            text += &format!(" Takes the [{title}](#{}).", title.replace(' ', "-"));
+            links.push(format!("[{title}](#{})", title.replace(' ', "-")));
         }
+    }
+    if !links.is_empty() {
+        text += &format!(" Takes the {}.", links.join(" and "));
     }
     text += &format!("\n{}", table(&own));
     text.extend(command.get_after_help().map(|notes| format!("\n```text\n{notes}\n```\n")));
