@@ -37,6 +37,7 @@ mod faces;
 mod faults;
 mod gossip_keys;
 mod gossip_trust;
+mod health;
 mod host;
 mod inputs;
 mod json_log;
