@@ -112,7 +112,7 @@ pub enum Output {
 
 /// A persisted promise that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the bootstrap promise cannot be read: run the version that wrote it, or empty the directory of this server")]
+#[error("the bootstrap promise cannot be read: run the version that wrote it")]
 pub struct BadPromise;
 
 /// See the module documentation.
@@ -273,7 +273,7 @@ impl Bootstrap {
         let others: Vec<String> = bound.members.iter().map(|member| member.node.to_string()).collect();
         Some(format!(
             "bound to the cluster proposed by server {}, which still lacks the promise of {}; if that server or its data is \
-             lost for good, stop the servers {}, empty their data directories and start them again",
+             lost for good, stop the servers {}, move their data directories away and start them again",
             bound.proposer,
             missing.join(", "),
             others.join(", "),

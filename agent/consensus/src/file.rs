@@ -7,6 +7,9 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+const WATERMARK: &str = "watermark";
 
 /// A locked file. The lock is released when the value is dropped or the process ends.
 #[derive(Debug)]
@@ -71,13 +74,14 @@ fn directory(path: &Path) -> &Path {
 #[derive(Debug)]
 pub struct FileDirectory {
     path: PathBuf,
+    watermark: OnceLock<File>,
 }
 
 impl FileDirectory {
     /// Touches no file yet.
     #[must_use]
     pub fn beside(database: &Path) -> Self {
-        Self { path: directory(database).to_owned() }
+        Self { path: directory(database).to_owned(), watermark: OnceLock::new() }
     }
 
     /// Renames all segments to `*.orphaned`, and returns their number.
@@ -124,6 +128,19 @@ impl Directory for FileDirectory {
         file.sync_all()?;
         File::open(&self.path)?.sync_all()?;
         Ok(Box::new(FileBackend { file }))
+    }
+
+    fn read_watermark(&self) -> io::Result<Vec<u8>> {
+        std::fs::read(self.path.join(WATERMARK))
+    }
+
+    fn write_watermark(&self, content: &[u8]) -> io::Result<()> {
+        if let Some(file) = self.watermark.get() {
+            return file.write_all_at(content, 0);
+        }
+        let file =
+            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(self.path.join(WATERMARK))?;
+        self.watermark.get_or_init(|| file).write_all_at(content, 0)
     }
 
     fn orphan(&self, number: u64) -> io::Result<()> {

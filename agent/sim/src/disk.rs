@@ -29,6 +29,7 @@ enum Space {
 struct Image {
     database: File,
     segments: BTreeMap<u64, File>,
+    watermark: Vec<u8>,
     /// What each number stood for when the directory was last synced, if that has changed since.
     unsynced_names: BTreeMap<u64, Option<File>>,
     /// Rises with each crash; processes that mounted the disk before get only errors.
@@ -142,6 +143,9 @@ impl ByteDisk {
         image.life += 1;
         image.calls_left = None;
         image.sync_fails = false;
+        if image.life.is_multiple_of(2) {
+            image.watermark.clear();
+        }
         for (number, former) in std::mem::take(&mut image.unsynced_names) {
             if rng.below(2) == 0 {
                 image.segments.remove(&number);
@@ -295,6 +299,15 @@ impl Directory for MountedDirectory {
         image.unsynced_names.clear();
         drop(image);
         self.open(number)
+    }
+
+    fn read_watermark(&self) -> io::Result<Vec<u8>> {
+        Ok(self.0.disk.image().watermark.clone())
+    }
+
+    fn write_watermark(&self, content: &[u8]) -> io::Result<()> {
+        self.0.disk.image().watermark = content.to_vec();
+        Ok(())
     }
 
     fn orphan(&self, number: u64) -> io::Result<()> {

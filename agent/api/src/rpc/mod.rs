@@ -122,7 +122,7 @@ pub enum Refusal {
     Datacenter { name: String, ours: String, theirs: String },
     #[error(
         "this server is of cluster {ours}, {name} is of cluster {theirs}: they were bootstrapped apart; \
-         correct retry_join, or find out which cluster has no data that is needed, and move the directory raft away on its servers"
+         correct retry_join, or find out which cluster has no data that is needed, stop all its servers, and move their directories raft away"
     )]
     Cluster { name: String, ours: Uuid, theirs: Uuid },
 }

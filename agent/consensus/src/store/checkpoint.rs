@@ -22,6 +22,7 @@ impl LogStore {
         // A snapshot must not become durable before the writes that precede it.
         if sync || segments.is_overfull() || batch.iter().any(|write| matches!(write, Write::Compact(_))) {
             segments.flush()?;
+            self.update_watermark();
         }
         Ok(())
     }
@@ -108,8 +109,10 @@ pub(super) fn record(segments: &Segments, meta: &mut MetaTable<'_>, log: &mut Lo
 impl Drop for LogStore {
     /// After a last checkpoint, no damage can be taken for a torn write.
     fn drop(&mut self) {
-        let changed = self.segments.as_ref().is_some_and(|segments| segments.changed);
+        let changed = self.segments.as_ref().is_some_and(|segments| segments.changed || segments.reserved > 0);
         if changed && !self.has_failed && !std::thread::panicking() {
+            // The manifest is exact now, and an earlier release would shorten the file.
+            self.segments.iter_mut().for_each(|segments| segments.reserved = 0);
             // If it fails, the store is as after a kill.
             let _ = self.checkpoint(&[], &States::new());
         }

@@ -30,6 +30,20 @@ pub trait Directory: Send {
     /// The system's error.
     fn remove(&self, number: u64) -> io::Result<()>;
 
+    /// # Errors
+    /// The system's error.
+    fn read_watermark(&self) -> io::Result<Vec<u8>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Overwrites a small file beside the segments, without a sync.
+    ///
+    /// # Errors
+    /// The system's error.
+    fn write_watermark(&self, _content: &[u8]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Takes a segment out of the list, and keeps its content for the operator.
     ///
     /// # Errors

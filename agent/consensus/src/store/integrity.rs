@@ -1,7 +1,8 @@
 //! Whether a log can be relied on. It is stored, since opening the store removes the traces of a loss.
 
-use super::{LogStore, OpenError, States, row};
+use super::{LogStore, MetaTable, OpenError, States, put, record, row};
 use crate::Write;
+use redb::ReadableTable as _;
 use serde::{Deserialize, Serialize};
 
 /// What is known against a log, the least serious first. The numbers are stored.
@@ -24,6 +25,15 @@ impl Integrity {
     pub const fn is_unconfirmed(self) -> bool {
         matches!(self, Self::Torn | Self::Shortened)
     }
+
+    /// The row also names the cluster, so that a recovery by an earlier release voids it.
+    pub(super) fn record(self, meta: &mut MetaTable<'_>) -> Result<(), redb::Error> {
+        let mut payload = vec![self as u8];
+        if let Some(cluster) = meta.get(row::CLUSTER)? {
+            payload.extend(record::open(row::CLUSTER.as_bytes(), cluster.value()).into_iter().flatten());
+        }
+        put(meta, row::INTEGRITY, &payload)
+    }
 }
 
 impl LogStore {
@@ -36,7 +46,8 @@ impl LogStore {
 
     /// Reads the stored value, and durably raises it to `found`.
     pub(super) fn load_integrity(&mut self, found: Integrity) -> Result<(), OpenError> {
-        let stored = match self.meta(row::INTEGRITY)?.as_deref() {
+        let cluster = self.meta(row::CLUSTER)?.unwrap_or_default();
+        let stored = match self.meta(row::INTEGRITY)?.as_deref().and_then(|row| row.strip_suffix(&*cluster)) {
             None | Some([0]) => Integrity::Intact,
             Some([1]) => Integrity::Torn,
             Some([2]) => Integrity::Shortened,

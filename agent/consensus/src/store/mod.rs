@@ -18,7 +18,7 @@
 //! Batches are committed to the database in two phases, so that later damage to them can be told from a torn write. That
 //! covers every batch that changes a vote, a promise or the cluster, or installs a snapshot. After a kill, damage to the
 //! last frame cannot be told from a torn write: it is discarded, and the store's [`Integrity`] says so until the host
-//! resets it. The same holds for a last segment that was cut short, unless no other server can have its entries. With any
+//! resets it. The same holds for a last segment that has lost its end, unless no other server can have its entries. With any
 //! other damage the store does not open, and the error names the file and the remedy.
 //!
 //! An append rewrites the sector in which the previous frame ends, with that frame unchanged. This relies on a disk
@@ -50,6 +50,7 @@ mod segments;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "an unwrap that fails is a test that fails")]
 mod tests;
+mod watermark;
 mod witness;
 
 pub(crate) use directory::segment_name;
@@ -268,7 +269,7 @@ impl LogStore {
                         meta.remove(row::PROMISE)?;
                     }
                     Write::Cluster(cluster) => put(&mut meta, row::CLUSTER, cluster.as_bytes())?,
-                    Write::Integrity(integrity) => put(&mut meta, row::INTEGRITY, &[*integrity as u8])?,
+                    Write::Integrity(integrity) => integrity.record(&mut meta)?,
                     Write::Install(snapshot) => {
                         log.retain(|_, _| false)?;
                         install(&mut meta, &mut chunks, snapshot, &states[&snapshot.index.0])?;

@@ -60,7 +60,7 @@ pub enum OpenError {
     Segment { path: Shown, what: String },
     #[error(
         "{path}: is older than the segments beside it, which hold later writes; nothing was changed. Put back the file \
-         that belongs to them, or move the segments away to give up these writes"
+         that belongs to them, if you have it. {REBUILD}"
     )]
     Outdated { path: Shown },
 }

@@ -5,6 +5,7 @@ use super::directory::segment_name;
 use super::frame::{self, Content, HEADER, Origin};
 use super::open::{OpenError, Shown, io_refused};
 use super::segments::{Extents, Manifest, Segments};
+use super::watermark::Watermark;
 use super::{Integrity, LogStore, row};
 use bytes::Bytes;
 use redb::StorageBackend;
@@ -65,16 +66,20 @@ impl LogStore {
     /// What the end of the last segment says about the log. `has_peers`: other servers can replace what is missing.
     pub(super) fn judge_end(&self, replayed: &Replayed, has_peers: bool) -> Result<Integrity, OpenError> {
         let &Replayed { discarded, file_length, reserved, .. } = replayed;
+        let (number, valid) = (replayed.extents.last(), replayed.extents.active.length);
         // No frame follows zeros, so a cut behind them has removed none.
-        let ends_in_zeros = discarded == 0 && file_length >= replayed.extents.active.length + HEADER as u64;
-        if file_length >= reserved || ends_in_zeros {
-            Ok(if discarded > 0 { Integrity::Torn } else { Integrity::Intact })
-        } else if has_peers {
-            Ok(Integrity::Shortened)
+        let ends_in_zeros = discarded == 0 && file_length >= valid + HEADER as u64;
+        // One invalid frame counts as torn, as it would after a power failure, when the watermark lags.
+        let is_ahead =
+            |mark: &Watermark| (mark.segment, if discarded > 0 { mark.start } else { mark.end }) > (number, valid);
+        let what = if file_length < reserved && !ends_in_zeros {
+            format!("it was cut from {reserved} to {file_length} bytes")
+        } else if self.watermark().as_ref().is_some_and(is_ahead) {
+            format!("it is valid up to byte {valid}, but by the file watermark more was synced")
         } else {
-            let what = format!("it was cut from {reserved} to {file_length} bytes");
-            Err(self.segment_damaged(replayed.extents.last(), what))
-        }
+            return Ok(if discarded > 0 { Integrity::Torn } else { Integrity::Intact });
+        };
+        if has_peers { Ok(Integrity::Shortened) } else { Err(self.segment_damaged(number, what)) }
     }
 
     /// A database of format 1 with frames of its own beside it is a copy from before the migration.
@@ -121,6 +126,7 @@ impl LogStore {
         segments.reserved = if file_length < reserved { 0 } else { reserved };
         self.segments = Some(segments);
         self.discarded = discarded;
+        self.update_watermark();
         Ok(())
     }
 

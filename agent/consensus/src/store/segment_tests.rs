@@ -218,3 +218,20 @@ fn a_cut_segment_is_remembered_until_the_host_resets_it() {
         assert_eq!(scratch.open().unwrap().0.integrity(), Integrity::Intact);
     }
 }
+
+#[test]
+fn frames_that_became_zeros_are_missed() {
+    for (kept, expected) in [(0, Integrity::Shortened), (700, Integrity::Shortened), (2000, Integrity::Torn)] {
+        let scratch = Scratch::new("zeroed");
+        let mut store = scratch.migrated();
+        [5..6, 6..7].into_iter().for_each(|indexes| write(&mut store, &[records(indexes, 2)]));
+        store.has_failed = true;
+        drop(store);
+        let watermark = fs::read(scratch.0.join("watermark")).unwrap();
+        assert_eq!(hex(&watermark[5..]), "0100000000000000f005000000000000e00b000000000000");
+        let mut bytes = fs::read(scratch.segment(1)).unwrap();
+        bytes[kept..].fill(0);
+        fs::write(scratch.segment(1), bytes).unwrap();
+        assert_eq!(scratch.open().unwrap().0.integrity(), expected, "{kept} bytes");
+    }
+}

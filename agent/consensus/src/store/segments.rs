@@ -1,6 +1,7 @@
 //! The segments of an open store: appends to the newest one, and keeps track of what each one holds.
 
 use super::frame::{Frame, Origin, Suffix};
+use super::watermark::Watermark;
 use super::witness::Witness;
 use crate::{EngineId, Write};
 use bytes::Bytes;
@@ -198,6 +199,11 @@ impl Segments {
     pub(super) fn flush_provisionally(&mut self) -> io::Result<()> {
         (self.staged.provisional, self.staged.vote) = (true, None);
         self.flush()
+    }
+
+    pub(super) const fn watermark(&self) -> Watermark {
+        let end = self.extents.active.length;
+        Watermark { segment: self.extents.last(), start: end.saturating_sub(self.last_bytes), end }
     }
 
     /// Continues in an empty file.

@@ -165,6 +165,7 @@ impl Connection {
         let counts = length > MESSAGE_MAX && matches!(self.caller.peer, Peer::Agent(_) | Peer::Client);
         let permits = if counts { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
         let Ok(permit) = self.bytes.try_acquire_many(permits) else { return Ok(None) };
+        let _in_flight = self.dispatcher.handle.in_flight.subscribe();
         Ok(Some((timeout(BODY_TIMEOUT, whole(body, length)).await.or(Err(BadBody::Broken))??, permit)))
     }
 

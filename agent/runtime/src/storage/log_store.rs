@@ -110,7 +110,7 @@ fn set_remains_aside(database: &Path, joins: bool) -> Result<(), OpenError> {
     }
     tracing::warn!(
         "{} is missing or empty, so this server starts with an empty log. Its {count} segments are kept as *.orphaned: \
-         delete them once the server has its data again",
+         delete them once the server has its data again, or remove that extension if you put the file back",
         database.display()
     );
     Ok(())

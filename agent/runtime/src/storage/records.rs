@@ -8,7 +8,7 @@
 //! After a kill, redb takes damage to the last batch for a torn write, and silently rolls it back. A second sync for each
 //! batch would prevent that. Instead, the number of batches is copied to a file that is never synced, and so never ahead.
 
-use super::datadir::has_content;
+use super::datadir::{self, has_content};
 use lictor_consensus::file::FileBackend;
 use lictor_consensus::store::{OpenError, Witness, open_database};
 use lictor_local::Write;
@@ -63,8 +63,8 @@ impl Records {
             return Err(damaged(&path, "it is empty".to_owned()));
         }
         if !path.exists() {
-            // So that an interrupted first start is not taken for damage.
-            write_copy(&path, 0);
+            // So that an interrupted first start is not taken for damage. If it fails, so does the database.
+            let _ = datadir::replace(&path.with_extension("commits"), &encode_copy(0));
         }
         let open = open(&path)?;
         let all = read_all(&open.0).map_err(|error| damaged(&path, error.to_string()))?;

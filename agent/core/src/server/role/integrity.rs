@@ -4,11 +4,13 @@ use super::{INTEGRITY, Role};
 use crate::effect::{Effect, Job};
 use crate::report::{Digest, ReplicaReport};
 use crate::server::replica::Diverging;
+use crate::server::tags::ServerTags;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_consensus::store::Integrity;
-use lictor_consensus::{EngineId, Envelope, News, Write};
+use lictor_consensus::{EngineId, Envelope, LogEnd, News, Write};
+use lictor_gossip::Member;
 
 impl Role {
     /// Takes what the log store has found, before the first turn.
@@ -39,6 +41,12 @@ impl Role {
         effects: &mut Vec<Effect>,
     ) {
         let Some(replica) = &mut self.replica else { return };
+        if envelope.is_election()
+            && self.verifier.integrity().is_unconfirmed()
+            && let Some(end) = unreported_end(&self.members, from)
+        {
+            self.verifier.assume_report(from, end, replica.status(), now);
+        }
         if !self.verifier.admits(from, &envelope, replica.status()) {
             return;
         }
@@ -107,6 +115,12 @@ impl Role {
         let names = servers.into_iter().map(|engine| name(engine).unwrap_or_else(|| format!("log store {engine}")));
         names.collect::<Vec<_>>().join(", ")
     }
+}
+
+/// Servers of 0.1.0 send no reports, but gossip the end of their log while they have no leader.
+fn unreported_end(members: &[Member], server: EngineId) -> Option<LogEnd> {
+    let earlier = members.iter().filter(|member| member.tags.get("lictor").is_some_and(|version| version == "0.1.0"));
+    earlier.filter_map(ServerTags::of).find(|tags| tags.engine == Some(server))?.log_end
 }
 
 fn persist(integrity: Integrity) -> Effect {

@@ -31,7 +31,7 @@ fn strangeness(member: &Member, ours: Uuid) -> Option<String> {
     (!related).then(|| {
         format!(
             "belongs to cluster {theirs}, this one to {ours}: they were bootstrapped apart and stay two; correct retry_join, or \
-             find out which cluster has no data that is needed, and move the directory raft away on its servers"
+             find out which cluster has no data that is needed, stop all its servers, and move their directories raft away"
         )
     })
 }

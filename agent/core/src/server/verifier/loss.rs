@@ -5,7 +5,8 @@
 //! committed entry is on two disks or more. The server then takes part in elections only with peers that reach the bound, so
 //! each quorum that it belongs to includes one of them. Once its own log reaches the bound, it is confirmed.
 
-use super::{ABSENT_AFTER, Verifier, voters};
+use super::{ABSENT_AFTER, PeerState, Verifier, voters};
+use crate::report::ReplicaReport;
 use crate::server::replica::Diverging;
 use lictor_base::time::Instant;
 use lictor_consensus::store::Integrity;
@@ -32,6 +33,13 @@ impl Verifier {
         status.leader == Some(peer) || (loss.bound.is_some() && end >= loss.bound)
     }
 
+    /// Counts a voter of an earlier release as present, which has just sent a message of an election.
+    pub(in crate::server) fn assume_report(&mut self, from: EngineId, end: LogEnd, status: &Status, now: Instant) {
+        let voters = voters(status).collect();
+        let report = ReplicaReport { from, echo: Some(self.nonce), end, voters, ..ReplicaReport::default() };
+        self.peers.insert(from, PeerState { report, received: now, conflict: None, agrees: None });
+    }
+
     /// Looks for a bound, and confirms the log once it reaches that.
     pub(super) fn confirm(&mut self, status: &Status, has_caught_up: bool, now: Instant) -> Result<(), Diverging> {
         // After a start, the members are known only once the log is replayed.
@@ -56,7 +64,10 @@ impl Verifier {
     /// The end of the longest log, if all voters that it names are present.
     fn longest_of_all(&self, status: &Status, now: Instant) -> Option<LogEnd> {
         let reports = self.peers.keys().filter_map(|peer| self.present(*peer, now)).map(|peer| &peer.report);
-        let longer = reports.filter(|report| report.end > status.end).max_by_key(|report| report.end);
+        // A learner cannot be elected.
+        let votes =
+            |report: &&ReplicaReport| status.members.is_voter(report.from) || report.voters.contains(&report.from);
+        let longer = reports.filter(votes).filter(|report| report.end > status.end).max_by_key(|report| report.end);
         let all = longer.map_or_else(|| voters(status).collect(), |report| report.voters.clone());
         all.iter().all(|voter| !self.is_absent(*voter, now)).then(|| longer.map_or(status.end, |report| report.end))
     }

@@ -47,6 +47,7 @@ fn a_torn_log_elects_only_with_a_log_that_has_all_it_may_have_lost() {
     );
     assert_eq!(partners(&[ReplicaReport { led: Some(5), ..log(11) }]), [true, false]);
     assert_eq!(partners(&[ReplicaReport { led: Some(4), ..log(11) }]), [false, false]);
+    assert_eq!(partners(&[log(11), log(9), log(12)]), [true, false], "a learner has the longest log");
     let grown = ReplicaReport { voters: voters(&status(4)).collect(), ..log(12) };
     assert_eq!(partners(&[log(11), grown]), [false, false], "the lost entries have added a voter");
 }
