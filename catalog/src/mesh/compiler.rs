@@ -257,7 +257,8 @@ impl<'a> Compiler<'a> {
             if let Some(resolver) = &next.resolver {
                 let entry = self.entries.resolver(&self.targets[&resolver.target].service);
                 let balancer = entry.map(|entry| &entry.load_balancer);
-                hashing = hashing.or(balancer.filter(|own| own.as_ref().is_some_and(LoadBalancer::is_hash_based)));
+                hashing =
+                    hashing.or_else(|| balancer.filter(|own| own.as_ref().is_some_and(LoadBalancer::is_hash_based)));
                 node.splits.push(ChainSplit { definition: split.clone(), weight: split.weight, next_node });
             } else {
                 self.spend(json_size(split) * next.splits.len() + json_size(&next.splits))?;

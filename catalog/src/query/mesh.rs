@@ -154,14 +154,7 @@ impl MeshQuery {
                 let (index, rows) = query.run(store, may);
                 return Ok((index.max(entries.index), merged(rows, entries, budget)?));
             }
-            Self::Roots => {
-                let index = store.authority().map_or(Index(0), |authority| authority.modify_index);
-                let active = store.authority().cloned();
-                let own =
-                    store.intermediates().iter().filter(|one| active.as_ref().is_some_and(|root| root.id == one.root));
-                let own = own.map(|one| one.authority.certificate.clone()).collect();
-                return Ok((index, Rows::Mesh(MeshRows::Roots(active, store.rotation().cloned(), own))));
-            }
+            Self::Roots => return Ok(with(roots(store), Rows::Mesh)),
         };
         Ok((entries.index, Rows::Mesh(rows)))
     }
@@ -224,6 +217,14 @@ fn chain(store: &Store, request: &ChainRequest) -> (Index, MeshRows) {
     let auto_virtual_ips = store.virtual_address(&request.service).iter().map(ToString::to_string).collect();
     let chain = entries.compile(request, &trust_domain).map(|chain| Box::new(Chain { auto_virtual_ips, ..chain }));
     (entries.index.max(authority.map_or(Index(0), |authority| authority.create_index)), MeshRows::Chain(chain))
+}
+
+fn roots(store: &Store) -> (Index, MeshRows) {
+    let index = store.authority().map_or(Index(0), |authority| authority.modify_index);
+    let active = store.authority().cloned();
+    let own = store.intermediates().iter().filter(|one| active.as_ref().is_some_and(|root| root.id == one.root));
+    let own = own.map(|one| one.authority.certificate.clone()).collect();
+    (index, MeshRows::Roots(active, store.rotation().cloned(), own))
 }
 
 fn merged(mut rows: Rows, entries: &ConfigEntries, budget: &mut Budget) -> Result<Rows, Overrun> {
