@@ -341,7 +341,7 @@ impl Trust {
         }
         for (path, name) in &self.lists {
             let Some(value) = claim(path) else { continue };
-            let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+            let items = value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
             let texts = items.iter().filter(|item| *item != "").map(text).collect::<Option<_>>();
             named.lists.insert(name.clone(), texts.ok_or_else(|| BadJwt::List(path.clone()))?);
         }
