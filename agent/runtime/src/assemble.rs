@@ -156,7 +156,6 @@ pub(crate) async fn start_with(
     wan_config: WanConfig,
     (monitor, log_level): (Arc<Monitor>, SetLevel),
 ) -> Result<Running, String> {
-    crate::preflight::check(config).map_err(|error| error.to_string())?;
     let programs = OpenFiles::raise();
     let Own { node_id, starts, mut rng, data_dir } = identify(config)?;
     let keys = keyring::load(config)?;

@@ -130,6 +130,7 @@ impl Started {
         let (mesh, wan) = (sources.mesh_bootstrap(), sources.wan().unwrap_or_else(|| WanConfig::defaults(&config)));
         // Before the files are loaded, so that a change during the start is noticed.
         let mut reloader = Reloader::new(&config, sources);
+        preflight::check(&config).map_err(|error| error.to_string())?;
         let running = assemble::start_with(&config, mesh, wan, log).await?;
         reloader.started(&config, LocalApi::new(Arc::clone(&running.live.dispatcher)));
         let pid_file = PidFile::write(config.pid_file.as_deref());
