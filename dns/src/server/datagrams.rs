@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Maximum number of messages taken from a socket by one system call.
+#[cfg(target_os = "linux")]
 const BATCH: usize = 32;
 /// Maximum size of a question over UDP, in bytes.
 const QUESTION_MAX: usize = 4096;
