@@ -92,6 +92,11 @@ async fn a_secondary_serves_the_primary_and_restarts_without_it() {
     shows(&secure, &server, "/v1/acl/tokens", r#""Name":"web""#).await;
     secure.put(&far, &web, "/v1/agent/service/register", json!({"Name": "web", "Port": 80})).await;
     resolves(&near, "web.service.dc2.consul", &far).await;
+    let local = json!({"Local": true, "ServiceIdentities": [{"ServiceName": "web"}]});
+    let local: Value = serde_json::from_str(&secure.order("PUT", "/v1/acl/token", local).await).unwrap();
+    for (token, code) in [(secure.root.as_str(), 0), (local["SecretID"].as_str().unwrap(), 3)] {
+        assert_eq!(lictor(Some(&near), &["health", "-datacenter=dc2", "-token", token, "web"]).0, code);
+    }
     // The agents keep their copies of the DNS token when the original changes.
     let dns = settings(&secure, "server1")["acl"]["tokens"]["dns"].as_str().unwrap().to_owned();
     let (_, original) = secure.ask(&secure.servers[0], &dns, "GET", "/v1/acl/token/self", Value::Null).await;

@@ -3,7 +3,7 @@
 mod instance;
 mod report;
 
-use super::args::{is_on, texts, words};
+use super::args::{is_on, texts, word, words};
 use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
 use super::verb::{Failure, Output, World};
@@ -91,7 +91,7 @@ fn add_times(client: &Client, instances: &mut [Instance]) -> Result<(), ClientEr
 }
 
 /// Whether ACLs may hide instances without a mark on the response, as they do from anonymous callers.
-fn may_hide_silently(client: &Client) -> Result<bool, ClientError> {
+fn may_hide_silently(client: &Client, names_datacenter: bool) -> Result<bool, ClientError> {
     #[derive(Deserialize)]
     struct Caller {
         #[serde(rename = "AccessorID")]
@@ -101,6 +101,8 @@ fn may_hide_silently(client: &Client) -> Result<bool, ClientError> {
         Ok(caller) if caller.accessor != Token::ANONYMOUS => Ok(false),
         // ACLs are disabled.
         Err(ClientError::Status { status: 401, .. }) => Ok(false),
+        // A local token is anonymous in another datacenter, and the list of troubles does not show that.
+        _ if names_datacenter => Ok(true),
         _ => Ok(client.block_on(troubles::read(client))?.iter().any(|trouble| trouble.kind == WireTrouble::VISIBILITY)),
     }
 }
@@ -117,7 +119,8 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     // Not retried, even in a watch: a wrong address or token is a mistake in the command.
     let first =
         client.block_on(watch::poll(&client, &wanted, 0, false)).map_err(Failure::doing("Error reading health"))?;
-    let may_hide = may_hide_silently(&client).map_err(Failure::doing("Error reading the caller's permissions"))?;
+    let may_hide = may_hide_silently(&client, word(matches, "datacenter").is_some())
+        .map_err(Failure::doing("Error reading the caller's permissions"))?;
     let render = |body: &[u8], is_filtered: bool| -> Result<Output, Failure> {
         let instances = selection.instances(&client, body)?;
         Ok(Report { selection: &selection, instances, is_complete: !is_filtered && !may_hide }
