@@ -38,7 +38,14 @@ impl ConfigEntries {
         );
         let mut checker = Checker::new(&after, Budget::new(WRITE_MAX));
         let result = checker.check_change(self, kind, name);
-        if checker.has_large_chain || checker.budget.is_overrun() { result } else { Ok(()) }
+        // Oversized entries of an earlier release may refer to each other, and one of them has to go first.
+        let is_cleanup = || {
+            let mut earlier = Checker::new(self, Budget::new(WRITE_MAX));
+            after.get(kind, name).is_none()
+                && earlier.check_change(self, kind, name).is_err()
+                && earlier.has_large_chain
+        };
+        if (checker.has_large_chain || checker.budget.is_overrun()) && !is_cleanup() { result } else { Ok(()) }
     }
 
     fn check_name_is_free(&self, kind: Kind, name: &str, other: Kind) -> Result<(), Invalid> {

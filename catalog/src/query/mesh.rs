@@ -230,6 +230,8 @@ fn roots(store: &Store) -> (Index, MeshRows) {
 fn merged(mut rows: Rows, entries: &ConfigEntries, budget: &mut Budget) -> Result<Rows, Overrun> {
     let mut merge = |service: &mut Arc<Service>| {
         let Some(mut proxy) = Proxy::of(service) else { return Ok(()) };
+        // Also what no upstream inherits is copied, which is cheaper than encoding it.
+        budget.charge(|| entries.defaults_weight(proxy.subject(&service.name)) / 8)?;
         let defaults = entries.central_defaults(proxy.subject(&service.name), proxy.upstream_services());
         proxy.try_merge(&defaults).or(Err(Overrun))?;
         let registered = std::mem::replace(&mut Arc::make_mut(service).proxy, proxy.to_json());

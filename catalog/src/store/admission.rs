@@ -3,10 +3,11 @@
 use super::register::instance_id;
 use super::{Refusal, Store};
 use crate::command::{Command, MeshCommand};
-use crate::cost::WRITE_MAX;
+use crate::cost::{ENTRY_MAX, WRITE_MAX};
 use crate::mesh::{Invalid, Kind};
 use crate::model::{Check, Service, folded};
 use crate::txn::{TxnOp, TxnPut};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Maximum length of a root certificate. All retired ones share a row, which a restore puts into one entry of the log.
@@ -60,7 +61,8 @@ impl Store {
         }
     }
 
-    /// Each check has a copy of the tags of its service, whichever of the two is written later. Rows come with their node.
+    /// Each check has a copy of the tags of its service, whichever of the two is written later, and each new check
+    /// copies the list of its instance. Rows come with their node.
     fn check_tag_cost<'a>(
         &self,
         services: impl Iterator<Item = (&'a str, &'a Service)>,
@@ -75,14 +77,23 @@ impl Store {
             cost = cost.saturating_add(copies.saturating_mul(tags(service)));
             largest = largest.max(tags(service));
         }
+        let mut added = BTreeMap::new();
         let fits = cost <= WRITE_MAX
             && checks.all(|(node, check)| {
-                cost += self.service(node, &check.service_id).map_or(0, |service| tags(service)).max(largest);
-                cost <= WRITE_MAX
+                let size = self.service(node, &check.service_id).map_or(0, |service| tags(service)).max(largest);
+                let mut listed = 0;
+                if self.check(node, &check.id).is_none_or(|old| old.service_id != check.service_id) {
+                    let instance = (folded(node), folded(&check.service_id));
+                    let stored = self.checks.of_instance(&instance.0, &instance.1).len();
+                    listed = stored + *added.entry(instance).and_modify(|count| *count += 1).or_insert(1);
+                }
+                cost += size + listed;
+                cost <= WRITE_MAX && listed.saturating_mul(size) <= ENTRY_MAX
             });
         fits.then_some(()).ok_or_else(|| {
             Invalid(
-                "the tags of the service are too large to repeat in its checks; use fewer tags or checks".to_owned(),
+                "there are too many checks, or the tags of their service are too large to repeat in each; use fewer"
+                    .to_owned(),
             )
         })
     }

@@ -93,6 +93,14 @@ fn dependent_chains_share_the_budget_of_a_write_or_a_deletion() {
 }
 
 #[test]
+fn oversized_chains_that_refer_to_each_other_can_be_deleted() {
+    let [a, b] = ["a", "b"].map(|name| name.repeat(1000));
+    let mesh = Mesh::with([failover(&a, &b, names(4000)), failover(&b, &a, names(4000))]);
+    assert!(!mesh.admits(put(&failover(&a, &b, names(1)))), "the other chain is too large");
+    assert!(mesh.admits(delete(Kind::ServiceResolver, &a)));
+}
+
+#[test]
 fn the_defaults_of_a_large_ordinary_mesh_can_be_written() {
     let services = Value::from_iter(names(20_000).map(|name| json!({"Name": name})));
     let listeners = json!([{"Port": 80, "Protocol": "http", "Services": services}]);
@@ -158,7 +166,12 @@ fn large_tags_are_not_copied_to_many_checks_in_either_order() {
         Command::Register(Box::new(Register { node, service: tag_len.map(service), checks, ..Register::default() }))
     };
     let large = register(Some(1 << 20), 0);
-    for (first, second) in [(register(Some(1), 100), large.clone()), (large, register(None, 100))] {
+    for (first, second) in [
+        (register(Some(1), 100), large.clone()),
+        (large, register(None, 100)),
+        (register(Some(1 << 20), 7), register(None, 9)),
+        (register(Some(0), 0), register(None, 20_000)),
+    ] {
         let mut mesh = Mesh::new();
         assert!(mesh.0.check_cost(&first).is_ok());
         assert_eq!(mesh.apply(first), Outcome::Done);
