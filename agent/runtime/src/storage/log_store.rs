@@ -66,7 +66,7 @@ fn unreadable(path: &Path, cause: io::Error) -> OpenError {
 }
 
 fn fresh_engine() -> Result<EngineId, String> {
-    let bytes = datadir::random().map_err(|error| format!("the system gives no randomness: {error}"))?;
+    let bytes = datadir::random().map_err(|error| format!("cannot generate random numbers: {error}"))?;
     // Zero stands for no engine.
     Ok(EngineId(u64::from_le_bytes(bytes).max(1)))
 }

@@ -119,21 +119,21 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     // Not retried, even in a watch: a wrong address or token is a mistake in the command.
     let first =
         client.block_on(watch::poll(&client, &wanted, 0, false)).map_err(Failure::doing("Error reading health"))?;
-    let may_hide = may_hide_silently(&client, word(matches, "datacenter").is_some())
-        .map_err(Failure::doing("Error reading the caller's permissions"))?;
+    let may_hide = || may_hide_silently(&client, word(matches, "datacenter").is_some());
     let render = |body: &[u8], is_filtered: bool| -> Result<Output, Failure> {
         let instances = selection.instances(&client, body)?;
-        Ok(Report { selection: &selection, instances, is_complete: !is_filtered && !may_hide }
-            .render(format, world.bold))
+        Ok(Report { selection: &selection, instances, is_complete: !is_filtered }.render(format, world.bold))
     };
     if !is_on(matches, "watch") {
-        return render(&first.body, first.filtered);
+        let may_hide = may_hide().map_err(Failure::doing("Error reading the caller's permissions"))?;
+        return render(&first.body, first.filtered || may_hide);
     }
     let mut seen = Seen::default();
     let mut last = None;
     loop {
         let body = client.block_on(watch::next(&client, &wanted, &mut seen, false, watch::complain))?;
-        let output = render(body.as_bytes(), seen.filtered)?;
+        // Permissions can change during a watch.
+        let output = render(body.as_bytes(), seen.filtered || may_hide().unwrap_or(true))?;
         if last.as_ref() == Some(&output) {
             continue;
         }
