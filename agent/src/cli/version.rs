@@ -47,7 +47,7 @@ fn machine(revision: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{machine, pretty};
+    use super::{VERSION, machine, pretty};
 
     #[test]
     fn clients_see_consuls_level_and_people_see_both() {
