@@ -194,3 +194,22 @@ async fn no_write_fails_while_leaders_are_stopped() {
     tokio::join!(restart, write(), write(), write());
     assert!(secure.servers.iter().any(|server| server.log().contains("handed leadership over")));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_agent_does_not_start_without_its_security_settings() {
+    let secure = crate::production::Secure::new(1).await;
+    let mut client = secure.client(8, "web1").await;
+    client.kill();
+    for name in ["auto-config.json", "serf/local.keyring", "serf/configured.keyring"] {
+        let (file, backup) = (client.dir.join(name), client.dir.join("backup"));
+        let existed = fs::rename(&file, &backup).is_ok();
+        for content in ["", "{}", "\0\0\0\0"] {
+            fs::write(&file, content).unwrap();
+            refuses(&mut client, name).await;
+        }
+        if existed { fs::rename(&backup, &file) } else { fs::remove_file(&file) }.unwrap();
+    }
+    fs::remove_file(client.dir.join("auto-config.json")).unwrap();
+    client.start();
+    secure.joined(&client).await;
+}

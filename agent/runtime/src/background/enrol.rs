@@ -52,7 +52,13 @@ pub async fn settings(config: &Resolved, introduction: &Introduction) -> Result<
     let unusable = |path: &Path, error: &io::Error| format!("{}: cannot be read: {error}", path.display());
     if let Some(file) = &file {
         match std::fs::read_to_string(file) {
-            Ok(kept) => return Ok(with_server_addresses(kept, introduction)),
+            Ok(saved) if is_complete(&saved) => return Ok(with_server_addresses(saved, introduction)),
+            Ok(_) => {
+                return Err(format!(
+                    "{}: damaged; remove it and restart. If the invitation has expired, invite the agent again",
+                    file.display()
+                ));
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(unusable(file, &error)),
         }
@@ -79,6 +85,11 @@ pub async fn settings(config: &Resolved, introduction: &Introduction) -> Result<
     Ok(with_server_addresses(given, introduction))
 }
 
+/// An empty file is a valid configuration, which would switch ACLs off.
+fn is_complete(settings: &str) -> bool {
+    serde_json::from_str::<Value>(settings).is_ok_and(|settings| settings["acl"]["enabled"].is_boolean())
+}
+
 /// The settings that servers gave to this agent at an earlier start, if they can be read.
 #[must_use]
 pub fn saved_settings(config: &Resolved) -> Option<String> {
@@ -101,7 +112,7 @@ fn machine_id(data_dir: Option<&Path>) -> Result<Uuid, String> {
     Ok(id)
 }
 
-/// Edits `retry_join` in saved settings; `None` if they are damaged, which reading them as a configuration reports.
+/// Edits `retry_join` in saved settings; `None` if they are damaged.
 fn with_retry_join(settings: &str, edit: impl FnOnce(&mut Vec<Value>)) -> Option<String> {
     let mut settings: Value = serde_json::from_str(settings).ok()?;
     edit(settings.get_mut("retry_join")?.as_array_mut()?);
