@@ -396,6 +396,8 @@ fn refuse(path: &Path, error: DatabaseError, witness: &Witness) -> OpenError {
         let cause = failure.cause();
         return if failure.is_full() {
             OpenError::Full { path: shown, cause }
+        } else if cause.kind() == io::ErrorKind::UnexpectedEof {
+            damaged(path, "it is cut short".to_owned())
         } else {
             OpenError::Io { path: shown, cause }
         };

@@ -58,7 +58,7 @@ impl Records {
     /// # Errors
     /// [`Unreadable`].
     pub fn open(path: PathBuf) -> Result<(Self, Found), Unreadable> {
-        let copied = read_copy(&path).filter(|_| path.exists());
+        let copied = read_copy(&path);
         if path.exists() && !has_content(&path) && copied != Some(0) {
             return Err(damaged(&path, "it is empty".to_owned()));
         }
@@ -71,7 +71,7 @@ impl Records {
         let commits = read_commits(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
         if copied > Some(commits) {
             tracing::warn!(
-                "{}: the last changes are lost, since the file is damaged or an older copy; check the disk, and repeat the last \
+                "{}: the last changes are lost, since the file was removed, damaged or replaced; check the disk, and repeat the last \
                  registrations and deregistrations",
                 path.display()
             );
@@ -237,9 +237,12 @@ mod tests {
         let mut bytes = fs::read(&scratch.0).unwrap();
         let at = bytes.windows(8).position(|window| window == b"content ").unwrap();
         bytes[at] ^= 1;
-        fs::write(&scratch.0, &bytes).unwrap();
-        let refused = Records::open(scratch.0.clone()).map(|_| ()).unwrap_err().to_string();
-        assert!(refused.contains("damaged") && refused.contains("move the file away"), "{refused}");
-        assert_eq!(fs::read(&scratch.0).unwrap(), bytes);
+        for bytes in [&bytes[..], &bytes[..at]] {
+            fs::write(&scratch.0, bytes).unwrap();
+            let refused = Records::open(scratch.0.clone()).map(|_| ()).unwrap_err().to_string();
+            assert!(refused.contains("damaged") && refused.contains("move the file away"), "{refused}");
+            assert_eq!(fs::read(&scratch.0).unwrap(), bytes);
+        }
+unwrap(), bytes);
     }
 }
