@@ -126,5 +126,5 @@ async fn a_server_stops_for_a_real_recovery() {
     .await;
     secure.servers[1].start();
     secure.servers[1].ended().await;
-    assert!(secure.servers[1].log().contains("was recovered at server1"));
+    assert!(secure.servers[1].log().contains("was recovered without it, as server1"));
 }

@@ -100,9 +100,9 @@ kinds! {
     ServerRefused "server-refused" Critical "Connection to a server refused"
         "Check `datacenter` and `tls.internal_rpc`. If the agent's certificate is revoked, remove its configuration files and `auto-config.json` in its data directory, and invite it again.";
     NoCluster "no-cluster" Critical "Cluster not formed"
-        "Start all servers with the same `bootstrap_expect`, and let them join each other.";
+        "Start all servers with the same `bootstrap_expect`, and let them join each other. If the cluster existed before, read the servers' logs first.";
     NoLeader "no-leader" Critical "No cluster leader"
-        "Start the failed servers. If none has failed, open the server port between all servers. Only if most are permanently lost, see `lictor operator raft recover`.";
+        "Start the failed servers. If none has failed, open the server port between all servers. Only if most of them or their logs are permanently lost, see `lictor operator raft recover`.";
     DiskFull "disk-full" Critical "Disk full or stalled"
         "Free some space, or repair the disk. Writes resume automatically.";
     DiskLow "disk-low" Warning "Disk almost full"
@@ -136,7 +136,7 @@ kinds! {
     LogUnconfirmed "log-unconfirmed" Critical "Election waits for a server"
         "Start the missing servers: they may have the only copy of acknowledged writes. Only if they are permanently lost, see `lictor operator raft recover`.";
     ReplicaDiverged "replica-diverged" Critical "Servers hold different data"
-        "A disk was damaged, or a server was started from an older copy. Decide which data to keep. On each server with other data, move the directory `raft` out of the data directory and restart. If no majority is left, see `lictor operator raft recover`.";
+        "A disk was damaged, or a server was started from an older copy. Back up both versions, and decide which to keep. On each server whose data you discard, move the directory `raft` out of the data directory and restart. If no majority is left, see `lictor operator raft recover`.";
 }
 
 #[cfg(test)]

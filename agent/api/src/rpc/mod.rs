@@ -55,6 +55,7 @@ use lictor_catalog::{Command, Index, Outcome, Restore, Store};
 use lictor_consensus::{COMMAND_BYTES_MAX, EngineId};
 use lictor_core::unserved::Unserved;
 use serde::de::DeserializeOwned;
+use lictor_core::server::lineage;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -120,11 +121,21 @@ pub enum Refusal {
         "this server is of datacenter {ours:?}, {name} is of {theirs:?}: point {name} at servers of its own datacenter"
     )]
     Datacenter { name: String, ours: String, theirs: String },
-    #[error(
-        "this server is of cluster {ours}, {name} is of cluster {theirs}: they were bootstrapped apart; \
-         correct retry_join, or find out which cluster has no data that is needed, stop all its servers, and move their directories raft away"
-    )]
+    #[error("this server is of cluster {ours}, {name} is of cluster {theirs}: {}", cluster_advice(*.ours, *.theirs))]
     Cluster { name: String, ours: Uuid, theirs: Uuid },
+}
+
+fn cluster_advice(ours: Uuid, theirs: Uuid) -> &'static str {
+    if theirs.is_nil() {
+        "this is expected while a server joins"
+    } else if lineage::supersedes(ours, theirs) || lineage::supersedes(theirs, ours) {
+        "this is expected after a recovery"
+    } else {
+        "they were bootstrapped apart; correct retry_join, or find out which cluster has no data that is needed, stop all its \
+         servers, and move their directories raft away"
+    }
+}
+theirs: Uuid },
 }
 
 impl Hello {
@@ -424,7 +435,10 @@ mod tests {
         assert_eq!(ours.admit(&hello("dc1", None)), Ok(()));
         let text = |theirs| ours.admit(&theirs).expect_err("a stranger").to_string();
         assert!(text(hello("dc2", Some(1))).contains("\"n2\" is of \"dc2\""));
-        assert!(text(hello("dc1", Some(2))).contains("empty \"n2\"'s data directory"));
+        assert!(text(hello("dc1", Some(2))).contains("bootstrapped apart"));
+        for related in [0, lineage::next(Uuid::from_u128(1), Uuid::max()).as_u128()] {
+            assert!(text(hello("dc1", Some(related))).contains("this is expected"));
+        }
         assert!(text(Hello { version: 9, ..hello("dc1", None) }).contains("speaks 9"));
     }
 

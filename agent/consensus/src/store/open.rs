@@ -24,7 +24,8 @@ pub(super) const SEGMENTED_FORMAT: u8 = 2;
 
 /// The remedy for a log that cannot be used.
 pub const REBUILD: &str = "With other servers alive: move the directory raft out of the data directory and restart, this \
-     server joins again as a new one. Alone: put back a copy of raft, or move raft and the file peers away and restore a snapshot";
+     server joins again as a new one; if no majority has an intact log, also run `lictor operator raft recover` on a server that has one. \
+     Alone: put back a copy of raft, or move raft and the file peers away and restore a snapshot";
 
 /// The identity with which a store is opened.
 #[derive(Clone, Copy, Debug)]

@@ -75,7 +75,9 @@ impl LogStore {
         let what = if file_length < reserved && !ends_in_zeros {
             format!("it was cut from {reserved} to {file_length} bytes")
         } else if self.watermark().as_ref().is_some_and(is_ahead) {
-            format!("it is valid up to byte {valid}, but by the file watermark more was synced")
+            format!(
+                "it is valid up to byte {valid}, but by the file watermark more was synced; removing that file accepts the loss"
+            )
         } else {
             return Ok(if discarded > 0 { Integrity::Torn } else { Integrity::Intact });
         };

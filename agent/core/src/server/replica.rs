@@ -74,7 +74,7 @@ pub enum Diverging {
     Shortened,
     #[error(
         "this server's data differs from that of a majority of the servers, and is kept. It may hold writes that they have \
-         lost. To go on with their data, move the directory raft out of the data directory and restart. To go on with this \
+         lost, so back up both. To go on with their data, move the directory raft out of the data directory and restart. To go on with this \
          server's, stop the others, restart it, and run `lictor operator raft recover` here"
     )]
     Outvoted,

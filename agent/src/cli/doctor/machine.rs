@@ -83,6 +83,7 @@ fn certificates(config: &Resolved, report: &mut Report) -> Option<Tls> {
 }
 
 fn data_directory(dir: &Path, report: &mut Report) {
+    report.unexamined("Whether the files in the data directory are intact. The agent checks them when it starts, and logs the remedy.");
     // The agent creates what is missing.
     let existing = dir.ancestors().find(|path| path.exists()).unwrap_or_else(|| Path::new("."));
     let problem = match access(existing, AccessFlags::W_OK | AccessFlags::X_OK) {

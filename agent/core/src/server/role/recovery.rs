@@ -55,7 +55,7 @@ impl Role {
                 && self.claims.as_ref().is_none_or(|claims| claims.supersedes(member.id, ours))
         })?;
         Some(format!(
-            "this server's cluster was recovered at {} ({}) without it, and what its log holds no longer counts: move the \
+            "this server's cluster was recovered without it, as {} ({}) reports, and what its log holds no longer counts: move the \
              directory raft out of its data directory and start it again, then it is copied from the others",
             later.name, later.address
         ))
