@@ -53,9 +53,9 @@ use lictor_catalog::model::NodeName;
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Command, Index, Outcome, Restore, Store};
 use lictor_consensus::{COMMAND_BYTES_MAX, EngineId};
+use lictor_core::server::lineage;
 use lictor_core::unserved::Unserved;
 use serde::de::DeserializeOwned;
-use lictor_core::server::lineage;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -134,8 +134,6 @@ fn cluster_advice(ours: Uuid, theirs: Uuid) -> &'static str {
         "they were bootstrapped apart; correct retry_join, or find out which cluster has no data that is needed, stop all its \
          servers, and move their directories raft away"
     }
-}
-theirs: Uuid },
 }
 
 impl Hello {

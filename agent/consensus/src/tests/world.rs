@@ -43,7 +43,7 @@ impl Content {
                 self.snapshot = Some((snapshot.clone(), states[&snapshot.index.0].clone()));
             }
             Write::Forget(before) => self.log = self.log.split_off(before),
-            Write::Promise(_) | Write::Cluster(_) | Write::UseSegments => {}
+            Write::Promise(_) | Write::Cluster(_) | Write::UseSegments | Write::Integrity(_) => {}
         }
     }
 }

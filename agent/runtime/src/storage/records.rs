@@ -243,6 +243,5 @@ mod tests {
             assert!(refused.contains("damaged") && refused.contains("move the file away"), "{refused}");
             assert_eq!(fs::read(&scratch.0).unwrap(), bytes);
         }
-unwrap(), bytes);
     }
 }
