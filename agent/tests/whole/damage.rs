@@ -197,7 +197,7 @@ async fn no_write_fails_while_leaders_are_stopped() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_agent_does_not_start_without_its_security_settings() {
-    let secure = crate::production::Secure::new(1).await;
+    let secure = Secure::new(1).await;
     let mut client = secure.client(8, "web1").await;
     client.kill();
     for name in ["auto-config.json", "serf/local.keyring", "serf/configured.keyring"] {
