@@ -83,8 +83,8 @@ mod tests {
     #[test]
     fn what_stops_every_start_is_invalid() {
         for (text, cause) in [
-            ("auto_encrypt { tls = true }", "auto_encrypt.tls: servers are verified"),
-            ("verify_outgoing = true", "verify_outgoing: servers are verified"),
+            ("auto_encrypt { tls = true }", "auto_encrypt.tls: verifying servers needs a CA"),
+            ("verify_outgoing = true", "verify_outgoing: verifying servers needs a CA"),
             ("verify_incoming = true ca_file = \"missing\"", "needs a certificate"),
             ("ca_file = \"/dev/null\"", "holds no certificate"),
             ("watches = [{ type = \"key\" }]", "watches: number 1"),
