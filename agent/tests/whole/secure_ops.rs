@@ -62,7 +62,9 @@ fn the_files_are_valid_and_fit_the_package() {
         // The name of this machine may deserve a warning.
         write(&dir.join("name.hcl"), "node_name = \"web1\"");
         let (code, _, warnings) = lictor(None, &["validate", dir.to_str().unwrap()]);
-        assert_eq!((code, warnings.as_str()), (0, ""));
+        // The files of a server are not installed on this machine.
+        let is_expected = |line: &str| line.contains("/etc/lictor.d/") && line.contains("cannot be read");
+        assert!(code == 0 && warnings.lines().all(is_expected), "{warnings}");
     }
 }
 
