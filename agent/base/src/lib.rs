@@ -6,6 +6,7 @@
 
 pub mod backoff;
 pub mod cause;
+pub mod cursor;
 pub mod escape;
 pub mod json;
 #[cfg(feature = "malformed")]
