@@ -22,11 +22,18 @@
 //! - [`http::mesh`] serves config entries, intentions and discovery chains.
 
 pub mod acl;
+pub mod authorize;
 pub mod ca;
+pub mod cache;
 pub mod call;
 pub mod conditions;
+pub mod dispatch;
 pub mod forward;
+pub mod host;
 pub mod http;
 pub mod hub;
+pub mod port;
 pub mod rpc;
+pub mod state;
 pub mod tasks;
+pub mod wan;

@@ -9,9 +9,9 @@ use super::production::Token;
 use super::task::{End, Origin};
 use super::world::{MS, World};
 use crate::Node;
+use lictor_api::cache::lookup::Staleness;
 use lictor_api::call::{Call, Method};
-use lictor_api::forward;
-use lictor_api::forward::lookup::Staleness;
+use lictor_api::dispatch;
 use lictor_base::rng::Rng;
 use lictor_catalog::{Index, Store};
 use lictor_gossip::MemberStatus;
@@ -155,7 +155,7 @@ impl World {
     fn administer(&mut self, node: usize, request: Call) {
         if self.is_awake(&self.nodes[node]) {
             let request = Call { token: Token::Management.secret(), ..request };
-            self.spawn_own(node, async move |desk| forward::serve(&*desk, &request).await);
+            self.spawn_own(node, async move |desk| dispatch::serve(&*desk, &request).await);
         }
     }
 
@@ -189,7 +189,7 @@ impl World {
         self.spawn(node, Origin::Own, async move |desk| {
             End::Probe(
                 number,
-                ProbeResult::Token { token, target, status: forward::serve(&*desk, &request).await.0.status },
+                ProbeResult::Token { token, target, status: dispatch::serve(&*desk, &request).await.0.status },
             )
         });
     }

@@ -3,8 +3,9 @@
 use super::host::Desk;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
-use lictor_api::forward::lookup::Staleness;
-use lictor_api::forward::{Host as _, wan};
+use lictor_api::cache::lookup::Staleness;
+use lictor_api::cache::remote;
+use lictor_api::host::Host as _;
 use lictor_catalog::{Scope, Status, Store, query};
 use lictor_dns::message::{self, Asker, Needs, Outcome, Transport};
 use lictor_dns::{NoDatacenter, Settings, Source, Unavailable};
@@ -33,11 +34,14 @@ impl Source for CacheSource {
     }
 
     fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<Arc<Store>>, NoDatacenter> {
-        Ok(wan::cached(&*self.desk, datacenter, scope, self.max_age).or(Err(NoDatacenter))?.map(|rows| rows.store))
+        Ok(remote::cached(&*self.desk, datacenter, scope, self.max_age).or(Err(NoDatacenter))?.map(|rows| rows.store))
     }
 
     async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<Arc<Store>>, Unavailable> {
-        wan::fetch(&*self.desk, datacenter, scope, self.max_age).await.map(|rows| Some(rows.store)).or(Err(Unavailable))
+        remote::fetch(&*self.desk, datacenter, scope, self.max_age)
+            .await
+            .map(|rows| Some(rows.store))
+            .or(Err(Unavailable))
     }
 
     fn now_unix(&self) -> u32 {

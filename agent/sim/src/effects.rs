@@ -10,9 +10,11 @@ use super::node::{Process, WAN_PORT};
 use super::task::{End, Origin};
 use super::world::{Happening, MS, SECOND, World, kind};
 use bytes::Bytes;
+use lictor_api::authorize::{self, By};
+use lictor_api::cache::rows;
 use lictor_api::conditions::Source;
-use lictor_api::forward::{self, By, Host as _};
-use lictor_api::{hub, rpc};
+use lictor_api::host::Host as _;
+use lictor_api::{forward, hub, rpc};
 use lictor_catalog::store::Restore;
 use lictor_catalog::{Command, Store, Touched};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
@@ -441,7 +443,7 @@ impl World {
 
     fn fetch(&mut self, node: usize, ticket: SyncTicket, known: Option<u64>) {
         self.spawn(node, Origin::Own, async move |desk| {
-            let rows = forward::own_rows(&*desk, known, || desk.tell(Event::Held)).await;
+            let rows = rows::own_rows(&*desk, known, || desk.tell(Event::Held)).await;
             End::Event(Box::new(Event::Fetched { ticket, rows }))
         });
     }
@@ -449,7 +451,7 @@ impl World {
     fn push(&mut self, node: usize, ticket: SyncTicket, command: Command, credential: Credential) {
         self.spawn(node, Origin::Own, async move |desk| {
             let token = desk.speakers().credential(&credential);
-            let result = forward::submit(&*desk, command, By::Token(&token), || desk.tell(Event::Held)).await;
+            let result = authorize::submit(&*desk, command, By::Token(&token), || desk.tell(Event::Held)).await;
             End::Event(Box::new(Event::Pushed { ticket, result }))
         });
     }

@@ -1,15 +1,14 @@
 //! Calls between agents (`runtime/rpc`): encoded, delayed, refused, or lost in either direction.
 
-use super::bug;
 use super::host::Given;
 use super::node::Process;
 use super::stream::Pipes;
 use super::task::{Awaited, End, Origin};
-use super::tls;
 use super::world::{Happening, MS, SECOND, World};
+use super::{bug, tls};
 use bytes::Bytes;
-use lictor_api::forward::port::{self, Endpoint};
-use lictor_api::forward::views;
+use lictor_api::cache::views;
+use lictor_api::port::{self, Endpoint};
 use lictor_api::rpc::{AskedCertificate, Failed, wan};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};

@@ -9,15 +9,14 @@ use super::rpc::Asker;
 use super::world::{Happening, MS, World};
 use bytes::Bytes;
 use lictor_api::call::{Act, Call, Reply};
-use lictor_api::forward;
+use lictor_api::host::Host;
 use lictor_api::http::answer;
 use lictor_api::hub::{Unheard, Waiter};
 use lictor_api::rpc::Failed;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_core::effect::Answer;
-use lictor_core::event::Lane;
-use lictor_core::event::{Event, WanEvent};
+use lictor_core::event::{Event, Lane, WanEvent};
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -120,8 +119,8 @@ impl World {
     /// Answers a client.
     pub(super) fn serve(&mut self, node: usize, op: usize, call: Call) {
         self.spawn(node, Origin::Client(op), async move |desk| {
-            let (reply, _) = forward::troubles::serve(&*desk, None, &desk.conditions, &call).await;
-            End::Reply(answer::finish(reply, forward::Host::facts(&*desk)))
+            let (reply, _) = lictor_api::dispatch::troubles::serve(&*desk, None, &desk.conditions, &call).await;
+            End::Reply(answer::finish(reply, Host::facts(&*desk)))
         });
     }
 

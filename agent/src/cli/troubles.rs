@@ -5,7 +5,7 @@ use super::format::{self, Format};
 use super::table::{self, Tone};
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgMatches, Command};
-use lictor_api::forward::troubles::PATH;
+use lictor_api::dispatch::troubles::PATH;
 use lictor_api::http::wire::WireTrouble;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

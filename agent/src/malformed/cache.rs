@@ -1,7 +1,7 @@
 //! The file of the client cache.
 
 use super::{Seeds, Verdict, catalog};
-use lictor_api::forward::{Parts, ToSave};
+use lictor_api::state::cache::{Parts, ToSave};
 use lictor_api::{acl, rpc};
 use lictor_base::time::Instant;
 use lictor_catalog::Scope;

@@ -49,12 +49,18 @@ pub mod call {
 }
 
 pub mod forward {
+    pub use lictor_api::authorize::{By, identify, identify_here, may_save, submit, submit_forwarded};
+    pub use lictor_api::cache::rows::{aliased, own_rows, part, seen, seen_by_agent};
+    pub use lictor_api::cache::views::changes;
+    pub use lictor_api::dispatch::write::acted;
+    pub use lictor_api::dispatch::{admits, serve, serve_forwarded};
     pub use lictor_api::forward::{
-        Attempt, By, Held, Host, Journey, Next, NotEnrolled, Operation, Parts, STALE, ToSave, Where, acted, admits,
-        aliased, certificate, changes, current, given_up, identify, identify_here, join, may_save, other_leadership,
-        other_servers, outcome_unknown, own_rows, part, place, place_read, place_write, proposed, seen, seen_by_agent,
-        serve, serve_forwarded, servers, settings, still_leads, submit, submit_forwarded,
+        Journey, Next, Where, current, given_up, join, other_leadership, other_servers, outcome_unknown, place,
+        place_read, place_write, proposed, servers, still_leads,
     };
+    pub use lictor_api::host::{Attempt, Host, Operation};
+    pub use lictor_api::port::enrol::{NotEnrolled, certificate, settings};
+    pub use lictor_api::state::cache::{Held, Parts, STALE, ToSave};
 }
 
 pub mod http {

@@ -7,7 +7,23 @@ use std::collections::{BTreeMap, BTreeSet};
 const LAYERS: [(&str, &[&[&str]]); 2] = [
     (
         "agent/api/src/",
-        &[&["lib"], &["tasks"], &["forward"], &["hub", "rpc"], &["http"], &["call"], &["acl"], &["ca", "conditions"]],
+        &[
+            &["lib"],
+            &["compat"],
+            &["tasks", "port"],
+            &["dispatch"],
+            &["cache"],
+            &["wan"],
+            &["authorize"],
+            &["forward"],
+            &["host"],
+            &["state"],
+            &["hub", "rpc"],
+            &["http"],
+            &["call"],
+            &["acl"],
+            &["ca", "conditions"],
+        ],
     ),
     (
         "agent/core/src/",

@@ -1,7 +1,7 @@
 //! What a leader does before a planned stop.
 
-use super::Host;
 use crate::call::Act;
+use crate::host::Host;
 use lictor_core::effect::Answer;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Joining a cluster through the addresses that an operator gave, until it works.
 
-use super::host::Host;
 use crate::call::Act;
+use crate::host::Host;
 use lictor_core::effect::Answer;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! What a server and gossip can say about the servers without a leader.
 
-use super::Host;
+use crate::host::Host;
 use crate::http::answer::Freshness;
 use crate::rpc::status::{Digest, ServerStatus};
 use lictor_catalog::command::CONDITIONS_LEVEL;

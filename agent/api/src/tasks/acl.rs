@@ -3,7 +3,8 @@
 
 use super::{LOG, leader};
 use crate::acl::{Speakers, digest, draw, rules};
-use crate::forward::{Host, wan};
+use crate::host::Host;
+use crate::wan;
 use lictor_catalog::acl::PolicyTemplate;
 use lictor_catalog::model::{AclPolicy, Grants, Secret, TemplatedPolicy, Token};
 use lictor_catalog::store::Acl;

@@ -1,7 +1,8 @@
 //! The servers' work for the cluster's CA. A restore can remove or replace its root at any time.
 
 use super::{LOG, leader};
-use crate::forward::{Host, wan};
+use crate::host::Host;
+use crate::wan;
 use lictor_catalog::command::{CaUpdate, MESH_LEVEL};
 use lictor_catalog::model::Authority;
 use lictor_catalog::{Command, MeshCommand, Store};

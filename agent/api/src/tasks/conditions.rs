@@ -5,14 +5,16 @@
 
 use super::LOG;
 use crate::acl::Stranger;
+use crate::authorize::{self, By};
 use crate::call::Act;
 use crate::conditions::{self, BackupSchedule, Conditions, Source, isolates, no_leader};
-use crate::forward::timing::sleep;
-use crate::forward::{self, By, Host, status, wan};
+use crate::forward::{self, status};
+use crate::host::{Host, sleep};
 use crate::http::wan::WanStatus;
 use crate::http::wire::rfc3339;
 use crate::rpc::status::{Digest, STATUS, ServerStatus};
 use crate::rpc::{self, Failed};
+use crate::wan;
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use lictor_catalog::acl::Resource;
@@ -123,12 +125,12 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
     let tokens = speakers.tokens();
     let (default, dns) = (tokens.default.reveal(), tokens.dns.reveal());
     for (key, secret) in [("acl.tokens.default", default), ("acl.tokens.dns", dns)] {
-        if !secret.is_empty() && matches!(forward::resolve(host, &view, secret).await, Err(Stranger::Unknown)) {
+        if !secret.is_empty() && matches!(authorize::resolve(host, &view, secret).await, Err(Stranger::Unknown)) {
             found.push(Condition::new(ConditionKind::UnknownToken, format!("the servers do not know {key}")));
         }
     }
     if !config.addresses.dns.is_empty()
-        && let Some(speaker) = forward::resolve(host, &view, &speakers.secret_for_dns()).await.transpose()?.ok()
+        && let Some(speaker) = authorize::resolve(host, &view, &speakers.secret_for_dns()).await.transpose()?.ok()
         && let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !speaker.may.reads_any(*of))
     {
         let cause = match dns.is_empty() {
@@ -168,7 +170,7 @@ async fn report<H: Host>(host: &H, conditions: &Conditions, stored: Digest) -> O
     }
     let command = Command::Conditions { node: host.facts().node_name.clone(), conditions };
     let token = host.speakers().credential(&Credential::Agent);
-    match forward::submit(host, command, By::Token(&token), || {}).await {
+    match authorize::submit(host, command, By::Token(&token), || {}).await {
         Pushed::Applied(Outcome::Done) => Some(digest),
         refused => {
             tracing::debug!(target: LOG, "the agent's conditions were not reported: {refused:?}");

@@ -2,8 +2,8 @@
 //! who depends on whom.
 
 use super::LOG;
-use crate::forward::timing::sleep;
-use crate::forward::{self, By, Host};
+use crate::authorize::{self, By};
+use crate::host::{Host, sleep};
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
 use lictor_catalog::command::JOURNAL_LEVEL;
@@ -116,7 +116,7 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
         let token = host.speakers().credential(&Credential::Agent);
         // Before the write, so that a `resend` during it is not lost.
         dependencies.told(&news, host.now());
-        match forward::submit(host, command, By::Token(&token), || {}).await {
+        match authorize::submit(host, command, By::Token(&token), || {}).await {
             Pushed::Applied(Outcome::Done) => backoff = RETRY,
             // The node is not in the catalog yet, or there is no leader.
             refused => {

@@ -2,8 +2,8 @@
 
 use super::LOG;
 use crate::call::Act;
-use crate::forward::timing::{sleep, unless};
-use crate::forward::{self, Host};
+use crate::forward;
+use crate::host::{Host, sleep, unless};
 use crate::rpc::{AskedCertificate, Failed};
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;

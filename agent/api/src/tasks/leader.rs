@@ -1,7 +1,7 @@
 //! The loop behind everything that a leader must keep true in the catalog.
 
-use crate::forward::Host;
-use crate::forward::walk::CALL_TIMEOUT;
+use crate::forward::CALL_TIMEOUT;
+use crate::host::Host;
 use lictor_base::backoff::Backoff;
 use lictor_catalog::{Command, Index, Outcome};
 use lictor_core::effect::Answer;

@@ -1,10 +1,11 @@
 //! Writes the entries of `config_entries.bootstrap`.
 
 use super::{LOG, leader};
-use crate::forward::walk::CALL_TIMEOUT;
-use crate::forward::{Host, wan};
+use crate::forward::CALL_TIMEOUT;
+use crate::host::Host;
 use crate::http::mesh::entries::prepare;
 use crate::http::refusal;
+use crate::wan;
 use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::mesh::ConfigEntry;
 use lictor_catalog::{Command, Index, MeshCommand, Outcome};

@@ -3,11 +3,12 @@
 //! Anti-entropy alone would find out at its next full sync, a minute or more later. This task polls a few bytes instead.
 
 use super::dependencies::Dependencies;
+use crate::cache::views;
 use crate::call::Act;
-use crate::forward::views::{self, ClusterMember};
-use crate::forward::{self, Position, Relation};
-use crate::rpc;
+use crate::host::ClusterMember;
 use crate::rpc::views::{REGISTRATION, Registration};
+use crate::state::cache::{Position, Relation};
+use crate::{forward, rpc};
 use bytes::Bytes;
 use lictor_core::view::OUTDATED_AFTER;
 use std::time::Duration;
@@ -44,7 +45,7 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
 
 /// This node's registration, from a server that is in contact with a leader.
 async fn poll<H: ClusterMember>(host: &H) -> Option<Registration> {
-    if forward::walk::follows_log(host) {
+    if forward::follows_log(host) {
         return views::registration(host, Some(&host.facts().node_name)).ok();
     }
     for server in forward::servers(host) {

@@ -4,13 +4,13 @@
 
 use super::LOG;
 use crate::ca::intermediate::IntermediateKey;
-use crate::forward::Host;
-use crate::forward::timing::sleep;
-use crate::forward::walk::CALL_TIMEOUT;
-use crate::forward::wan::{self, Federation, POLL_TIME};
+use crate::forward::CALL_TIMEOUT;
+use crate::host::{Host, sleep};
 use crate::http::wan::{ReplicationStatus, primary};
-use crate::rpc;
 use crate::rpc::wan::{Request, SharedUpdate, WanError};
+use crate::state::federation::Federation;
+use crate::wan::shared::POLL_TIME;
+use crate::{rpc, wan};
 use lictor_base::backoff::Backoff;
 use lictor_catalog::command::REPLICATION_LEVEL;
 use lictor_catalog::replication::{Intermediate, ReplicationCommand, Roots, SharedChange, SharedRows, SharedVersion};

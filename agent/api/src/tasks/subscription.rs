@@ -1,8 +1,8 @@
 //! Keeps the client cache up to date: subscribes to one server, and to another when that one fails or loses its leader.
 
-use crate::forward::lookup::Followed;
-use crate::forward::timing::{sleep, unless};
-use crate::forward::{self, Host};
+use crate::cache::lookup::Followed;
+use crate::forward;
+use crate::host::{Host, sleep, unless};
 use crate::rpc::views::{Content, Duplex, Request, Update};
 use crate::rpc::{BEAT, Failed};
 use lictor_base::backoff::Backoff;
@@ -164,7 +164,7 @@ async fn receive_updates<H: Subscriber>(
     Ok(())
 }
 
-/// Calls `save` regularly, which writes [`forward::Parts::to_save`] to the disk.
+/// Calls `save` regularly, which writes [`cache::Parts::to_save`] to the disk.
 pub async fn persist<H: Host, F: Future>(host: &H, cache: &Followed, save: impl Fn() -> F) {
     loop {
         for _ in 0..SAVE_ALWAYS_EVERY {

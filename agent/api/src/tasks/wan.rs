@@ -1,10 +1,10 @@
 //! Probes the servers of other datacenters, which also keeps the connections to them open.
 
-use crate::forward::Host;
-use crate::forward::timing::{sleep, unless};
-use crate::forward::wan::{self, Contact, Federation, SILENCE_MAX};
+use crate::host::{Host, sleep, unless};
 use crate::rpc::wan::Request;
 use crate::rpc::{self, Failed};
+use crate::state::federation::{Contact, Federation, SILENCE_MAX};
+use crate::wan;
 use futures_util::future::join_all;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -2,7 +2,8 @@
 
 mod backup;
 
-use crate::background::connect::{ingress, leaves::Leaves};
+use crate::background::connect::ingress;
+use crate::background::connect::leaves::Leaves;
 use crate::background::dependencies::Dependencies;
 use crate::background::follow::Followed;
 use crate::driver::handle::{Handle, time_until};
@@ -13,8 +14,7 @@ use crate::http::watch::Streams;
 use crate::net::issuers::HttpTransport;
 use crate::net::join;
 use crate::net::mdns::Neighbours;
-use crate::os::clock;
-use crate::os::machine;
+use crate::os::{clock, machine};
 use crate::rpc::client::Client;
 use crate::storage::datadir;
 use crate::storage::tokens::Kept;
@@ -24,16 +24,19 @@ use crate::telemetry::monitor::Monitor;
 use crate::telemetry::throttle::throttled;
 use bytes::Bytes;
 use lictor_api::acl::{ANYONE, Issuers, Speakers};
+use lictor_api::authorize::{self, By};
 use lictor_api::ca::authority;
+use lictor_api::cache::lookup;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Method, Read, Reply, Subject, Survey};
-use lictor_api::forward::views::ClusterMember;
-use lictor_api::forward::{self, Attempt, By, Held, Host, KnownServers, Operation, troubles};
-use lictor_api::http::answer;
+use lictor_api::dispatch::troubles;
+use lictor_api::host::{Attempt, ClusterMember, Host, Operation};
 use lictor_api::http::route::{Route, ServedBy};
-use lictor_api::http::{self, Context, autopilot, wire};
+use lictor_api::http::{self, Context, answer, autopilot, wire};
 use lictor_api::hub::{Found, Recent, Unheard};
 use lictor_api::rpc::views::IDENTIFY;
 use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use lictor_api::state::cache::Held;
+use lictor_api::state::servers::KnownServers;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
@@ -151,7 +154,7 @@ impl Dispatcher {
     pub(crate) async fn audit_line(&self, call: &Call) -> Option<Line<'_>> {
         let audit = self.audit.as_ref()?;
         let secret = self.speakers.secret_for(call.secret());
-        Some(audit.line(call, &forward::identify(self, &self.view(), &secret).await))
+        Some(audit.line(call, &authorize::identify(self, &self.view(), &secret).await))
     }
 
     /// Charges a large or blocking request without a valid token to the quota, before its body is read.
@@ -162,7 +165,7 @@ impl Dispatcher {
         }
         let secret = self.speakers.secret_for(call.secret());
         // A blocking query with an invalid token is refused before it waits.
-        if quota::is_anonymous(&secret) || (large && forward::identify(self, &self.view(), &secret).await.is_err()) {
+        if quota::is_anonymous(&secret) || (large && authorize::identify(self, &self.view(), &secret).await.is_err()) {
             return self.quota.request(call, body);
         }
         Ok(None)
@@ -247,7 +250,7 @@ impl Dispatcher {
     /// Applies a command through the leader, wherever it is. The command must be safe to repeat, as those of
     /// anti-entropy are.
     pub async fn submit(&self, command: Command, by: By<'_>) -> Pushed {
-        forward::submit(self, command, by, || {}).await
+        authorize::submit(self, command, by, || {}).await
     }
 
     /// Gives the agent another token of its own. One that it writes to the catalog with counts at once.
@@ -286,7 +289,7 @@ impl Dispatcher {
 
     /// Where this agent's node is, from which distances are measured: few parts of the catalog have its row.
     pub fn place(&self) -> Option<NodeCoordinate> {
-        forward::lookup::own_coordinate(self)
+        lookup::own_coordinate(self)
     }
 
     /// Counts a request to another server.

@@ -13,9 +13,10 @@ use crate::rpc::client::Client;
 use crate::storage::files::Files;
 use crate::storage::keyring;
 use crate::telemetry::meter::Event as Figure;
+use lictor_api::authorize::{self, By};
+use lictor_api::cache::rows;
 use lictor_api::conditions::Source;
-use lictor_api::forward::{self, By};
-use lictor_api::{hub, rpc};
+use lictor_api::{forward, hub, rpc};
 use lictor_catalog::{Command, Store};
 use lictor_consensus::News;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
@@ -87,7 +88,7 @@ impl World {
             Effect::Probe { run, probe: Probe::Alias { node, service, token } } => {
                 let dispatcher = Arc::clone(&self.dispatcher);
                 tokio::spawn(async move {
-                    let outcome = forward::aliased(&*dispatcher, (&node, &service), token).await;
+                    let outcome = rows::aliased(&*dispatcher, (&node, &service), token).await;
                     let _ = dispatcher.handle.mailbox.push(Lane::Probes, Event::Probed { run, outcome });
                 });
             }
@@ -215,7 +216,7 @@ impl World {
                 let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
             };
             let token = dispatcher.speakers.credential(&credential);
-            let result = forward::submit(&*dispatcher, command, By::Token(&token), || tell(Event::Held)).await;
+            let result = authorize::submit(&*dispatcher, command, By::Token(&token), || tell(Event::Held)).await;
             tell(Event::Pushed { ticket, result });
         });
     }
@@ -226,7 +227,7 @@ impl World {
             let tell = |event| {
                 let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
             };
-            let rows = forward::own_rows(&*dispatcher, known, || tell(Event::Held)).await;
+            let rows = rows::own_rows(&*dispatcher, known, || tell(Event::Held)).await;
             tell(Event::Fetched { ticket, rows });
         });
     }

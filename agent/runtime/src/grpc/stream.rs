@@ -9,7 +9,8 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use lictor_api::forward::{self, Host as _};
+use lictor_api::authorize;
+use lictor_api::host::Host as _;
 use lictor_base::time::Instant;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource};
@@ -168,7 +169,7 @@ impl XdsStream {
             return Ok(());
         }
         let secret = dispatcher.speakers.secret_for(self.token.reveal());
-        let caller = forward::identify(dispatcher, &dispatcher.view(), &secret).await;
+        let caller = authorize::identify(dispatcher, &dispatcher.view(), &secret).await;
         let caller = caller.map_err(|error| Status::new(Code::Unauthenticated, format!("unauthenticated: {error}")))?;
         // A token that lacks the permission gets no snapshot, from which the name could be taken.
         let registered = || {

@@ -3,7 +3,7 @@
 use crate::driver::dispatch::Dispatcher;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use lictor_api::call::{Call, Method, Params};
-use lictor_api::forward::Host as _;
+use lictor_api::host::Host as _;
 use lictor_catalog::model::Secret;
 use lictor_mesh::{Agent, Data, Request, Resource, Response};
 use std::collections::HashMap;

@@ -4,7 +4,7 @@ use crate::driver::dispatch::Dispatcher;
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use lictor_api::call::Call;
-use lictor_api::forward;
+use lictor_api::dispatch;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -25,7 +25,7 @@ impl<B> Guarded<B> {
         let refused = async move {
             loop {
                 tokio::time::sleep(ASK).await;
-                if !forward::admits(&*dispatcher, &call).await {
+                if !dispatch::admits(&*dispatcher, &call).await {
                     return;
                 }
             }

@@ -2,10 +2,11 @@
 
 use arc_swap::ArcSwap;
 use lictor_api::call::Reply;
-use lictor_api::forward::Operation;
+use lictor_api::host::Operation;
 use lictor_base::time::Instant;
 use lictor_config::{Enforcement, Rate, RateLimits};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Calls are counted as if each kept a place for as long as the rate says. A call that would have to wait longer than the
 /// burst allows is over the limit.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use lictor_api::call::subscription::{Subscription, Watch};
 use lictor_api::call::{Call, Reply};
-use lictor_api::forward::Host as _;
+use lictor_api::host::Host as _;
 use lictor_api::http::watch::feed::Feed;
 use lictor_base::backoff::Backoff;
 use std::collections::VecDeque;

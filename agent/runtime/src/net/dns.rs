@@ -2,16 +2,18 @@
 //! agent uses the parts that it holds, and asks a server for others. Under access control, both see what the agent's token for
 //! DNS may see.
 
-pub use lictor_api::forward::lookup::Staleness;
+pub use lictor_api::cache::lookup::Staleness;
 
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
 use crate::telemetry::meter::Event;
 use arc_swap::{ArcSwap, Guard};
 use lictor_api::acl::May;
-use lictor_api::forward::wan::{self, RemoteRows};
-use lictor_api::forward::{self, STALE};
+use lictor_api::cache::{remote, rows};
 use lictor_api::rpc::wan::WanError;
+use lictor_api::state::cache::{self, STALE};
+use lictor_api::state::remote::RemoteRows;
+use lictor_api::{authorize, forward};
 use lictor_base::time::Instant;
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Index, Store};
@@ -134,8 +136,8 @@ impl Deref for Held {
     }
 }
 
-impl From<forward::Held> for Held {
-    fn from(forward::Held { store, age, version }: forward::Held) -> Self {
+impl From<cache::Held> for Held {
+    fn from(cache::Held { store, age, version }: cache::Held) -> Self {
         Self { rows: Shown::Part(store), age, version }
     }
 }
@@ -172,10 +174,10 @@ impl Rows {
         let part = |part| Held { rows: Shown::Part(part), age, version };
         if matches!(scope, Scope::Prepared(_)) {
             // The query may have a token of its own.
-            let seen = forward::seen(dispatcher, &view, scope, &token).or(Err(Unavailable))?;
+            let seen = rows::seen(dispatcher, &view, scope, &token).or(Err(Unavailable))?;
             return Ok(part(Arc::new(seen)));
         }
-        let may = forward::identify_here(dispatcher, &view, &token).or(Err(Unavailable))?.may.clone();
+        let may = authorize::identify_here(dispatcher, &view, &token).or(Err(Unavailable))?.may.clone();
         let made = || self.made.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(made) = made().get(&view, &may, scope) {
             return Ok(part(made));
@@ -232,12 +234,12 @@ impl Source for Rows {
     }
 
     fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<Held>, NoDatacenter> {
-        let rows = wan::cached(&*self.dispatcher, datacenter, scope, self.max_age());
+        let rows = remote::cached(&*self.dispatcher, datacenter, scope, self.max_age());
         rows.map(|rows| rows.map(Held::from)).or(Err(NoDatacenter))
     }
 
     async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<Held>, Unavailable> {
-        match Box::pin(wan::fetch(&*self.dispatcher, datacenter, scope, self.max_age())).await {
+        match Box::pin(remote::fetch(&*self.dispatcher, datacenter, scope, self.max_age())).await {
             Ok(rows) => Ok(Some(rows.into())),
             Err(WanError::Unknown) => Ok(None),
             Err(_) => Err(Unavailable),

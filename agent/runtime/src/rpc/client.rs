@@ -13,18 +13,19 @@ use crate::os::clock;
 use crate::tls::{self, Tls};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, Full, combinators::UnsyncBoxBody};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Body, Frame, Incoming};
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use lictor_api::forward::KnownServers;
-use lictor_api::forward::walk::CALL_TIMEOUT;
+use lictor_api::forward::CALL_TIMEOUT;
 use lictor_api::hub::BULK;
 use lictor_api::rpc::wan::{self, Greeting};
 use lictor_api::rpc::{
     self, Answered, AskedCertificate, AskedPart, AskedSettings, AskedToSave, CALL_MAX, Failed, Forwarded, Hello, Paths,
     Saved, Signature, Submission, Submitted, Told,
 };
+use lictor_api::state::servers::KnownServers;
 use lictor_catalog::Store;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope, News};

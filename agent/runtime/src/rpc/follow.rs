@@ -9,10 +9,11 @@ use crate::driver::dispatch::Dispatcher;
 use crate::http::pieces::Pieces;
 use bytes::Bytes;
 use hyper::body::Incoming;
-use lictor_api::forward::views::WATCHES_MAX;
-use lictor_api::forward::{self, Host as _, STALE};
+use lictor_api::cache::views::{self, WATCHES_MAX};
+use lictor_api::host::Host as _;
 use lictor_api::rpc::views::{Content, Duplex, Request, Update};
 use lictor_api::rpc::{self, AskedToFollow, BEAT, Failed, News};
+use lictor_api::state::cache::STALE;
 use lictor_catalog::{Scope, Store};
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -161,7 +162,7 @@ async fn tell(mut stream: impl Duplex<Bytes, AskedToFollow>, token: Arc<str>, di
                     return;
                 }
                 let (dispatcher, token) = (Arc::clone(&dispatcher), Arc::clone(&token));
-                waits.spawn(async move { forward::changes(&*dispatcher, &part, &token).await });
+                waits.spawn(async move { views::changes(&*dispatcher, &part, &token).await });
                 continue;
             }
         };

@@ -17,8 +17,8 @@ use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use lictor_api::forward::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
-use lictor_api::forward::{self, NotEnrolled, enrol};
+use lictor_api::port::enrol::{self, NotEnrolled};
+use lictor_api::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
     self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, MACHINE, Malformed, Message, Paths, Saved,
@@ -215,7 +215,7 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
     let body = request.into_body();
     Ok(match endpoint {
         Endpoint::Certificate => {
-            given(forward::certificate(&**dispatcher, &connection.message(body, ENROLMENT_MAX).await?))
+            given(enrol::certificate(&**dispatcher, &connection.message(body, ENROLMENT_MAX).await?))
         }
         Endpoint::Settings => {
             Box::pin(settings(connection.message(body, ENROLMENT_MAX).await?, machine, dispatcher)).await

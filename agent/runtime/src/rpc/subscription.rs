@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use lictor_api::forward::views;
+use lictor_api::cache::views;
 use lictor_api::rpc::views::{Duplex, Request, SUBSCRIBE, Update};
 use lictor_api::rpc::{self, CALL_MAX, Failed};
 use lictor_api::tasks::subscription::Subscriber;

@@ -10,7 +10,6 @@ use std::fmt::{self, Write as _};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use tracing::{Event, Level, Subscriber, field};
-use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
@@ -18,8 +17,8 @@ use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt as _};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
-use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{Layer as _, reload};
 
 /// Maximum length of a message or field in bytes.
 const FIELD_MAX: usize = 4 << 10;

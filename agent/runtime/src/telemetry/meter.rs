@@ -15,7 +15,8 @@ use lictor_api::http::usage::Usage;
 use lictor_base::metrics::{Counts, INTERVAL, Report, Row, Sample};
 use lictor_core::view::{CONSUL_LEVEL, View};
 use lictor_gossip::MemberStatus;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -184,7 +185,7 @@ pub struct Meter {
     kept: Mutex<Kept>,
     /// The agent's certificates, once they are read.
     pub tls: OnceLock<Arc<Tls>>,
-    pub(crate) wan: OnceLock<Arc<lictor_api::forward::wan::Federation>>,
+    pub(crate) wan: OnceLock<Arc<lictor_api::state::federation::Federation>>,
     pub(crate) conditions: Conditions,
 }
 

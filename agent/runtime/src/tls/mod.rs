@@ -16,7 +16,7 @@ use crate::telemetry::throttle::throttled;
 use arc_swap::ArcSwap;
 use faces::{Faces, Parts, ToServers};
 use files::{Found, Own};
-use lictor_api::forward::port::Peer;
+use lictor_api::port::Peer;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::{TlsConfig, TlsFace};
 use lictor_pki::explain;

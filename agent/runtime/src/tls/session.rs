@@ -4,7 +4,7 @@ use super::Tls;
 use super::faces::{ClientVerifier, Faces};
 use crate::os::clock;
 use lictor_api::ca::identity;
-use lictor_api::forward::port::Peer;
+use lictor_api::port::Peer;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use crate::production::Token;
 use crate::{Storm, tls};
 use lictor_api::acl::digest;
-use lictor_api::forward;
+use lictor_api::port::restore;
 use lictor_catalog::model::AclPolicy;
 use lictor_catalog::{AclCommand, AclRow, Command, Entry, Index, Store};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(super) fn restore(storm: &mut Storm) -> bool {
         storm.note(format!("server {node} restores the state at index {}", backup.index()));
     }
     let token = Token::Management.secret();
-    storm.world.spawn_own(node, async move |desk| forward::restore::restore(&*desk, &backup, &token).await);
+    storm.world.spawn_own(node, async move |desk| restore::restore(&*desk, &backup, &token).await);
     true
 }
 

@@ -3,7 +3,7 @@
 use super::convergence;
 use crate::{Endpoint, MS, SECOND, Setup, World, dns};
 use lictor_api::call::Method;
-use lictor_api::forward::Host as _;
+use lictor_api::host::Host as _;
 use lictor_consensus::{self as consensus, Algorithm};
 use serde_json::json;
 use std::time::Duration;

@@ -140,7 +140,7 @@ impl Client {
         let index = response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
         let missing_rule = missing_rule(&response);
         let filtered = response.headers().get("x-consul-results-filtered-by-acls").is_some_and(|value| value == "true");
-        let has_conditions = response.headers().contains_key(lictor_api::forward::troubles::COMPLETED);
+        let has_conditions = response.headers().contains_key(lictor_api::dispatch::troubles::COMPLETED);
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|error| failure(&address, &error))? {
             if body.len() + chunk.len() > BODY_MAX {

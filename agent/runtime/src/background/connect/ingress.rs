@@ -6,7 +6,7 @@
 use super::leaves::{PAUSE, blocking_get};
 use crate::driver::dispatch::Dispatcher;
 use lictor_api::call::{Call, LeafRead};
-use lictor_api::forward::Host as _;
+use lictor_api::host::Host as _;
 use lictor_catalog::Store;
 use lictor_catalog::mesh::{ConfigEntry, IngressGateway, Kind};
 use lictor_catalog::model::ServiceKind;

@@ -9,7 +9,7 @@ use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
 use lictor_api::ca::authority;
 use lictor_api::call::{Call, LeafRead, Method, Params, Reply};
-use lictor_api::forward::Host as _;
+use lictor_api::host::Host as _;
 use lictor_api::http::answer;
 use lictor_api::http::connect::{read_signed, signing_call};
 use lictor_api::http::wire::{self, Leaf};

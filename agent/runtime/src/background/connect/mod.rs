@@ -8,7 +8,7 @@ use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
 use lictor_api::ca::authority::FIRST_SERIAL;
 use lictor_api::ca::rotation;
-use lictor_api::forward::Host as _;
+use lictor_api::host::Host as _;
 use lictor_api::tasks;
 use lictor_catalog::model::Signing;
 use lictor_config::signing::CaSettings;

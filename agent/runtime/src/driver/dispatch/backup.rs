@@ -6,12 +6,14 @@ use crate::http::pieces::{self, Pieces};
 use crate::os::clock;
 use hyper::body::Incoming;
 use lictor_api::call::{Consistency, Reply};
-use lictor_api::forward::walk::{CALL_TIMEOUT, ask_each, budget_ms, deadline, elsewhere, repeat, trusted};
-use lictor_api::forward::{self, Attempt, Host as _, Operation, wan};
+use lictor_api::forward::{self, CALL_TIMEOUT, ask_each, budget_ms, deadline, elsewhere, repeat, trusted};
+use lictor_api::host::{Attempt, Host as _, Operation};
 use lictor_api::http::answer::Freshness;
 use lictor_api::http::wire;
+use lictor_api::port::restore;
 use lictor_api::rpc::wan::{RELAY_SAVE, SAVE, WanError};
 use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
+use lictor_api::{authorize, wan};
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_core::archive::{self, ARCHIVE_MAX};
@@ -97,7 +99,7 @@ impl Dispatcher {
         if !self.facts().config.server || view.leader.is_some() || view.store.index() == Index(0) {
             return Err(Unserved::NotCaughtUp);
         }
-        Ok(forward::may_save(self, &view, token).map(|()| saved(view, Consistency::Stale)))
+        Ok(authorize::may_save(self, &view, token).map(|()| saved(view, Consistency::Stale)))
     }
 
     /// Saves the catalog for another agent, on behalf of a client with this token.
@@ -131,7 +133,9 @@ impl Dispatcher {
             Ok(None) => {
                 return match trusted(self, view, consistency, deadline).await {
                     // The agent that was called may know no tokens, or only what it was told of them a while ago.
-                    Ok(view) => Attempt::Done(forward::may_save(self, &view, token).map(|()| saved(view, consistency))),
+                    Ok(view) => {
+                        Attempt::Done(authorize::may_save(self, &view, token).map(|()| saved(view, consistency)))
+                    }
                     Err(why) => Attempt::Unserved(why),
                 };
             }
@@ -160,7 +164,7 @@ impl Dispatcher {
             Ok(Err(unfit)) => return Reply::text(500, format!("{unfit}; nothing was changed")),
             Err(lost) => return Reply::text(500, lost.to_string()),
         };
-        match forward::restore::restore(self, &store, &self.speakers.secret_for(token)).await {
+        match restore::restore(self, &store, &self.speakers.secret_for(token)).await {
             Ok(()) => {
                 tracing::info!(index = %store.index(), "a snapshot was restored");
                 let Some(report) = report else { return Reply::empty(200) };

@@ -5,7 +5,7 @@ use crate::rpc::client::Client;
 use crate::rpc::lines::Class;
 use crate::rpc::{Frames, frame};
 use bytes::Bytes;
-use lictor_api::forward::port::MESSAGE_MAX;
+use lictor_api::port::MESSAGE_MAX;
 use lictor_api::rpc::{self, Answered, CALL_MAX, CALLS, Failed, Forwarded};
 use lictor_core::unserved::Unserved;
 use std::collections::HashMap;

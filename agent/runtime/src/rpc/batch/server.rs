@@ -10,7 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http_body_util::Either;
 use hyper::body::Incoming;
-use lictor_api::forward::port::{MESSAGE_MAX, PortError, Unary};
+use lictor_api::port::{MESSAGE_MAX, PortError, Unary};
 use lictor_api::rpc::{Answered, Message};
 use lictor_core::unserved::Unserved;
 use std::sync::Arc;

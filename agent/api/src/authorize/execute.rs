@@ -1,0 +1,82 @@
+//! The one place where a caller's command enters the log: authorized before, and its outcome filtered after.
+
+use super::Filtered;
+use crate::acl::{self, May, Speaker, Who};
+use crate::call::Consistency;
+use crate::forward::trusted;
+use crate::host::Host;
+use lictor_base::time::Instant;
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::{Authorizer, Command, Outcome, Store};
+use lictor_core::effect::Answer;
+use std::cell::Cell;
+
+/// What permits a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Grant {
+    /// The rules of the caller's token.
+    Token,
+    /// A credential that the handler has verified, as in a login.
+    Handler,
+}
+
+/// Executes a command at the leader. The error is the log's answer, if that is not an outcome.
+pub(crate) async fn execute<H: Host>(
+    host: &H,
+    command: Command,
+    speaker: &Speaker,
+    grant: Grant,
+    deadline: Instant,
+) -> Result<Filtered<Outcome>, Answer> {
+    let filtered = |outcome| Ok(Filtered::outcome(outcome, &speaker.may));
+    let is_writer = match authorize(&host.view().store, &command, speaker, grant) {
+        Ok(is_writer) => is_writer,
+        Err(refusal) => return filtered(refusal),
+    };
+    // Anyone could fill the log with commands that need no write permission, such as ending an unknown session.
+    if !is_writer {
+        let view = trusted(host, host.view(), Consistency::Default, deadline).await.map_err(Answer::Unserved)?;
+        if let Some(outcome) =
+            authorize(&view.store, &command, speaker, grant).err().or_else(|| no_op(&view.store, &command))
+        {
+            return filtered(outcome);
+        }
+    }
+    match host.write(command, deadline).await {
+        Answer::Applied(outcome) => filtered(outcome),
+        other => Err(other),
+    }
+}
+
+/// Returns whether the command uses a write permission. The error is the outcome of a denied command.
+fn authorize(store: &Store, command: &Command, speaker: &Speaker, grant: Grant) -> Result<bool, Outcome> {
+    if grant == Grant::Handler || speaker.who == Who::Anyone {
+        return Ok(grant == Grant::Token);
+    }
+    let recorder = WriteRecorder { may: &speaker.may, used: Cell::new(false) };
+    command.permit(store, &recorder).map_err(|denied| acl::refusal(denied, speaker))?;
+    Ok(recorder.used.get())
+}
+
+/// The outcome of a command that would change nothing.
+fn no_op(store: &Store, command: &Command) -> Option<Outcome> {
+    // The leader refuses a command above the feature level before it enters the log.
+    let applied = (command.level() <= store.feature_level()).then(|| store.dry_run(command.clone()))?;
+    (!applied.touched.all && applied.touched.watches.is_empty()).then_some(applied.outcome)
+}
+
+/// Records whether a write permission was granted.
+struct WriteRecorder<'a> {
+    may: &'a May,
+    used: Cell<bool>,
+}
+
+impl Authorizer for WriteRecorder<'_> {
+    fn allows(&self, access: Access, resource: Resource, name: &str) -> bool {
+        let allowed = self.may.allows(access, resource, name);
+        if allowed && matches!(access, Access::Write | Access::WriteBelow) {
+            self.used.set(true);
+        }
+        allowed
+    }
+}

@@ -1,0 +1,304 @@
+//! Access control on the way of a call: who makes it, and whether that may have done what the call asks for.
+//!
+//! The server that serves a call decides, by what it knows. One that follows may not have heard yet of a token or rule, so
+//! it asks a quorum before it refuses. Without one it reports its age, so that a client agent can ask another server.
+
+mod execute;
+mod filtered;
+mod submit;
+
+pub(crate) use execute::{Grant, execute};
+pub(crate) use filtered::Filtered;
+pub(crate) use submit::step;
+pub use submit::{By, submit, submit_forwarded};
+
+use crate::acl::{self, May, Speaker, Stranger};
+use crate::call::{Act, Read, Reply, Subject};
+use crate::forward::{Way, current, servers};
+use crate::host::{Attempt, Host};
+use crate::http::acl::{MISSING_RULE, denied, stranger};
+use crate::http::answer;
+use crate::http::route::Permission;
+use crate::rpc::views::IDENTIFY;
+use crate::rpc::{self, Told};
+use lictor_catalog::acl::{Access, Denied, Resource, Right};
+use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, query};
+use lictor_core::view::View;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The same for its DNS token.
+pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
+
+/// How long a server may take to say who has a token before the next one is asked.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(900);
+/// Maximum number of servers that are asked for one token.
+const SERVERS_MAX: usize = 5;
+
+/// Who speaks with this secret, by what this server knows.
+///
+/// # Errors
+/// [`Stranger`].
+pub fn identify_here<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
+    let speakers = host.speakers();
+    match speakers.without_catalog(secret)? {
+        Some(known) => Ok(known),
+        None => speakers.identify(view.store.acl(), secret, host.unix_ms()),
+    }
+}
+
+/// What this token may see of a part of the catalog, by what this server knows. A prepared query may speak for those who run
+/// it.
+///
+/// # Errors
+/// [`Stranger`].
+pub(crate) fn reader<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<May, Stranger> {
+    let own = match scope {
+        Scope::Prepared(name) => own_token(&view.store, name),
+        _ => None,
+    };
+    Ok(identify_here(host, view, own.as_deref().unwrap_or(token))?.may.clone())
+}
+
+/// The secret with which a prepared query speaks for those who run it.
+fn own_token(store: &Store, query: &str) -> Option<String> {
+    query::resolve(store, query).map(|query| query.token).filter(|token| !token.is_empty())
+}
+
+/// Who speaks with this secret, by what this server knows or others told this agent.
+///
+/// # Errors
+/// [`Stranger`].
+pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
+    Ok(resolve(host, view, secret).await?.unwrap_or_else(|| {
+        let cached = host.speakers().told(secret, host.now(), host.unix_ms());
+        host.speakers().without_servers(secret, cached.map(|(speaker, _)| speaker), host.unix_ms())
+    }))
+}
+
+/// As [`identify`], but `None` where `down_policy` has to decide.
+pub(crate) async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
+    let speakers = host.speakers();
+    if let Some(known) = speakers.without_catalog(secret)? {
+        return Ok(Some(known));
+    }
+    if host.facts().config.server {
+        if let Some(ahead) = servers_ahead(host, view)
+            && let Some((response, Duration::ZERO)) = Box::pin(freshest_identity(host, ahead, secret)).await
+        {
+            return Ok(Some(Arc::new(response?.into())));
+        }
+        return speakers.identify(view.store.acl(), secret, host.unix_ms()).map(Some);
+    }
+    let requested = host.now();
+    if let Some((speaker, true)) = speakers.told(secret, requested, host.unix_ms()) {
+        return Ok(Some(speaker));
+    }
+    // Boxed, so that a cache miss does not make every waiting query larger.
+    let response = Box::pin(freshest_identity(host, servers(host), secret)).await;
+    response.and_then(|(response, age)| speakers.admit(secret, response, requested, age, host.unix_ms())).transpose()
+}
+
+/// Whom to ask about tokens, if this server may have missed changes: it is catching up, has a full disk, or has stalled.
+fn servers_ahead<H: Host>(host: &H, view: &View) -> Option<Vec<SocketAddr>> {
+    let leader = view.leader.as_ref().filter(|_| !view.caught_up || view.is_outdated(host.now()))?.rpc;
+    // A leader that has stalled does not know its successor.
+    Some(if view.leading {
+        servers(host).into_iter().filter(|server| *server != leader).collect()
+    } else {
+        vec![leader]
+    })
+}
+
+/// Resolves a token at the first server that a quorum confirms, else at the one with the lowest age.
+async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: &str) -> Option<(Told, Duration)> {
+    let mut responses = Vec::new();
+    for server in servers.into_iter().take(SERVERS_MAX) {
+        let response = match host.request(server, IDENTIFY, rpc::encode(&secret), IDENTIFY_TIMEOUT).await {
+            Ok(Some(response)) => rpc::decode(&response).ok(),
+            // Earlier releases report no age.
+            Ok(None) => host.identify(server, secret, IDENTIFY_TIMEOUT).await.ok().map(|told| (told, Duration::ZERO)),
+            Err(_) => None,
+        };
+        if response.as_ref().is_some_and(|(_, age)| age.is_zero()) {
+            return response;
+        }
+        responses.extend(response);
+    }
+    responses.into_iter().min_by_key(|(_, age)| *age)
+}
+
+/// Whether the client with this token may have a backup, by what this server knows. It holds all secrets.
+///
+/// # Errors
+/// The refusal.
+pub fn may_save<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), String> {
+    permitted_here(host, view, secret, Resource::Acl, "")
+}
+
+/// Whether the agent with this token may speak for this node, by what this server knows.
+///
+/// # Errors
+/// The refusal.
+pub(crate) fn may_register<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
+    permitted_here(host, view, secret, Resource::Node, node)?;
+    // Rules are case-sensitive, and the catalog is not.
+    permitted_here(host, view, secret, Resource::Node, view.store.node(node).map_or(node, |row| &row.name))
+}
+
+fn permitted_here<H: Host>(host: &H, view: &View, secret: &str, what: Resource, name: &str) -> Result<(), String> {
+    if !host.speakers().enabled() {
+        return Ok(());
+    }
+    let speaker = identify_here(host, view, secret).map_err(|stranger| stranger.to_string())?;
+    speaker.may.ask(Access::Write, what, name).map_err(|right| speaker.lacks(&right))
+}
+
+/// The client of a call, if it may use the route at all, and the newest view that had to be looked at to tell.
+///
+/// # Errors
+/// The attempt's result: a refusal, or that this server does not know enough to tell.
+pub(crate) async fn admitted<H: Host>(
+    host: &H,
+    mut view: Arc<View>,
+    way: &Way<'_>,
+) -> Result<(Arc<Speaker>, Arc<View>), Attempt<Reply>> {
+    if !host.speakers().enabled() || way.route.permission == Permission::Open {
+        return Ok((host.speakers().anyone(), view));
+    }
+    let mut asked = !host.facts().config.server || view.leading;
+    loop {
+        let refused = match identify(host, &view, &way.secret).await {
+            Ok(speaker) => {
+                let node = &host.facts().node_name;
+                match way.route.permission.permit(&speaker.may, node, &way.rest) {
+                    Ok(()) => return Ok((speaker, view)),
+                    Err(right) => denied(&speaker, &right, way.route.permission),
+                }
+            }
+            Err(why) => stranger(why, way.route.permission),
+        };
+        if std::mem::replace(&mut asked, true) {
+            return Err(Attempt::Done(refused));
+        }
+        match current(host, way.deadline).await {
+            Ok(newer) => view = newer,
+            // Entries may have arrived meanwhile.
+            Err(_) if view.caught_up => view = host.view(),
+            Err(why) => return Err(Attempt::Unserved(why)),
+        }
+    }
+}
+
+/// Prepares a read for this client: it may ask this, and sees what it may.
+///
+/// # Errors
+/// The refusal.
+pub(crate) async fn admit_read<H: Host>(
+    host: &H,
+    view: &View,
+    read: &mut Read,
+    speaker: &Speaker,
+    permission: Permission,
+) -> Result<(), Reply> {
+    let speakers = host.speakers();
+    if !speakers.enabled() {
+        return Ok(());
+    }
+    read.may = speaker.may.clone();
+    let Subject::Catalog(query) = &read.subject else { return Ok(()) };
+    query
+        .permit(&view.store, &speaker.may, speakers.config().list_keys)
+        .map_err(|refused| refused_read(refused, speaker, permission))?;
+    if let Query::Execute(execution) = query
+        && let Some(token) = own_token(&view.store, &execution.name)
+    {
+        read.may = identify(host, view, &token).await.map_err(|why| stranger(why, permission))?.may.clone();
+    }
+    Ok(())
+}
+
+/// Whether a client may still see what its read has waited for: its token may have ended or changed meanwhile. If its rights
+/// are others now, the read has them, and is to be carried out again.
+///
+/// # Errors
+/// The refusal.
+pub(crate) async fn still_admitted<H: Host>(
+    host: &H,
+    view: &View,
+    read: &mut Read,
+    way: &Way<'_>,
+) -> Result<bool, Reply> {
+    if !host.speakers().enabled() || way.route.permission == Permission::Open {
+        return Ok(true);
+    }
+    let before = std::mem::take(&mut read.may);
+    let speaker = identify(host, view, &way.secret).await.map_err(|why| stranger(why, way.route.permission))?;
+    admit_read(host, view, read, &speaker, way.route.permission).await?;
+    Ok(read.may == before)
+}
+
+fn refused_read(refused: Denied, speaker: &Speaker, permission: Permission) -> Reply {
+    match refused {
+        Denied::Lacks(right) => denied(speaker, &right, permission),
+        Denied::Operations(lacking) => {
+            let told = |(at, right): (usize, Right)| (at, speaker.lacks(&right));
+            let rule = lacking.first().map(|(_, right)| right.rule().to_string()).unwrap_or_default();
+            answer::refused_looks(lacking.into_iter().map(told)).with(MISSING_RULE, rule)
+        }
+        Denied::Unknown(_) | Denied::Leader => Reply::text(403, "Permission denied"),
+    }
+}
+
+/// Lets an operator make another first token who has access to the files of the leader.
+///
+/// # Errors
+/// The refusal, if the file says another index than that of the last one.
+pub(crate) fn reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), Reply> {
+    let since = host.view().store.acl().bootstrapped();
+    let AclCommand::Bootstrap { reset, .. } = command else { return Ok(()) };
+    match host.reset_file(since).filter(|_| since != Index(0)) {
+        Some(said) if said != since => {
+            let why = format!("Invalid bootstrap reset index (specified {said}, reset index: {since})");
+            Err(Reply::text(500, why))
+        }
+        said => {
+            *reset = said;
+            Ok(())
+        }
+    }
+}
+
+/// Whether this client may have the agent do something.
+///
+/// # Errors
+/// The refusal.
+pub(crate) fn admit_act<H: Host>(host: &H, act: &Act, speaker: &Speaker, permission: Permission) -> Result<(), Reply> {
+    if !host.speakers().enabled() {
+        return Ok(());
+    }
+    let permitted = match act {
+        Act::Local(change) => acl::permit_change(change, &host.local(), &speaker.may),
+        Act::RunCheck(check) => acl::permit_run(check, &host.local(), &speaker.may),
+        // What their routes need was there.
+        Act::Fire(_)
+        | Act::Join(_)
+        | Act::JoinConfigured(_)
+        | Act::Reload { .. }
+        | Act::Leave
+        | Act::ForceLeave { .. }
+        | Act::JoinWan { .. }
+        | Act::ForceLeaveWan { .. }
+        | Act::Keys(_)
+        | Act::TransferLeadership(_)
+        | Act::RemoveServer(_)
+        | Act::Recover(_)
+        | Act::SetToken { .. }
+        | Act::Resync
+        | Act::AnnounceConditions(_)
+        | Act::EndSearch
+        | Act::Turn => Ok(()),
+    };
+    permitted.map_err(|right| denied(speaker, &right, permission))
+}

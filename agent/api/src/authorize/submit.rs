@@ -1,0 +1,116 @@
+//! Commands that no call asks for, such as those of anti-entropy, on their way to the leader.
+
+use super::{Filtered, Grant, execute, identify_here};
+use crate::acl::{self, May};
+use crate::call::Consistency;
+use crate::forward::{
+    CALL_TIMEOUT, ask_each, budget_ms, deadline, elsewhere, not_applied, place_write, repeat, trusted,
+};
+use crate::host::{Attempt, Host, Operation};
+use crate::rpc::{Failed, Submission, Submitted};
+use lictor_base::time::Instant;
+use lictor_catalog::{Command, Outcome};
+use lictor_core::effect::Pushed;
+use lictor_core::unserved::Unserved;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Whose rights a command needs that no call asks for.
+#[derive(Clone, Copy, Debug)]
+pub enum By<'a> {
+    /// None: the leader itself wants it.
+    Leader,
+    /// Those of the token with this secret.
+    Token(&'a str),
+}
+
+/// Applies a command through the leader, wherever it is. It may be applied twice, which is safe for those of
+/// anti-entropy. `held` is called once if the first attempt fails.
+pub async fn submit<H: Host>(host: &H, command: Command, by: By<'_>, held: impl Fn() + Sync) -> Pushed {
+    let until = host.now() + CALL_TIMEOUT;
+    let told = AtomicBool::new(false);
+    let attempt = async || {
+        let attempt = propose(host, &command, by, 0, until).await;
+        if !matches!(attempt, Attempt::Done(_)) && !told.swap(true, Ordering::Relaxed) {
+            held();
+        }
+        attempt
+    };
+    match repeat(host, 0, Operation::Repeatable, attempt).await {
+        Ok(Some(outcome)) => Pushed::Applied(outcome.into_inner()),
+        Ok(None) | Err(_) => Pushed::Failed,
+    }
+}
+
+/// As [`submit`], for a command that a client waits for; `None` if it is unknown whether it was applied.
+pub(crate) async fn step<H: Host>(host: &H, command: &Command, by: By<'_>) -> Result<Option<Outcome>, Unserved> {
+    let until = host.now() + CALL_TIMEOUT;
+    Ok(repeat(host, 0, Operation::Repeatable, || propose(host, command, by, 0, until)).await?.map(Filtered::into_inner))
+}
+
+/// Applies a command that another agent forwarded. It is tried once: the origin repeats it.
+pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Submitted {
+    let Submission { command, hops, budget_ms, token } = submission;
+    match propose(host, &command, By::Token(&token), hops, deadline(host, budget_ms)).await {
+        Attempt::Done(outcome) => Submitted::Applied(outcome.into_inner()),
+        Attempt::Unserved(why) => Submitted::Unserved(why),
+        Attempt::Lost => Submitted::Unknown,
+    }
+}
+
+/// One attempt at a command: here, if this server leads, else at the leader.
+async fn propose<H: Host>(
+    host: &H,
+    command: &Command,
+    by: By<'_>,
+    hops: u8,
+    deadline: Instant,
+) -> Attempt<Filtered<Outcome>> {
+    let servers = match elsewhere(host, place_write(&host.view()), hops) {
+        Ok(Some(servers)) => servers,
+        Ok(None) => return propose_here(host, command, by, deadline).await,
+        Err(why) => return Attempt::Unserved(why),
+    };
+    let token = match by {
+        By::Leader => String::new(),
+        By::Token(token) => token.to_owned(),
+    };
+    let budget_ms = budget_ms(host, deadline);
+    let submission = Submission { command: command.clone(), hops: hops + 1, budget_ms, token };
+    let asked = ask_each(servers, Operation::Repeatable, |server| propose_at(host, &submission, server));
+    asked.await.unwrap_or(Attempt::Unserved(Unserved::Unreachable))
+}
+
+async fn propose_here<H: Host>(
+    host: &H,
+    command: &Command,
+    by: By<'_>,
+    deadline: Instant,
+) -> Attempt<Filtered<Outcome>> {
+    let speaker = match by {
+        By::Leader => Ok(host.speakers().anyone()),
+        By::Token(secret) => identify_here(host, &host.view(), secret),
+    };
+    match speaker {
+        Ok(speaker) => execute(host, command.clone(), &speaker, Grant::Token, deadline)
+            .await
+            .map_or_else(|answer| not_applied(&answer), Attempt::Done),
+        // A leader without a lease may have a successor that knows the token.
+        Err(stranger) => match trusted(host, host.view(), Consistency::Default, deadline).await {
+            Ok(_) => Attempt::Done(Filtered::outcome(acl::unknown(stranger), &May::nothing())),
+            Err(why) => Attempt::Unserved(why),
+        },
+    }
+}
+
+async fn propose_at<H: Host>(
+    host: &H,
+    submission: &Submission,
+    server: SocketAddr,
+) -> Result<Attempt<Filtered<Outcome>>, Failed> {
+    host.forward_command(server, submission).await.map(|submitted| match submitted {
+        Submitted::Applied(outcome) => Attempt::Done(Filtered::relayed(outcome)),
+        Submitted::Unserved(why) => Attempt::Unserved(why),
+        Submitted::Unknown => Attempt::Lost,
+    })
+}

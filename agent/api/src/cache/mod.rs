@@ -1,0 +1,6 @@
+//! Fills the client cache.
+
+pub mod lookup;
+pub mod remote;
+pub mod rows;
+pub mod views;

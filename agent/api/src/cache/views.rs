@@ -1,0 +1,234 @@
+//! The server's side of the client cache: versioned views, subscriptions to them, and token look-ups.
+
+use super::rows;
+use crate::acl::May;
+use crate::authorize;
+use crate::call::{Blocking, Consistency, Encoding, Read, Subject};
+use crate::forward::recent_view;
+use crate::host::{ClusterMember, Host};
+use crate::hub::{Found, Unheard};
+use crate::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
+use crate::rpc::{self, AskedToFollow, News, Told, write_news};
+use bytes::Bytes;
+use futures_util::future::{AbortHandle, Abortable, Either, select};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use lictor_catalog::{Index, Scope};
+use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a watch waits before it is evaluated again. With ACLs it is their TTL, so that changed policies apply.
+const REEVALUATE: Duration = Duration::from_secs(600);
+/// The lower bound of that time, as the TTL may be 0.
+const REEVALUATE_MIN: Duration = Duration::from_secs(1);
+/// Maximum number of open requests of one subscriber: twice the number of views that it caches.
+pub const WATCHES_MAX: usize = 8192;
+
+fn stamp<H: ClusterMember>(host: &H, view: &View, age: Duration) -> Stamp {
+    let history = host.cluster().map(|cluster| History { cluster, restore: view.store.last_restore() });
+    Stamp { history, index: Some(view.store.index()), age }
+}
+
+/// Content, and the state that it was read from.
+struct Response {
+    view: Arc<View>,
+    content: Content,
+    rows: Bytes,
+}
+
+impl Response {
+    const fn without_rows(view: Arc<View>, content: Content) -> Self {
+        Self { view, content, rows: Bytes::new() }
+    }
+
+    fn encode<H: ClusterMember>(self, host: &H, token: &str, request: u64, age: Duration) -> Bytes {
+        let (content, rows, token_expires_ms) = match authorize::identify_here(host, &self.view, token) {
+            Ok(caller) => (self.content, self.rows, caller.expires_ms),
+            Err(_) => (Content::UnknownToken, Bytes::new(), None),
+        };
+        rpc::encode_with_rows(
+            &Update { request, stamp: stamp(host, &self.view, age), token_expires_ms, content },
+            &rows,
+        )
+    }
+}
+
+pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> Result<Bytes, Unserved> {
+    let ViewRequest { sent, scope, token, max_age } = request;
+    let (view, age) = recent_view(host, max_age).await?;
+    if scope.estimate_size(&view.store) >= host.thresholds().large {
+        // The hub has this state or a later one, and shares the work between agents.
+        let watch = AskedToFollow { scope: scope.clone(), known: None };
+        let response = next_change(host, &watch, &token, Format::Deltas).await;
+        // Agents depend on fetches when there is no room for their watches.
+        if let Some(response) = response.filter(|response| !matches!(response.content, Content::Overloaded(_))) {
+            return Ok(response.encode(host, &token, sent, age));
+        }
+    }
+    let response = match rows::filtered(host, &view, &scope, &token) {
+        Ok(rows) => {
+            let content = Content::Rows { scope, whole: true, fingerprint: rows.fingerprint().unwrap_or_default() };
+            Response { view, content, rows: rows.encode(None) }
+        }
+        Err(_) => Response::without_rows(view, Content::Denied(scope)),
+    };
+    Ok(response.encode(host, &token, sent, age))
+}
+
+pub(crate) async fn identify<H: Host>(host: &H, secret: &str) -> Result<(Told, Duration), Unserved> {
+    let (view, age) = recent_view(host, Duration::ZERO).await?;
+    Ok((host.speakers().look_up(view.store.acl(), secret, host.unix_ms()), age))
+}
+
+pub(crate) fn registration<H: ClusterMember>(host: &H, node: Option<&str>) -> Result<Registration, Unserved> {
+    let view = host.view();
+    let node = node.and_then(|node| view.store.node(node)).map(|node| node.create_index);
+    let stamp = stamp(host, &view, view.age(host.now()));
+    view.caught_up.then_some(Registration { stamp, node }).ok_or(Unserved::NotCaughtUp)
+}
+
+/// Serves [`rpc::views::SUBSCRIBE`], until the stream fails or this server cannot serve it.
+pub async fn subscription<H: ClusterMember>(host: &H, token: &str, mut stream: impl Duplex<Bytes, Request>) {
+    let mut pending = FuturesUnordered::new();
+    let mut watches: HashMap<Scope, AbortHandle> = HashMap::new();
+    while pending.len().max(watches.len()) <= WATCHES_MAX {
+        let event = match select(pending.next(), pin!(stream.receive())).await {
+            Either::Left((Some(response), _)) => Either::Left(response),
+            Either::Left((None, request)) => Either::Right(request.await),
+            Either::Right((request, _)) => Either::Right(request),
+        };
+        match event {
+            Either::Right(Err(_)) => return,
+            Either::Right(Ok(request)) => {
+                let (handle, registration) = AbortHandle::new_pair();
+                if let Request::Watch { view, .. } = &request
+                    && let Some(replaced) = watches.insert(view.scope.clone(), handle)
+                {
+                    replaced.abort();
+                }
+                pending.push(Abortable::new(respond(host, token, request), registration));
+            }
+            Either::Left(first) => {
+                let ready = std::iter::once(first).chain(std::iter::from_fn(|| pending.next().now_or_never()?));
+                let Some(mut ready) = ready.flatten().collect::<Option<Vec<(u64, Response)>>>() else { return };
+                // A heartbeat vouches for the watches that are still open, so it must not overtake their updates.
+                ready.sort_by_key(|(_, response)| response.content == Content::Unchanged);
+                for (request, response) in ready {
+                    let age = response.view.age(host.now());
+                    if stream.send(response.encode(host, token, request, age)).await.is_err() {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The response to a subscriber's request, with the time of the request. `None`: this server cannot serve it.
+async fn respond<H: Host>(host: &H, token: &str, request: Request) -> Option<(u64, Response)> {
+    match request {
+        Request::Watch { sent, view, min_index } => {
+            host.reach(min_index, host.now() + REEVALUATE).await.then_some(())?;
+            Some((sent, next_change(host, &view, token, Format::Deltas).await?))
+        }
+        Request::Heartbeat { sent } => {
+            let view = Some(host.view()).filter(|view| view.caught_up)?;
+            // When this returns, the hub has woken every watch that `view` changes.
+            wait(host, Subject::Barrier, 0, May::default(), Duration::ZERO).await.ok()?;
+            Some((sent, Response::without_rows(view, Content::Unchanged)))
+        }
+    }
+}
+
+/// What a subscriber can apply.
+#[derive(Clone, Copy)]
+enum Format {
+    /// Only new rows, as on `/follow`.
+    Rows,
+    Deltas,
+}
+
+impl Format {
+    fn subject(self, AskedToFollow { scope, known }: &AskedToFollow) -> Subject {
+        match self {
+            Self::Rows => Subject::Part { scope: scope.clone(), since: known.unwrap_or_default().1 },
+            Self::Deltas => Subject::View { scope: scope.clone(), known: *known },
+        }
+    }
+
+    /// The content and rows of the hub's answer about [`Self::subject`].
+    fn content(self, watch: &AskedToFollow, version: u64, body: &Bytes) -> Option<(Content, Bytes)> {
+        let (nodes, rows) = match self {
+            Self::Rows => (None, &body[..]),
+            Self::Deltas => postcard::take_from_bytes(body).ok()?,
+        };
+        let scope = watch.scope.clone();
+        let content = match nodes {
+            Some(nodes) => Content::Delta { scope, version, nodes },
+            None => Content::Rows { scope, whole: watch.known.is_none(), fingerprint: version },
+        };
+        Some((content, body.slice_ref(rows)))
+    }
+}
+
+/// Waits until a view differs from what the client has. `None`: this server cannot serve it.
+async fn next_change<H: Host>(host: &H, watch: &AskedToFollow, token: &str, format: Format) -> Option<Response> {
+    let AskedToFollow { scope, known } = watch;
+    let acl = host.speakers().config();
+    let timeout = if acl.enabled { acl.ttl.max(REEVALUATE_MIN) } else { REEVALUATE };
+    let mut view = Some(host.view()).filter(|view| view.caught_up)?;
+    loop {
+        let Ok(may) = authorize::reader(host, &view, scope, token) else {
+            return Some(Response::without_rows(view, Content::Denied(scope.clone())));
+        };
+        // A waiting watch must not keep an old catalog in memory.
+        drop(view);
+        let found = match wait(host, format.subject(watch), known.unwrap_or_default().0, may.clone(), timeout).await {
+            Ok(found) => found,
+            Err(Unheard::Full(_)) => {
+                return Some(Response::without_rows(host.view(), Content::Overloaded(scope.clone())));
+            }
+            Err(_) => return None,
+        };
+        view = found.view;
+        let version = found.index.0;
+        // The permissions may have changed during the wait.
+        if known.is_none_or(|(known, _)| known != version) && authorize::reader(host, &view, scope, token) == Ok(may) {
+            let (content, rows) = format.content(watch, version, &found.encoded.body)?;
+            return Some(Response { view, content, rows });
+        }
+    }
+}
+
+async fn wait<H: Host>(
+    host: &H,
+    subject: Subject,
+    version: u64,
+    may: May,
+    timeout: Duration,
+) -> Result<Found, Unheard> {
+    let read = Read {
+        subject,
+        encoding: Encoding::default(),
+        consistency: Consistency::Stale,
+        blocking: Some(Blocking { min_index: Index(version), wait: timeout }),
+        may,
+    };
+    host.wait(&read, host.now() + timeout).await
+}
+
+/// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it. `None`:
+/// this server cannot serve it.
+pub async fn changes<H: Host>(host: &H, followed: &AskedToFollow, token: &str) -> Option<Bytes> {
+    let Response { view, content, rows } = next_change(host, followed, token, Format::Rows).await?;
+    let news = match content {
+        Content::Rows { scope, whole, fingerprint } => News::Changed { scope, whole, fingerprint },
+        _ if authorize::identify_here(host, &view, token).is_err() => News::Unknown,
+        _ => News::Refused { scope: followed.scope.clone() },
+    };
+    Some(write_news(&news, &rows))
+}

@@ -1,0 +1,85 @@
+//! The gossip keys of all datacenters.
+//!
+//! Each datacenter changes its keys atomically, but not all together. So a change begins only if every member everywhere
+//! could make it: servers that seal with a key that others lack would split the WAN pool.
+
+use crate::authorize;
+use crate::call::{Act, Reply};
+use crate::forward::{CALL_TIMEOUT, Way, pass};
+use crate::host::{Attempt, Host};
+use crate::http::keyring::{self, Pool};
+use crate::rpc::wan::{Keys, Request, WanError};
+use crate::wan::{federated, federated_servers, outgoing_token, request};
+use futures_util::future::join_all;
+use lictor_catalog::Authorizer as _;
+use lictor_catalog::acl::{Access, Resource};
+use lictor_core::effect::{Answer, Holder};
+use lictor_core::unserved::Unserved;
+use lictor_gossip::{KeyOrder, KeyRefused};
+
+pub(super) async fn respond<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
+    let facts = host.facts();
+    let Some(federation) = federated(host) else {
+        return pass(host, way, federated_servers(host)).await;
+    };
+    let datacenters = [vec![facts.config.datacenter.clone()], federation.by_distance()].concat();
+    let order = match keyring::order(way.call, &datacenters) {
+        Ok(order) => order,
+        Err(refusal) => return Attempt::Done(refusal),
+    };
+    let mut pools = everywhere(host, &datacenters, &KeyOrder::List, &way.secret).await;
+    if order != KeyOrder::List {
+        pools.iter_mut().flat_map(|pool| pool.holders.iter_mut().flatten()).for_each(|holder| try_out(&order, holder));
+        if pools.iter().all(Pool::is_complete) {
+            pools = everywhere(host, &datacenters, &order, &way.secret).await;
+        }
+    }
+    Attempt::Done(keyring::of_datacenters(&pools, order == KeyOrder::List, facts, way.call))
+}
+
+/// Replaces a member's keys by the reason for which it would refuse an order.
+fn try_out(order: &KeyOrder, holder: &mut Holder) {
+    let refusal = match &holder.keys {
+        Ok(keys) => order.check(keys).err(),
+        Err(why) => (*why == KeyRefused::Empty.to_string()).then_some(KeyRefused::Off),
+    };
+    if let Some(refusal) = refusal {
+        holder.keys = Err(refusal.to_string());
+    }
+}
+
+/// This datacenter comes first.
+async fn everywhere<H: Host>(host: &H, datacenters: &[String], order: &KeyOrder, secret: &str) -> Vec<Pool> {
+    let pool = async |datacenter: &String| {
+        let members = match *datacenter == host.facts().config.datacenter {
+            true => here(host, order.clone()).await,
+            false => {
+                let keys = Request::Keys { order: order.clone(), token: outgoing_token(host, secret) };
+                request(host, datacenter, keys, CALL_TIMEOUT).await
+            }
+        };
+        let holder = |Keys { name, is_server, keys }| Holder { name: name.into(), is_server, keys };
+        let holders = members.map(|members: Vec<Keys>| members.into_iter().map(holder).collect());
+        Pool { datacenter: datacenter.clone(), holders: holders.map_err(|error| error.to_string()) }
+    };
+    join_all(datacenters.iter().map(pool)).await
+}
+
+async fn here<H: Host>(host: &H, order: KeyOrder) -> Result<Vec<Keys>, WanError> {
+    let Answer::Keys { holders, .. } = host.act(Act::Keys(order), host.now() + CALL_TIMEOUT).await else {
+        return Err(Unserved::Busy.into());
+    };
+    Ok(holders
+        .into_iter()
+        .map(|Holder { name, is_server, keys }| Keys { name: name.to_string(), is_server, keys })
+        .collect())
+}
+
+/// Serves another datacenter.
+pub(crate) async fn serve<H: Host>(host: &H, order: KeyOrder, token: &str) -> Result<Vec<Keys>, WanError> {
+    let caller =
+        authorize::identify(host, &host.view(), token).await.map_err(|error| WanError::Denied(error.to_string()))?;
+    let access = if order == KeyOrder::List { Access::Read } else { Access::Write };
+    caller.may.ask(access, Resource::Keyring, "").map_err(|right| WanError::Denied(caller.lacks(&right)))?;
+    here(host, order).await
+}

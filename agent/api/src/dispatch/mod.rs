@@ -1,0 +1,194 @@
+//! Handles a call: finds its route, carries out the plan here, or forwards it to where that can be done.
+
+mod blocking;
+mod client;
+mod composite;
+pub(crate) mod keys;
+mod read;
+mod topics;
+mod translate;
+pub mod troubles;
+mod verify;
+pub mod write;
+
+use crate::acl::{Issuers, Who};
+use crate::authorize::{self, Grant};
+use crate::call::{Call, Plan, Reply};
+use crate::forward::{Wait, Way, Where, deadline, given_up, outcome_unknown, pass_to_leader, place, repeat_blocking};
+use crate::host::{Attempt, Host, Operation};
+use crate::http::route::{Body, Route, ServedBy};
+use crate::http::routes::{self, Found};
+use crate::http::{self, Context, answer};
+use crate::rpc::{Answered, Forwarded};
+use crate::wan;
+use lictor_core::unserved::Unserved;
+use read::read;
+use write::{act, write};
+
+/// Size up to which a forwarded transaction is accepted, whatever this server's own limit is.
+const FORWARDED_TRANSACTION_MAX: usize = 16 << 20;
+/// Maximum size of the result of a read in a batch, in bytes.
+const BATCHED_RESULT_MAX: usize = 1 << 20;
+const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint only on its own HTTP ports";
+
+/// Whether the client of a call may use its route now.
+pub async fn admits<H: Host>(host: &H, call: &Call) -> bool {
+    let Found::Route(route, rest) = routes::find(host.facts(), call) else { return false };
+    let way = Way::new(host, call, route, rest);
+    authorize::admitted(host, host.view(), &way).await.is_ok()
+}
+
+/// Answers a call from a client of this agent, and returns its route. Logins work only by keys that their auth method
+/// lists.
+pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
+    serve_with(host, None, call).await
+}
+
+/// As [`serve`]. With `issuers`, auth methods can fetch keys and review tokens.
+pub async fn serve_with<H: Host>(host: &H, issuers: Option<&Issuers>, call: &Call) -> (Reply, Option<&'static Route>) {
+    match routes::find(host.facts(), call) {
+        Found::Answer(reply) => (reply, None),
+        Found::Route(route, rest) => {
+            let rewritten = wan::rewritten(host, route, call);
+            let way = Way { issuers, ..Way::new(host, rewritten.as_deref().unwrap_or(call), route, rest) };
+            let reply = match way.over_rate(host) {
+                Some(refusal) => refusal,
+                None => walk(host, &way).await.unwrap_or_else(given_up),
+            };
+            (translate::translated(host, call, reply), Some(route))
+        }
+    }
+}
+
+/// Answers a call that another agent forwarded.
+pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answered {
+    serve_forwarded_with(host, None, forwarded, false).await
+}
+
+/// As [`serve_forwarded`], with the `issuers` of [`serve_with`].
+pub(crate) async fn serve_forwarded_with<H: Host>(
+    host: &H,
+    issuers: Option<&Issuers>,
+    forwarded: Forwarded,
+    batched: bool,
+) -> Answered {
+    let Forwarded { call, hops, budget_ms } = forwarded;
+    if batched && call.params.has("index") {
+        return Answered::Unserved(Unserved::Busy);
+    }
+    let rewritten;
+    let way = match routes::find(host.facts(), &call) {
+        Found::Answer(reply) => return Answered::Reply(reply),
+        Found::Route(route, _) if route.served_by == ServedBy::Agent && !wan::accepts_forwarded(host, route) => {
+            return Answered::Reply(Reply::text(403, NOT_FORWARDED));
+        }
+        Found::Route(route, _) if !accepts_body(host, &call, route.body) => {
+            return Answered::Reply(client::with_age(
+                host,
+                answer::too_large(call.body.len(), route.body, host.facts()),
+            ));
+        }
+        Found::Route(route, rest) => {
+            let secret = call.secret().to_owned();
+            let (begun, deadline) = (host.now(), deadline(host, budget_ms));
+            rewritten = wan::rewritten(host, route, &call);
+            Way {
+                call: rewritten.as_deref().unwrap_or(&call),
+                route,
+                rest,
+                secret,
+                hops,
+                begun,
+                deadline,
+                issuers,
+                batched,
+            }
+        }
+    };
+    if let Some(refusal) = way.over_rate(host) {
+        return Answered::Reply(refusal);
+    }
+    match walk(host, &way).await {
+        // Its size was underestimated, or it came from the leader.
+        Ok(reply) if batched && way.operation() == Operation::Read && reply.body.len() > BATCHED_RESULT_MAX => {
+            Answered::Unserved(Unserved::Busy)
+        }
+        Ok(reply) => Answered::Reply(client::with_age(host, reply)),
+        Err(why) => Answered::Unserved(why),
+    }
+}
+
+/// The agent that the client called applies the configurable limits, and may have higher ones than this server.
+fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
+    // Errors quote a transaction's keys at several times their size.
+    let has_access = || {
+        let caller = authorize::identify_here(host, &host.view(), call.secret());
+        host.speakers().config().open || caller.is_ok_and(|caller| caller.who != Who::Anonymous)
+    };
+    call.body.len() <= body.max(host.facts())
+        || body == Body::KvValue
+        || (body == Body::Transaction && call.body.len() <= FORWARDED_TRANSACTION_MAX && has_access())
+}
+
+async fn walk<H: Host>(host: &H, way: &Way<'_>) -> Result<Reply, Unserved> {
+    let blocks_until = Wait::of(host, way).map(|wait| wait.until);
+    let ended = repeat_blocking(host, way.hops, way.operation(), blocks_until, || attempt(host, way)).await?;
+    let mut reply =
+        ended.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, way.route, || host.view().applied));
+    if reply.status == 500 && http::options::remote_datacenter(host.facts(), way.call).is_some() {
+        reply = answer::failed_remote_read(reply, way.route);
+    }
+    Ok(composite::with_default_policy(host, way, reply))
+}
+
+async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
+    if let Some(destination) = wan::destination(host, way) {
+        return Box::pin(wan::forward(host, way, destination)).await;
+    }
+    if way.route.served_by == ServedBy::Catalog && !host.facts().config.server {
+        if let Some(reply) = client::answer(host, way, false) {
+            return Attempt::Done(reply);
+        }
+        // Boxed, so that it does not make the queries that wait at a server larger.
+        return match Box::pin(client::ask_servers(host, way)).await {
+            Attempt::Done(reply) => Attempt::Done(client::unless_outdated(host, way, reply).await),
+            unserved => client::answer(host, way, true).map_or(unserved, Attempt::Done),
+        };
+    }
+    let (speaker, view) = match authorize::admitted(host, host.view(), way).await {
+        Ok(admitted) => admitted,
+        Err(ended) => return ended,
+    };
+    let plan = {
+        let local = host.local();
+        let (facts, now, unix_ms) = (host.facts(), host.now(), host.unix_ms());
+        let context = Context { view: &view, local: &local, facts, now, unix_ms, speaker: &speaker };
+        (way.route.handler)(&context, way.call, &way.rest).unwrap_or_else(Plan::Answer)
+    };
+    match place(&plan, &view) {
+        Where::Here => {}
+        Where::There(leader) => return pass_to_leader(host, way, leader).await,
+        Where::Nowhere(why) => return Attempt::Unserved(why),
+    }
+    match plan {
+        Plan::Answer(reply) => Attempt::Done(reply),
+        Plan::Stream(source) => Attempt::Done(Reply::stream(source)),
+        Plan::Read(read) => self::read(host, view, read, (&speaker, way)).await,
+        Plan::Write(command, how) => write(host, command, Grant::Token, how, (&speaker, way)).await,
+        Plan::Granted(command, how) => write(host, command, Grant::Handler, how, (&speaker, way)).await,
+        // On the heap, so that this rare case does not make every waiting query larger.
+        Plan::Act(one) => Box::pin(act(host, vec![one], (&speaker, way))).await,
+        Plan::Acts(acts) => Box::pin(act(host, acts, (&speaker, way))).await,
+        Plan::Composite(plan) => {
+            // A waiting query must not keep an old catalog in memory.
+            drop(view);
+            Box::pin(composite::respond(host, way, &speaker, *plan)).await
+        }
+        Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, way.call, &view)).await),
+        Plan::Leaf(read) => Attempt::Done(host.leaf(&read).await),
+        Plan::Certify(request) => host.certify(&request, &view),
+        Plan::Verify(verification) => Box::pin(verify::verify(host, way, *verification)).await,
+        // By now this server leads, which the next attempt will see.
+        Plan::Leader => Attempt::Unserved(Unserved::NoLeader),
+    }
+}

@@ -1,0 +1,198 @@
+//! `/v1/health/troubles` at the agent that the client called.
+//!
+//! The catalog lacks the worst troubles: those that keep it from being written or read. So this agent falls back to a stale
+//! read, adds what it knows itself, and says what is missing. The list is empty only if it is complete.
+
+use crate::acl::{Issuers, May, Who};
+use crate::call::{Call, Method, Reply};
+use crate::conditions::{self, Active, Conditions, is_public, no_leader};
+use crate::forward::{servers, status};
+use crate::host::{Host, sleep, unless};
+use crate::http::answer::Freshness;
+use crate::http::route::Route;
+use crate::http::wire::{self, WireTrouble};
+use crate::http::{self, acl};
+use crate::{authorize, dispatch};
+use lictor_catalog::Authorizer as _;
+use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::model::{Condition, ConditionKind};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+pub const PATH: &str = "/v1/health/troubles";
+/// The header of a response that says what it lacks. Agents of earlier releases do not send it.
+pub const COMPLETED: &str = "x-lictor-conditions";
+
+/// How long the leader may take before any server is asked, and how long that one may.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+const STALE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Age from which a server's state is reported as outdated, in ms.
+const OUTDATED_MS: u64 = 5_000;
+
+/// As [`dispatch::serve_with`], with complete responses for [`PATH`].
+pub async fn serve<H: Host>(
+    host: &H,
+    issuers: Option<&Issuers>,
+    conditions: &Conditions,
+    call: &Call,
+) -> (Reply, Option<&'static Route>) {
+    match call.path.as_str() {
+        // Boxed, so that it does not make every waiting query larger.
+        PATH if call.method == Method::Get => Box::pin(complete(host, conditions, call)).await,
+        _ => dispatch::serve_with(host, issuers, call).await,
+    }
+}
+
+async fn complete<H: Host>(host: &H, conditions: &Conditions, call: &Call) -> (Reply, Option<&'static Route>) {
+    let call = &Call { gzip: false, ..call.clone() };
+    let is_remote = http::options::remote_datacenter(host.facts(), call).is_some();
+    let (reply, route) = if is_remote {
+        let (reply, route) = dispatch::serve(host, call).await;
+        (Some(reply), route)
+    } else {
+        read(host, call).await
+    };
+    if let Some(refusal) = reply.as_ref().filter(|reply| reply.status != 200) {
+        return (refusal.clone(), route);
+    }
+    let secret = host.speakers().secret_for(call.secret());
+    let (who, may) = match authorize::identify(host, &host.view(), &secret).await {
+        Ok(speaker) => (speaker.who.clone(), speaker.may.clone()),
+        Err(_) => (Who::Anonymous, May::nothing()),
+    };
+    let (active, seen) = (conditions.active(host.now()), Noting::new(&may));
+    let (mut known, mut announced) = (Vec::new(), Vec::new());
+    if !is_remote {
+        // This agent's own conditions first: they may be why it knows no leader.
+        known = of_this_agent(host, &active, &seen);
+        known.extend(leaderless(host, reply.as_ref(), &active, &may));
+        announced = of_members(host, &seen);
+    }
+    let blind_spots = blind_spots(reply.as_ref(), &who, &may, seen.left_out());
+
+    let reply = reply.unwrap_or_else(|| {
+        // The client's own index, so that it does not fall.
+        let index = call.params.get("index").and_then(|index| index.parse::<u64>().ok()).unwrap_or(0).max(1);
+        Reply::json("[]").with("x-consul-index", index.to_string()).with("x-consul-knownleader", "false")
+    });
+    let reply = reply.with(COMPLETED, "true");
+    if known.is_empty() && announced.is_empty() && blind_spots.is_empty() {
+        return (reply, route);
+    }
+    let Ok(stored) = serde_json::from_slice(&reply.body) else {
+        return (Reply::text(500, "the server's list of troubles cannot be read: upgrade this agent"), route);
+    };
+    let troubles = [merge(known, stored, announced), blind_spots].concat();
+    (reply.body(wire::shown(&troubles, http::pretty(host.facts(), call))), route)
+}
+
+/// The sources are in the order of their precision. A condition that several have is taken from the first.
+fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireTrouble>) -> Vec<WireTrouble> {
+    let mut seen = BTreeSet::new();
+    let mut troubles: Vec<_> = known.into_iter().chain(stored).chain(announced).collect();
+    troubles
+        .retain(|one| one.kind != WireTrouble::AGENT || seen.insert((one.node.to_lowercase(), one.condition.clone())));
+    troubles.sort_by_key(|trouble| Reverse(trouble.is_critical()));
+    troubles
+}
+
+/// The leader's response, or else that of any server; `None` if none responds.
+async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static Route>) {
+    let (config, view, params) = (&host.facts().config, host.view(), &call.params);
+    let is_strict = params.has("consistent");
+    let has_leader = if config.server { view.leader.is_some() } else { !servers(host).is_empty() };
+    let has_state = if config.server { view.caught_up || has_leader } else { has_leader };
+    let within = async |timeout, call| unless(sleep(host, timeout), Box::pin(dispatch::serve(host, call))).await;
+    let is_served = |(reply, _): &(Reply, _)| is_strict || reply.status != 500;
+
+    let first = match () {
+        () if is_strict || params.has("index") => Some(Box::pin(dispatch::serve(host, call)).await),
+        () if has_leader && !params.has("stale") => within(LEADER_TIMEOUT, call).await,
+        () => None,
+    };
+    let mut stale = Call { params: params.without("index").without("max_stale").without("stale"), ..call.clone() };
+    stale.params.push("stale", "");
+    let served = match first.filter(is_served) {
+        Some(served) => Some(served),
+        // Even without a state, the request is validated, and refused if the endpoint is blocked.
+        None => within(if has_state { STALE_TIMEOUT } else { Duration::ZERO }, &stale).await.filter(is_served),
+    };
+    served.map_or((None, None), |(reply, route)| (Some(reply), route))
+}
+
+fn leaderless<H: Host>(host: &H, reply: Option<&Reply>, active: &[Active], may: &May) -> Option<WireTrouble> {
+    let known = active.iter().find(|active| active.kind == ConditionKind::NoLeader);
+    let has_leader = match reply {
+        Some(reply) => reply.header("x-consul-knownleader") == Some("true"),
+        None if host.facts().config.server => Freshness::of(&host.view(), host.now()).known_leader,
+        None => known.is_none(),
+    };
+    // That condition says why there is none.
+    if has_leader || active.iter().any(|active| active.kind == ConditionKind::NoCluster) {
+        return None;
+    }
+    let condition = no_leader(status::failed_servers(&host.local()).filter(|server| may.node_read(server)));
+    let since = known.map(|active| since(host, active)).unwrap_or_default();
+    Some(WireTrouble { kind: WireTrouble::CLUSTER.to_owned(), since, ..WireTrouble::of_agent("", &condition) })
+}
+
+fn of_this_agent<H: Host>(host: &H, active: &[Active], may: &Noting<'_>) -> Vec<WireTrouble> {
+    let name = &host.facts().node_name;
+    let detailed = may.allows(Access::Read, Resource::Agent, name);
+    let trouble = |active: &Active| {
+        let is_named = detailed || may.node_read(name);
+        let detail = if detailed { active.condition.detail.clone() } else { String::new() };
+        let condition = Condition { detail, ..active.condition.clone() };
+        let trouble = WireTrouble::of_agent(if is_named { name } else { "" }, &condition);
+        (is_named || is_public(active.kind)).then(|| WireTrouble { since: since(host, active), ..trouble })
+    };
+    active.iter().filter(|active| active.kind != ConditionKind::NoLeader).filter_map(trouble).collect()
+}
+
+/// The conditions that other agents announce by gossip, because they may be unable to write to the catalog.
+fn of_members<H: Host>(host: &H, may: &Noting<'_>) -> Vec<WireTrouble> {
+    let local = host.local();
+    let others = local.members.iter().filter(|member| member.id != host.facts().node_id && member.is_live());
+    let announced = others.flat_map(|member| conditions::of_member(member).map(move |one| (&member.name, one)));
+    let visible = announced.filter(|(node, _)| may.node_read(node));
+    visible.map(|(node, condition)| WireTrouble::of_agent(node, &condition)).collect()
+}
+
+/// Why the list may be incomplete. `is_filtered`: this agent has left something out.
+fn blind_spots(reply: Option<&Reply>, who: &Who, may: &May, is_filtered: bool) -> Vec<WireTrouble> {
+    let Some(reply) = reply else {
+        let output = "No server has responded, so the troubles of services and of other agents are unknown.";
+        let remedy = "Run `lictor doctor` on this machine.";
+        return vec![WireTrouble::of_visibility(
+            WireTrouble::NO_CATALOG,
+            "Catalog unavailable",
+            output.to_owned(),
+            remedy,
+        )];
+    };
+    let mut found = Vec::new();
+    let age_ms = reply.header("x-consul-lastcontact").and_then(|ms| ms.parse::<u64>().ok()).unwrap_or(0);
+    if age_ms >= OUTDATED_MS {
+        let output = "The server that responded has lost contact with the leader, so newer troubles are missing.";
+        found.push(WireTrouble::of_visibility("outdated", "List outdated", output.to_owned(), ""));
+    }
+    // A client without a token does not learn whether anything is hidden, only that it may be.
+    let reads_all = may.reads_all(Resource::Node) && may.reads_all(Resource::Service);
+    let hidden = match who {
+        Who::Anonymous => (!reads_all).then_some("The request has no token, and may not read all nodes and services."),
+        _ => (is_filtered || reply.header(acl::FILTERED).is_some())
+            .then_some("There are troubles that this token may not read."),
+    };
+    found.extend(hidden.map(|output| {
+        let remedy = "Use a token that may read all nodes and services.";
+        WireTrouble::of_visibility("permission", "Troubles may be hidden", output.to_owned(), remedy)
+    }));
+    found
+}
+
+fn since<H: Host>(host: &H, active: &Active) -> String {
+    // From the offset between the clocks, which unlike each of them is the same in every request.
+    let zero_ms = host.unix_ms().saturating_sub(host.now().0 / 1_000_000);
+    wire::rfc3339(zero_ms + active.since.0 / 1_000_000)
+}

@@ -1,0 +1,111 @@
+//! Executes the plans that change the catalog or this agent.
+
+use crate::acl::{self, Speaker};
+use crate::authorize::{self, Filtered, Grant, execute};
+use crate::call::{Act, Call, Reply, WriteAnswer};
+use crate::forward::{CALL_TIMEOUT, Way, not_applied};
+use crate::host::{Attempt, Host};
+use crate::http::{self, answer, keyring};
+use crate::wan;
+use lictor_catalog::mesh::IntentionChange;
+use lictor_catalog::{Command, MeshCommand, Outcome};
+use lictor_config::facts::Facts;
+use lictor_core::effect::Answer;
+use lictor_core::unserved::Unserved;
+use std::time::Duration;
+
+/// How long a write is held at a leader whose disk has failed: enough for a handover, or for the disk's next retry.
+const DISK_HOLD: Duration = Duration::from_secs(3);
+
+/// Has the agent do these things in order, until one fails.
+pub(super) async fn act<H: Host>(host: &H, acts: Vec<Act>, (speaker, way): (&Speaker, &Way<'_>)) -> Attempt<Reply> {
+    if let Err(refusal) = acts.iter().try_for_each(|act| authorize::admit_act(host, act, speaker, way.route.permission))
+    {
+        return Attempt::Done(refusal);
+    }
+    let mut result = Attempt::Done(Reply::empty(200));
+    for act in acts {
+        result = acted(host.act(act, host.now() + CALL_TIMEOUT).await, host.facts(), way.call);
+        if !matches!(&result, Attempt::Done(reply) if reply.status == 200) {
+            break;
+        }
+    }
+    result
+}
+
+/// The result of an act of the agent itself.
+#[must_use]
+pub fn acted(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
+    let pretty = http::pretty(facts, call);
+    Attempt::Done(match answer {
+        Answer::Local(result) => answer::local_reply(result),
+        Answer::Joined(result) => answer::act_reply(result.map(drop)),
+        Answer::Reloaded { reloaded, report } => answer::reloaded(&reloaded, report, pretty),
+        Answer::Fired(result) => answer::fired(result, pretty),
+        Answer::Done => Reply::empty(200),
+        Answer::Transferred => Reply::json(r#"{"Success":true}"#),
+        Answer::CannotOperate(why) => Reply::text(500, why.to_string()),
+        Answer::Recovery(Ok(prospect)) => answer::recovery(&prospect, pretty),
+        Answer::Recovery(Err(why)) => Reply::text(409, why.to_string()),
+        Answer::UnknownMember(name) => Reply::text(500, format!("agent: No node found with name '{name}'")),
+        Answer::Keys { listed, holders } => keyring::told(&holders, listed, facts, call),
+        Answer::Unserved(why) => return Attempt::Unserved(why),
+        Answer::Applied(_) | Answer::ReadAt(_) | Answer::Unknown | Answer::DiskFailed => {
+            Reply::text(500, "the agent did not answer in time; look at its state before trying again")
+        }
+    })
+}
+
+/// Executes the command of a request.
+pub(super) async fn write<H: Host>(
+    host: &H,
+    mut command: Command,
+    grant: Grant,
+    how: WriteAnswer,
+    (speaker, way): (&Speaker, &Way<'_>),
+) -> Attempt<Reply> {
+    if let Some(reply) = wan::write_at_primary(host, way, &command).await {
+        return Attempt::Done(reply);
+    }
+    if let Command::Acl(command) = &mut command {
+        if let Err(refusal) = authorize::reset(host, command) {
+            return Attempt::Done(refusal);
+        }
+        acl::draw(command, || host.secret());
+    }
+    if let Command::Mesh(MeshCommand::Intention(IntentionChange::Create(intention))) = &mut command {
+        intention.id = host.secret().to_string();
+    }
+    let pretty = http::pretty(host.facts(), way.call);
+    let seen = host.leadership();
+    // Boxed, so that it does not make every waiting query larger.
+    let answer = match Box::pin(execute(host, command, speaker, grant, way.deadline)).await {
+        Ok(outcome) => return Attempt::Done(answered(host, &outcome, how, pretty)),
+        Err(answer) => answer,
+    };
+    match answer {
+        Answer::DiskFailed => {
+            let effect = "the write may or may not have happened, read it back before trying again";
+            return Attempt::Done(Reply::text(500, format!("outcome unknown: {}; {effect}", disk_failure(host))));
+        }
+        Answer::Unserved(Unserved::Busy) if host.view().leads_read_only() => {
+            host.pause(DISK_HOLD.min(host.hold()), seen).await;
+            if host.leadership() == seen && host.view().leads_read_only() {
+                let remedy = "no other server can take over; free some space or repair the disk";
+                return Attempt::Done(Reply::text(500, format!("{}, and {remedy}", disk_failure(host))));
+            }
+        }
+        _ => {}
+    }
+    not_applied(&answer)
+}
+
+fn disk_failure<H: Host>(host: &H) -> String {
+    format!("the disk of server {} is full or stalled", host.facts().node_name)
+}
+
+fn answered<H: Host>(host: &H, outcome: &Filtered<Outcome>, how: WriteAnswer, pretty: bool) -> Reply {
+    // This view has what was applied: the agent shows it before it answers.
+    let view = host.view();
+    answer::write_reply(outcome, how, pretty, (&host.facts().config.datacenter, view.store.acl()))
+}

@@ -1,0 +1,127 @@
+//! Where a request can be served, and which state is recent enough for it.
+
+use crate::call::{Consistency, Plan, Read, Subject};
+use crate::host::Host;
+use lictor_base::time::Instant;
+use lictor_core::effect::Answer;
+use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Interval at which a read that waits for an index checks that this server still follows the log.
+const REACH_INTERVAL: Duration = Duration::from_secs(2);
+/// Maximum time to confirm a state with a quorum; below the time that clients wait for a response.
+const QUORUM_TIMEOUT: Duration = Duration::from_millis(600);
+
+/// Where a call can be served, as far as this server knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Where {
+    Here,
+    /// At the leader.
+    There(SocketAddr),
+    Nowhere(Unserved),
+}
+
+/// Where a plan can be carried out: any server that has caught up answers stale reads; everything else about the
+/// catalog needs the leader.
+#[must_use]
+pub fn place(plan: &Plan, view: &View) -> Where {
+    match plan {
+        Plan::Answer(_)
+        | Plan::Act(_)
+        | Plan::Survey(_)
+        | Plan::Stream(_)
+        | Plan::Leaf(_)
+        | Plan::Acts(_)
+        | Plan::Composite(_) => Where::Here,
+        Plan::Read(Read { subject: Subject::Events { .. } | Subject::Service { .. }, .. }) => Where::Here,
+        Plan::Read(Read { consistency, .. }) => place_read(*consistency, view),
+        Plan::Write(..) | Plan::Granted(..) | Plan::Certify(_) | Plan::Verify(_) | Plan::Leader => place_write(view),
+    }
+}
+
+/// Where a read can be answered.
+#[must_use]
+pub fn place_read(consistency: Consistency, view: &View) -> Where {
+    match consistency {
+        Consistency::Stale if view.caught_up => Where::Here,
+        Consistency::Stale => Where::Nowhere(Unserved::NotCaughtUp),
+        Consistency::Default | Consistency::Consistent => place_write(view),
+    }
+}
+
+/// Where a write can be proposed.
+#[must_use]
+pub fn place_write(view: &View) -> Where {
+    match &view.leader {
+        _ if view.leading => Where::Here,
+        Some(leader) => Where::There(leader.rpc),
+        None => Where::Nowhere(Unserved::NoLeader),
+    }
+}
+
+/// Whether a view that a quorum found fresh enough may answer a read that is not stale. A server that was deposed
+/// meanwhile may have entries that the new leader has not applied yet. It must not show them first, or a later read
+/// under the new leader's lease would show an older state.
+///
+/// # Errors
+/// [`Unserved::NoLeader`]: ask the new leader.
+pub const fn still_leads(view: &View) -> Result<(), Unserved> {
+    if view.leading { Ok(()) } else { Err(Unserved::NoLeader) }
+}
+
+/// Whether this agent's own state is kept current. A server with a full disk asks the others, as a client agent does.
+pub(crate) fn follows_log<H: Host>(host: &H) -> bool {
+    host.facts().config.server && host.view().leader_ahead(host.now()).is_none()
+}
+
+/// A view that is fresh enough: this one, or a newer one after asking a majority.
+pub async fn trusted<H: Host>(
+    host: &H,
+    view: Arc<View>,
+    consistency: Consistency,
+    deadline: Instant,
+) -> Result<Arc<View>, Unserved> {
+    let leased = view.lease_until.is_some_and(|until| host.now() < until);
+    if consistency == Consistency::Stale || (consistency == Consistency::Default && leased) {
+        return Ok(view);
+    }
+    let view = current(host, deadline).await?;
+    still_leads(&view).map(|()| view)
+}
+
+/// This server's view, once it holds all that was committed when it was asked for.
+///
+/// # Errors
+/// [`Unserved`] if no majority answers in time.
+pub async fn current<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, Unserved> {
+    let index = match host.read_index(deadline).await {
+        Answer::ReadAt(index) => index,
+        Answer::Unserved(why) => return Err(why),
+        _ => return Err(Unserved::NoLeader),
+    };
+    while !host.reach(index, deadline.min(host.now() + REACH_INTERVAL)).await {
+        if host.now() >= deadline || host.view().is_outdated(host.now()) {
+            return Err(Unserved::NoLeader);
+        }
+    }
+    Ok(host.view())
+}
+
+/// This server's state and its age. One older than `max_age` is confirmed with a quorum, if there is any.
+pub(crate) async fn recent_view<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>, Duration), Unserved> {
+    let view = host.view();
+    if !view.caught_up {
+        return Err(Unserved::NotCaughtUp);
+    }
+    let age = view.age(host.now());
+    if age > max_age
+        && view.leader.is_some()
+        && let Ok(view) = current(host, host.now() + QUORUM_TIMEOUT).await
+    {
+        return Ok((view, Duration::ZERO));
+    }
+    Ok((view, age))
+}

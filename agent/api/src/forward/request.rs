@@ -1,0 +1,111 @@
+//! A request on its way: its route, its token and its deadlines.
+
+use crate::acl::Issuers;
+use crate::call::{Call, Reply};
+use crate::host::{Host, Operation};
+use crate::http::options;
+use crate::http::route::{Route, ServedBy};
+use lictor_base::time::Instant;
+use std::borrow::Cow;
+use std::time::Duration;
+
+/// Maximum duration of a call that does not block.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum time budget that another agent may set for a call.
+const BUDGET_MAX: Duration = Duration::from_secs(24 * 60);
+/// Delay up to which a query is forwarded with its original `wait`.
+const DELAY_MAX: Duration = Duration::from_millis(100);
+
+/// A call, its route, and how far it has come.
+pub(crate) struct Way<'a> {
+    pub(crate) call: &'a Call,
+    pub(crate) route: &'static Route,
+    pub(crate) rest: Cow<'a, str>,
+    /// With which the client speaks, or the agent for it.
+    pub(crate) secret: String,
+    pub(crate) hops: u8,
+    /// When it arrived at this agent.
+    pub(crate) begun: Instant,
+    pub(crate) deadline: Instant,
+    pub(crate) issuers: Option<&'a Issuers>,
+    /// Whether it shares its response with other calls, which must not wait behind a large result.
+    pub(crate) batched: bool,
+}
+
+impl<'a> Way<'a> {
+    /// For a call from a client of this agent.
+    pub(crate) fn new<H: Host>(host: &H, call: &'a Call, route: &'static Route, rest: Cow<'a, str>) -> Self {
+        let (secret, begun) = (host.speakers().secret_for(call.secret()), host.now());
+        Self {
+            call,
+            route,
+            rest,
+            secret,
+            hops: 0,
+            begun,
+            deadline: begun + CALL_TIMEOUT,
+            issuers: None,
+            batched: false,
+        }
+    }
+
+    /// Whether this call may be repeated if its answer is lost.
+    pub(crate) fn operation(&self) -> Operation {
+        if self.route.only_reads() { Operation::Read } else { Operation::Write }
+    }
+
+    /// Until when another server may take for it.
+    pub(crate) fn remote_deadline<H: Host>(&self, host: &H) -> Instant {
+        let longest_wait = host.facts().config.http_config.max_query_time * 2;
+        if self.call.params.has("index") { host.now() + longest_wait } else { self.deadline }
+    }
+
+    /// The refusal of a call about the catalog, if there are too many.
+    pub(crate) fn over_rate<H: Host>(&self, host: &H) -> Option<Reply> {
+        (self.route.served_by == ServedBy::Catalog).then(|| host.over_rate(self.operation())).flatten()
+    }
+}
+
+/// The deadline of a call with this time budget.
+pub fn deadline<H: Host>(host: &H, budget_ms: u64) -> Instant {
+    host.now() + Duration::from_millis(budget_ms).min(BUDGET_MAX)
+}
+
+/// The time left until a deadline, as a budget for another agent.
+pub fn budget_ms<H: Host>(host: &H, deadline: Instant) -> u64 {
+    u64::try_from(deadline.since(host.now()).as_millis()).unwrap_or(u64::MAX)
+}
+
+/// What a blocking query waits for, at whichever server.
+#[derive(Clone, Copy)]
+pub(crate) struct Wait {
+    index: u64,
+    begun: Instant,
+    pub(crate) until: Instant,
+}
+
+impl Wait {
+    /// `None` unless the request is a blocking query.
+    pub(crate) fn of<H: Host>(host: &H, way: &Way<'_>) -> Option<Self> {
+        let blocking = options::blocking(host.facts(), way.call).ok()?.filter(|_| way.route.only_reads())?;
+        Some(Self { index: blocking.min_index.0, begun: way.begun, until: way.begun + blocking.wait })
+    }
+
+    /// Reduces the `wait` of a request to the time that is left.
+    pub(crate) fn shorten(self, call: &mut Call, now: Instant) {
+        if now.since(self.begun) > DELAY_MAX {
+            call.params = call.params.without("wait");
+            // Rounded up: zero would mean the default.
+            call.params.push("wait", format!("{}ms", self.until.since(now).as_millis() + 1));
+        }
+    }
+
+    /// Whether a server has responded early only because it has no leader.
+    pub(crate) fn is_cut_short(self, reply: &Reply, now: Instant) -> bool {
+        // A refusal reports no leader either, as in Consul.
+        now < self.until
+            && reply.status != 403
+            && reply.header("x-consul-knownleader") == Some("false")
+            && reply.index().is_some_and(|index| index <= self.index)
+    }
+}

@@ -1,0 +1,196 @@
+//! When a request is repeated, and when it is given up.
+
+use crate::call::Reply;
+use crate::host::{Attempt, Host, Operation};
+use crate::hub::RELEASE_INTERVAL;
+use crate::rpc::HOPS_MAX;
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::Outcome;
+use lictor_core::effect::Answer;
+use lictor_core::unserved::Unserved;
+use std::time::Duration;
+
+/// An attempt that took this long has waited at a server, which does not count towards the hold time. Below the hub's
+/// interval, so that stale queries outlast any time without a leader.
+pub(crate) const WAITED_MIN: Duration = RELEASE_INTERVAL.saturating_sub(Duration::from_secs(1));
+/// How long the first server holds a forwarded query that has waited, so that it outlasts an election. Client agents of
+/// earlier releases do not retry such a query.
+pub(crate) const ELECTION_HOLD: Duration = Duration::from_millis(1500);
+
+/// What to do next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Next<T> {
+    Done(T),
+    /// The answer is lost for good, and a retry could apply the write twice.
+    Unknown,
+    /// The hold time is over; or this is not the origin, which alone holds calls.
+    GiveUp(Unserved),
+    /// Retry after this pause, or as soon as a leader is known.
+    Retry(Duration),
+}
+
+/// The progress of one call.
+#[derive(Clone, Copy, Debug)]
+pub struct Journey {
+    /// 0 at the origin.
+    pub hops: u8,
+    pub operation: Operation,
+    /// The origin keeps trying until then.
+    pub hold_until: Instant,
+    pub tries: u32,
+    /// An answer was lost: the write may have been applied.
+    lost: bool,
+}
+
+impl Journey {
+    #[must_use]
+    pub const fn new(hops: u8, operation: Operation, hold_until: Instant) -> Self {
+        Self { hops, operation, hold_until, tries: 0, lost: false }
+    }
+
+    /// Decides what to do after an attempt.
+    pub fn after<T>(&mut self, attempt: Attempt<T>, now: Instant, rng: &mut Rng) -> Next<T> {
+        self.tries += 1;
+        let why = match attempt {
+            Attempt::Done(answer) => return Next::Done(answer),
+            Attempt::Lost if self.operation == Operation::Write => return Next::Unknown,
+            Attempt::Lost => {
+                self.lost |= self.operation == Operation::Repeatable;
+                Unserved::Unreachable
+            }
+            Attempt::Unserved(why) => why,
+        };
+        if self.hops > 0 || now >= self.hold_until {
+            return if self.lost { Next::Unknown } else { Next::GiveUp(why) };
+        }
+        // From 10 ms, doubling up to 160 ms, with jitter so that held calls do not retry all at once.
+        let ceiling = Duration::from_millis(5 << self.tries.min(5));
+        Next::Retry(ceiling / 4 + rng.span(ceiling))
+    }
+}
+
+/// The result of a proposal.
+#[must_use]
+pub fn proposed(answer: Answer) -> Attempt<Outcome> {
+    match answer {
+        Answer::Applied(outcome) => Attempt::Done(outcome),
+        other => not_applied(&other),
+    }
+}
+
+/// The answer when the hold time is over.
+#[must_use]
+pub fn given_up(why: Unserved) -> Reply {
+    match why {
+        Unserved::Busy => Reply::text(429, why.to_string()),
+        Unserved::NoLeader | Unserved::Unreachable => Reply::text(500, Unserved::NoLeader.to_string()),
+        Unserved::NotCaughtUp => Reply::text(500, why.to_string()),
+    }
+}
+
+/// The answer to a write whose own answer was lost.
+#[must_use]
+pub fn outcome_unknown() -> Reply {
+    Reply::text(
+        500,
+        "outcome unknown: the leader was lost before it answered; the write may or may not have happened, \
+         read it back before trying again",
+    )
+}
+
+/// Repeats an attempt until it succeeds or is given up; `Ok(None)`: the outcome is unknown.
+pub async fn repeat<H: Host, T, F: Future<Output = Attempt<T>>>(
+    host: &H,
+    hops: u8,
+    operation: Operation,
+    attempt: impl Fn() -> F,
+) -> Result<Option<T>, Unserved> {
+    repeat_blocking(host, hops, operation, None, attempt).await
+}
+
+/// As [`repeat`]. Until `blocks_until`, the hold time starts again after each attempt that has waited at a server.
+pub(crate) async fn repeat_blocking<H: Host, T, F: Future<Output = Attempt<T>>>(
+    host: &H,
+    hops: u8,
+    operation: Operation,
+    blocks_until: Option<Instant>,
+    attempt: impl Fn() -> F,
+) -> Result<Option<T>, Unserved> {
+    let mut journey = Journey::new(hops, operation, host.now() + host.hold());
+    loop {
+        // A change of leadership during the attempt ends the pause after it.
+        let seen = host.leadership();
+        let begun = blocks_until.and_then(|until| Some(host.now()).filter(|now| *now < until));
+        let result = attempt().await;
+        let now = host.now();
+        if hops < HOPS_MAX && begun.is_some_and(|begun| now.since(begun) >= WAITED_MIN) {
+            journey = Journey::new(0, operation, now + if hops == 0 { host.hold() } else { ELECTION_HOLD });
+        }
+        match journey.after(result, now, &mut host.rng()) {
+            Next::Done(answer) => return Ok(Some(answer)),
+            Next::Unknown => return Ok(None),
+            Next::GiveUp(why) => return Err(why),
+            Next::Retry(pause) => host.pause(pause, seen).await,
+        }
+    }
+}
+
+pub(crate) const fn not_applied<T>(answer: &Answer) -> Attempt<T> {
+    match answer {
+        Answer::Unserved(why) => Attempt::Unserved(*why),
+        _ => Attempt::Lost,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::forward::still_leads;
+    use lictor_core::view::View;
+
+    fn after(journey: &mut Journey, now: u64, attempt: Attempt<()>) -> String {
+        match journey.after(attempt, Instant(now), &mut Rng::new(1)) {
+            Next::Done(()) => "done".to_owned(),
+            Next::Unknown => "unknown".to_owned(),
+            Next::GiveUp(why) => format!("{why:?}"),
+            Next::Retry(_) => "retry".to_owned(),
+        }
+    }
+
+    #[track_caller]
+    fn check(hops: u8, operation: Operation, now: u64, attempt: Attempt<()>, expected: &str) {
+        assert_eq!(after(&mut Journey::new(hops, operation, Instant(7)), now, attempt), expected);
+    }
+
+    #[test]
+    fn a_write_is_repeated_only_while_it_surely_was_not_proposed() {
+        check(0, Operation::Write, 0, Attempt::Unserved(Unserved::NoLeader), "retry");
+        check(0, Operation::Write, 0, Attempt::Lost, "unknown");
+        check(1, Operation::Write, 0, Attempt::Lost, "unknown");
+        check(0, Operation::Read, 0, Attempt::Lost, "retry");
+    }
+
+    #[test]
+    fn a_step_that_was_lost_once_is_unknown_when_it_is_given_up() {
+        let mut journey = Journey::new(0, Operation::Repeatable, Instant(7));
+        assert_eq!(after(&mut journey, 0, Attempt::Lost), "retry");
+        assert_eq!(after(&mut journey, 1, Attempt::Unserved(Unserved::NoLeader)), "retry");
+        assert_eq!(after(&mut journey, 7, Attempt::Unserved(Unserved::NoLeader)), "unknown");
+        let mut journey = Journey::new(0, Operation::Repeatable, Instant(7));
+        assert_eq!(after(&mut journey, 7, Attempt::Unserved(Unserved::NoLeader)), "NoLeader", "it never went out");
+    }
+
+    #[test]
+    fn a_deposed_leader_shows_nothing_before_its_successor_does() {
+        assert_eq!(still_leads(&View { leading: true, ..View::default() }), Ok(()));
+        assert_eq!(still_leads(&View { caught_up: true, ..View::default() }), Err(Unserved::NoLeader));
+    }
+
+    #[test]
+    fn only_the_origin_holds_and_not_for_ever() {
+        check(1, Operation::Read, 0, Attempt::Unserved(Unserved::NoLeader), "NoLeader");
+        check(0, Operation::Read, 7, Attempt::Lost, "Unreachable");
+        check(0, Operation::Write, 7, Attempt::Unserved(Unserved::Busy), "Busy");
+    }
+}

@@ -1,0 +1,124 @@
+//! Chooses the servers for a request, and sends it to one after the other.
+
+use super::{CALL_TIMEOUT, Wait, Way, Where, budget_ms, place_write};
+use crate::call::Reply;
+use crate::host::{Attempt, Host, Operation, unless};
+use crate::rpc::{Answered, Failed, Forwarded, HOPS_MAX};
+use lictor_core::unserved::Unserved;
+use lictor_core::view::{LocalView, View};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// The living servers of this datacenter, in random order.
+pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
+    let (members, datacenter) = (&host.local().members, &host.facts().config.datacenter);
+    let mut servers = match host.known_servers() {
+        Some(known) => known.addresses(members, datacenter),
+        None => lictor_core::server::rpc_addresses(members, datacenter),
+    };
+    host.rng().shuffle(&mut servers);
+    servers
+}
+
+/// As [`servers`], with the presumed leader first.
+pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
+    let mut servers = servers(host);
+    host.known_servers().into_iter().for_each(|known| known.order(&mut servers, host.now()));
+    servers
+}
+
+/// The servers to ask for what can be served at this place; `None` if that is here. A client agent serves nothing, and
+/// asks the presumed leader first.
+pub fn elsewhere<H: Host>(host: &H, place: Where, hops: u8) -> Result<Option<Vec<SocketAddr>>, Unserved> {
+    if !host.facts().config.server {
+        return Ok(Some(servers_from_leader(host)));
+    }
+    match place {
+        Where::Here => Ok(None),
+        Where::There(leader) if hops < HOPS_MAX => Ok(Some(vec![leader])),
+        Where::There(_) => Err(Unserved::NoLeader),
+        Where::Nowhere(why) => Err(why),
+    }
+}
+
+/// Asks servers one after the other. What one did not serve, another may: it may have caught up, know the leader, or
+/// belong to this agent's cluster. `Err` is the reason of a server that refused this agent, if no other had an answer.
+pub async fn ask_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
+    servers: Vec<SocketAddr>,
+    operation: Operation,
+    ask: impl Fn(SocketAddr) -> F,
+) -> Result<Attempt<T>, String> {
+    let (mut refusal, mut unserved) = (None, None);
+    for server in servers {
+        match ask(server).await {
+            Ok(Attempt::Done(answer)) => return Ok(Attempt::Done(answer)),
+            Ok(Attempt::Lost) | Err(Failed::Lost) if operation != Operation::Read => return Ok(Attempt::Lost),
+            Ok(Attempt::Unserved(why)) => unserved = Some(why),
+            Err(Failed::Refused(reason)) => refusal = Some(reason),
+            Ok(Attempt::Lost) | Err(Failed::Lost | Failed::NotSent) => {}
+        }
+    }
+    match (unserved, refusal) {
+        (None, Some(reason)) => Err(reason),
+        (unserved, _) => Ok(Attempt::Unserved(unserved.unwrap_or(Unserved::Unreachable))),
+    }
+}
+
+/// Forwards a call to these servers, one after the other.
+pub(crate) async fn pass<H: Host>(host: &H, way: &Way<'_>, servers: Vec<SocketAddr>) -> Attempt<Reply> {
+    if way.hops >= HOPS_MAX {
+        return Attempt::Unserved(Unserved::NoLeader);
+    }
+    // On the heap, so that calls that are not forwarded, as most that wait at a server, do not reserve room for it.
+    let asked = Box::pin(ask_each(servers, way.operation(), |server| pass_to(host, way, server)));
+    asked.await.unwrap_or_else(|reason| Attempt::Done(Reply::text(500, reason)))
+}
+
+pub(crate) async fn pass_to<H: Host>(host: &H, way: &Way<'_>, server: SocketAddr) -> Result<Attempt<Reply>, Failed> {
+    let (waiting, deadline) = (way.call.params.has("index"), way.remote_deadline(host));
+    let mut forwarded = Forwarded::of(way.call, &host.facts().node_name, way.hops + 1, budget_ms(host, deadline));
+    forwarded.call.token.clone_from(&way.secret);
+    let wait = Wait::of(host, way);
+    if let Some(wait) = wait {
+        wait.shorten(&mut forwarded.call, host.now());
+    }
+    host.forward_call(server, &forwarded, waiting).await.map(|answered| match answered {
+        Answered::Reply(reply) if wait.is_some_and(|wait| wait.is_cut_short(&reply, host.now())) => {
+            Attempt::Unserved(Unserved::NoLeader)
+        }
+        Answered::Reply(reply) => Attempt::Done(reply),
+        Answered::Unserved(why) => Attempt::Unserved(why),
+    })
+}
+
+/// Forwards a request to the leader. A blocking query is withdrawn when that server no longer leads, since a leader
+/// that is cut off cannot return it.
+pub(crate) async fn pass_to_leader<H: Host>(host: &H, way: &Way<'_>, leader: SocketAddr) -> Attempt<Reply> {
+    if Wait::of(host, way).is_none() {
+        return pass(host, way, vec![leader]).await;
+    }
+    let deposition = async {
+        let mut seen = host.leadership();
+        while place_write(&host.view()) == Where::There(leader) {
+            host.pause(CALL_TIMEOUT, seen).await;
+            seen = host.leadership();
+        }
+    };
+    // Boxed, so that queries that are not forwarded stay small.
+    Box::pin(unless(deposition, pass(host, way, vec![leader]))).await.unwrap_or(Attempt::Unserved(Unserved::NoLeader))
+}
+
+/// Whether a call that is held may be served now: another server leads, or this one can serve.
+#[must_use]
+pub fn other_leadership(old: &View, new: &View) -> bool {
+    let leadership =
+        |view: &View| (view.leader.as_ref().map(|leader| leader.rpc), view.leading, view.epoch, view.caught_up);
+    leadership(old) != leadership(new)
+}
+
+/// Whether the living servers differ between two views.
+#[must_use]
+pub fn other_servers(old: &LocalView, new: &LocalView, datacenter: &str) -> bool {
+    let servers = |local: &LocalView| lictor_core::server::rpc_addresses(&local.members, datacenter);
+    !Arc::ptr_eq(&old.members, &new.members) && servers(old) != servers(new)
+}

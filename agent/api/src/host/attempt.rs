@@ -1,0 +1,35 @@
+//! The result of one attempt at a request, and whether the request may be repeated.
+
+use lictor_core::unserved::Unserved;
+
+/// The result of one attempt; `T` is its answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Attempt<T> {
+    Done(T),
+    /// It surely had no effect.
+    Unserved(Unserved),
+    /// The answer was lost, or did not come in time: a write may have been applied.
+    Lost,
+}
+
+impl<T> Attempt<T> {
+    /// Converts the answer, if there is one.
+    pub fn map<U>(self, make: impl FnOnce(T) -> U) -> Attempt<U> {
+        match self {
+            Self::Done(answer) => Attempt::Done(make(answer)),
+            Self::Unserved(why) => Attempt::Unserved(why),
+            Self::Lost => Attempt::Lost,
+        }
+    }
+}
+
+/// Whether a call may be repeated, and so what a lost answer means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// It changes nothing: repeat it.
+    Read,
+    /// It must not happen twice: the outcome stays unknown.
+    Write,
+    /// It may happen twice: repeat it. If that fails too, the outcome stays unknown.
+    Repeatable,
+}

@@ -1,0 +1,160 @@
+//! What forwarding needs from the agent.
+
+mod attempt;
+mod timing;
+
+pub use attempt::{Attempt, Operation};
+pub(crate) use timing::{sleep, unless};
+
+use crate::acl::Speakers;
+use crate::ca::intermediate;
+use crate::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
+use crate::hub::{Found, Thresholds, Unheard};
+use crate::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use crate::state::cache::Held;
+use crate::state::servers::KnownServers;
+use bytes::Bytes;
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_catalog::{Authority, Command, Index, Scope, Store};
+use lictor_config::facts::Facts;
+use lictor_core::effect::Answer;
+use lictor_core::view::{LocalView, View};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// The agent around a call: threads and sockets in the program, a simulated process in tests. It makes no decisions.
+pub trait Host: Sync {
+    fn facts(&self) -> &Facts;
+    fn view(&self) -> Arc<View>;
+    fn local(&self) -> Arc<LocalView>;
+    fn now(&self) -> Instant;
+
+    /// The time of day as Unix time in ms.
+    fn unix_ms(&self) -> u64;
+
+    /// Who speaks, as far as that is known here.
+    fn speakers(&self) -> &Speakers;
+
+    /// A random id that cannot be guessed.
+    fn secret(&self) -> Uuid;
+
+    /// The index in the file by which an operator allows another first token. If it is this one, the file is removed.
+    fn reset_file(&self, last: Index) -> Option<Index>;
+
+    /// Asks a server who speaks.
+    fn identify(
+        &self,
+        server: SocketAddr,
+        secret: &str,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Told, Failed>> + Send;
+
+    fn rng(&self) -> Rng;
+
+    /// How long a call is held while no server can serve it (`rpc_hold_timeout`).
+    fn hold(&self) -> Duration;
+
+    /// Counts a call about the catalog, and returns its refusal if there were too many.
+    fn over_rate(&self, operation: Operation) -> Option<Reply>;
+
+    /// Rises whenever another server leads, can serve, or appears in gossip.
+    fn leadership(&self) -> u64;
+
+    /// Waits for `span`, or until [`Host::leadership`] differs from `seen`.
+    fn pause(&self, span: Duration, seen: u64) -> impl Future<Output = ()> + Send;
+
+    /// Proposes a command to this server's log.
+    fn write(&self, command: Command, deadline: Instant) -> impl Future<Output = Answer> + Send;
+
+    /// Asks a majority for the current commit index.
+    fn read_index(&self, deadline: Instant) -> impl Future<Output = Answer> + Send;
+
+    /// Makes the agent itself do something.
+    fn act(&self, act: Act, deadline: Instant) -> impl Future<Output = Answer> + Send;
+
+    /// Waits until [`Host::view`] has applied this index; `false` when the deadline comes first.
+    fn reach(&self, index: Index, deadline: Instant) -> impl Future<Output = bool> + Send;
+
+    /// Evaluates a read; `true` when an equal one was cached for the same state.
+    fn find(&self, view: &Arc<View>, read: &Read) -> (Found, bool);
+
+    /// Waits until the answer of a blocking read has changed, or until `until`.
+    fn wait(&self, read: &Read, until: Instant) -> impl Future<Output = Result<Found, Unheard>> + Send;
+
+    /// What the hub behind [`Host::wait`] counts as large.
+    #[doc(hidden)]
+    fn thresholds(&self) -> Thresholds {
+        Thresholds::DEFAULT
+    }
+
+    /// Collects data that only the process and its machine have.
+    fn survey(&self, survey: Survey, call: &Call, view: &View) -> impl Future<Output = Reply> + Send;
+
+    /// Reads the certificate of a service, which this agent stores with its key. Boxed, as it makes calls of its own.
+    fn leaf<'a>(&'a self, read: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>>;
+
+    /// Signs a certificate with the cluster's root.
+    fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply>;
+
+    /// What this host remembers of the servers between requests, if anything.
+    #[doc(hidden)]
+    fn known_servers(&self) -> Option<&KnownServers> {
+        None
+    }
+
+    /// Forwards a call; `waiting`: its answer may take long.
+    fn forward_call(
+        &self,
+        to: SocketAddr,
+        forwarded: &Forwarded,
+        waiting: bool,
+    ) -> impl Future<Output = Result<Answered, Failed>> + Send;
+
+    /// Forwards a command.
+    fn forward_command(
+        &self,
+        to: SocketAddr,
+        submission: &Submission,
+    ) -> impl Future<Output = Result<Submitted, Failed>> + Send;
+
+    /// Sends an encoded request that is safe to repeat. `None` if the server, or this host, lacks the path: the caller
+    /// then falls back to an older request.
+    fn request(
+        &self,
+        _server: SocketAddr,
+        _path: &'static str,
+        _body: Bytes,
+        _timeout: Duration,
+    ) -> impl Future<Output = Result<Option<Bytes>, Failed>> + Send {
+        std::future::ready(Ok(None))
+    }
+
+    /// A part of the catalog that this client agent holds, if a server keeps it up to date; `late`: however old it is.
+    fn held(&self, scope: &Scope, late: bool) -> Option<Held>;
+
+    /// Has a server keep a part up to date from now on.
+    fn want(&self, scope: Scope);
+
+    /// Fetches a part of the catalog; `None` if it is the one that is known.
+    fn fetch(
+        &self,
+        to: SocketAddr,
+        asked: &AskedPart,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Option<Store>, Failed>> + Send;
+}
+
+/// An agent that knows which cluster its log belongs to.
+pub trait ClusterMember: Host {
+    /// `None` on client agents, and on servers that have not joined one. A recovery changes it.
+    fn cluster(&self) -> Option<Uuid>;
+
+    /// Signs the CA of a secondary datacenter. The simulator does so without cryptography.
+    fn sign_intermediate(&self, root: &Authority, datacenter: &str, key: &[u8]) -> Result<Authority, String> {
+        intermediate::sign(root, datacenter, key, self.unix_ms() / 1000).map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,154 @@
+//! Who is at the other end of a connection to the server port.
+
+use super::PortError;
+use crate::acl::May;
+use crate::authorize::{self, Filtered};
+use crate::ca::identity::AgentIdentity;
+use crate::cache::rows;
+use crate::host::Host;
+use crate::rpc::wan::Greeting;
+use crate::rpc::{AskedPart, Hello};
+use lictor_catalog::model::folded;
+use lictor_catalog::{Scope, Store};
+use lictor_core::view::View;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+/// What a connection has proved in its handshake. It never grants access to data beyond the caller's own node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Peer {
+    /// No certificate, or that of a service.
+    Unverified,
+    /// A certificate that the cluster issued for one node.
+    Agent(AgentIdentity),
+    /// A client certificate of the operator's CA, which many machines may share.
+    Client,
+    /// A server's certificate. Without `verify_incoming`, anyone.
+    Server,
+}
+
+/// The state of one connection.
+#[derive(Debug)]
+pub struct Caller {
+    pub peer: Peer,
+    pub(super) encrypted: bool,
+    hello: OnceLock<Hello>,
+    /// Its datacenter, if it has greeted as a server of another one.
+    remote: OnceLock<String>,
+    pub(super) subscribed: AtomicBool,
+    /// The token with which the caller last wrote its node. Earlier releases send none when they read it.
+    node_token: Mutex<String>,
+}
+
+impl Caller {
+    pub const fn new(peer: Peer, encrypted: bool) -> Self {
+        Self {
+            peer,
+            encrypted,
+            hello: OnceLock::new(),
+            remote: OnceLock::new(),
+            subscribed: AtomicBool::new(false),
+            node_token: Mutex::new(String::new()),
+        }
+    }
+
+    pub fn hello(&self) -> Option<&Hello> {
+        self.hello.get()
+    }
+
+    /// Records the caller's greeting, if this server accepts it. The first one stays.
+    pub fn greet(&self, ours: &Hello, theirs: Hello) -> Result<(), PortError> {
+        ours.admit(&theirs)?;
+        self.speaks_for(&theirs.name)?;
+        let _ = self.hello.set(theirs);
+        Ok(())
+    }
+
+    /// Records the greeting of another datacenter. `is_server`: its certificate may be that of a server there.
+    pub fn greet_remote(&self, datacenter: &str, greeting: Greeting, is_server: bool) -> Result<(), PortError> {
+        let Greeting { from, to } = greeting;
+        if to != datacenter || from.datacenter == datacenter {
+            return Err(PortError::OtherDatacenter { ours: datacenter.to_owned(), meant: to });
+        }
+        if !is_server {
+            return Err(PortError::NotRemoteServer(from.datacenter));
+        }
+        let _ = self.remote.set(from.datacenter);
+        Ok(())
+    }
+
+    /// The datacenter of a server that has greeted from another one.
+    pub fn remote(&self) -> Option<&str> {
+        self.remote.get().map(String::as_str)
+    }
+
+    /// The node that the certificate names.
+    pub(super) fn certified_node(&self) -> Option<&str> {
+        if let Peer::Agent(agent) = &self.peer { Some(&agent.node) } else { None }
+    }
+
+    /// Refuses another node than that of the certificate.
+    pub(super) fn speaks_for(&self, node: &str) -> Result<(), PortError> {
+        match self.certified_node() {
+            Some(certified) if folded(certified) != folded(node) => Err(PortError::OtherNode(certified.to_owned())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the certificate is bound to a token.
+    pub const fn is_revocable(&self) -> bool {
+        matches!(&self.peer, Peer::Agent(agent) if agent.token.is_some())
+    }
+
+    /// Refuses a certificate whose token was deleted.
+    pub fn check_revocation<H: Host>(&self, host: &H) -> Result<(), PortError> {
+        let Peer::Agent(agent) = &self.peer else { return Ok(()) };
+        let view = host.view();
+        let age_ms = u64::try_from(view.age(host.now()).as_millis()).unwrap_or(u64::MAX);
+        if view.caught_up && agent.is_revoked(&view.store, host.unix_ms().saturating_sub(age_ms)) {
+            return Err(PortError::Revoked(agent.node.clone()));
+        }
+        Ok(())
+    }
+
+    /// The caller's node: by its certificate, or else by a greeting that has the node's id.
+    pub(super) fn node(&self, store: &Store) -> Option<&str> {
+        let has_id = |hello: &&Hello| store.node(&hello.name).is_some_and(|node| node.id == Some(hello.node));
+        self.certified_node().or_else(|| Some(&self.hello().filter(has_id)?.name))
+    }
+
+    pub(super) fn wrote_node(&self, token: &str) {
+        if self.peer == Peer::Client {
+            token.clone_into(&mut self.node_token.lock().unwrap_or_else(PoisonError::into_inner));
+        }
+    }
+
+    /// The rows that the caller may see: by its token, and all of its own node, which anti-entropy needs.
+    pub(super) fn rows<H: Host>(
+        &self,
+        host: &H,
+        view: &View,
+        request: &AskedPart,
+    ) -> Result<Filtered<Store>, PortError> {
+        let AskedPart { scope, token, .. } = request;
+        let is_own = |node: &str| self.hello().is_some_and(|hello| folded(&hello.name) == folded(node));
+        match scope {
+            Scope::Node(node) if is_own(node) && self.owns(host, view, node, token) => {
+                Ok(rows::of_own_node(view, node))
+            }
+            // The agent learns of an unknown token when it writes its node, and logs that.
+            Scope::Node(node) if is_own(node) => Ok(rows::filtered(host, view, scope, token)
+                .unwrap_or_else(|_unknown| Filtered::rows(&view.store, scope, &May::nothing()))),
+            _ => Ok(rows::filtered(host, view, scope, token)?),
+        }
+    }
+
+    /// Whether the node in the greeting is the caller's. Gossip spreads node ids, so a shared certificate needs a token.
+    fn owns<H: Host>(&self, host: &H, view: &View, node: &str, token: &str) -> bool {
+        if self.peer != Peer::Client && self.node(&view.store).is_some() {
+            return true;
+        }
+        let node_token = self.node_token.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        authorize::may_register(host, view, if token.is_empty() { &node_token } else { token }, node).is_ok()
+    }
+}

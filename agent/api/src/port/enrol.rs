@@ -1,0 +1,216 @@
+//! What a server gives to agents that are new: a certificate, and the settings that they lack.
+
+mod tokens;
+
+use crate::acl::jwt::{BadJwt, BadTrust, Claims, Trust};
+use crate::acl::{Issuers, LoginError, digest};
+use crate::authorize::may_register;
+use crate::ca::authority::certify_identity;
+use crate::ca::identity::{AgentIdentity, TokenBinding};
+use crate::call::filter::Filter;
+use crate::call::filter::shape::LOGIN;
+use crate::host::Host;
+use crate::rpc::{AskedCertificate, AskedSettings};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use lictor_base::time::format_duration;
+use lictor_catalog::Authorizer as _;
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::model::{Authority, NodeName, Token};
+use lictor_config::{Authorization, DownPolicy};
+use lictor_core::unserved::Unserved;
+use lictor_gossip::{Key, MemberStatus};
+use serde_json::json;
+use std::sync::Arc;
+pub use tokens::AGENT_TOKEN;
+use tokens::Invitation;
+use uuid::Uuid;
+
+/// Why an agent gets nothing.
+#[derive(Debug, thiserror::Error)]
+pub enum NotEnrolled {
+    #[error("this server gives no certificates to agents: set auto_encrypt.allow_tls on the servers")]
+    NoCertificates,
+    #[error("this server gives no settings to agents: set auto_config.authorization on the servers")]
+    NoSettings,
+    #[error("this server is of another datacenter")]
+    Elsewhere,
+    #[error("{0}")]
+    Denied(String),
+    #[error("no certificate can be signed for {node:?}: {cause}")]
+    Unsigned { node: NodeName, cause: String },
+    #[error("auto_config.authorization: {0}")]
+    Trust(#[from] BadTrust),
+    #[error("Failed JWT authorization: {0}")]
+    Introduction(#[from] BadJwt),
+    #[error("Failed JWT claim assertion: {0}")]
+    Assertion(String),
+    #[error("no token could be made for the agent: try again")]
+    NoToken,
+    #[error(transparent)]
+    Unserved(#[from] Unserved),
+    #[error(
+        "Permission denied: a certificate needs a token with 'node:write' on {0:?}: enrol the agent by auto_config, or \
+         set auto_encrypt.allow_tls on the servers"
+    )]
+    NoCredential(NodeName),
+    #[error("the invitation for {0:?} was used already: make a new one with `lictor secure join-token`")]
+    InvitationUsed(NodeName),
+    #[error("Failed JWT authorization: {0}")]
+    Issuer(String),
+}
+
+/// A certificate for a client agent, in DER, by the cluster's own authority.
+///
+/// # Errors
+/// [`NotEnrolled`].
+pub fn certificate<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Vec<u8>, NotEnrolled> {
+    let ((authority, identity), valid_for) = (issuer(host, asked)?, (&asked.names[..], &asked.addresses[..]));
+    certify_identity(&authority, &asked.datacenter, &identity, valid_for, &asked.key, host.unix_ms() / 1000)
+        .map_err(|error| NotEnrolled::Unsigned { node: asked.node.clone(), cause: error.to_string() })
+}
+
+/// Authorizes a request for a certificate, and returns the CA that signs it and whom it identifies.
+pub fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<(Arc<Authority>, AgentIdentity), NotEnrolled> {
+    let (config, view) = (&host.facts().config, host.view());
+    if !config.certifies_agents() {
+        return Err(NotEnrolled::NoCertificates);
+    }
+    if asked.datacenter != config.datacenter {
+        return Err(NotEnrolled::Elsewhere);
+    }
+    let authority = view.store.signer().filter(|_| view.caught_up).ok_or(Unserved::NotCaughtUp)?;
+    // Its root may have been replaced by a restore, and the agent's token deleted.
+    if view.is_outdated(host.now()) {
+        return Err(Unserved::NoLeader.into());
+    }
+    may_register(host, &view, &asked.token, &asked.node).map_err(NotEnrolled::Denied)?;
+    let acl = view.store.acl();
+    let token = acl.token_by(&digest(&asked.token)).filter(|token| token.accessor != Token::ANONYMOUS);
+    // Without `allow_tls`, neither the default policy nor the anonymous token is a credential.
+    let has_rule = |token: &Arc<Token>| {
+        acl.rights(&token.grants, &config.datacenter, false).allows(Access::Write, Resource::Node, &asked.node)
+    };
+    if !config.tls.auto_encrypt.give && !token.is_some_and(has_rule) {
+        return Err(NotEnrolled::NoCredential(asked.node.clone()));
+    }
+    // Operators rotate the tokens that they made, which must not cut agents off.
+    let token = token.filter(|token| tokens::is_from_enrolment(token)).map(|token| TokenBinding::new(token));
+    Ok((Arc::clone(authority), AgentIdentity { node: asked.node.to_string(), token }))
+}
+
+/// The settings for an agent that has shown its introduction, as a configuration in JSON. Only the leader gives them.
+/// `key`: the one that seals gossip.
+///
+/// # Errors
+/// [`NotEnrolled`].
+pub async fn settings<H: Host>(host: &H, asked: &AskedSettings, key: Option<&Key>) -> Result<String, NotEnrolled> {
+    settings_for(host, None, asked, None, key).await
+}
+
+/// As [`settings`]. An invitation admits only the `machine` that used it first. Without `issuers`, only listed
+/// keys verify the introduction.
+pub async fn settings_for<H: Host>(
+    host: &H,
+    issuers: Option<&Issuers>,
+    asked: &AskedSettings,
+    machine: Option<Uuid>,
+    key: Option<&Key>,
+) -> Result<String, NotEnrolled> {
+    let config = &host.facts().config;
+    let authorization = config.auto_config.authorization.as_ref().ok_or(NotEnrolled::NoSettings)?;
+    if asked.datacenter != config.datacenter {
+        return Err(NotEnrolled::Elsewhere);
+    }
+    admit(authorization, &claims(authorization, issuers, &asked.token, host.unix_ms() / 1000).await?, &asked.node)?;
+    if !host.view().leading {
+        return Err(Unserved::NoLeader.into());
+    }
+    let secrets = match Invitation::of(&asked.token, authorization) {
+        Some(invitation) => invitation.redeem(host, &asked.node, machine).await?,
+        None => tokens::create(host, &asked.node).await?,
+    };
+    let down_policy = match config.acl.down {
+        DownPolicy::ExtendCache => "extend-cache",
+        DownPolicy::Deny => "deny",
+        DownPolicy::Allow => "allow",
+    };
+    let local = host.local();
+    let members = local.members.iter().filter(|member| member.status == MemberStatus::Alive && member.is_server());
+    let settings = json!({
+        "primary_datacenter": config.primary_datacenter,
+        "encrypt": key.map(|key| STANDARD.encode(key.reveal())).unwrap_or_default(),
+        "retry_join": members.map(|member| member.address.to_string()).collect::<Vec<_>>(),
+        "auto_encrypt": {"tls": true},
+        "tls": {"internal_rpc": {"verify_server_hostname": config.tls.server_name.is_some()}},
+        "acl": {
+            "enabled": true,
+            "default_policy": if config.acl.open { "allow" } else { "deny" },
+            "down_policy": down_policy,
+            "token_ttl": format_duration(config.acl.ttl),
+            "policy_ttl": format_duration(config.acl.ttl),
+            "role_ttl": format_duration(config.acl.role_ttl),
+            "enable_key_list_policy": config.acl.list_keys,
+            "enable_token_persistence": config.acl.persist,
+            "tokens": {"agent": secrets.agent.reveal(), "dns": secrets.dns.reveal()},
+        },
+    });
+    Ok(settings.to_string())
+}
+
+/// The claims of a valid introduction.
+async fn claims(
+    authorization: &Authorization,
+    issuers: Option<&Issuers>,
+    jwt: &str,
+    unix_s: u64,
+) -> Result<Claims, NotEnrolled> {
+    let Some(issuers) = issuers else { return Ok(Trust::read(&authorization.trust)?.claims(jwt, unix_s)?) };
+    issuers.claims(&Trust::parse(&authorization.trust)?, jwt, unix_s).await.map_err(|error| match error {
+        LoginError::Jwt(error) => error.into(),
+        LoginError::Busy => Unserved::Busy.into(),
+        error => NotEnrolled::Issuer(error.to_string()),
+    })
+}
+
+/// Whether an introduction is for a node of this name.
+fn admit(authorization: &Authorization, claims: &Claims, node: &str) -> Result<(), NotEnrolled> {
+    // Another character could end the text that the name stands in.
+    let is_plain = node.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | '.'));
+    let holds = |assertion: &&String| {
+        let condition = assertion.replace("${node}", node);
+        is_plain && Filter::compile(&condition, LOGIN).is_ok_and(|filter| filter.keeps(claims))
+    };
+    match authorization.assertions.iter().find(|assertion| !holds(assertion)) {
+        Some(assertion) => Err(NotEnrolled::Assertion(assertion.clone())),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+
+    /// Signed with [`KEY`]: issuer `lab`, audience `consul`, name `web`.
+    const JWT: &str = "eyJhbGciOiJFUzI1NiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJsYWIiLCJhdWQiOlsiY29uc3VsIl0sImlhdCI6MTcwMDAwMDAwMCwiZXhwIjo0OTAwMDAwMDAwLCJzdWIiOiJ3ZWIiLCJuYW1lIjoid2ViIiwidGVhbSI6InJlZCIsImdyb3VwcyI6WyJkZXYiLCJvcHMiXSwibGV2ZWwiOjMsImFkbWluIjp0cnVlLCJkZWVwIjp7InVuaXQiOiJ1NyJ9fQ.om0BopvJazyEyTHfiLXfVeu3G2qjHnO7V5a1V7RaIthtEr28QXrv5ANLfoY-20IRMYcmPti9rw4OC-IwuS3qiw";
+    const KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE8AiYXyXF8Hfu7dVGEvooxCmluquO\nArI3Kgvth8Yja5yaom/Ja+8XvK8fYYbS5BihMzUJ/B7i1S+5bryAVmK7rQ==\n-----END PUBLIC KEY-----\n";
+
+    #[test]
+    fn an_introduction_is_for_one_node() {
+        let trust = json!({"JWTValidationPubKeys": [KEY], "BoundIssuer": "lab", "BoundAudiences": ["consul"],
+                           "ClaimMappings": {"name": "node_name"}});
+        let assertions = vec!["value.node_name == \"${node}\"".to_owned()];
+        let authorization = Authorization { trust, assertions };
+        let verified = |jwt| claims(&authorization, None, jwt, 1_800_000_000).now_or_never().expect("no I/O");
+        let admitted =
+            |node: &str| admit(&authorization, &verified(JWT).expect("valid"), node).map_err(|why| why.to_string());
+        assert_eq!(admitted("web"), Ok(()));
+        for other in ["db", "", "x\" or value.node_name == \"web", "web\\", "web or x"] {
+            let refused = admitted(other).expect_err(other);
+            assert!(refused.starts_with("Failed JWT claim assertion"), "{refused}");
+        }
+        let refused = verified("a.b.c").expect_err("no token").to_string();
+        assert!(refused.starts_with("Failed JWT authorization"), "{refused}");
+    }
+}

@@ -1,0 +1,304 @@
+//! The server port without its transport: which caller may use which path, and the requests with one response.
+//!
+//! The runtime and the simulator call [`admit`] for every request, and [`serve`] for an [`Endpoint::Unary`]. A
+//! certificate only opens the port. The token is checked where the request is executed, as for HTTP.
+
+mod caller;
+pub mod enrol;
+pub mod restore;
+mod submission;
+mod wan;
+
+pub use caller::{Caller, Peer};
+
+use crate::acl::{Issuers, Stranger};
+use crate::cache::views;
+use crate::dispatch::serve_forwarded_with;
+use crate::forward::{current, status};
+use crate::host::{ClusterMember, Host};
+use crate::http::registration;
+use crate::rpc::status::STATUS;
+use crate::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
+use crate::rpc::{
+    self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
+    wan as remote,
+};
+use crate::wan::rows;
+use bytes::Bytes;
+use lictor_consensus::COMMAND_BYTES_MAX;
+use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Maximum size of a message that holds neither a call nor a command, in bytes.
+pub const MESSAGE_MAX: usize = 4096;
+/// Maximum size of a forwarded call without its body: the head of an HTTP request, and room for the encoding.
+const HEAD_MAX: usize = 128 << 10;
+/// Maximum time to ask a quorum what is committed.
+const QUORUM_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// What a path does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Endpoint {
+    Certificate,
+    Settings,
+    Hello,
+    Unary(Unary),
+    /// Several of [`Unary::BatchedCall`].
+    Calls,
+    Follow,
+    Subscribe,
+    Save {
+        token: bool,
+    },
+    Letters,
+    State,
+    Bootstrap,
+    /// The greeting of another datacenter.
+    RemoteHello,
+    /// A backup of another datacenter.
+    RelaySave,
+    Replica,
+}
+
+/// A request with one response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unary {
+    Call,
+    /// A call that is not served if it would block or its result is large.
+    BatchedCall,
+    Submit {
+        token: bool,
+    },
+    Identify {
+        age: bool,
+    },
+    Part(PartFormat),
+    View,
+    Registration,
+    Status,
+    /// From another datacenter.
+    Remote,
+    /// Rows of another datacenter.
+    RelayPart,
+}
+
+/// The formats of a request for rows, oldest first. Those without a token count as anonymous.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartFormat {
+    FirstLayout,
+    Scope,
+    Fingerprint,
+    Token { current: bool },
+}
+
+impl Endpoint {
+    fn of(path: &str) -> Option<Self> {
+        Some(match path {
+            "/certificate" => Self::Certificate,
+            "/settings" => Self::Settings,
+            "/hello" => Self::Hello,
+            "/call" => Self::Unary(Unary::Call),
+            CALLS => Self::Calls,
+            "/submit" => Self::Unary(Unary::Submit { token: false }),
+            "/submit/2" => Self::Unary(Unary::Submit { token: true }),
+            "/identify" => Self::Unary(Unary::Identify { age: false }),
+            IDENTIFY => Self::Unary(Unary::Identify { age: true }),
+            "/part" => Self::Unary(Unary::Part(PartFormat::FirstLayout)),
+            "/part/2" => Self::Unary(Unary::Part(PartFormat::Scope)),
+            "/part/changed" => Self::Unary(Unary::Part(PartFormat::Fingerprint)),
+            "/part/3" => Self::Unary(Unary::Part(PartFormat::Token { current: false })),
+            "/part/current" => Self::Unary(Unary::Part(PartFormat::Token { current: true })),
+            VIEW => Self::Unary(Unary::View),
+            REGISTRATION => Self::Unary(Unary::Registration),
+            STATUS => Self::Unary(Unary::Status),
+            "/follow" => Self::Follow,
+            SUBSCRIBE => Self::Subscribe,
+            "/save" => Self::Save { token: false },
+            "/save/2" | remote::SAVE => Self::Save { token: true },
+            remote::HELLO => Self::RemoteHello,
+            remote::REQUEST => Self::Unary(Unary::Remote),
+            remote::RELAY_PART => Self::Unary(Unary::RelayPart),
+            remote::RELAY_SAVE => Self::RelaySave,
+            "/letters" => Self::Letters,
+            "/state" => Self::State,
+            "/bootstrap" => Self::Bootstrap,
+            rpc::REPLICA => Self::Replica,
+            _ => return None,
+        })
+    }
+}
+
+impl Unary {
+    /// Maximum size of the request, in bytes.
+    pub const fn body_max(self) -> usize {
+        if matches!(self, Self::Call | Self::Submit { .. } | Self::Remote) { COMMAND_BYTES_MAX } else { MESSAGE_MAX }
+    }
+
+    /// The response to a request that this server has no room for.
+    pub fn busy(self) -> Result<Bytes, PortError> {
+        match self {
+            Self::Call => Ok(rpc::encode(&Answered::Unserved(Unserved::Busy))),
+            Self::Submit { .. } => Ok(rpc::encode(&Submitted::Unserved(Unserved::Busy))),
+            _ => Err(Unserved::Busy.into()),
+        }
+    }
+}
+
+/// Why a request was not served. The text is the body of the response.
+#[derive(Debug, thiserror::Error)]
+pub enum PortError {
+    #[error("this release's RPC has no {0}")]
+    Path(String),
+    #[error(
+        "certificates and settings are given over TLS only: set ca_file on this agent, and cert_file on the servers"
+    )]
+    PlainText,
+    #[error(
+        "this server accepts only agents that have a certificate of its CA: set cert_file, key_file and \
+         verify_outgoing in tls.internal_rpc, or auto_encrypt.tls"
+    )]
+    Unverified,
+    #[error("only servers take part in consensus, and the certificate of this agent does not name one")]
+    NotServer,
+    #[error("this server is of datacenter {ours:?}, and the caller meant {meant:?}: correct advertise_addr_wan there")]
+    OtherDatacenter { ours: String, meant: String },
+    #[error(
+        "the caller's certificate is not that of a server of datacenter {0:?}: it needs the name server.{0}.<domain>"
+    )]
+    NotRemoteServer(String),
+    #[error("say hello first: this is lictor's internal RPC port")]
+    NoHello,
+    #[error(transparent)]
+    Hello(#[from] rpc::Refusal),
+    #[error("Permission denied: the agent's certificate is valid only for node {0:?}")]
+    OtherNode(String),
+    #[error("the certificate of node {0:?} is revoked, because its token no longer exists: invite the machine again")]
+    Revoked(String),
+    #[error("Permission denied: agents do not submit this command; use the HTTP API")]
+    Command,
+    #[error("the registration is too large: it may have {command} bytes, and each name or id {name}")]
+    TooLarge { command: usize, name: usize },
+    #[error(transparent)]
+    Registration(#[from] registration::Bad),
+    #[error(transparent)]
+    Token(#[from] Stranger),
+    #[error(transparent)]
+    Malformed(#[from] Malformed),
+    #[error(transparent)]
+    Unserved(#[from] Unserved),
+}
+
+/// Decides whether a caller may use a path, before the body is read.
+pub fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint, PortError> {
+    let endpoint = Endpoint::of(path).ok_or_else(|| PortError::Path(path.to_owned()))?;
+    match endpoint {
+        // These carry their own credential.
+        Endpoint::Certificate | Endpoint::Settings => {
+            return caller.encrypted.then_some(endpoint).ok_or(PortError::PlainText);
+        }
+        _ if caller.peer == Peer::Unverified => return Err(PortError::Unverified),
+        Endpoint::Letters | Endpoint::State | Endpoint::Bootstrap | Endpoint::Replica => {
+            if caller.peer != Peer::Server {
+                return Err(PortError::NotServer);
+            }
+        }
+        Endpoint::Hello
+        | Endpoint::RemoteHello
+        | Endpoint::RelaySave
+        | Endpoint::Unary(_)
+        | Endpoint::Calls
+        | Endpoint::Follow
+        | Endpoint::Subscribe
+        | Endpoint::Save { .. } => {
+            caller.check_revocation(host)?;
+        }
+    }
+    // Agents open a connection for each subscription.
+    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe) && caller.subscribed.swap(true, Ordering::Relaxed) {
+        return Err(Unserved::Busy.into());
+    }
+    let has_greeted = if remote::is_remote(path) { caller.remote().is_some() } else { caller.hello().is_some() };
+    (has_greeted || matches!(endpoint, Endpoint::Hello | Endpoint::RemoteHello))
+        .then_some(endpoint)
+        .ok_or(PortError::NoHello)
+}
+
+/// Serves a request that [`admit`] has accepted, and encodes the response.
+pub async fn serve<H: ClusterMember>(
+    host: &H,
+    issuers: Option<&Issuers>,
+    caller: &Caller,
+    request: Unary,
+    body: Bytes,
+) -> Result<Message, PortError> {
+    let response = match request {
+        Unary::Call | Unary::BatchedCall => {
+            let batched = request == Unary::BatchedCall;
+            return Ok(serve_forwarded_with(host, issuers, forwarded(caller, body)?, batched).await.into());
+        }
+        Unary::Submit { token } => {
+            let ((submission, token), size) = (with_token(&body, token)?, body.len());
+            drop(body);
+            rpc::encode(&Box::pin(submission::submit(host, caller, Submission { token, ..submission }, size)).await)
+        }
+        Unary::Identify { age: true } => rpc::encode(&views::identify(host, &decode_request::<String>(&body)?).await?),
+        Unary::Identify { age: false } => {
+            let (view, secret) = (caught_up(host.view())?, decode_request::<String>(&body)?);
+            rpc::encode(&host.speakers().look_up(view.store.acl(), &secret, host.unix_ms()))
+        }
+        Unary::Part(format) => part(host, caller, format, &body).await?,
+        Unary::Remote => {
+            let (from, request) = (caller.remote().ok_or(PortError::NoHello)?, decode_request(&body)?);
+            drop(body);
+            return Ok(Box::pin(wan::serve(host, issuers, from, request)).await);
+        }
+        Unary::RelayPart => {
+            let (datacenter, request): (String, _) = decode_request(&body)?;
+            Box::pin(rows::relay_part(host, &datacenter, request)).await
+        }
+        Unary::View => views::fetch(host, decode_request(&body)?).await?,
+        Unary::Registration => rpc::encode(&views::registration(host, caller.node(&host.view().store))?),
+        Unary::Status => rpc::encode(&status::of(host, caller.node(&host.view().store))),
+    };
+    Ok(response.into())
+}
+
+/// Decodes a message and the token after it. The paths of the first release have none.
+pub fn with_token<T: DeserializeOwned>(body: &[u8], token: bool) -> Result<(T, String), Malformed> {
+    if token { decode_request(body) } else { Ok((decode_request(body)?, String::new())) }
+}
+
+fn forwarded(caller: &Caller, body: Bytes) -> Result<Forwarded, Malformed> {
+    let mut forwarded: Forwarded = decode_request(&body)?;
+    if body.len() - forwarded.call.body.len() > HEAD_MAX {
+        return Err(Malformed);
+    }
+    // A blocking query must not hold the encoded copy.
+    drop(body);
+    if let Some(node) = caller.certified_node() {
+        forwarded.call.agent = Some(node.into());
+    }
+    Ok(forwarded)
+}
+
+fn caught_up(view: Arc<View>) -> Result<Arc<View>, Unserved> {
+    if view.caught_up { Ok(view) } else { Err(Unserved::NotCaughtUp) }
+}
+
+async fn part<H: Host>(host: &H, caller: &Caller, format: PartFormat, body: &[u8]) -> Result<Bytes, PortError> {
+    let request = match format {
+        PartFormat::FirstLayout | PartFormat::Scope => AskedPart::without_token(decode_request(body)?, None),
+        PartFormat::Fingerprint => {
+            let (scope, known) = decode_request(body)?;
+            AskedPart::without_token(scope, Some(known))
+        }
+        PartFormat::Token { current } => AskedPart { current, ..decode_request(body)? },
+    };
+    let view = if request.current { current(host, host.now() + QUORUM_TIMEOUT).await? } else { host.view() };
+    let rows = caller.rows(host, &*caught_up(view)?, &request)?;
+    Ok(if format == PartFormat::FirstLayout { rows.in_first_layout() } else { rows }.encode(request.known))
+}

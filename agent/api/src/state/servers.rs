@@ -1,0 +1,136 @@
+//! The servers that an agent sends requests to, and which of them leads.
+//!
+//! Servers name their leader with each response. It is only a hint: any server still forwards what it cannot serve.
+
+use super::federation::Federation;
+use lictor_base::time::Instant;
+use lictor_gossip::Member;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// How long a server that did not respond is asked last, whatever the others report. They may reach it when this agent
+/// cannot.
+const AVOID_FOR: Duration = Duration::from_secs(10);
+/// How long the leader may leave all requests unanswered before it counts as failed. It is less than an election takes,
+/// and far less than the connection needs to notice a machine that is gone.
+const SILENCE_MAX: Duration = Duration::from_millis(300);
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub struct KnownServers {
+    state: Mutex<State>,
+    /// The servers of other datacenters.
+    pub wan: Arc<Federation>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The last list of members, and the servers in it. The list is long, and rarely changes.
+    members: Arc<[Member]>,
+    addresses: Vec<SocketAddr>,
+    leader: Option<SocketAddr>,
+    /// When the leader was first chosen for a request after its last response.
+    silent_since: Option<Instant>,
+    /// A presumed leader that did not respond, and when.
+    failed: Option<(SocketAddr, Instant)>,
+}
+
+impl KnownServers {
+    /// The living servers among `members`. The datacenter must be the same in each call.
+    pub(crate) fn addresses(&self, members: &Arc<[Member]>, datacenter: &str) -> Vec<SocketAddr> {
+        let mut state = self.lock();
+        if !Arc::ptr_eq(&state.members, members) {
+            state.addresses = lictor_core::server::rpc_addresses(members, datacenter);
+            state.members = Arc::clone(members);
+        }
+        state.addresses.clone()
+    }
+
+    /// Notes the response of a server, which names a leader or none.
+    pub fn responded(&self, server: SocketAddr, leader: Option<SocketAddr>) {
+        let mut state = self.lock();
+        state.failed.take_if(|(failed, _)| *failed == server);
+        if state.leader == Some(server) || leader.is_some_and(|leader| Some(leader) != state.leader) {
+            state.silent_since = None;
+        }
+        // A server that is cut off knows no leader, which says nothing about the others.
+        if leader.is_some() || state.leader == Some(server) {
+            state.leader = leader;
+        }
+    }
+
+    /// Notes that a server did not respond.
+    pub fn failed(&self, server: SocketAddr, now: Instant) {
+        let mut state = self.lock();
+        if state.leader == Some(server) {
+            state.failed = Some((server, now));
+        }
+    }
+
+    /// Moves the leader to the front, for a request that is sent now. An address that is not among `servers` is never added.
+    pub(crate) fn order(&self, servers: &mut [SocketAddr], now: Instant) {
+        let mut state = self.lock();
+        let leader = state.leader;
+        if state.silent_since.take_if(|since| now.since(*since) > SILENCE_MAX).is_some() {
+            state.failed = leader.map(|leader| (leader, now));
+        }
+        let avoided = state.failed.filter(|(_, at)| now.since(*at) < AVOID_FOR).map(|(server, _)| server);
+        if leader.is_some() && leader != avoided {
+            state.silent_since.get_or_insert(now);
+        }
+        servers.sort_by_key(|server| (Some(*server) == avoided, Some(*server) != leader));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(port: u16) -> SocketAddr {
+        ([127, 0, 0, 1], port).into()
+    }
+
+    fn order(known: &KnownServers, now: Instant) -> [u16; 3] {
+        let mut servers = [1, 2, 3].map(server);
+        known.order(&mut servers, now);
+        servers.map(|server| server.port())
+    }
+
+    #[test]
+    fn the_reported_leader_is_asked_first_until_it_knows_none() {
+        let known = KnownServers::default();
+        known.responded(server(1), Some(server(3)));
+        known.responded(server(2), None);
+        assert_eq!(order(&known, Instant(0)), [3, 1, 2]);
+        known.responded(server(3), None);
+        assert_eq!(order(&known, Instant(0)), [1, 2, 3]);
+        known.responded(server(1), Some(server(9)));
+        assert_eq!(order(&known, Instant(0)), [1, 2, 3], "it is no member");
+    }
+
+    #[test]
+    fn a_silent_leader_is_asked_last_until_it_responds() {
+        let (known, late) = (KnownServers::default(), Instant(1) + SILENCE_MAX);
+        known.responded(server(1), Some(server(2)));
+        assert_eq!(order(&known, Instant(0)), [2, 1, 3]);
+        known.responded(server(1), Some(server(2)));
+        assert_eq!(order(&known, late), [1, 3, 2]);
+        known.responded(server(2), Some(server(2)));
+        assert_eq!(order(&known, late + SILENCE_MAX * 2), [2, 1, 3]);
+    }
+
+    #[test]
+    fn a_leader_that_only_the_others_reach_is_asked_last_for_a_while() {
+        let known = KnownServers::default();
+        known.responded(server(1), Some(server(2)));
+        known.failed(server(2), Instant(0));
+        known.responded(server(1), Some(server(2)));
+        assert_eq!(order(&known, Instant(1)), [1, 3, 2]);
+        assert_eq!(order(&known, Instant(0) + AVOID_FOR), [2, 1, 3]);
+    }
+}

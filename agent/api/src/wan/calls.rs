@@ -1,0 +1,177 @@
+//! Which datacenter a call is for, and forwarding it there.
+
+use super::{federated, federation, is_secondary, outgoing_token, send};
+use crate::call::{Call, Reply};
+use crate::forward::{Wait, Way, budget_ms, given_up, pass, servers};
+use crate::host::{Attempt, Host};
+use crate::http::options;
+use crate::http::route::{Route, ServedBy};
+use crate::http::wan::primary;
+use crate::rpc::wan::{Request, SHARED_INDEX, WanError};
+use crate::rpc::{self, Answered};
+use lictor_base::json::Object;
+use lictor_catalog::{AclCommand, Command, Index};
+use lictor_core::server::tags::ServerTags;
+use lictor_core::wan::is_federated;
+use serde_json::Value;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// A parameter that a call gains for each datacenter that it leaves.
+const ORIGIN: &str = "x-lictor-origin";
+/// To a named datacenter, and from there to its primary.
+const CROSSINGS_MAX: usize = 2;
+/// How long the response to a write at the primary waits for its copy here, so that the client reads its own write.
+pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(1);
+
+const EVENTS: &str = "/v1/event/fire/";
+const KEYRING: &str = "/v1/operator/keyring";
+/// Every datacenter gives the same response, apart from its order.
+const EVERYWHERE: [&str; 2] = ["/v1/catalog/datacenters", "/v1/coordinate/datacenters"];
+/// As in Consul, only the body names the datacenter of these.
+const REGISTRATIONS: [&str; 2] = ["/v1/catalog/register", "/v1/catalog/deregister"];
+/// As in Consul, these writes go to the primary of the agent that is asked, whichever datacenter they name.
+const MESH: [&str; 2] = ["/v1/config", "/v1/connect/intentions"];
+/// The other writes that are always the primary's. For tokens, the command decides.
+const SHARED: [&str; 3] = ["/v1/connect/ca/configuration", "/v1/acl/policy", "/v1/acl/role"];
+
+fn is_among(route: &Route, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| route.pattern.template().starts_with(prefix))
+}
+
+fn is_write_among(route: &Route, prefixes: &[&str]) -> bool {
+    !route.only_reads() && is_among(route, prefixes)
+}
+
+/// Where a call goes that this agent does not handle itself.
+pub(crate) enum Destination {
+    Datacenter(String),
+    Primary,
+    /// A server of this datacenter that knows the others.
+    Server,
+}
+
+/// The call as it is to be handled, if that differs.
+pub(crate) fn rewritten<H: Host>(host: &H, route: &Route, call: &Call) -> Option<Box<Call>> {
+    let (federation, named) = (federation(host)?, options::remote_datacenter(host.facts(), call)?);
+    if (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &MESH)) && federation.knows(named) {
+        return Some(Box::new(options::without_datacenter(call)));
+    }
+    // The response will be edited.
+    (call.gzip && federation.translates()).then(|| Box::new(Call { gzip: false, ..call.clone() }))
+}
+
+/// `None`: here. That includes an unknown datacenter, which the handler refuses.
+pub(crate) fn destination<H: Host>(host: &H, way: &Way<'_>) -> Option<Destination> {
+    let (route, config) = (way.route, &host.facts().config);
+    let named = options::remote_datacenter(host.facts(), way.call);
+    if !config.server {
+        let is_event = named.is_some() && is_among(route, &[EVENTS]);
+        return (is_event && !federated_servers(host).is_empty()).then_some(Destination::Server);
+    }
+    let remote = federated(host).and_then(|federation| {
+        let crosses = route.served_by == ServedBy::Catalog || is_among(route, &[EVENTS]);
+        let in_body = (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &["/v1/coordinate/update"]))
+            .then(|| datacenter_in_body(way.call))
+            .flatten();
+        let name = in_body.or_else(|| named.map(str::to_owned))?;
+        (crosses && !is_among(route, &EVERYWHERE) && federation.knows(&name)).then_some(Destination::Datacenter(name))
+    });
+    let is_shared = || named.is_none() && (is_write_among(route, &MESH) || is_write_among(route, &SHARED));
+    let to_primary = is_shared() && is_secondary(host, &host.view().store);
+    remote.or_else(|| to_primary.then_some(Destination::Primary))
+}
+
+fn datacenter_in_body(call: &Call) -> Option<String> {
+    lictor_base::json::check_size(&call.body).ok()?;
+    let value: Value = serde_json::Deserializer::from_slice(&call.body).into_iter().next()?.ok()?;
+    Object::of(&value).ok()?.string("Datacenter").ok().filter(|name| !name.is_empty())
+}
+
+/// Whether this server takes a call that an agent otherwise serves only for its own clients.
+pub(crate) fn accepts_forwarded<H: Host>(host: &H, route: &Route) -> bool {
+    federated(host).is_some() && is_among(route, &[EVENTS, KEYRING])
+}
+
+/// This datacenter's servers that know another one, in random order.
+pub fn federated_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
+    let local = host.local();
+    let federated: Vec<_> =
+        local.members.iter().filter(|member| is_federated(member)).filter_map(ServerTags::of).collect();
+    servers(host).into_iter().filter(|server| federated.iter().any(|tags| tags.rpc == *server)).collect()
+}
+
+/// The servers for a client agent's call that names another datacenter, if any know one.
+pub(crate) fn prefer_federated<H: Host>(host: &H, call: &Call) -> Option<Vec<SocketAddr>> {
+    options::remote_datacenter(host.facts(), call)?;
+    Some(federated_servers(host)).filter(|servers| !servers.is_empty())
+}
+
+pub(crate) async fn forward<H: Host>(host: &H, way: &Way<'_>, destination: Destination) -> Attempt<Reply> {
+    match destination {
+        Destination::Server => pass(host, way, federated_servers(host)).await,
+        Destination::Datacenter(name) => Attempt::Done(send_call(host, way, &name, false).await),
+        Destination::Primary => Attempt::Done(to_primary(host, way).await),
+    }
+}
+
+/// The response to a call whose command only the primary may execute; `None` if it is executed here.
+pub(crate) async fn write_at_primary<H: Host>(host: &H, way: &Way<'_>, command: &Command) -> Option<Reply> {
+    let is_shared = |store| command.is_shared(store) && is_secondary(host, store);
+    if !is_shared(&host.view().store) {
+        return None;
+    }
+    Some(match command {
+        // Consul's words. The first token is made in the primary.
+        Command::Acl(AclCommand::Bootstrap { .. }) => Reply::text(500, "ACL support disabled"),
+        Command::Acl(AclCommand::Create(row)) if row.token().is_some_and(|token| !token.method.is_empty()) => {
+            let remedy = "log in at the primary, or set the auth method's TokenLocality to local";
+            Reply::text(500, format!("a secondary datacenter creates no global tokens: {remedy}"))
+        }
+        _ => Box::pin(to_primary(host, way)).await,
+    })
+}
+
+async fn to_primary<H: Host>(host: &H, way: &Way<'_>) -> Reply {
+    let primary = primary(&host.facts().config, &host.view().store).to_owned();
+    let mut reply = send_call(host, way, &primary, true).await;
+    let written = reply.header(SHARED_INDEX).and_then(|index| index.parse().ok()).map(Index);
+    reply.headers.retain(|(name, _)| name != SHARED_INDEX);
+    let deadline = host.now() + COPY_TIMEOUT;
+    loop {
+        let view = host.view();
+        let copied = view.store.replication().and_then(|replication| replication.version).map(|version| version.index);
+        let next = Index(view.applied.0 + 1);
+        drop(view);
+        if copied >= written || !host.reach(next, deadline).await {
+            return reply;
+        }
+    }
+}
+
+/// `shared`: the response is to say which version of the shared rows includes the write.
+async fn send_call<H: Host>(host: &H, way: &Way<'_>, datacenter: &str, shared: bool) -> Reply {
+    let facts = host.facts();
+    if way.call.params.all(ORIGIN).count() >= CROSSINGS_MAX {
+        let remedy = "set the same primary_datacenter in all datacenters";
+        return Reply::text(500, format!("the request was forwarded through too many datacenters: {remedy}"));
+    }
+    let mut call = options::without_datacenter(way.call);
+    call.params = call.params.without("token");
+    call.params.push(ORIGIN, facts.config.datacenter.as_str());
+    call.token = outgoing_token(host, &way.secret);
+    call.agent.get_or_insert_with(|| facts.node_name.clone());
+    let request = || {
+        let mut call = Box::new(call.clone());
+        Wait::of(host, way).into_iter().for_each(|wait| wait.shorten(&mut call, host.now()));
+        let budget_ms = budget_ms(host, way.remote_deadline(host));
+        (Request::Call { call, budget_ms, shared }, Duration::from_millis(budget_ms))
+    };
+    let response = send(host, datacenter, way.operation(), request).await;
+    let lost = |_malformed| WanError::Lost(datacenter.to_owned());
+    match response.and_then(|bytes| rpc::decode_answered(&bytes).map_err(lost)) {
+        Ok(Answered::Reply(reply)) => reply,
+        Ok(Answered::Unserved(why)) => given_up(why),
+        Err(error) => Reply::text(500, error.to_string()),
+    }
+}

@@ -1,0 +1,176 @@
+//! Parts of other datacenters' catalogs, and the failover of prepared queries, at a server.
+
+use super::{federated, outgoing_token, send};
+use crate::acl::{May, digest};
+use crate::authorize::{self, DNS_TOKEN, Filtered};
+use crate::call::{Consistency, Read, Subject};
+use crate::forward::recent_view;
+use crate::host::{Host, Operation, sleep, unless};
+use crate::http::wire::{self, Encoded};
+use crate::rpc;
+use crate::rpc::wan::{PartRequest, Request, WanError};
+use bytes::Bytes;
+use lictor_catalog::model::Failover;
+use lictor_catalog::{AllowAll, Execution, PreparedQuery, Query, Scope, Store, query};
+use lictor_core::unserved::Unserved;
+use lictor_core::view::{OUTDATED_AFTER, View};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Below the time for which resolvers wait.
+pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a prepared query waits for one datacenter before it tries the next.
+const FAILOVER_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Rows that a token may see, and the datacenter that they are from.
+pub(crate) struct Part {
+    pub(crate) datacenter: String,
+    pub(crate) rows: Filtered<Store>,
+}
+
+pub(crate) fn encode(part: Result<Part, WanError>) -> Bytes {
+    match part {
+        Ok(Part { datacenter, rows }) => rpc::encode_with_rows(&Ok::<_, WanError>(datacenter), &rows.encode(None)),
+        Err(error) => rpc::encode(&Err::<String, _>(error)),
+    }
+}
+
+pub(crate) fn decode(response: &[u8]) -> Result<Part, WanError> {
+    let (datacenter, rows): (Result<String, WanError>, _) =
+        rpc::decode_with_rows(response).map_err(|error| WanError::Failed(error.to_string()))?;
+    Ok(Part { datacenter: datacenter?, rows: Filtered::received(rows) })
+}
+
+/// As [`outgoing_token`], but an invited agent's local copy of the servers' DNS token is replaced by the original, which
+/// other datacenters know. Not for calls, whose responses could reveal its secret.
+fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
+    let (view, shared) = (host.view(), host.speakers().tokens().dns);
+    let find = |secret: &str| view.store.acl().token_by(&digest(secret));
+    let is_copy = find(secret).zip(find(shared.reveal())).is_some_and(|(token, original)| {
+        let is_from_enrolment = token.local && token.description.starts_with(DNS_TOKEN);
+        // An operator may have narrowed it.
+        let is_unedited = token.create_index == token.modify_index || token.grants == original.grants;
+        is_from_enrolment && is_unedited && !token.has_expired(host.unix_ms())
+    });
+    outgoing_token(host, if is_copy { shared.reveal() } else { secret })
+}
+
+/// Serves a client agent.
+pub(crate) async fn relay_part<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Bytes {
+    encode(part(host, datacenter, request).await)
+}
+
+/// A part of any datacenter's catalog.
+pub(crate) async fn part<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Result<Part, WanError> {
+    if datacenter == host.facts().config.datacenter {
+        return own_part(host, &request).await;
+    }
+    let request = Request::Part(PartRequest { token: discovery_token(host, &request.token), ..request });
+    decode(&send(host, datacenter, Operation::Read, || (request.clone(), PART_TIMEOUT)).await?)
+}
+
+/// A state that is at most this old. One that is older than an election is confirmed first, if that is possible.
+async fn view_within<H: Host>(host: &H, max_age: Duration) -> Result<Arc<View>, WanError> {
+    let (view, age) = recent_view(host, max_age.min(OUTDATED_AFTER)).await?;
+    if age > max_age { Err(Unserved::NoLeader.into()) } else { Ok(view) }
+}
+
+/// A part of this datacenter's catalog. For a prepared query that finds nothing, that of the datacenter it fails over to.
+pub(crate) async fn own_part<H: Host>(host: &H, request: &PartRequest) -> Result<Part, WanError> {
+    let PartRequest { scope, token, max_age } = request;
+    let view = view_within(host, *max_age).await?;
+    let may = authorize::reader(host, &view, scope, token).map_err(|error| WanError::Denied(error.to_string()))?;
+    let own =
+        Part { datacenter: host.facts().config.datacenter.clone(), rows: Filtered::rows(&view.store, scope, &may) };
+    let Scope::Prepared(name) = scope else { return Ok(own) };
+    let execution = Execution { name: name.clone(), ..Execution::default() };
+    let Some(query) = query::failover(&view.store, &execution, &may) else { return Ok(own) };
+    drop(view);
+    Ok(fail_over(host, &execution, query, token, *max_age).await.0.unwrap_or(own))
+}
+
+/// The response to a prepared query that finds no instance here and fails over; `None` for any other read.
+pub(crate) async fn failover_response<H: Host>(host: &H, view: &View, read: &Read, token: &str) -> Option<Encoded> {
+    let Subject::Catalog(Query::Execute(execution)) = &read.subject else { return None };
+    let query = query::failover(&view.store, execution, &read.may)?;
+    let max_age = if read.consistency == Consistency::Stale { Duration::MAX } else { Duration::ZERO };
+    let (found, failovers) = fail_over(host, execution, query, token, max_age).await;
+    let (executed, datacenter) = match &found {
+        Some(part) => (query::execute(&part.rows, execution, &AllowAll)?, &part.datacenter),
+        None => (query::execute(&view.store, execution, &read.may)?, &host.facts().config.datacenter),
+    };
+    Some(wire::failed_over(&executed, datacenter, failovers, read.encoding.pretty))
+}
+
+/// The datacenters to try, in order and each once. Unknown ones and peers are left out.
+fn candidates(failover: &Failover, by_distance: &[String]) -> Vec<String> {
+    let nearest = by_distance.iter().take(failover.nearest as usize);
+    let targets = failover.targets.iter().filter(|target| target.peer.is_empty()).map(|target| &target.datacenter);
+    let mut candidates = Vec::new();
+    for name in nearest.chain(&failover.datacenters).chain(targets) {
+        if by_distance.contains(name) && !candidates.contains(name) {
+            candidates.push(name.clone());
+        }
+    }
+    candidates
+}
+
+/// The part of the first datacenter in which the query finds an instance, and how many were tried.
+async fn fail_over<H: Host>(
+    host: &H,
+    execution: &Execution,
+    mut query: PreparedQuery,
+    token: &str,
+    max_age: Duration,
+) -> (Option<Part>, u32) {
+    let known = federated(host).map(|federation| federation.by_distance()).unwrap_or_default();
+    let datacenters = candidates(&query.service.failover, &known);
+    let own_token = std::mem::take(&mut query.token);
+    let token = discovery_token(host, if own_token.is_empty() { token } else { &own_token });
+    query.service.connect |= execution.connect;
+    let request = Request::Failover { name: execution.name.clone(), query: Box::new(query), token, max_age };
+    let mut tried = 0;
+    for datacenter in datacenters {
+        tried += 1;
+        let sent = send(host, &datacenter, Operation::Read, || (request.clone(), FAILOVER_TIMEOUT));
+        let part = unless(sleep(host, FAILOVER_TIMEOUT), sent).await.and_then(|response| decode(&response.ok()?).ok());
+        let finds =
+            |part: &Part| query::execute(&part.rows, execution, &AllowAll).is_some_and(|all| !all.instances.is_empty());
+        if part.as_ref().is_some_and(finds) {
+            return (part, tried);
+        }
+    }
+    (None, tried)
+}
+
+/// The instances that another datacenter's prepared query selects here.
+pub(crate) async fn serve_failover<H: Host>(
+    host: &H,
+    name: &str,
+    query: PreparedQuery,
+    token: &str,
+    max_age: Duration,
+) -> Result<Part, WanError> {
+    let view = view_within(host, max_age).await?;
+    let caller = authorize::identify_here(host, &view, token).map_err(|error| WanError::Denied(error.to_string()))?;
+    let may: &May = &caller.may;
+    let rows = Filtered::part(view.store.part_for_query(name, query), may);
+    Ok(Part { datacenter: host.facts().config.datacenter.clone(), rows })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lictor_catalog::model::FailoverTarget;
+
+    #[test]
+    fn the_nearest_come_before_the_named_and_each_is_tried_once() {
+        let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+        let known = names(&["near", "middle", "far"]);
+        let failover = Failover { nearest: 1, datacenters: names(&["unknown", "far", "near"]), targets: Vec::new() };
+        assert_eq!(candidates(&failover, &known), ["near", "far"]);
+        let target = |peer: &str, datacenter: &str| FailoverTarget { peer: peer.into(), datacenter: datacenter.into() };
+        let targets = vec![target("peer", "near"), target("", "middle")];
+        assert_eq!(candidates(&Failover { targets, ..Failover::default() }, &known), ["middle"]);
+    }
+}
