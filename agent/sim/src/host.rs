@@ -9,13 +9,13 @@ use super::stream::Outbox;
 use super::tls::{self, Tls};
 use bytes::Bytes;
 use lictor_api::acl::Speakers;
-use lictor_api::cache::lookup::Followed;
+use lictor_api::cache::lookup::ClientCache;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
 use lictor_api::conditions::Conditions;
 use lictor_api::host::{Attempt, ClusterMember, Host, Operation};
 use lictor_api::hub::{Found, Recent, Thresholds, Unheard};
 use lictor_api::rpc::{self, Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
-use lictor_api::state::cache::Held;
+use lictor_api::state::cache::CachedRows;
 use lictor_api::state::servers::KnownServers;
 use lictor_api::tasks::dependencies::Dependencies;
 use lictor_base::rng::Rng;
@@ -63,7 +63,7 @@ pub(super) struct Desk {
     speakers: Speakers,
     thresholds: Thresholds,
     recent: Recent,
-    pub(super) cache: Followed,
+    pub(super) cache: ClientCache,
     pub(super) servers: KnownServers,
     pub(super) dependencies: Dependencies,
     pub(super) conditions: Conditions,
@@ -347,7 +347,7 @@ impl Host for Desk {
         self.remote(to, Request::Unary { path, body }, timeout).await.map(Some)
     }
 
-    fn held(&self, scope: &Scope, late: bool) -> Option<Held> {
+    fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
         self.cache.held(self, scope, late)
     }
 

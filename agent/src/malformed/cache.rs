@@ -1,7 +1,7 @@
 //! The file of the client cache.
 
 use super::{Seeds, Verdict, catalog};
-use lictor_api::state::cache::{Parts, ToSave};
+use lictor_api::state::cache::{Entries, Snapshot};
 use lictor_api::{acl, rpc};
 use lictor_base::time::Instant;
 use lictor_catalog::Scope;
@@ -32,8 +32,8 @@ fn sealed(prologue: &[u8], content: &[u8]) -> Vec<u8> {
 }
 
 fn saved_again(file: &[u8]) -> Result<Option<Vec<u8>>, String> {
-    let mut cache = Parts::default();
+    let mut cache = Entries::default();
     cache.restore(file, Instant(0), UNIX_MS).map_err(|error| error.to_string())?;
     cache.mark_unsaved();
-    Ok(cache.to_save(Instant(0), UNIX_MS).map(ToSave::encode))
+    Ok(cache.to_save(Instant(0), UNIX_MS).map(Snapshot::encode))
 }

@@ -55,12 +55,12 @@ pub mod forward {
     pub use lictor_api::dispatch::write::acted;
     pub use lictor_api::dispatch::{admits, serve, serve_forwarded};
     pub use lictor_api::forward::{
-        Journey, Next, Where, current, given_up, join, other_leadership, other_servers, outcome_unknown, place,
-        place_read, place_write, proposed, servers, still_leads,
+        Decision as Next, Placement as Where, RetryState as Journey, current, given_up, join, other_leadership,
+        other_servers, outcome_unknown, place, place_read, place_write, proposed, servers, still_leads,
     };
     pub use lictor_api::host::{Attempt, Host, Operation};
     pub use lictor_api::port::enrol::{NotEnrolled, certificate, settings};
-    pub use lictor_api::state::cache::{Held, Parts, STALE, ToSave};
+    pub use lictor_api::state::cache::{CachedRows as Held, Entries as Parts, STALE, Snapshot as ToSave};
 }
 
 pub mod http {

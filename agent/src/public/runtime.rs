@@ -53,7 +53,7 @@ pub mod files {
     pub use lictor_runtime::storage::files::{Files, Kept};
 }
 pub mod follow {
-    pub use lictor_runtime::background::follow::{Followed, restore, run, save};
+    pub use lictor_runtime::background::follow::{ClientCache as Followed, restore, run, save};
 }
 pub mod gossip {
     pub use lictor_runtime::net::gossip::{Answers, dial, receive, serve};

@@ -24,12 +24,12 @@ pub(crate) enum Grant {
 pub(crate) async fn execute<H: Host>(
     host: &H,
     command: Command,
-    speaker: &Speaker,
+    caller: &Speaker,
     grant: Grant,
     deadline: Instant,
 ) -> Result<Filtered<Outcome>, Answer> {
-    let filtered = |outcome| Ok(Filtered::outcome(outcome, &speaker.may));
-    let is_writer = match authorize(&host.view().store, &command, speaker, grant) {
+    let filtered = |outcome| Ok(Filtered::outcome(outcome, &caller.may));
+    let is_writer = match authorize(&host.view().store, &command, caller, grant) {
         Ok(is_writer) => is_writer,
         Err(refusal) => return filtered(refusal),
     };
@@ -37,7 +37,7 @@ pub(crate) async fn execute<H: Host>(
     if !is_writer {
         let view = trusted(host, host.view(), Consistency::Default, deadline).await.map_err(Answer::Unserved)?;
         if let Some(outcome) =
-            authorize(&view.store, &command, speaker, grant).err().or_else(|| no_op(&view.store, &command))
+            authorize(&view.store, &command, caller, grant).err().or_else(|| no_op(&view.store, &command))
         {
             return filtered(outcome);
         }
@@ -49,12 +49,12 @@ pub(crate) async fn execute<H: Host>(
 }
 
 /// Returns whether the command uses a write permission. The error is the outcome of a denied command.
-fn authorize(store: &Store, command: &Command, speaker: &Speaker, grant: Grant) -> Result<bool, Outcome> {
-    if grant == Grant::Handler || speaker.who == Who::Anyone {
+fn authorize(store: &Store, command: &Command, caller: &Speaker, grant: Grant) -> Result<bool, Outcome> {
+    if grant == Grant::Handler || caller.who == Who::Anyone {
         return Ok(grant == Grant::Token);
     }
-    let recorder = WriteRecorder { may: &speaker.may, used: Cell::new(false) };
-    command.permit(store, &recorder).map_err(|denied| acl::refusal(denied, speaker))?;
+    let recorder = WriteRecorder { may: &caller.may, used: Cell::new(false) };
+    command.permit(store, &recorder).map_err(|denied| acl::refusal(denied, caller))?;
     Ok(recorder.used.get())
 }
 

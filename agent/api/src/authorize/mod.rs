@@ -14,7 +14,7 @@ pub use submit::{By, submit, submit_forwarded};
 
 use crate::acl::{self, May, Speaker, Stranger};
 use crate::call::{Act, Read, Reply, Subject};
-use crate::forward::{Way, current, servers};
+use crate::forward::{RequestContext, current, servers};
 use crate::host::{Attempt, Host};
 use crate::http::acl::{MISSING_RULE, denied, stranger};
 use crate::http::answer;
@@ -73,7 +73,7 @@ fn own_token(store: &Store, query: &str) -> Option<String> {
 pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
     Ok(resolve(host, view, secret).await?.unwrap_or_else(|| {
         let cached = host.speakers().told(secret, host.now(), host.unix_ms());
-        host.speakers().without_servers(secret, cached.map(|(speaker, _)| speaker), host.unix_ms())
+        host.speakers().without_servers(secret, cached.map(|(caller, _)| caller), host.unix_ms())
     }))
 }
 
@@ -92,8 +92,8 @@ pub(crate) async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Res
         return speakers.identify(view.store.acl(), secret, host.unix_ms()).map(Some);
     }
     let requested = host.now();
-    if let Some((speaker, true)) = speakers.told(secret, requested, host.unix_ms()) {
-        return Ok(Some(speaker));
+    if let Some((caller, true)) = speakers.told(secret, requested, host.unix_ms()) {
+        return Ok(Some(caller));
     }
     // Boxed, so that a cache miss does not make every waiting query larger.
     let response = Box::pin(freshest_identity(host, servers(host), secret)).await;
@@ -151,38 +151,38 @@ fn permitted_here<H: Host>(host: &H, view: &View, secret: &str, what: Resource, 
     if !host.speakers().enabled() {
         return Ok(());
     }
-    let speaker = identify_here(host, view, secret).map_err(|stranger| stranger.to_string())?;
-    speaker.may.ask(Access::Write, what, name).map_err(|right| speaker.lacks(&right))
+    let caller = identify_here(host, view, secret).map_err(|stranger| stranger.to_string())?;
+    caller.may.ask(Access::Write, what, name).map_err(|right| caller.lacks(&right))
 }
 
 /// The client of a call, if it may use the route at all, and the newest view that had to be looked at to tell.
 ///
 /// # Errors
 /// The attempt's result: a refusal, or that this server does not know enough to tell.
-pub(crate) async fn admitted<H: Host>(
+pub(crate) async fn route<H: Host>(
     host: &H,
     mut view: Arc<View>,
-    way: &Way<'_>,
+    request: &RequestContext<'_>,
 ) -> Result<(Arc<Speaker>, Arc<View>), Attempt<Reply>> {
-    if !host.speakers().enabled() || way.route.permission == Permission::Open {
+    if !host.speakers().enabled() || request.route.permission == Permission::Open {
         return Ok((host.speakers().anyone(), view));
     }
     let mut asked = !host.facts().config.server || view.leading;
     loop {
-        let refused = match identify(host, &view, &way.secret).await {
-            Ok(speaker) => {
+        let refused = match identify(host, &view, &request.secret).await {
+            Ok(caller) => {
                 let node = &host.facts().node_name;
-                match way.route.permission.permit(&speaker.may, node, &way.rest) {
-                    Ok(()) => return Ok((speaker, view)),
-                    Err(right) => denied(&speaker, &right, way.route.permission),
+                match request.route.permission.permit(&caller.may, node, &request.rest) {
+                    Ok(()) => return Ok((caller, view)),
+                    Err(right) => denied(&caller, &right, request.route.permission),
                 }
             }
-            Err(why) => stranger(why, way.route.permission),
+            Err(why) => stranger(why, request.route.permission),
         };
         if std::mem::replace(&mut asked, true) {
             return Err(Attempt::Done(refused));
         }
-        match current(host, way.deadline).await {
+        match current(host, request.deadline).await {
             Ok(newer) => view = newer,
             // Entries may have arrived meanwhile.
             Err(_) if view.caught_up => view = host.view(),
@@ -195,22 +195,22 @@ pub(crate) async fn admitted<H: Host>(
 ///
 /// # Errors
 /// The refusal.
-pub(crate) async fn admit_read<H: Host>(
+pub(crate) async fn read<H: Host>(
     host: &H,
     view: &View,
     read: &mut Read,
-    speaker: &Speaker,
+    caller: &Speaker,
     permission: Permission,
 ) -> Result<(), Reply> {
     let speakers = host.speakers();
     if !speakers.enabled() {
         return Ok(());
     }
-    read.may = speaker.may.clone();
+    read.may = caller.may.clone();
     let Subject::Catalog(query) = &read.subject else { return Ok(()) };
     query
-        .permit(&view.store, &speaker.may, speakers.config().list_keys)
-        .map_err(|refused| refused_read(refused, speaker, permission))?;
+        .permit(&view.store, &caller.may, speakers.config().list_keys)
+        .map_err(|refused| refused_read(refused, caller, permission))?;
     if let Query::Execute(execution) = query
         && let Some(token) = own_token(&view.store, &execution.name)
     {
@@ -224,26 +224,26 @@ pub(crate) async fn admit_read<H: Host>(
 ///
 /// # Errors
 /// The refusal.
-pub(crate) async fn still_admitted<H: Host>(
+pub(crate) async fn after_wait<H: Host>(
     host: &H,
     view: &View,
     read: &mut Read,
-    way: &Way<'_>,
+    request: &RequestContext<'_>,
 ) -> Result<bool, Reply> {
-    if !host.speakers().enabled() || way.route.permission == Permission::Open {
+    if !host.speakers().enabled() || request.route.permission == Permission::Open {
         return Ok(true);
     }
     let before = std::mem::take(&mut read.may);
-    let speaker = identify(host, view, &way.secret).await.map_err(|why| stranger(why, way.route.permission))?;
-    admit_read(host, view, read, &speaker, way.route.permission).await?;
+    let caller = identify(host, view, &request.secret).await.map_err(|why| stranger(why, request.route.permission))?;
+    self::read(host, view, read, &caller, request.route.permission).await?;
     Ok(read.may == before)
 }
 
-fn refused_read(refused: Denied, speaker: &Speaker, permission: Permission) -> Reply {
+fn refused_read(refused: Denied, caller: &Speaker, permission: Permission) -> Reply {
     match refused {
-        Denied::Lacks(right) => denied(speaker, &right, permission),
+        Denied::Lacks(right) => denied(caller, &right, permission),
         Denied::Operations(lacking) => {
-            let told = |(at, right): (usize, Right)| (at, speaker.lacks(&right));
+            let told = |(at, right): (usize, Right)| (at, caller.lacks(&right));
             let rule = lacking.first().map(|(_, right)| right.rule().to_string()).unwrap_or_default();
             answer::refused_looks(lacking.into_iter().map(told)).with(MISSING_RULE, rule)
         }
@@ -274,13 +274,13 @@ pub(crate) fn reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), R
 ///
 /// # Errors
 /// The refusal.
-pub(crate) fn admit_act<H: Host>(host: &H, act: &Act, speaker: &Speaker, permission: Permission) -> Result<(), Reply> {
+pub(crate) fn act<H: Host>(host: &H, act: &Act, caller: &Speaker, permission: Permission) -> Result<(), Reply> {
     if !host.speakers().enabled() {
         return Ok(());
     }
     let permitted = match act {
-        Act::Local(change) => acl::permit_change(change, &host.local(), &speaker.may),
-        Act::RunCheck(check) => acl::permit_run(check, &host.local(), &speaker.may),
+        Act::Local(change) => acl::permit_change(change, &host.local(), &caller.may),
+        Act::RunCheck(check) => acl::permit_run(check, &host.local(), &caller.may),
         // What their routes need was there.
         Act::Fire(_)
         | Act::Join(_)
@@ -300,5 +300,5 @@ pub(crate) fn admit_act<H: Host>(host: &H, act: &Act, speaker: &Speaker, permiss
         | Act::EndSearch
         | Act::Turn => Ok(()),
     };
-    permitted.map_err(|right| denied(speaker, &right, permission))
+    permitted.map_err(|right| denied(caller, &right, permission))
 }

@@ -4,7 +4,7 @@ use super::{Filtered, Grant, execute, identify_here};
 use crate::acl::{self, May};
 use crate::call::Consistency;
 use crate::forward::{
-    CALL_TIMEOUT, ask_each, budget_ms, deadline, elsewhere, not_applied, place_write, repeat, trusted,
+    CALL_TIMEOUT, budget_ms, deadline, elsewhere, not_applied, place_write, repeat, trusted, try_each,
 };
 use crate::host::{Attempt, Host, Operation};
 use crate::rpc::{Failed, Submission, Submitted};
@@ -77,7 +77,7 @@ async fn propose<H: Host>(
     };
     let budget_ms = budget_ms(host, deadline);
     let submission = Submission { command: command.clone(), hops: hops + 1, budget_ms, token };
-    let asked = ask_each(servers, Operation::Repeatable, |server| propose_at(host, &submission, server));
+    let asked = try_each(servers, Operation::Repeatable, |server| propose_at(host, &submission, server));
     asked.await.unwrap_or(Attempt::Unserved(Unserved::Unreachable))
 }
 
@@ -87,12 +87,12 @@ async fn propose_here<H: Host>(
     by: By<'_>,
     deadline: Instant,
 ) -> Attempt<Filtered<Outcome>> {
-    let speaker = match by {
+    let caller = match by {
         By::Leader => Ok(host.speakers().anyone()),
         By::Token(secret) => identify_here(host, &host.view(), secret),
     };
-    match speaker {
-        Ok(speaker) => execute(host, command.clone(), &speaker, Grant::Token, deadline)
+    match caller {
+        Ok(caller) => execute(host, command.clone(), &caller, Grant::Token, deadline)
             .await
             .map_or_else(|answer| not_applied(&answer), Attempt::Done),
         // A leader without a lease may have a successor that knows the token.

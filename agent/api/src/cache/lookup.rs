@@ -6,7 +6,7 @@ use crate::forward::servers;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::views::{Content, Update, VIEW, ViewRequest};
 use crate::rpc::{self, AskedPart, Failed, Submitted};
-use crate::state::cache::{Held, Parts, STALE, row_count};
+use crate::state::cache::{CachedRows, Entries, STALE, row_count};
 use futures_util::task::AtomicWaker;
 use lictor_base::time::Instant;
 use lictor_catalog::command::MESH_LEVEL;
@@ -50,8 +50,8 @@ impl Staleness {
 
 /// The client cache, as queries and the subscription share it.
 #[derive(Debug, Default)]
-pub struct Followed {
-    parts: Mutex<Parts>,
+pub struct ClientCache {
+    parts: Mutex<Entries>,
     /// The server that is subscribed to.
     server: Mutex<Option<SocketAddr>>,
     /// Whether a view has shown the mesh's feature level.
@@ -61,21 +61,21 @@ pub struct Followed {
 }
 
 // `AtomicWaker` does not declare it, but a panic cannot leave it inconsistent.
-impl RefUnwindSafe for Followed {}
+impl RefUnwindSafe for ClientCache {}
 
-impl Followed {
-    pub fn parts(&self) -> MutexGuard<'_, Parts> {
+impl ClientCache {
+    pub fn parts(&self) -> MutexGuard<'_, Entries> {
         self.parts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Changes the cache, and wakes the subscription.
-    pub fn want(&self, change: impl FnOnce(&mut Parts)) {
+    pub fn want(&self, change: impl FnOnce(&mut Entries)) {
         change(&mut self.parts());
         self.has_work.store(true, Ordering::Release);
         self.subscriber.wake();
     }
 
-    /// Waits for the next [`Followed::want`]. Only one task may do so.
+    /// Waits for the next [`ClientCache::want`]. Only one task may do so.
     pub(crate) async fn wanted(&self) {
         std::future::poll_fn(|context| {
             self.subscriber.register(context.waker());
@@ -98,7 +98,7 @@ impl Followed {
 
     /// A view that is at most this old, if it needs no fetch.
     #[doc(hidden)]
-    pub fn cached<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
+    pub fn cached<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         let substitute = self.substitute(scope, host.now());
         let mut parts = self.parts();
         let held = parts.get(substitute.as_ref().unwrap_or(scope), host.now());
@@ -115,7 +115,7 @@ impl Followed {
 
     /// See [`Host::held`].
     #[doc(hidden)]
-    pub fn held<H: Host>(&self, host: &H, scope: &Scope, late: bool) -> Option<Held> {
+    pub fn held<H: Host>(&self, host: &H, scope: &Scope, late: bool) -> Option<CachedRows> {
         if !late {
             return self.cached(host, scope, STALE);
         }
@@ -134,7 +134,7 @@ impl Followed {
 
     /// Fetches a view that is at most this old, and subscribes to it. Falls back to the cache.
     #[doc(hidden)]
-    pub async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
+    pub async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         if let Some(substitute) = self.substitute(scope, host.now()) {
             let held = Box::pin(self.fetch_scope(host, &substitute, max_age)).await?;
             if held.store.covers(scope) {
@@ -144,7 +144,7 @@ impl Followed {
         self.fetch_scope(host, scope, max_age).await
     }
 
-    async fn fetch_scope<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
+    async fn fetch_scope<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         let mut fetched = None;
         unless(sleep(host, FETCH_TIMEOUT), self.try_servers(host, scope, max_age, &mut fetched)).await;
         let cached = self.parts().last(scope, host.now());
@@ -159,7 +159,7 @@ impl Followed {
     }
 
     /// Requests a view from one server after the other, until `newest` is fresh.
-    async fn try_servers<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration, newest: &mut Option<Held>) {
+    async fn try_servers<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration, newest: &mut Option<CachedRows>) {
         let token = self.token(host);
         let own_write = self.parts().recent_write(host.now()).is_some();
         let max_age = if own_write { Duration::ZERO } else { max_age.min(OUTDATED_AFTER) };
@@ -189,8 +189,8 @@ impl Followed {
         }
     }
 
-    /// Passes a response for `token` to [`Parts::admit`].
-    pub(crate) fn admit<H: Host>(&self, host: &H, token: &str, update: Update, mut rows: Store) -> Option<Held> {
+    /// Passes a response for `token` to [`Entries::admit`].
+    pub(crate) fn admit<H: Host>(&self, host: &H, token: &str, update: Update, mut rows: Store) -> Option<CachedRows> {
         if matches!(update.content, Content::Rows { .. }) {
             self.has_mesh.store(rows.feature_level() >= MESH_LEVEL, Ordering::Relaxed);
         }
@@ -201,16 +201,16 @@ impl Followed {
 }
 
 /// On a server that cannot keep up with the log, as with a full disk, DNS is served from the leader's state.
-impl Followed {
-    /// The result of a very recent [`Followed::fetch_from_leader`], so that the leader does not get this server's DNS load.
+impl ClientCache {
+    /// The result of a very recent [`ClientCache::fetch_from_leader`], so that the leader does not get this server's DNS load.
     #[doc(hidden)]
-    pub fn recent<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<Held> {
+    pub fn recent<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         self.parts().peek(scope, host.now()).filter(|held| held.age <= max_age.min(LEADER_ROWS_TTL))
     }
 
     /// `None`: the rows are denied.
     #[doc(hidden)]
-    pub async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<Held>, Failed> {
+    pub async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<CachedRows>, Failed> {
         let leader = host.view().leader_ahead(host.now()).ok_or(Failed::NotSent)?;
         let token = self.token(host);
         let request =
@@ -226,7 +226,7 @@ pub fn own_coordinate<H: Host>(host: &H) -> Option<NodeCoordinate> {
 }
 
 /// Whether the permissions that a view was filtered with still apply. After `ttl`, `down_policy` decides.
-fn is_authorized<H: Host>(host: &H, parts: &Parts, held: &Held, ttl: Duration) -> bool {
+fn is_authorized<H: Host>(host: &H, parts: &Entries, held: &CachedRows, ttl: Duration) -> bool {
     let config = host.speakers().config();
     let denied = config.enabled && held.age >= ttl && config.down == DownPolicy::Deny;
     !denied && parts.token_expires_ms().is_none_or(|expiry| host.unix_ms() < expiry)

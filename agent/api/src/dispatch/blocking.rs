@@ -4,7 +4,7 @@
 //! leader if that server knows one, else back to its sender. Wherever it goes, it waits for the rest of its time.
 
 use crate::call::{Blocking, Consistency, Read, Reply, Subject};
-use crate::forward::{CALL_TIMEOUT, Way, Where, pass_to_leader, place_write, still_leads, trusted};
+use crate::forward::{CALL_TIMEOUT, Placement, RequestContext, pass_to_leader, place_write, still_leads, trusted};
 use crate::host::{Attempt, Host, sleep, unless};
 use crate::hub::{Found, Unheard};
 use lictor_catalog::Index;
@@ -16,18 +16,18 @@ use std::time::Duration;
 /// Waits at this server. `Err` is the result of a query that was refused, or has moved.
 pub(super) async fn wait<H: Host>(
     host: &H,
-    way: &Way<'_>,
+    request: &RequestContext<'_>,
     read: &Read,
     blocking: Blocking,
 ) -> Result<Found, Attempt<Reply>> {
-    let until = way.begun + blocking.wait + host.rng().span(blocking.wait / 16);
+    let until = request.begun + blocking.wait + host.rng().span(blocking.wait / 16);
     let replicated = matches!(read.subject, Subject::Catalog(_));
     // This server's own client is told once that the leader is lost. If it repeats the query, it wants to wait here.
-    let stays = way.hops == 0 && host.view().is_outdated(host.now());
+    let stays = request.hops == 0 && host.view().is_outdated(host.now());
     loop {
         let ahead = host.view().leader_ahead(host.now()).filter(|_| replicated);
         if let Some(leader) = ahead
-            && let done @ Attempt::Done(_) = pass_to_leader(host, way, leader).await
+            && let done @ Attempt::Done(_) = pass_to_leader(host, request, leader).await
         {
             return Err(done);
         }
@@ -45,12 +45,12 @@ pub(super) async fn wait<H: Host>(
             return Ok(found);
         }
         match place_write(&found.view) {
-            Where::Here if released => {
+            Placement::Here if released => {
                 trusted(host, found.view, read.consistency, now + CALL_TIMEOUT).await.map_err(Attempt::Unserved)?;
             }
-            Where::Here => return Ok(found),
-            Where::There(leader) => return Err(pass_to_leader(host, way, leader).await),
-            Where::Nowhere(why) => return Err(Attempt::Unserved(why)),
+            Placement::Here => return Ok(found),
+            Placement::There(leader) => return Err(pass_to_leader(host, request, leader).await),
+            Placement::Nowhere(why) => return Err(Attempt::Unserved(why)),
         }
     }
 }
@@ -66,14 +66,14 @@ fn unanswered(unheard: Unheard) -> Attempt<Reply> {
 /// on another thread, within the memory budget, and once for equal reads.
 pub(super) async fn find<H: Host>(
     host: &H,
-    way: &Way<'_>,
+    request: &RequestContext<'_>,
     view: &Arc<View>,
     read: &Read,
 ) -> Result<(Found, bool), Attempt<Reply>> {
     if read.subject.estimate_size(&view.store) < host.thresholds().large {
         return Ok(host.find(view, read));
     }
-    if way.batched {
+    if request.batched {
         return Err(Attempt::Unserved(Unserved::Busy));
     }
     // Boxed, so that it does not make every waiting query larger.

@@ -2,7 +2,7 @@
 
 use crate::acl::May;
 use crate::call::{Consistency, Method, Plan, Read, Reply, Subject};
-use crate::forward::{Wait, Way, ask_each, pass_to, servers, servers_from_leader};
+use crate::forward::{RequestContext, Wait, pass_to, servers, servers_from_leader, try_each};
 use crate::host::{Attempt, Host};
 use crate::http::Context;
 use crate::http::acl::{MISSING_RULE, stranger};
@@ -51,10 +51,10 @@ pub(super) fn with_age<H: Host>(host: &H, mut reply: Reply) -> Reply {
 
 /// Forwards a request to one server after the other. The refusal of one that is cut off counts only if no other has a
 /// newer state.
-pub(super) async fn ask_servers<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
+pub(super) async fn ask_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     let refusal = &Mutex::new(None);
     let ask = |server| async move {
-        let reply = match pass_to(host, way, server).await? {
+        let reply = match pass_to(host, request, server).await? {
             Attempt::Done(reply) => reply,
             unserved => return Ok(unserved),
         };
@@ -69,12 +69,14 @@ pub(super) async fn ask_servers<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Rep
         Err(Failed::NotSent)
     };
     // A follower moves a blocking query on after an election. This agent would notice a silent leader much later.
-    let any_server = way.call.params.has("stale") || way.call.params.has("max_stale") || Wait::of(host, way).is_some();
+    let any_server =
+        request.call.params.has("stale") || request.call.params.has("max_stale") || Wait::of(host, request).is_some();
     let local = || if any_server { servers(host) } else { servers_from_leader(host) };
-    let asked = ask_each(wan::prefer_federated(host, way.call).unwrap_or_else(local), way.operation(), ask).await;
-    let is_stale = way.call.params.has("stale") || way.call.params.has("cached");
+    let asked =
+        try_each(wan::prefer_federated(host, request.call).unwrap_or_else(local), request.operation(), ask).await;
+    let is_stale = request.call.params.has("stale") || request.call.params.has("cached");
     // A server without a leader also hands a stale blocking query back, after it has accepted the token.
-    let needs_leader = !is_stale || Wait::of(host, way).is_some();
+    let needs_leader = !is_stale || Wait::of(host, request).is_some();
     let refusal = refusal.lock().unwrap_or_else(PoisonError::into_inner).take();
     match (asked, refusal) {
         // Another server may know the token, and only wait for an election.
@@ -87,39 +89,43 @@ pub(super) async fn ask_servers<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Rep
 
 /// A server's response, unless that server is cut off and this agent knows better: that the token was deleted, or a newer
 /// state of the service.
-pub(super) async fn unless_outdated<H: Host>(host: &H, way: &Way<'_>, reply: Reply) -> Reply {
+pub(super) async fn unless_outdated<H: Host>(host: &H, request: &RequestContext<'_>, reply: Reply) -> Reply {
     if last_contact_ms(&reply) < CUT_OFF_MS {
         return reply;
     }
-    if way.route.permission != Permission::Open {
+    if request.route.permission != Permission::Open {
         // Boxed, so that this rare case does not make every waiting query larger.
-        match Box::pin(authorize::resolve(host, &host.view(), &way.secret)).await {
-            Err(error) => return stranger(error, way.route.permission),
+        match Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await {
+            Err(error) => return stranger(error, request.route.permission),
             Ok(None) if host.speakers().config().down == DownPolicy::Deny => return Reply::text(403, UNCONFIRMED),
             Ok(_) => {}
         }
     }
-    answer(host, way, true).filter(|cached| cached.index() > reply.index()).unwrap_or(reply)
+    answer(host, request, true).filter(|cached| cached.index() > reply.index()).unwrap_or(reply)
 }
 
 /// The answer of a client agent to a read of a service that may be stale, from the part of the catalog that it holds. `late`:
 /// no server can answer, so that any state will do.
-pub(super) fn answer<H: Host>(host: &H, way: &Way<'_>, late: bool) -> Option<Reply> {
-    let (call, speakers) = (way.call, host.speakers());
+pub(super) fn answer<H: Host>(host: &H, request: &RequestContext<'_>, late: bool) -> Option<Reply> {
+    let (call, speakers) = (request.call, host.speakers());
     let asks = call.params.has("cached");
     let plain = call.method == Method::Get && call.cache_control.is_empty() && !call.params.has("index");
     if !plain || !(asks || call.params.has("stale")) {
         return None;
     }
     // What the token of DNS may see is not what another one may.
-    if speakers.enabled() && (!late || way.secret != speakers.secret_for_dns()) {
+    if speakers.enabled() && (!late || request.secret != speakers.secret_for_dns()) {
         return None;
     }
     let (local, now) = (host.local(), host.now());
-    let speaker = speakers.anyone();
+    let caller = speakers.anyone();
     let plan = {
         let (view, facts, unix_ms) = (&View::default(), host.facts(), host.unix_ms());
-        (way.route.handler)(&Context { view, local: &local, facts, now, unix_ms, speaker: &speaker }, call, &way.rest)
+        (request.route.handler)(
+            &Context { view, local: &local, facts, now, unix_ms, speaker: &caller },
+            call,
+            &request.rest,
+        )
     };
     let Ok(Plan::Read(read)) = plan else { return None };
     let (name, scope): (_, fn(String) -> Scope) = match &read.subject {

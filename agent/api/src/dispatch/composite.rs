@@ -5,7 +5,7 @@ use super::topics;
 use crate::acl::Speaker;
 use crate::call::{Act, Blocking, Call, Composite, Method, Params, Read, Reply, Subject};
 use crate::dispatch;
-use crate::forward::Way;
+use crate::forward::RequestContext;
 use crate::host::{Attempt, Host, sleep, unless};
 use crate::http::connect::verdict;
 use crate::http::{self, answer, wire};
@@ -32,23 +32,23 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn respond<H: Host>(
     host: &H,
-    way: &Way<'_>,
-    speaker: &Speaker,
+    request: &RequestContext<'_>,
+    caller: &Speaker,
     composite: Composite,
 ) -> Attempt<Reply> {
     Attempt::Done(match composite {
-        Composite::Wan(topic) => return topics::respond(host, way, speaker, topic).await,
-        Composite::Proxy { read, required } => proxy(host, way, *read, required).await,
+        Composite::Wan(topic) => return topics::respond(host, request, caller, topic).await,
+        Composite::Proxy { read, required } => proxy(host, request, *read, required).await,
         Composite::Authorization { source, destination } => {
-            authorization(host, way, &source, &destination).await.unwrap_or_else(|failure| failure)
+            authorization(host, request, &source, &destination).await.unwrap_or_else(|failure| failure)
         }
     })
 }
 
 /// Adds [`DEFAULT_POLICY`] where it belongs. The setting of the agent nearest to the client decides, and without any
 /// the server's ACL policy.
-pub(super) fn with_default_policy<H: Host>(host: &H, way: &Way<'_>, mut reply: Reply) -> Reply {
-    if reply.status != 200 || way.route.pattern.template() != MATCH {
+pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_>, mut reply: Reply) -> Reply {
+    if reply.status != 200 || request.route.pattern.template() != MATCH {
         return reply;
     }
     let config = &host.facts().config;
@@ -61,22 +61,22 @@ pub(super) fn with_default_policy<H: Host>(host: &H, way: &Way<'_>, mut reply: R
 /// A request of its own, with the client's token. Boxed, because it is made while a request is served.
 fn get<'a, H: Host>(
     host: &'a H,
-    way: &Way<'_>,
+    request: &RequestContext<'_>,
     path: &str,
     params: Params,
 ) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
-    let call = Call { token: way.secret.clone(), ..Call::new(Method::Get, path, params) };
+    let call = Call { token: request.secret.clone(), ..Call::new(Method::Get, path, params) };
     Box::pin(async move { dispatch::serve(host, &call).await.0 })
 }
 
 /// Reads from the leader, or else from any server.
-async fn read_soon<H: Host>(host: &H, way: &Way<'_>, path: &str, mut params: Params) -> Reply {
-    let current = unless(sleep(host, READ_TIMEOUT), get(host, way, path, params.clone())).await;
+async fn read_soon<H: Host>(host: &H, request: &RequestContext<'_>, path: &str, mut params: Params) -> Reply {
+    let current = unless(sleep(host, READ_TIMEOUT), get(host, request, path, params.clone())).await;
     if let Some(reply) = current.filter(|reply| reply.status < 500) {
         return reply;
     }
     params.push("stale", "");
-    let stale = unless(sleep(host, READ_TIMEOUT), get(host, way, path, params)).await;
+    let stale = unless(sleep(host, READ_TIMEOUT), get(host, request, path, params)).await;
     stale.unwrap_or_else(|| Reply::text(500, "no server responds"))
 }
 
@@ -84,16 +84,21 @@ fn failure(what: &str, reply: &Reply) -> Reply {
     Reply::text(reply.status, format!("{what}: {}", String::from_utf8_lossy(&reply.body)))
 }
 
-async fn authorization<H: Host>(host: &H, way: &Way<'_>, source: &str, destination: &str) -> Result<Reply, Reply> {
+async fn authorization<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    source: &str,
+    destination: &str,
+) -> Result<Reply, Reply> {
     let mut params = Params::default();
     params.push("by", "destination");
     params.push("name", qualified_name(destination));
-    let reply = read_soon(host, way, MATCH, params).await;
+    let reply = read_soon(host, request, MATCH, params).await;
     let matches: BTreeMap<String, Vec<Intention>> =
         serde_json::from_slice(&reply.body).map_err(|_text| failure("failed getting intention match", &reply))?;
     let deciding = matches.values().flatten().find(|intention| intention.matches_source(source));
     let verdict = verdict(deciding, reply.header(DEFAULT_POLICY) == Some("allow"), host.facts());
-    Ok(Reply::json(wire::shown(&verdict, http::pretty(host.facts(), way.call))).with("x-cache", "MISS"))
+    Ok(Reply::json(wire::shown(&verdict, http::pretty(host.facts(), request.call))).with("x-cache", "MISS"))
 }
 
 /// The request for the central defaults of a proxy.
@@ -106,9 +111,9 @@ fn defaults_request(service: &Service, proxy: &Proxy) -> (String, Params) {
 
 /// Waits until the merged registration differs from the one that the client has. Unless the defaults are `required`,
 /// the registration is shown without them while they cannot be read.
-async fn proxy<H: Host>(host: &H, way: &Way<'_>, read: Read, required: bool) -> Reply {
+async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, required: bool) -> Reply {
     let Subject::Service { id } = &read.subject else { return Reply::empty(404) };
-    let until = way.begun + read.blocking.map_or(Duration::ZERO, |blocking| blocking.wait);
+    let until = request.begun + read.blocking.map_or(Duration::ZERO, |blocking| blocking.wait);
     let datacenter = &host.facts().config.datacenter;
     let mut response = None;
     loop {
@@ -120,7 +125,7 @@ async fn proxy<H: Host>(host: &H, way: &Way<'_>, read: Read, required: bool) -> 
             let (path, params) = defaults_request(&registered, &proxy);
             let reply = match response.take() {
                 Some(reply) => reply,
-                None => read_soon(host, way, &path, params.clone()).await,
+                None => read_soon(host, request, &path, params.clone()).await,
             };
             match serde_json::from_slice::<CentralDefaults>(&reply.body) {
                 Ok(defaults) => {
@@ -146,14 +151,14 @@ async fn proxy<H: Host>(host: &H, way: &Way<'_>, read: Read, required: bool) -> 
             let encoded = wire::own_service(id, Some((&service, hash)), &read.encoding, datacenter);
             return answer::read_reply(&read, Index(hash), &encoded, answer::Freshness::default(), false);
         }
-        response = next_change(host, way, &read, &registered, watch, until).await;
+        response = next_change(host, request, &read, &registered, watch, until).await;
     }
 }
 
 /// Waits until the registration or the defaults change. Returns the new defaults, if it was they.
 async fn next_change<H: Host>(
     host: &H,
-    way: &Way<'_>,
+    request: &RequestContext<'_>,
     read: &Read,
     registered: &Service,
     watch: Option<(String, Params, u64)>,
@@ -171,7 +176,9 @@ async fn next_change<H: Host>(
         Some((path, mut params, index)) => {
             params.push("index", index.to_string());
             params.push("wait", format_duration(wait + RETRY_INTERVAL));
-            Either::Left(async move { Some(get(host, way, &path, params).await).filter(|reply| reply.status == 200) })
+            Either::Left(
+                async move { Some(get(host, request, &path, params).await).filter(|reply| reply.status == 200) },
+            )
         }
         None => Either::Right(async {
             sleep(host, RETRY_INTERVAL).await;

@@ -5,7 +5,7 @@
 
 use crate::authorize;
 use crate::call::{Act, Reply};
-use crate::forward::{CALL_TIMEOUT, Way, pass};
+use crate::forward::{CALL_TIMEOUT, RequestContext, pass};
 use crate::host::{Attempt, Host};
 use crate::http::keyring::{self, Pool};
 use crate::rpc::wan::{Keys, Request, WanError};
@@ -17,24 +17,24 @@ use lictor_core::effect::{Answer, Holder};
 use lictor_core::unserved::Unserved;
 use lictor_gossip::{KeyOrder, KeyRefused};
 
-pub(super) async fn respond<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
+pub(super) async fn respond<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     let facts = host.facts();
     let Some(federation) = federated(host) else {
-        return pass(host, way, federated_servers(host)).await;
+        return pass(host, request, federated_servers(host)).await;
     };
     let datacenters = [vec![facts.config.datacenter.clone()], federation.by_distance()].concat();
-    let order = match keyring::order(way.call, &datacenters) {
+    let order = match keyring::order(request.call, &datacenters) {
         Ok(order) => order,
         Err(refusal) => return Attempt::Done(refusal),
     };
-    let mut pools = everywhere(host, &datacenters, &KeyOrder::List, &way.secret).await;
+    let mut pools = everywhere(host, &datacenters, &KeyOrder::List, &request.secret).await;
     if order != KeyOrder::List {
         pools.iter_mut().flat_map(|pool| pool.holders.iter_mut().flatten()).for_each(|holder| try_out(&order, holder));
         if pools.iter().all(Pool::is_complete) {
-            pools = everywhere(host, &datacenters, &order, &way.secret).await;
+            pools = everywhere(host, &datacenters, &order, &request.secret).await;
         }
     }
-    Attempt::Done(keyring::of_datacenters(&pools, order == KeyOrder::List, facts, way.call))
+    Attempt::Done(keyring::of_datacenters(&pools, order == KeyOrder::List, facts, request.call))
 }
 
 /// Replaces a member's keys by the reason for which it would refuse an order.

@@ -14,7 +14,9 @@ pub mod write;
 use crate::acl::{Issuers, Who};
 use crate::authorize::{self, Grant};
 use crate::call::{Call, Plan, Reply};
-use crate::forward::{Wait, Way, Where, deadline, given_up, outcome_unknown, pass_to_leader, place, repeat_blocking};
+use crate::forward::{
+    Placement, RequestContext, Wait, deadline, given_up, outcome_unknown, pass_to_leader, place, repeat_blocking,
+};
 use crate::host::{Attempt, Host, Operation};
 use crate::http::route::{Body, Route, ServedBy};
 use crate::http::routes::{self, Found};
@@ -34,8 +36,8 @@ const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint on
 /// Whether the client of a call may use its route now.
 pub async fn admits<H: Host>(host: &H, call: &Call) -> bool {
     let Found::Route(route, rest) = routes::find(host.facts(), call) else { return false };
-    let way = Way::new(host, call, route, rest);
-    authorize::admitted(host, host.view(), &way).await.is_ok()
+    let request = RequestContext::new(host, call, route, rest);
+    authorize::route(host, host.view(), &request).await.is_ok()
 }
 
 /// Answers a call from a client of this agent, and returns its route. Logins work only by keys that their auth method
@@ -50,10 +52,13 @@ pub async fn serve_with<H: Host>(host: &H, issuers: Option<&Issuers>, call: &Cal
         Found::Answer(reply) => (reply, None),
         Found::Route(route, rest) => {
             let rewritten = wan::rewritten(host, route, call);
-            let way = Way { issuers, ..Way::new(host, rewritten.as_deref().unwrap_or(call), route, rest) };
-            let reply = match way.over_rate(host) {
+            let request = RequestContext {
+                issuers,
+                ..RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest)
+            };
+            let reply = match request.over_rate(host) {
                 Some(refusal) => refusal,
-                None => walk(host, &way).await.unwrap_or_else(given_up),
+                None => dispatch(host, &request).await.unwrap_or_else(given_up),
             };
             (translate::translated(host, call, reply), Some(route))
         }
@@ -77,7 +82,7 @@ pub(crate) async fn serve_forwarded_with<H: Host>(
         return Answered::Unserved(Unserved::Busy);
     }
     let rewritten;
-    let way = match routes::find(host.facts(), &call) {
+    let request = match routes::find(host.facts(), &call) {
         Found::Answer(reply) => return Answered::Reply(reply),
         Found::Route(route, _) if route.served_by == ServedBy::Agent && !wan::accepts_forwarded(host, route) => {
             return Answered::Reply(Reply::text(403, NOT_FORWARDED));
@@ -92,7 +97,7 @@ pub(crate) async fn serve_forwarded_with<H: Host>(
             let secret = call.secret().to_owned();
             let (begun, deadline) = (host.now(), deadline(host, budget_ms));
             rewritten = wan::rewritten(host, route, &call);
-            Way {
+            RequestContext {
                 call: rewritten.as_deref().unwrap_or(&call),
                 route,
                 rest,
@@ -105,12 +110,12 @@ pub(crate) async fn serve_forwarded_with<H: Host>(
             }
         }
     };
-    if let Some(refusal) = way.over_rate(host) {
+    if let Some(refusal) = request.over_rate(host) {
         return Answered::Reply(refusal);
     }
-    match walk(host, &way).await {
+    match dispatch(host, &request).await {
         // Its size was underestimated, or it came from the leader.
-        Ok(reply) if batched && way.operation() == Operation::Read && reply.body.len() > BATCHED_RESULT_MAX => {
+        Ok(reply) if batched && request.operation() == Operation::Read && reply.body.len() > BATCHED_RESULT_MAX => {
             Answered::Unserved(Unserved::Busy)
         }
         Ok(reply) => Answered::Reply(client::with_age(host, reply)),
@@ -130,64 +135,65 @@ fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
         || (body == Body::Transaction && call.body.len() <= FORWARDED_TRANSACTION_MAX && has_access())
 }
 
-async fn walk<H: Host>(host: &H, way: &Way<'_>) -> Result<Reply, Unserved> {
-    let blocks_until = Wait::of(host, way).map(|wait| wait.until);
-    let ended = repeat_blocking(host, way.hops, way.operation(), blocks_until, || attempt(host, way)).await?;
+async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Reply, Unserved> {
+    let blocks_until = Wait::of(host, request).map(|wait| wait.until);
+    let ended =
+        repeat_blocking(host, request.hops, request.operation(), blocks_until, || attempt(host, request)).await?;
     let mut reply =
-        ended.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, way.route, || host.view().applied));
-    if reply.status == 500 && http::options::remote_datacenter(host.facts(), way.call).is_some() {
-        reply = answer::failed_remote_read(reply, way.route);
+        ended.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, request.route, || host.view().applied));
+    if reply.status == 500 && http::options::remote_datacenter(host.facts(), request.call).is_some() {
+        reply = answer::failed_remote_read(reply, request.route);
     }
-    Ok(composite::with_default_policy(host, way, reply))
+    Ok(composite::with_default_policy(host, request, reply))
 }
 
-async fn attempt<H: Host>(host: &H, way: &Way<'_>) -> Attempt<Reply> {
-    if let Some(destination) = wan::destination(host, way) {
-        return Box::pin(wan::forward(host, way, destination)).await;
+async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
+    if let Some(destination) = wan::destination(host, request) {
+        return Box::pin(wan::forward(host, request, destination)).await;
     }
-    if way.route.served_by == ServedBy::Catalog && !host.facts().config.server {
-        if let Some(reply) = client::answer(host, way, false) {
+    if request.route.served_by == ServedBy::Catalog && !host.facts().config.server {
+        if let Some(reply) = client::answer(host, request, false) {
             return Attempt::Done(reply);
         }
         // Boxed, so that it does not make the queries that wait at a server larger.
-        return match Box::pin(client::ask_servers(host, way)).await {
-            Attempt::Done(reply) => Attempt::Done(client::unless_outdated(host, way, reply).await),
-            unserved => client::answer(host, way, true).map_or(unserved, Attempt::Done),
+        return match Box::pin(client::ask_servers(host, request)).await {
+            Attempt::Done(reply) => Attempt::Done(client::unless_outdated(host, request, reply).await),
+            unserved => client::answer(host, request, true).map_or(unserved, Attempt::Done),
         };
     }
-    let (speaker, view) = match authorize::admitted(host, host.view(), way).await {
+    let (caller, view) = match authorize::route(host, host.view(), request).await {
         Ok(admitted) => admitted,
         Err(ended) => return ended,
     };
     let plan = {
         let local = host.local();
         let (facts, now, unix_ms) = (host.facts(), host.now(), host.unix_ms());
-        let context = Context { view: &view, local: &local, facts, now, unix_ms, speaker: &speaker };
-        (way.route.handler)(&context, way.call, &way.rest).unwrap_or_else(Plan::Answer)
+        let context = Context { view: &view, local: &local, facts, now, unix_ms, speaker: &caller };
+        (request.route.handler)(&context, request.call, &request.rest).unwrap_or_else(Plan::Answer)
     };
     match place(&plan, &view) {
-        Where::Here => {}
-        Where::There(leader) => return pass_to_leader(host, way, leader).await,
-        Where::Nowhere(why) => return Attempt::Unserved(why),
+        Placement::Here => {}
+        Placement::There(leader) => return pass_to_leader(host, request, leader).await,
+        Placement::Nowhere(why) => return Attempt::Unserved(why),
     }
     match plan {
         Plan::Answer(reply) => Attempt::Done(reply),
         Plan::Stream(source) => Attempt::Done(Reply::stream(source)),
-        Plan::Read(read) => self::read(host, view, read, (&speaker, way)).await,
-        Plan::Write(command, how) => write(host, command, Grant::Token, how, (&speaker, way)).await,
-        Plan::Granted(command, how) => write(host, command, Grant::Handler, how, (&speaker, way)).await,
+        Plan::Read(read) => self::read(host, view, read, (&caller, request)).await,
+        Plan::Write(command, how) => write(host, command, Grant::Token, how, (&caller, request)).await,
+        Plan::Granted(command, how) => write(host, command, Grant::Handler, how, (&caller, request)).await,
         // On the heap, so that this rare case does not make every waiting query larger.
-        Plan::Act(one) => Box::pin(act(host, vec![one], (&speaker, way))).await,
-        Plan::Acts(acts) => Box::pin(act(host, acts, (&speaker, way))).await,
+        Plan::Act(one) => Box::pin(act(host, vec![one], (&caller, request))).await,
+        Plan::Acts(acts) => Box::pin(act(host, acts, (&caller, request))).await,
         Plan::Composite(plan) => {
             // A waiting query must not keep an old catalog in memory.
             drop(view);
-            Box::pin(composite::respond(host, way, &speaker, *plan)).await
+            Box::pin(composite::respond(host, request, &caller, *plan)).await
         }
-        Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, way.call, &view)).await),
+        Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, request.call, &view)).await),
         Plan::Leaf(read) => Attempt::Done(host.leaf(&read).await),
         Plan::Certify(request) => host.certify(&request, &view),
-        Plan::Verify(verification) => Box::pin(verify::verify(host, way, *verification)).await,
+        Plan::Verify(verification) => Box::pin(verify::verify(host, request, *verification)).await,
         // By now this server leads, which the next attempt will see.
         Plan::Leader => Attempt::Unserved(Unserved::NoLeader),
     }

@@ -4,7 +4,7 @@ use super::keys;
 use crate::acl::Speaker;
 use crate::call::{Call, Reply, WanTopic};
 use crate::dispatch;
-use crate::forward::Way;
+use crate::forward::RequestContext;
 use crate::host::{Attempt, Host};
 use crate::http::wan::{self, WanStatus};
 use crate::http::{Context, agent, coordinate, options, usage};
@@ -12,11 +12,16 @@ use crate::wan::federation;
 use futures_util::future::join_all;
 use std::pin::Pin;
 
-pub(crate) async fn respond<H: Host>(host: &H, way: &Way<'_>, speaker: &Speaker, topic: WanTopic) -> Attempt<Reply> {
+pub(crate) async fn respond<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    caller: &Speaker,
+    topic: WanTopic,
+) -> Attempt<Reply> {
     let status = federation(host).map(|federation| federation.status(host.now())).unwrap_or_default();
     let show = match topic {
-        WanTopic::Keys => return keys::respond(host, way).await,
-        WanTopic::Usage => return Attempt::Done(all_usage(host, way, &status).await),
+        WanTopic::Keys => return keys::respond(host, request).await,
+        WanTopic::Usage => return Attempt::Done(all_usage(host, request, &status).await),
         WanTopic::Members => agent::members::in_wan,
         WanTopic::Identity => agent::identity::with_wan,
         WanTopic::Datacenters => wan::datacenters,
@@ -24,23 +29,29 @@ pub(crate) async fn respond<H: Host>(host: &H, way: &Way<'_>, speaker: &Speaker,
         WanTopic::Replication => wan::replication_status,
     };
     let (view, local) = (host.view(), host.local());
-    let context =
-        Context { view: &view, local: &local, facts: host.facts(), now: host.now(), unix_ms: host.unix_ms(), speaker };
-    Attempt::Done(show(&context, way.call, &status))
+    let context = Context {
+        view: &view,
+        local: &local,
+        facts: host.facts(),
+        now: host.now(),
+        unix_ms: host.unix_ms(),
+        speaker: caller,
+    };
+    Attempt::Done(show(&context, request.call, &status))
 }
 
 /// Boxed, because it makes requests while one is served.
 fn all_usage<'a, H: Host>(
     host: &'a H,
-    way: &'a Way<'_>,
+    request: &'a RequestContext<'_>,
     status: &'a WanStatus,
 ) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
     let of = async move |datacenter: &'a str| {
-        let mut call = Call { token: way.secret.clone(), ..options::without_datacenter(way.call) };
+        let mut call = Call { token: request.secret.clone(), ..options::without_datacenter(request.call) };
         call.params = call.params.without("global");
         call.params.push("dc", datacenter);
         (datacenter, dispatch::serve(host, &call).await.0)
     };
     let datacenters = status.names(&host.facts().config.datacenter);
-    Box::pin(async move { usage::merge(join_all(datacenters.into_iter().map(of)).await, host.facts(), way.call) })
+    Box::pin(async move { usage::merge(join_all(datacenters.into_iter().map(of)).await, host.facts(), request.call) })
 }

@@ -58,7 +58,7 @@ async fn complete<H: Host>(host: &H, conditions: &Conditions, call: &Call) -> (R
     }
     let secret = host.speakers().secret_for(call.secret());
     let (who, may) = match authorize::identify(host, &host.view(), &secret).await {
-        Ok(speaker) => (speaker.who.clone(), speaker.may.clone()),
+        Ok(caller) => (caller.who.clone(), caller.may.clone()),
         Err(_) => (Who::Anonymous, May::nothing()),
     };
     let (active, seen) = (conditions.active(host.now()), Noting::new(&may));

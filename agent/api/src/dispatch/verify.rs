@@ -4,14 +4,20 @@ use super::write::write;
 use crate::acl::{Issuers, LoginError, Validator};
 use crate::authorize::{self, Grant};
 use crate::call::{Login, Reply, Shown, Verification, WriteAnswer};
-use crate::forward::Way;
+use crate::forward::RequestContext;
 use crate::host::{Attempt, Host};
 use crate::http::acl::login;
 use lictor_catalog::Command;
 use lictor_core::unserved::Unserved;
 
-pub(super) async fn verify<H: Host>(host: &H, way: &Way<'_>, verification: Verification) -> Attempt<Reply> {
-    let Some(issuers) = way.issuers else { return refusal("this agent cannot contact the issuers of auth methods") };
+pub(super) async fn verify<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    verification: Verification,
+) -> Attempt<Reply> {
+    let Some(issuers) = request.issuers else {
+        return refusal("this agent cannot contact the issuers of auth methods");
+    };
     let (command, grant) = match verification {
         Verification::Login(login) => match token(host, issuers, &login).await {
             Ok(command) => (command, Grant::Handler),
@@ -25,8 +31,8 @@ pub(super) async fn verify<H: Host>(host: &H, way: &Way<'_>, verification: Verif
         },
     };
     // The caller's token may have been deleted during the wait.
-    match authorize::admitted(host, host.view(), way).await {
-        Ok((speaker, _)) => write(host, command, grant, WriteAnswer::Acl(Shown::Plain), (&speaker, way)).await,
+    match authorize::route(host, host.view(), request).await {
+        Ok((caller, _)) => write(host, command, grant, WriteAnswer::Acl(Shown::Plain), (&caller, request)).await,
         Err(ended) => ended,
     }
 }

@@ -3,7 +3,7 @@
 use crate::acl::{self, Speaker};
 use crate::authorize::{self, Filtered, Grant, execute};
 use crate::call::{Act, Call, Reply, WriteAnswer};
-use crate::forward::{CALL_TIMEOUT, Way, not_applied};
+use crate::forward::{CALL_TIMEOUT, RequestContext, not_applied};
 use crate::host::{Attempt, Host};
 use crate::http::{self, answer, keyring};
 use crate::wan;
@@ -18,14 +18,17 @@ use std::time::Duration;
 const DISK_HOLD: Duration = Duration::from_secs(3);
 
 /// Has the agent do these things in order, until one fails.
-pub(super) async fn act<H: Host>(host: &H, acts: Vec<Act>, (speaker, way): (&Speaker, &Way<'_>)) -> Attempt<Reply> {
-    if let Err(refusal) = acts.iter().try_for_each(|act| authorize::admit_act(host, act, speaker, way.route.permission))
-    {
+pub(super) async fn act<H: Host>(
+    host: &H,
+    acts: Vec<Act>,
+    (caller, request): (&Speaker, &RequestContext<'_>),
+) -> Attempt<Reply> {
+    if let Err(refusal) = acts.iter().try_for_each(|act| authorize::act(host, act, caller, request.route.permission)) {
         return Attempt::Done(refusal);
     }
     let mut result = Attempt::Done(Reply::empty(200));
     for act in acts {
-        result = acted(host.act(act, host.now() + CALL_TIMEOUT).await, host.facts(), way.call);
+        result = acted(host.act(act, host.now() + CALL_TIMEOUT).await, host.facts(), request.call);
         if !matches!(&result, Attempt::Done(reply) if reply.status == 200) {
             break;
         }
@@ -62,9 +65,9 @@ pub(super) async fn write<H: Host>(
     mut command: Command,
     grant: Grant,
     how: WriteAnswer,
-    (speaker, way): (&Speaker, &Way<'_>),
+    (caller, request): (&Speaker, &RequestContext<'_>),
 ) -> Attempt<Reply> {
-    if let Some(reply) = wan::write_at_primary(host, way, &command).await {
+    if let Some(reply) = wan::write_at_primary(host, request, &command).await {
         return Attempt::Done(reply);
     }
     if let Command::Acl(command) = &mut command {
@@ -76,10 +79,10 @@ pub(super) async fn write<H: Host>(
     if let Command::Mesh(MeshCommand::Intention(IntentionChange::Create(intention))) = &mut command {
         intention.id = host.secret().to_string();
     }
-    let pretty = http::pretty(host.facts(), way.call);
+    let pretty = http::pretty(host.facts(), request.call);
     let seen = host.leadership();
     // Boxed, so that it does not make every waiting query larger.
-    let answer = match Box::pin(execute(host, command, speaker, grant, way.deadline)).await {
+    let answer = match Box::pin(execute(host, command, caller, grant, request.deadline)).await {
         Ok(outcome) => return Attempt::Done(answered(host, &outcome, how, pretty)),
         Err(answer) => answer,
     };

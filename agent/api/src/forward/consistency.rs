@@ -17,7 +17,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Where a call can be served, as far as this server knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Where {
+pub enum Placement {
     Here,
     /// At the leader.
     There(SocketAddr),
@@ -27,7 +27,7 @@ pub enum Where {
 /// Where a plan can be carried out: any server that has caught up answers stale reads; everything else about the
 /// catalog needs the leader.
 #[must_use]
-pub fn place(plan: &Plan, view: &View) -> Where {
+pub fn place(plan: &Plan, view: &View) -> Placement {
     match plan {
         Plan::Answer(_)
         | Plan::Act(_)
@@ -35,8 +35,8 @@ pub fn place(plan: &Plan, view: &View) -> Where {
         | Plan::Stream(_)
         | Plan::Leaf(_)
         | Plan::Acts(_)
-        | Plan::Composite(_) => Where::Here,
-        Plan::Read(Read { subject: Subject::Events { .. } | Subject::Service { .. }, .. }) => Where::Here,
+        | Plan::Composite(_) => Placement::Here,
+        Plan::Read(Read { subject: Subject::Events { .. } | Subject::Service { .. }, .. }) => Placement::Here,
         Plan::Read(Read { consistency, .. }) => place_read(*consistency, view),
         Plan::Write(..) | Plan::Granted(..) | Plan::Certify(_) | Plan::Verify(_) | Plan::Leader => place_write(view),
     }
@@ -44,21 +44,21 @@ pub fn place(plan: &Plan, view: &View) -> Where {
 
 /// Where a read can be answered.
 #[must_use]
-pub fn place_read(consistency: Consistency, view: &View) -> Where {
+pub fn place_read(consistency: Consistency, view: &View) -> Placement {
     match consistency {
-        Consistency::Stale if view.caught_up => Where::Here,
-        Consistency::Stale => Where::Nowhere(Unserved::NotCaughtUp),
+        Consistency::Stale if view.caught_up => Placement::Here,
+        Consistency::Stale => Placement::Nowhere(Unserved::NotCaughtUp),
         Consistency::Default | Consistency::Consistent => place_write(view),
     }
 }
 
 /// Where a write can be proposed.
 #[must_use]
-pub fn place_write(view: &View) -> Where {
+pub fn place_write(view: &View) -> Placement {
     match &view.leader {
-        _ if view.leading => Where::Here,
-        Some(leader) => Where::There(leader.rpc),
-        None => Where::Nowhere(Unserved::NoLeader),
+        _ if view.leading => Placement::Here,
+        Some(leader) => Placement::There(leader.rpc),
+        None => Placement::Nowhere(Unserved::NoLeader),
     }
 }
 

@@ -17,7 +17,7 @@ const BUDGET_MAX: Duration = Duration::from_secs(24 * 60);
 const DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// A call, its route, and how far it has come.
-pub(crate) struct Way<'a> {
+pub(crate) struct RequestContext<'a> {
     pub(crate) call: &'a Call,
     pub(crate) route: &'static Route,
     pub(crate) rest: Cow<'a, str>,
@@ -32,7 +32,7 @@ pub(crate) struct Way<'a> {
     pub(crate) batched: bool,
 }
 
-impl<'a> Way<'a> {
+impl<'a> RequestContext<'a> {
     /// For a call from a client of this agent.
     pub(crate) fn new<H: Host>(host: &H, call: &'a Call, route: &'static Route, rest: Cow<'a, str>) -> Self {
         let (secret, begun) = (host.speakers().secret_for(call.secret()), host.now());
@@ -86,9 +86,9 @@ pub(crate) struct Wait {
 
 impl Wait {
     /// `None` unless the request is a blocking query.
-    pub(crate) fn of<H: Host>(host: &H, way: &Way<'_>) -> Option<Self> {
-        let blocking = options::blocking(host.facts(), way.call).ok()?.filter(|_| way.route.only_reads())?;
-        Some(Self { index: blocking.min_index.0, begun: way.begun, until: way.begun + blocking.wait })
+    pub(crate) fn of<H: Host>(host: &H, request: &RequestContext<'_>) -> Option<Self> {
+        let blocking = options::blocking(host.facts(), request.call).ok()?.filter(|_| request.route.only_reads())?;
+        Some(Self { index: blocking.min_index.0, begun: request.begun, until: request.begun + blocking.wait })
     }
 
     /// Reduces the `wait` of a request to the time that is left.

@@ -20,7 +20,7 @@ pub(crate) const ELECTION_HOLD: Duration = Duration::from_millis(1500);
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Next<T> {
+pub enum Decision<T> {
     Done(T),
     /// The answer is lost for good, and a retry could apply the write twice.
     Unknown,
@@ -32,7 +32,7 @@ pub enum Next<T> {
 
 /// The progress of one call.
 #[derive(Clone, Copy, Debug)]
-pub struct Journey {
+pub struct RetryState {
     /// 0 at the origin.
     pub hops: u8,
     pub operation: Operation,
@@ -43,18 +43,18 @@ pub struct Journey {
     lost: bool,
 }
 
-impl Journey {
+impl RetryState {
     #[must_use]
     pub const fn new(hops: u8, operation: Operation, hold_until: Instant) -> Self {
         Self { hops, operation, hold_until, tries: 0, lost: false }
     }
 
     /// Decides what to do after an attempt.
-    pub fn after<T>(&mut self, attempt: Attempt<T>, now: Instant, rng: &mut Rng) -> Next<T> {
+    pub fn after<T>(&mut self, attempt: Attempt<T>, now: Instant, rng: &mut Rng) -> Decision<T> {
         self.tries += 1;
         let why = match attempt {
-            Attempt::Done(answer) => return Next::Done(answer),
-            Attempt::Lost if self.operation == Operation::Write => return Next::Unknown,
+            Attempt::Done(answer) => return Decision::Done(answer),
+            Attempt::Lost if self.operation == Operation::Write => return Decision::Unknown,
             Attempt::Lost => {
                 self.lost |= self.operation == Operation::Repeatable;
                 Unserved::Unreachable
@@ -62,11 +62,11 @@ impl Journey {
             Attempt::Unserved(why) => why,
         };
         if self.hops > 0 || now >= self.hold_until {
-            return if self.lost { Next::Unknown } else { Next::GiveUp(why) };
+            return if self.lost { Decision::Unknown } else { Decision::GiveUp(why) };
         }
         // From 10 ms, doubling up to 160 ms, with jitter so that held calls do not retry all at once.
         let ceiling = Duration::from_millis(5 << self.tries.min(5));
-        Next::Retry(ceiling / 4 + rng.span(ceiling))
+        Decision::Retry(ceiling / 4 + rng.span(ceiling))
     }
 }
 
@@ -117,7 +117,7 @@ pub(crate) async fn repeat_blocking<H: Host, T, F: Future<Output = Attempt<T>>>(
     blocks_until: Option<Instant>,
     attempt: impl Fn() -> F,
 ) -> Result<Option<T>, Unserved> {
-    let mut journey = Journey::new(hops, operation, host.now() + host.hold());
+    let mut retry = RetryState::new(hops, operation, host.now() + host.hold());
     loop {
         // A change of leadership during the attempt ends the pause after it.
         let seen = host.leadership();
@@ -125,13 +125,13 @@ pub(crate) async fn repeat_blocking<H: Host, T, F: Future<Output = Attempt<T>>>(
         let result = attempt().await;
         let now = host.now();
         if hops < HOPS_MAX && begun.is_some_and(|begun| now.since(begun) >= WAITED_MIN) {
-            journey = Journey::new(0, operation, now + if hops == 0 { host.hold() } else { ELECTION_HOLD });
+            retry = RetryState::new(0, operation, now + if hops == 0 { host.hold() } else { ELECTION_HOLD });
         }
-        match journey.after(result, now, &mut host.rng()) {
-            Next::Done(answer) => return Ok(Some(answer)),
-            Next::Unknown => return Ok(None),
-            Next::GiveUp(why) => return Err(why),
-            Next::Retry(pause) => host.pause(pause, seen).await,
+        match retry.after(result, now, &mut host.rng()) {
+            Decision::Done(answer) => return Ok(Some(answer)),
+            Decision::Unknown => return Ok(None),
+            Decision::GiveUp(why) => return Err(why),
+            Decision::Retry(pause) => host.pause(pause, seen).await,
         }
     }
 }
@@ -149,18 +149,18 @@ mod tests {
     use crate::forward::still_leads;
     use lictor_core::view::View;
 
-    fn after(journey: &mut Journey, now: u64, attempt: Attempt<()>) -> String {
-        match journey.after(attempt, Instant(now), &mut Rng::new(1)) {
-            Next::Done(()) => "done".to_owned(),
-            Next::Unknown => "unknown".to_owned(),
-            Next::GiveUp(why) => format!("{why:?}"),
-            Next::Retry(_) => "retry".to_owned(),
+    fn after(retry: &mut RetryState, now: u64, attempt: Attempt<()>) -> String {
+        match retry.after(attempt, Instant(now), &mut Rng::new(1)) {
+            Decision::Done(()) => "done".to_owned(),
+            Decision::Unknown => "unknown".to_owned(),
+            Decision::GiveUp(why) => format!("{why:?}"),
+            Decision::Retry(_) => "retry".to_owned(),
         }
     }
 
     #[track_caller]
     fn check(hops: u8, operation: Operation, now: u64, attempt: Attempt<()>, expected: &str) {
-        assert_eq!(after(&mut Journey::new(hops, operation, Instant(7)), now, attempt), expected);
+        assert_eq!(after(&mut RetryState::new(hops, operation, Instant(7)), now, attempt), expected);
     }
 
     #[test]
@@ -173,12 +173,12 @@ mod tests {
 
     #[test]
     fn a_step_that_was_lost_once_is_unknown_when_it_is_given_up() {
-        let mut journey = Journey::new(0, Operation::Repeatable, Instant(7));
-        assert_eq!(after(&mut journey, 0, Attempt::Lost), "retry");
-        assert_eq!(after(&mut journey, 1, Attempt::Unserved(Unserved::NoLeader)), "retry");
-        assert_eq!(after(&mut journey, 7, Attempt::Unserved(Unserved::NoLeader)), "unknown");
-        let mut journey = Journey::new(0, Operation::Repeatable, Instant(7));
-        assert_eq!(after(&mut journey, 7, Attempt::Unserved(Unserved::NoLeader)), "NoLeader", "it never went out");
+        let mut retry = RetryState::new(0, Operation::Repeatable, Instant(7));
+        assert_eq!(after(&mut retry, 0, Attempt::Lost), "retry");
+        assert_eq!(after(&mut retry, 1, Attempt::Unserved(Unserved::NoLeader)), "retry");
+        assert_eq!(after(&mut retry, 7, Attempt::Unserved(Unserved::NoLeader)), "unknown");
+        let mut retry = RetryState::new(0, Operation::Repeatable, Instant(7));
+        assert_eq!(after(&mut retry, 7, Attempt::Unserved(Unserved::NoLeader)), "NoLeader", "it never went out");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Chooses the servers for a request, and sends it to one after the other.
 
-use super::{CALL_TIMEOUT, Wait, Way, Where, budget_ms, place_write};
+use super::{CALL_TIMEOUT, Placement, RequestContext, Wait, budget_ms, place_write};
 use crate::call::Reply;
 use crate::host::{Attempt, Host, Operation, unless};
 use crate::rpc::{Answered, Failed, Forwarded, HOPS_MAX};
@@ -29,21 +29,21 @@ pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
 
 /// The servers to ask for what can be served at this place; `None` if that is here. A client agent serves nothing, and
 /// asks the presumed leader first.
-pub fn elsewhere<H: Host>(host: &H, place: Where, hops: u8) -> Result<Option<Vec<SocketAddr>>, Unserved> {
+pub fn elsewhere<H: Host>(host: &H, place: Placement, hops: u8) -> Result<Option<Vec<SocketAddr>>, Unserved> {
     if !host.facts().config.server {
         return Ok(Some(servers_from_leader(host)));
     }
     match place {
-        Where::Here => Ok(None),
-        Where::There(leader) if hops < HOPS_MAX => Ok(Some(vec![leader])),
-        Where::There(_) => Err(Unserved::NoLeader),
-        Where::Nowhere(why) => Err(why),
+        Placement::Here => Ok(None),
+        Placement::There(leader) if hops < HOPS_MAX => Ok(Some(vec![leader])),
+        Placement::There(_) => Err(Unserved::NoLeader),
+        Placement::Nowhere(why) => Err(why),
     }
 }
 
 /// Asks servers one after the other. What one did not serve, another may: it may have caught up, know the leader, or
 /// belong to this agent's cluster. `Err` is the reason of a server that refused this agent, if no other had an answer.
-pub async fn ask_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
+pub async fn try_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
     servers: Vec<SocketAddr>,
     operation: Operation,
     ask: impl Fn(SocketAddr) -> F,
@@ -65,20 +65,25 @@ pub async fn ask_each<T, F: Future<Output = Result<Attempt<T>, Failed>>>(
 }
 
 /// Forwards a call to these servers, one after the other.
-pub(crate) async fn pass<H: Host>(host: &H, way: &Way<'_>, servers: Vec<SocketAddr>) -> Attempt<Reply> {
-    if way.hops >= HOPS_MAX {
+pub(crate) async fn pass<H: Host>(host: &H, request: &RequestContext<'_>, servers: Vec<SocketAddr>) -> Attempt<Reply> {
+    if request.hops >= HOPS_MAX {
         return Attempt::Unserved(Unserved::NoLeader);
     }
     // On the heap, so that calls that are not forwarded, as most that wait at a server, do not reserve room for it.
-    let asked = Box::pin(ask_each(servers, way.operation(), |server| pass_to(host, way, server)));
+    let asked = Box::pin(try_each(servers, request.operation(), |server| pass_to(host, request, server)));
     asked.await.unwrap_or_else(|reason| Attempt::Done(Reply::text(500, reason)))
 }
 
-pub(crate) async fn pass_to<H: Host>(host: &H, way: &Way<'_>, server: SocketAddr) -> Result<Attempt<Reply>, Failed> {
-    let (waiting, deadline) = (way.call.params.has("index"), way.remote_deadline(host));
-    let mut forwarded = Forwarded::of(way.call, &host.facts().node_name, way.hops + 1, budget_ms(host, deadline));
-    forwarded.call.token.clone_from(&way.secret);
-    let wait = Wait::of(host, way);
+pub(crate) async fn pass_to<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    server: SocketAddr,
+) -> Result<Attempt<Reply>, Failed> {
+    let (waiting, deadline) = (request.call.params.has("index"), request.remote_deadline(host));
+    let mut forwarded =
+        Forwarded::of(request.call, &host.facts().node_name, request.hops + 1, budget_ms(host, deadline));
+    forwarded.call.token.clone_from(&request.secret);
+    let wait = Wait::of(host, request);
     if let Some(wait) = wait {
         wait.shorten(&mut forwarded.call, host.now());
     }
@@ -93,19 +98,25 @@ pub(crate) async fn pass_to<H: Host>(host: &H, way: &Way<'_>, server: SocketAddr
 
 /// Forwards a request to the leader. A blocking query is withdrawn when that server no longer leads, since a leader
 /// that is cut off cannot return it.
-pub(crate) async fn pass_to_leader<H: Host>(host: &H, way: &Way<'_>, leader: SocketAddr) -> Attempt<Reply> {
-    if Wait::of(host, way).is_none() {
-        return pass(host, way, vec![leader]).await;
+pub(crate) async fn pass_to_leader<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    leader: SocketAddr,
+) -> Attempt<Reply> {
+    if Wait::of(host, request).is_none() {
+        return pass(host, request, vec![leader]).await;
     }
     let deposition = async {
         let mut seen = host.leadership();
-        while place_write(&host.view()) == Where::There(leader) {
+        while place_write(&host.view()) == Placement::There(leader) {
             host.pause(CALL_TIMEOUT, seen).await;
             seen = host.leadership();
         }
     };
     // Boxed, so that queries that are not forwarded stay small.
-    Box::pin(unless(deposition, pass(host, way, vec![leader]))).await.unwrap_or(Attempt::Unserved(Unserved::NoLeader))
+    Box::pin(unless(deposition, pass(host, request, vec![leader])))
+        .await
+        .unwrap_or(Attempt::Unserved(Unserved::NoLeader))
 }
 
 /// Whether a call that is held may be served now: another server leads, or this one can serve.

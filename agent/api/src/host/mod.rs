@@ -11,7 +11,7 @@ use crate::ca::intermediate;
 use crate::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
 use crate::hub::{Found, Thresholds, Unheard};
 use crate::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
-use crate::state::cache::Held;
+use crate::state::cache::CachedRows;
 use crate::state::servers::KnownServers;
 use bytes::Bytes;
 use lictor_base::rng::Rng;
@@ -134,7 +134,7 @@ pub trait Host: Sync {
     }
 
     /// A part of the catalog that this client agent holds, if a server keeps it up to date; `late`: however old it is.
-    fn held(&self, scope: &Scope, late: bool) -> Option<Held>;
+    fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows>;
 
     /// Has a server keep a part up to date from now on.
     fn want(&self, scope: Scope);

@@ -1,6 +1,6 @@
 //! Keeps the client cache up to date: subscribes to one server, and to another when that one fails or loses its leader.
 
-use crate::cache::lookup::Followed;
+use crate::cache::lookup::ClientCache;
 use crate::forward;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::views::{Content, Duplex, Request, Update};
@@ -54,7 +54,7 @@ enum ConnectError {
     Unsupported,
 }
 
-pub async fn run<H: Subscriber>(host: &H, cache: &Followed) {
+pub async fn run<H: Subscriber>(host: &H, cache: &ClientCache) {
     let mut backoff = RETRY;
     loop {
         while cache.parts().is_empty() {
@@ -90,7 +90,7 @@ pub async fn run<H: Subscriber>(host: &H, cache: &Followed) {
 /// Subscribes to the first server that is in contact with a leader, else to the one that was so last.
 async fn connect<H: Subscriber>(
     host: &H,
-    cache: &Followed,
+    cache: &ClientCache,
     token: &str,
 ) -> Result<Connection<H::Stream>, ConnectError> {
     let (mut lagging, mut error) = (Vec::new(), ConnectError::Unreachable);
@@ -107,7 +107,7 @@ async fn connect<H: Subscriber>(
 
 async fn open<H: Subscriber>(
     host: &H,
-    cache: &Followed,
+    cache: &ClientCache,
     server: SocketAddr,
     token: &str,
 ) -> Result<Option<Connection<H::Stream>>, Failed> {
@@ -121,7 +121,7 @@ async fn open<H: Subscriber>(
 /// Sends watches and heartbeats and admits the responses, until another subscription is due.
 async fn receive_updates<H: Subscriber>(
     host: &H,
-    cache: &Followed,
+    cache: &ClientCache,
     token: &str,
     Connection { mut stream, age, .. }: Connection<H::Stream>,
 ) -> Result<(), Failed> {
@@ -164,8 +164,8 @@ async fn receive_updates<H: Subscriber>(
     Ok(())
 }
 
-/// Calls `save` regularly, which writes [`cache::Parts::to_save`] to the disk.
-pub async fn persist<H: Host, F: Future>(host: &H, cache: &Followed, save: impl Fn() -> F) {
+/// Calls `save` regularly, which writes [`cache::Entries::to_save`] to the disk.
+pub async fn persist<H: Host, F: Future>(host: &H, cache: &ClientCache, save: impl Fn() -> F) {
     loop {
         for _ in 0..SAVE_ALWAYS_EVERY {
             sleep(host, SAVE_INTERVAL).await;

@@ -2,7 +2,7 @@
 
 use super::{federated, federation, is_secondary, outgoing_token, send};
 use crate::call::{Call, Reply};
-use crate::forward::{Wait, Way, budget_ms, given_up, pass, servers};
+use crate::forward::{RequestContext, Wait, budget_ms, given_up, pass, servers};
 use crate::host::{Attempt, Host};
 use crate::http::options;
 use crate::http::route::{Route, ServedBy};
@@ -62,9 +62,9 @@ pub(crate) fn rewritten<H: Host>(host: &H, route: &Route, call: &Call) -> Option
 }
 
 /// `None`: here. That includes an unknown datacenter, which the handler refuses.
-pub(crate) fn destination<H: Host>(host: &H, way: &Way<'_>) -> Option<Destination> {
-    let (route, config) = (way.route, &host.facts().config);
-    let named = options::remote_datacenter(host.facts(), way.call);
+pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Option<Destination> {
+    let (route, config) = (request.route, &host.facts().config);
+    let named = options::remote_datacenter(host.facts(), request.call);
     if !config.server {
         let is_event = named.is_some() && is_among(route, &[EVENTS]);
         return (is_event && !federated_servers(host).is_empty()).then_some(Destination::Server);
@@ -72,7 +72,7 @@ pub(crate) fn destination<H: Host>(host: &H, way: &Way<'_>) -> Option<Destinatio
     let remote = federated(host).and_then(|federation| {
         let crosses = route.served_by == ServedBy::Catalog || is_among(route, &[EVENTS]);
         let in_body = (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &["/v1/coordinate/update"]))
-            .then(|| datacenter_in_body(way.call))
+            .then(|| datacenter_in_body(request.call))
             .flatten();
         let name = in_body.or_else(|| named.map(str::to_owned))?;
         (crosses && !is_among(route, &EVERYWHERE) && federation.knows(&name)).then_some(Destination::Datacenter(name))
@@ -107,16 +107,24 @@ pub(crate) fn prefer_federated<H: Host>(host: &H, call: &Call) -> Option<Vec<Soc
     Some(federated_servers(host)).filter(|servers| !servers.is_empty())
 }
 
-pub(crate) async fn forward<H: Host>(host: &H, way: &Way<'_>, destination: Destination) -> Attempt<Reply> {
+pub(crate) async fn forward<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    destination: Destination,
+) -> Attempt<Reply> {
     match destination {
-        Destination::Server => pass(host, way, federated_servers(host)).await,
-        Destination::Datacenter(name) => Attempt::Done(send_call(host, way, &name, false).await),
-        Destination::Primary => Attempt::Done(to_primary(host, way).await),
+        Destination::Server => pass(host, request, federated_servers(host)).await,
+        Destination::Datacenter(name) => Attempt::Done(send_call(host, request, &name, false).await),
+        Destination::Primary => Attempt::Done(to_primary(host, request).await),
     }
 }
 
 /// The response to a call whose command only the primary may execute; `None` if it is executed here.
-pub(crate) async fn write_at_primary<H: Host>(host: &H, way: &Way<'_>, command: &Command) -> Option<Reply> {
+pub(crate) async fn write_at_primary<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    command: &Command,
+) -> Option<Reply> {
     let is_shared = |store| command.is_shared(store) && is_secondary(host, store);
     if !is_shared(&host.view().store) {
         return None;
@@ -128,13 +136,13 @@ pub(crate) async fn write_at_primary<H: Host>(host: &H, way: &Way<'_>, command: 
             let remedy = "log in at the primary, or set the auth method's TokenLocality to local";
             Reply::text(500, format!("a secondary datacenter creates no global tokens: {remedy}"))
         }
-        _ => Box::pin(to_primary(host, way)).await,
+        _ => Box::pin(to_primary(host, request)).await,
     })
 }
 
-async fn to_primary<H: Host>(host: &H, way: &Way<'_>) -> Reply {
+async fn to_primary<H: Host>(host: &H, request: &RequestContext<'_>) -> Reply {
     let primary = primary(&host.facts().config, &host.view().store).to_owned();
-    let mut reply = send_call(host, way, &primary, true).await;
+    let mut reply = send_call(host, request, &primary, true).await;
     let written = reply.header(SHARED_INDEX).and_then(|index| index.parse().ok()).map(Index);
     reply.headers.retain(|(name, _)| name != SHARED_INDEX);
     let deadline = host.now() + COPY_TIMEOUT;
@@ -150,24 +158,24 @@ async fn to_primary<H: Host>(host: &H, way: &Way<'_>) -> Reply {
 }
 
 /// `shared`: the response is to say which version of the shared rows includes the write.
-async fn send_call<H: Host>(host: &H, way: &Way<'_>, datacenter: &str, shared: bool) -> Reply {
+async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: &str, shared: bool) -> Reply {
     let facts = host.facts();
-    if way.call.params.all(ORIGIN).count() >= CROSSINGS_MAX {
+    if request.call.params.all(ORIGIN).count() >= CROSSINGS_MAX {
         let remedy = "set the same primary_datacenter in all datacenters";
         return Reply::text(500, format!("the request was forwarded through too many datacenters: {remedy}"));
     }
-    let mut call = options::without_datacenter(way.call);
+    let mut call = options::without_datacenter(request.call);
     call.params = call.params.without("token");
     call.params.push(ORIGIN, facts.config.datacenter.as_str());
-    call.token = outgoing_token(host, &way.secret);
+    call.token = outgoing_token(host, &request.secret);
     call.agent.get_or_insert_with(|| facts.node_name.clone());
-    let request = || {
+    let message = || {
         let mut call = Box::new(call.clone());
-        Wait::of(host, way).into_iter().for_each(|wait| wait.shorten(&mut call, host.now()));
-        let budget_ms = budget_ms(host, way.remote_deadline(host));
+        Wait::of(host, request).into_iter().for_each(|wait| wait.shorten(&mut call, host.now()));
+        let budget_ms = budget_ms(host, request.remote_deadline(host));
         (Request::Call { call, budget_ms, shared }, Duration::from_millis(budget_ms))
     };
-    let response = send(host, datacenter, way.operation(), request).await;
+    let response = send(host, datacenter, request.operation(), message).await;
     let lost = |_malformed| WanError::Lost(datacenter.to_owned());
     match response.and_then(|bytes| rpc::decode_answered(&bytes).map_err(lost)) {
         Ok(Answered::Reply(reply)) => reply,

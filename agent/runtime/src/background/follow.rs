@@ -1,6 +1,6 @@
 //! Runs the subscription of the client cache (`tasks/subscription.rs`), and reads and writes its file.
 
-pub use lictor_api::cache::lookup::Followed;
+pub use lictor_api::cache::lookup::ClientCache;
 
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;

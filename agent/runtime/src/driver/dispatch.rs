@@ -5,7 +5,7 @@ mod backup;
 use crate::background::connect::ingress;
 use crate::background::connect::leaves::Leaves;
 use crate::background::dependencies::Dependencies;
-use crate::background::follow::Followed;
+use crate::background::follow::ClientCache;
 use crate::driver::handle::{Handle, time_until};
 use crate::driver::hub::Hub;
 use crate::http::quota::{self, AnonymousQuota, Exhausted, Permit};
@@ -35,7 +35,7 @@ use lictor_api::http::{self, Context, answer, autopilot, wire};
 use lictor_api::hub::{Found, Recent, Unheard};
 use lictor_api::rpc::views::IDENTIFY;
 use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
-use lictor_api::state::cache::Held;
+use lictor_api::state::cache::CachedRows;
 use lictor_api::state::servers::KnownServers;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -83,7 +83,7 @@ pub struct Dispatcher {
     pub rates: Rates,
     neighbours: Neighbours,
     /// The parts of the catalog that a client agent holds.
-    pub followed: Followed,
+    pub followed: ClientCache,
     pub dependencies: Dependencies,
 }
 
@@ -515,7 +515,7 @@ impl Host for Dispatcher {
         if path == IDENTIFY && !matches!(response, Ok(None)) { self.asked(response) } else { response }
     }
 
-    fn held(&self, scope: &Scope, late: bool) -> Option<Held> {
+    fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
         self.followed.held(self, scope, late)
     }
 

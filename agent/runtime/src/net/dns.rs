@@ -136,8 +136,8 @@ impl Deref for Held {
     }
 }
 
-impl From<cache::Held> for Held {
-    fn from(cache::Held { store, age, version }: cache::Held) -> Self {
+impl From<cache::CachedRows> for Held {
+    fn from(cache::CachedRows { store, age, version }: cache::CachedRows) -> Self {
         Self { rows: Shown::Part(store), age, version }
     }
 }

@@ -1,7 +1,7 @@
 //! The public interface of the cache, for callers of `/part` and `/follow`, whose responses carry no history.
 
 use super::history::Confirmation;
-use super::{Held, Parts, Watch, row_count};
+use super::{CachedRows, Entries, Watch, row_count};
 use crate::rpc::AskedToFollow;
 use crate::rpc::views::{Content, Request, Update};
 use lictor_base::time::Instant;
@@ -9,7 +9,7 @@ use lictor_catalog::{Scope, Store};
 use std::sync::Arc;
 use std::time::Duration;
 
-impl Parts {
+impl Entries {
     /// The time since any view was last confirmed; zero before the first.
     #[must_use]
     pub fn age(&self, now: Instant) -> Duration {
@@ -55,7 +55,7 @@ impl Parts {
     }
 
     /// No leader has confirmed these updates, so a lower index is no sign that the servers were rolled back.
-    fn admit_unconfirmed(&mut self, update: Update, rows: Store, now: Instant) -> Option<Held> {
+    fn admit_unconfirmed(&mut self, update: Update, rows: Store, now: Instant) -> Option<CachedRows> {
         self.position.reached = Confirmation::new(now, Duration::ZERO);
         self.admit(update, rows, now)
     }

@@ -1,7 +1,7 @@
 //! The file in which the client cache outlives the agent: magic, format number, CRC-32C of the rest, then the content.
 
 use super::history::{Confirmation, Position};
-use super::{CachedView, Parts};
+use super::{CachedView, Entries};
 use crate::acl::digest;
 use crate::rpc::views::History;
 use crate::rpc::{self, Malformed};
@@ -36,12 +36,12 @@ type Content = (Header, Vec<(ViewHeader, Vec<u8>)>);
 type FirstContent = ([u8; 32], u64, Vec<(Scope, Vec<u8>)>);
 
 /// A snapshot of the cache, which can be encoded without holding its lock.
-pub struct ToSave {
+pub struct Snapshot {
     header: Header,
     views: Vec<(ViewHeader, Arc<Store>)>,
 }
 
-impl ToSave {
+impl Snapshot {
     #[must_use]
     pub fn encode(self) -> Vec<u8> {
         let views = self.views.into_iter().map(|(view, store)| (view, store.chunks().flatten().collect()));
@@ -72,9 +72,9 @@ fn migrate((token_digest, confirmed_unix_ms, views): FirstContent) -> Content {
     (Header { token_digest, ..Header::default() }, views.into_iter().map(view).collect())
 }
 
-impl Parts {
+impl Entries {
     /// A snapshot, if any rows have changed since the last one.
-    pub fn to_save(&mut self, now: Instant, unix_ms: u64) -> Option<ToSave> {
+    pub fn to_save(&mut self, now: Instant, unix_ms: u64) -> Option<Snapshot> {
         if !std::mem::take(&mut self.changed) {
             return None;
         }
@@ -88,10 +88,13 @@ impl Parts {
             views.push((ViewHeader { scope: scope.clone(), index: view.index, confirmed_unix_ms }, held.store));
         }
         let (token_digest, token_expires_ms) = (digest(&self.token), self.token_expires_ms);
-        Some(ToSave { header: Header { token_digest, token_expires_ms, history: self.position.history, floor }, views })
+        Some(Snapshot {
+            header: Header { token_digest, token_expires_ms, history: self.position.history, floor },
+            views,
+        })
     }
 
-    /// Makes [`Parts::to_save`] return a snapshot even if only the times of confirmation have changed.
+    /// Makes [`Entries::to_save`] return a snapshot even if only the times of confirmation have changed.
     #[doc(hidden)]
     pub const fn mark_unsaved(&mut self) {
         self.changed |= !self.is_empty();
@@ -102,7 +105,7 @@ impl Parts {
     /// # Errors
     /// [`Malformed`]: the cache is unchanged.
     pub fn restore(&mut self, bytes: &[u8], now: Instant, unix_ms: u64) -> Result<(), Malformed> {
-        let ToSave { header, views } = ToSave::decode(bytes)?;
+        let Snapshot { header, views } = Snapshot::decode(bytes)?;
         if header.token_digest != digest(&self.token) {
             return Ok(());
         }

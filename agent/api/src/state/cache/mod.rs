@@ -1,7 +1,7 @@
 //! The client cache: partial stores for one token, which serve DNS and stale reads, also while no server is reachable.
 //!
 //! Each view has its own index, and its own time of the last confirmation by a leader. All content enters through
-//! [`Parts::admit`], from fetches and subscriptions alike, and older content never replaces newer.
+//! [`Entries::admit`], from fetches and subscriptions alike, and older content never replaces newer.
 
 mod compat;
 mod file;
@@ -9,7 +9,7 @@ mod history;
 #[cfg(test)]
 mod tests;
 
-pub use file::ToSave;
+pub use file::Snapshot;
 pub(crate) use history::{Position, Relation};
 
 use crate::rpc::AskedToFollow;
@@ -39,7 +39,7 @@ pub const STALE: Duration = Duration::from_secs(5);
 
 /// The rows of a view, and the time since a leader last confirmed them.
 #[derive(Clone, Debug)]
-pub struct Held {
+pub struct CachedRows {
     pub store: Arc<Store>,
     pub age: Duration,
     /// Differs whenever the rows do: their fingerprint, or the version that a delta named.
@@ -77,9 +77,9 @@ struct CachedView {
 }
 
 impl CachedView {
-    fn held(&self, now: Instant) -> Option<Held> {
+    fn held(&self, now: Instant) -> Option<CachedRows> {
         let (store, version) = self.rows.clone()?;
-        Some(Held { store, age: self.confirmed.age(now), version })
+        Some(CachedRows { store, age: self.confirmed.age(now), version })
     }
 
     fn size(&self) -> usize {
@@ -108,7 +108,7 @@ enum Replacement {
 
 /// See the module documentation.
 #[derive(Debug, Default)]
-pub struct Parts {
+pub struct Entries {
     views: HashMap<Scope, CachedView>,
     /// Totals over `views`.
     rows: usize,
@@ -137,14 +137,14 @@ pub(crate) fn row_count(store: &Store) -> usize {
 }
 
 /// Reading.
-impl Parts {
+impl Entries {
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.wanted == 0
     }
 
     /// A view that can be served without a fetch.
-    pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<Held> {
+    pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         let own_write = self.recent_write(now);
         let view = self.views.get_mut(scope).filter(|view| view.live || (self.offline && view.wanted))?;
         view.used = now;
@@ -152,14 +152,14 @@ impl Parts {
     }
 
     /// A view as it was last known, for when no server responds.
-    pub fn last(&mut self, scope: &Scope, now: Instant) -> Option<Held> {
+    pub fn last(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         let view = self.views.get_mut(scope).filter(|view| view.wanted)?;
         view.used = now;
         view.held(now)
     }
 
     /// Any view, also one that is not subscribed to.
-    pub(crate) fn peek(&self, scope: &Scope, now: Instant) -> Option<Held> {
+    pub(crate) fn peek(&self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         self.views.get(scope)?.held(now)
     }
 
@@ -183,10 +183,10 @@ impl Parts {
 }
 
 /// Admission.
-impl Parts {
+impl Entries {
     /// Applies a server's response, unless the cache has something newer. If the response has rows, returns the newest
     /// known view of their scope, with its age at the time of the request.
-    pub(crate) fn admit(&mut self, update: Update, rows: Store, now: Instant) -> Option<Held> {
+    pub(crate) fn admit(&mut self, update: Update, rows: Store, now: Instant) -> Option<CachedRows> {
         let Update { request, stamp, token_expires_ms, content } = update;
         let confirmed = Confirmation::new(Instant(request), stamp.age);
         let relation = self.position.advance(&stamp, Instant(request), now);
@@ -359,7 +359,7 @@ impl CachedView {
 }
 
 /// Subscription.
-impl Parts {
+impl Entries {
     /// Subscribes to a view, or renews the subscription of an idle one.
     pub fn want(&mut self, scope: Scope, now: Instant) {
         let view = self.detach(&scope, now);

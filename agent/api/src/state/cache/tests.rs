@@ -31,7 +31,7 @@ fn catalog(nodes: &[&str]) -> Store {
 }
 
 /// Has a server tell what there is to follow, and returns whether anything had changed.
-fn tell(parts: &mut Parts, catalog: &Store, now: Instant) -> Vec<bool> {
+fn tell(parts: &mut Entries, catalog: &Store, now: Instant) -> Vec<bool> {
     let told = parts.to_follow(now).into_iter().map(|AskedToFollow { scope, known }| {
         let part = catalog.part(&scope);
         let (print, since) = known.unwrap_or_default();
@@ -46,8 +46,8 @@ fn tell(parts: &mut Parts, catalog: &Store, now: Instant) -> Vec<bool> {
 
 #[test]
 fn a_part_follows_what_comes_and_what_goes() {
-    let (mut parts, mut catalog) = (Parts::default(), catalog(&["a", "b"]));
-    let nodes = |parts: &mut Parts, s| parts.get(&scope("web"), at(s)).map(|held| held.store.nodes().count());
+    let (mut parts, mut catalog) = (Entries::default(), catalog(&["a", "b"]));
+    let nodes = |parts: &mut Entries, s| parts.get(&scope("web"), at(s)).map(|held| held.store.nodes().count());
     parts.follow_another();
     parts.heard(at(10));
     parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
@@ -71,7 +71,7 @@ fn a_part_follows_what_comes_and_what_goes() {
 
 #[test]
 fn a_server_that_is_behind_takes_nothing_back() {
-    let (mut parts, mut catalog) = (Parts::default(), catalog(&["a"]));
+    let (mut parts, mut catalog) = (Entries::default(), catalog(&["a"]));
     let old = Arc::new(catalog.part(&scope("web")));
     parts.follow_another();
     parts.keep(scope("web"), Arc::clone(&old), at(10));
@@ -85,7 +85,7 @@ fn a_server_that_is_behind_takes_nothing_back() {
 
 #[test]
 fn what_the_agent_has_written_is_not_read_from_older_parts() {
-    let (mut parts, catalog) = (Parts::default(), catalog(&["a"]));
+    let (mut parts, catalog) = (Entries::default(), catalog(&["a"]));
     parts.follow_another();
     parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
     tell(&mut parts, &catalog, at(10));
@@ -97,7 +97,7 @@ fn what_the_agent_has_written_is_not_read_from_older_parts() {
 #[test]
 fn the_name_that_was_not_asked_for_the_longest_makes_room_and_an_unknown_one_takes_none() {
     let part = Arc::new(catalog(&["a"]).part(&scope("web")));
-    let mut parts = Parts::default();
+    let mut parts = Entries::default();
     for name in 0..PARTS_MAX {
         parts.keep(scope(name), Arc::clone(&part), at(name as u64));
     }
@@ -111,7 +111,7 @@ fn the_name_that_was_not_asked_for_the_longest_makes_room_and_an_unknown_one_tak
 
 #[test]
 fn parts_outlive_the_agent_for_the_same_token() {
-    let (mut parts, catalog) = (Parts::default(), catalog(&["a"]));
+    let (mut parts, catalog) = (Entries::default(), catalog(&["a"]));
     parts.heed("secret");
     parts.heard(at(100));
     parts.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(100));
@@ -120,7 +120,7 @@ fn parts_outlive_the_agent_for_the_same_token() {
     let saved = parts.to_save(at(103), 1_000_000).expect("it is new").encode();
     assert!(parts.to_save(at(104), 1_001_000).is_none(), "nothing has changed");
     for (token, found) in [("secret", Some(Duration::from_secs(13))), ("other", None)] {
-        let mut parts = Parts::default();
+        let mut parts = Entries::default();
         parts.heed(token);
         parts.restore(&saved, at(5), 1_010_000).expect("sound");
         assert!(parts.get(&scope("web"), at(5)).is_none(), "servers are asked first");
@@ -129,7 +129,7 @@ fn parts_outlive_the_agent_for_the_same_token() {
     for byte in 0..saved.len() {
         let mut damaged = saved.clone();
         damaged[byte] ^= 1;
-        assert_eq!(Parts::default().restore(&damaged, at(5), 0), Err(Malformed), "byte {byte}");
+        assert_eq!(Entries::default().restore(&damaged, at(5), 0), Err(Malformed), "byte {byte}");
     }
 }
 
@@ -147,32 +147,32 @@ impl Server {
         Self { catalog: catalog(nodes), history: FIRST, confirmed }
     }
 
-    fn respond(&self, cache: &mut Parts, second: u64, content: Content, rows: Store) -> Option<Held> {
+    fn respond(&self, cache: &mut Entries, second: u64, content: Content, rows: Store) -> Option<CachedRows> {
         let age = Duration::from_secs(second.saturating_sub(self.confirmed));
         let stamp = Stamp { history: Some(self.history), index: Some(self.catalog.index()), age };
         let request = cache.next_request(at(second));
         cache.admit(Update { request, stamp, token_expires_ms: None, content }, rows, at(second))
     }
 
-    fn fetch(&self, cache: &mut Parts, name: &str, second: u64) -> Option<(usize, u64)> {
+    fn fetch(&self, cache: &mut Entries, name: &str, second: u64) -> Option<(usize, u64)> {
         let rows = self.catalog.part(&scope(name));
         let content = Content::Rows { scope: scope(name), whole: true, fingerprint: rows.fingerprint().unwrap() };
         summary(self.respond(cache, second, content, rows))
     }
 
-    fn heartbeat(&self, cache: &mut Parts, second: u64) {
+    fn heartbeat(&self, cache: &mut Entries, second: u64) {
         self.respond(cache, second, Content::Unchanged, Store::default());
     }
 }
 
 /// The number of instances, and the age in seconds.
-fn summary(held: Option<Held>) -> Option<(usize, u64)> {
+fn summary(held: Option<CachedRows>) -> Option<(usize, u64)> {
     held.map(|held| (held.store.sizes().instances, held.age.as_secs()))
 }
 
 /// A cache that has fetched `web` at second 10, and watches it.
-fn watching(server: &Server) -> Parts {
-    let mut cache = Parts::default();
+fn watching(server: &Server) -> Entries {
+    let mut cache = Entries::default();
     server.fetch(&mut cache, "web", 10);
     cache.want(scope("web"), at(10));
     assert_eq!(cache.watches(at(10)).len(), 1);
@@ -192,7 +192,7 @@ fn an_outdated_server_changes_neither_rows_nor_age() {
 
 #[test]
 fn a_removed_service_stays_removed_after_its_view_is_evicted() {
-    let (mut cache, outdated, mut current) = (Parts::default(), Server::new(&["a"], 5), Server::new(&["a"], 10));
+    let (mut cache, outdated, mut current) = (Entries::default(), Server::new(&["a"], 5), Server::new(&["a"], 10));
     apply(&mut current.catalog, Command::Deregister(Deregister::Node("a".into())));
     current.fetch(&mut cache, "web", 10);
     assert_eq!(outdated.fetch(&mut cache, "web", 11), Some((0, 1)));
@@ -213,7 +213,7 @@ fn a_heartbeat_confirms_only_watched_views_and_ages_survive_a_reboot() {
     server.heartbeat(&mut cache, 100);
     cache.mark_unsaved();
     let file = cache.to_save(at(100), 1_000_000).unwrap().encode();
-    let mut cache = Parts::default();
+    let mut cache = Entries::default();
     cache.restore(&file, at(1), 1_020_000).unwrap();
     assert_eq!(["web", "other"].map(|name| summary(cache.last(&scope(name), at(1)))), [Some((1, 20)), Some((0, 109))]);
 }
@@ -276,7 +276,7 @@ fn a_file_of_format_1_is_read() {
     let chunks: Vec<u8> = catalog(&["a", "b"]).part(&scope("web")).chunks().flatten().collect();
     let content = rpc::encode(&(crate::acl::digest(""), 1_000_000_u64, vec![(scope("web"), chunks)]));
     let file = [&b"lictorPT\x01\0\0\0"[..], &crc32c::crc32c(&content).to_le_bytes(), &content].concat();
-    let mut cache = Parts::default();
+    let mut cache = Entries::default();
     cache.restore(&file, at(20), 1_007_000).unwrap();
     assert_eq!(Server::new(&["a"], 1).fetch(&mut cache, "web", 20), Some((2, 7)), "with its index and age");
 }
@@ -293,7 +293,7 @@ fn subscriptions_to_missing_services_evict_each_other() {
 #[test]
 fn views_from_the_file_need_no_fetch_while_servers_are_unreachable() {
     let file = watching(&Server::new(&["a"], 10)).to_save(at(10), 10_000).unwrap().encode();
-    let mut cache = Parts::default();
+    let mut cache = Entries::default();
     cache.restore(&file, at(30), 30_000).unwrap();
     for offline in [true, false] {
         cache.set_offline(offline);

@@ -6,7 +6,7 @@ use crate::http::pieces::{self, Pieces};
 use crate::os::clock;
 use hyper::body::Incoming;
 use lictor_api::call::{Consistency, Reply};
-use lictor_api::forward::{self, CALL_TIMEOUT, ask_each, budget_ms, deadline, elsewhere, repeat, trusted};
+use lictor_api::forward::{self, CALL_TIMEOUT, budget_ms, deadline, elsewhere, repeat, trusted, try_each};
 use lictor_api::host::{Attempt, Host as _, Operation};
 use lictor_api::http::answer::Freshness;
 use lictor_api::http::wire;
@@ -142,7 +142,7 @@ impl Dispatcher {
             Err(why) => return Attempt::Unserved(why),
         };
         let asked = AskedToSave { consistency, hops: hops + 1, budget_ms: budget_ms(self, deadline) };
-        let answered = ask_each(servers, Operation::Read, |server| self.save_at(server, asked, token));
+        let answered = try_each(servers, Operation::Read, |server| self.save_at(server, asked, token));
         answered.await.unwrap_or_else(|refused| Attempt::Done(Err(refused)))
     }
 
