@@ -26,6 +26,7 @@ pub mod authorize;
 pub mod ca;
 pub mod cache;
 pub mod call;
+pub mod compat;
 pub mod conditions;
 pub mod dispatch;
 pub mod forward;

@@ -113,7 +113,7 @@ fn insert(map: &mut Map<String, Value>, name: &str, value: Value) {
 
 /// Names of settings without effect in lictor, and their keys. For programs that read them, they are shown as written,
 /// or with Consul's default.
-const AS_WRITTEN: &[(&str, &str)] = &[
+pub(crate) const AS_WRITTEN: &[(&str, &str)] = &[
     ("ACLEnableKeyListPolicy", "acl.enable_key_list_policy"),
     ("ACLResolverSettings.ACLDefaultPolicy", "acl.default_policy"),
     ("ACLResolverSettings.ACLDownPolicy", "acl.down_policy"),

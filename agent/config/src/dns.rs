@@ -144,7 +144,7 @@ impl Recursor {
 }
 
 /// `recursors` with their templates expanded, each once.
-fn recursor_entries(settings: &Settings<'_>, host: &Host, warnings: &mut Vec<String>) -> Vec<String> {
+pub(crate) fn recursor_entries(settings: &Settings<'_>, host: &Host, warnings: &mut Vec<String>) -> Vec<String> {
     let mut entries: Vec<String> = Vec::new();
     for text in settings.texts("recursors") {
         let expanded = match host.expand(&text) {
@@ -202,11 +202,12 @@ impl Resolved {
     #[doc(hidden)]
     pub fn recursors(
         &self,
+        options: &crate::Options,
         look_up: impl Fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
         mut warn: impl FnMut(String),
     ) -> Vec<SocketAddr> {
         let (mut servers, mut position) = (self.dns_config.recursors.clone(), 0);
-        for recursor in self.recursor_entries().iter().filter_map(|entry| Recursor::parse(entry)) {
+        for recursor in options.recursors.iter().filter_map(|entry| Recursor::parse(entry)) {
             let (host, port) = match recursor {
                 Recursor::Name(host, port) => (host, port),
                 Recursor::Address(address) => {

@@ -9,6 +9,7 @@
 mod address;
 mod audit;
 mod auto_config;
+mod compat;
 mod debug;
 mod definition;
 pub mod dial;
@@ -16,7 +17,6 @@ mod dns;
 pub mod encoding;
 pub mod entries;
 mod error;
-mod extra;
 pub mod facts;
 pub mod file;
 pub mod flags;
@@ -24,6 +24,7 @@ mod grpc;
 mod hcl;
 #[cfg(feature = "malformed")]
 pub mod malformed;
+mod options;
 mod place;
 mod raw;
 mod resolve;
@@ -48,11 +49,11 @@ pub use audit::AuditFile;
 pub use auto_config::{Authorization, AutoConfig, Introduction};
 pub use dns::{DnsConfig, Soa};
 pub use error::ConfigError;
-pub use extra::MeshOptions;
 pub use file::Format;
 pub use flags::AgentArgs;
 #[doc(hidden)]
 pub use grpc::GrpcConfig;
+pub use options::Options;
 pub use resolved::{
     AclConfig, Addresses, AgentToken, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig,
     LeaveConfig, Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,

@@ -8,7 +8,7 @@ use super::raw::{Packed, Prints, Raw};
 use super::resolved::Resolved;
 use super::settings::Settings;
 use super::wan::WanConfig;
-use super::{file, merge, resolved, schema};
+use super::{Options, file, merge, resolved, schema};
 use std::collections::BTreeMap;
 
 /// The sources of a configuration, with the last good content of each file.
@@ -20,6 +20,7 @@ pub struct Sources {
     started: Prints,
     mesh: MeshBootstrap,
     wan: WanConfig,
+    options: Options,
 }
 
 /// What a second reading found.
@@ -33,6 +34,7 @@ pub struct Reread {
     pub restart: Vec<String>,
     files: BTreeMap<String, Packed>,
     merged: Prints,
+    options: Options,
 }
 
 fn packed(files: impl IntoIterator<Item = (String, Raw)>) -> BTreeMap<String, Packed> {
@@ -47,8 +49,9 @@ impl Sources {
     pub fn load(args: AgentArgs, host: &Host) -> Result<(Self, Resolved), ConfigError> {
         let (files, merged, config) = super::read(&args, host).map_err(ConfigError::placed)?;
         let wan = WanConfig::read(&Settings(&merged), host, &config, &mut Vec::new());
+        let options = Options::read(&Settings(&merged), host, &config);
         let (mesh, merged) = (MeshBootstrap::read(&merged), merged.prints());
-        Ok((Self { args, files: packed(files), started: merged.clone(), merged, mesh, wan }, config))
+        Ok((Self { args, files: packed(files), started: merged.clone(), merged, mesh, wan, options }, config))
     }
 
     /// What was configured at the start for a new cluster's mesh.
@@ -61,6 +64,12 @@ impl Sources {
     #[doc(hidden)]
     pub const fn wan(&self) -> &WanConfig {
         &self.wan
+    }
+
+    /// The settings that [`Resolved`] has no field for, as they were last accepted.
+    #[doc(hidden)]
+    pub const fn options(&self) -> &Options {
+        &self.options
     }
 
     /// Adds settings that servers have given, a text in JSON. Those of files count more.
@@ -97,11 +106,12 @@ impl Sources {
             let merged = merge(&self.args, &files, Faults::default(), &mut told)?;
             let error = match resolved(&self.args, &merged, host, told) {
                 Ok(config) => {
+                    let options = Options::read(&Settings(&merged), host, &config);
                     let merged = merged.prints();
                     let applied = self.merged.changed(&merged).filter(|path| schema::is_live(path)).collect();
                     let restart = self.started.changed(&merged).filter(|path| !schema::is_live(path)).collect();
                     let files = packed(files);
-                    return Ok(Reread { config, refused, applied, restart, files, merged });
+                    return Ok(Reread { config, refused, applied, restart, files, merged, options });
                 }
                 Err(error) => error,
             };
@@ -136,6 +146,7 @@ impl Sources {
     /// Takes this reading for the current one.
     pub fn accept(&mut self, read: &mut Reread) {
         self.files = std::mem::take(&mut read.files);
+        self.options.clone_from(&read.options);
         self.merged = std::mem::take(&mut read.merged);
     }
 }

@@ -64,6 +64,10 @@ pub struct WanPool {
 }
 
 impl WanPool {
+    pub fn allow_plaintext(&mut self, plaintext: lictor_gossip::Plaintext) {
+        self.gossip.allow_plaintext(plaintext);
+    }
+
     /// # Errors
     /// [`BadKey`].
     pub fn new(facts: Arc<Facts>, config: GossipConfig, me: Identity, rng: Rng, now: Instant) -> Result<Self, BadKey> {
@@ -76,7 +80,6 @@ impl WanPool {
         let config = GossipConfig { coordinates: !facts.config.disable_coordinates, ..config };
         let remembered_until = now + config.reconnect_timeout;
         let mut gossip = Gossip::new(config, me, name, tags, rng, now)?;
-        gossip.allow_plaintext(facts.config.gossip_plaintext());
         gossip.record_coordinates();
         Ok(Self {
             gossip,

@@ -15,6 +15,7 @@ use crate::grpc;
 use crate::http::server as http;
 use crate::net::dns::Rows;
 use crate::net::gossip::{self, Answers};
+use crate::net::issuers::HttpTransport;
 use crate::net::sockets::Sockets;
 use crate::net::wan::Wan;
 use crate::os::limits::OpenFiles;
@@ -29,15 +30,20 @@ use crate::telemetry::audit::Audit;
 use crate::telemetry::log::SetLevel;
 use crate::telemetry::monitor::Monitor;
 use crate::telemetry::{meter, statsd};
+use lictor_api::acl::Issuers;
+use lictor_api::ca::intermediate;
+use lictor_api::dispatch::leaves;
 use lictor_api::forward;
-use lictor_api::tasks::{registration, replication};
+use lictor_api::hub::Thresholds;
+use lictor_api::state::State;
+use lictor_api::tasks::{Task, mesh, registration, replication, wan};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::Node;
 use lictor_catalog::model::NodeName;
 use lictor_config::entries::MeshBootstrap;
 use lictor_config::facts::Facts;
-use lictor_config::{Resolved, WanConfig};
+use lictor_config::{Options, Resolved, WanConfig};
 use lictor_consensus::store::Storage;
 use lictor_consensus::{self as consensus, Algorithm};
 use lictor_core::agent::{self, Agent, Parts};
@@ -98,7 +104,7 @@ impl Running {
 
     /// Stops at once: everything acknowledged is on the disk already.
     pub async fn stop(mut self, code: ExitCode) -> ExitCode {
-        self.live.dispatcher.followed.parts().mark_unsaved();
+        self.live.dispatcher.followed.lock().mark_unsaved();
         tokio::task::block_in_place(|| follow::save(&self.live.dispatcher));
         self.handle.mailbox.close();
         self.hub.stop();
@@ -139,16 +145,9 @@ fn identify(config: &Resolved) -> Result<Own, String> {
 }
 
 /// Starts everything, or nothing.
-///
-/// # Errors
-/// A sentence that names the cause and the remedy.
-pub async fn start(config: &Resolved, log: (Arc<Monitor>, SetLevel)) -> Result<Running, String> {
-    start_with(config, MeshBootstrap::default(), WanConfig::defaults(config), log).await
-}
-
-/// As [`start`], with what a new cluster's mesh begins with, and the settings for other datacenters.
-pub(crate) async fn start_with(
+pub(crate) async fn start(
     config: &Resolved,
+    options: &Options,
     mesh: MeshBootstrap,
     wan_config: WanConfig,
     (monitor, log_level): (Arc<Monitor>, SetLevel),
@@ -160,7 +159,7 @@ pub(crate) async fn start_with(
     let tokens = kept_tokens(config, data_dir.as_ref())?;
     let (tls, client) = trusted(config, &facts, tokens.as_ref()).await?;
     let sockets = Sockets::bind(config).map_err(|error| error.to_string())?;
-    let (grpc, facts) = grpc::Listeners::bind(config).with_facts(facts);
+    let (grpc, facts) = grpc::Listeners::bind(config, options.grpc().clone()).with_facts(facts);
     let (endings, ended) = unbounded_channel();
 
     let remembered = data_dir.as_ref().map(DataDir::peers).unwrap_or_default();
@@ -168,11 +167,13 @@ pub(crate) async fn start_with(
     let (role, log) = server.transpose()?.unzip();
     let now = clock::now();
     let (records, kept) = open_records(data_dir.as_ref())?;
-    let owned = Owned::start_with(owned_settings(config, node_id), Some(config.mesh().ports), kept, rng.split(), now);
+    let ports = options.proxy_ports().clone();
+    let owned = Owned::start_with(owned_settings(config, node_id), Some(ports), kept, rng.split(), now);
+    let keys = (keys, options.gossip_plaintext());
     let gossip = gossip_value(config, keys.clone(), &facts, role.as_ref(), (starts, rng.split(), now))?;
     let (cluster, engine) = (role.as_ref().and_then(Role::cluster), role.as_ref().map(|role| role.tags().engine));
     let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
-    client.servers.wan.configure(&wan_config);
+    let state = state(options.clone(), &wan_config);
     let wan = Wan::open(&mut agent, &facts, wan_config, keys, (starts, rng.split(), now))?;
 
     // The first answers include the registrations kept on disk.
@@ -182,19 +183,14 @@ pub(crate) async fn start_with(
     engine.into_iter().for_each(|engine| client.sign(engine));
     let (own, waiting, passing) = (Arc::clone(&handle), Arc::clone(&hub), Arc::clone(&client));
     let ((sender, reloads), written) = (channel(RELOADS_MAX), (tokens, Audit::open(&config.audit)?));
-    let dispatcher = Arc::new(Dispatcher::new(own, waiting, passing, monitor, rng.split(), sender, written));
-    let live = Live::new(&dispatcher, config, log_level, tls)?;
+    let dispatcher =
+        Arc::new(Dispatcher::with_state((state, own), waiting, passing, monitor, rng.split(), sender, written));
+    let live = Live::with_options(&dispatcher, config, options, log_level, tls)?;
     let answers = Arc::new(Answers::default());
     let mut threads = Vec::new();
-    let disk = match log {
-        Some(log) => {
-            let reopen = storage::reopening(data_dir.as_ref(), node_id, engine);
-            let (disk, thread) = start_disk(log, reopen, &handle, endings.clone())?;
-            threads.push(thread);
-            Some(disk)
-        }
-        None => None,
-    };
+    let reopen = || storage::reopening(data_dir.as_ref(), node_id, engine);
+    let (disk, thread) = log.map(|log| start_disk(log, reopen(), &handle, endings.clone())).transpose()?.unzip();
+    threads.extend(thread);
     let packets = sockets.gossip_udp.try_clone().map_err(|error| format!("a socket cannot be shared: {error}"))?;
     let world = World {
         handle: Arc::clone(&handle),
@@ -210,7 +206,7 @@ pub(crate) async fn start_with(
         peers: Vec::new(),
     };
     let mut tasks = JoinSet::new();
-    start_tasks(&mut tasks, config, mesh, &dispatcher, &live.tls);
+    start_tasks(&mut tasks, config, &mesh, &dispatcher, &live.tls);
     serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
     grpc.serve(&mut tasks, &dispatcher, &live.tls);
     wan.map(|wan| wan.serve(&mut tasks, &dispatcher, &answers)).transpose()?;
@@ -218,6 +214,10 @@ pub(crate) async fn start_with(
     tasks.spawn(manager::show_life(Arc::clone(&handle)));
     join_cluster(&mut tasks, config, &dispatcher, remembered, endings);
     Ok(Running { node_id, handle, endings: ended, reloads, live, hub, tasks, threads, data_dir })
+}
+
+pub(crate) fn state(options: Options, wan: &WanConfig) -> Arc<State> {
+    Arc::new(State::new(options, wan, Thresholds::DEFAULT, Some(Issuers::new(HttpTransport::default()))))
 }
 
 /// Opens the log store, and starts the server's role from it.
@@ -396,7 +396,7 @@ pub(super) fn owned_settings(config: &Resolved, me: Uuid) -> Settings {
 
 fn gossip_value(
     config: &Resolved,
-    keys: Vec<Key>,
+    (keys, plaintext): (Vec<Key>, lictor_gossip::Plaintext),
     facts: &Facts,
     role: Option<&Role>,
     (starts, rng, now): (u64, Rng, Instant),
@@ -412,7 +412,7 @@ fn gossip_value(
     let name = facts.node_name.clone();
     let gossip = Gossip::new(gossip, me, name, agent::own_tags(facts, role), rng, now);
     let mut gossip = gossip.map_err(|bad| format!("encrypt: {bad}"))?;
-    gossip.allow_plaintext(config.gossip_plaintext());
+    gossip.allow_plaintext(plaintext);
     Ok(gossip)
 }
 
@@ -430,42 +430,38 @@ fn start_disk(
 fn start_tasks(
     tasks: &mut JoinSet<()>,
     config: &Resolved,
-    mesh: MeshBootstrap,
+    mesh: &MeshBootstrap,
     dispatcher: &Arc<Dispatcher>,
     tls: &Arc<Tls>,
 ) {
     tasks.spawn(meter::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
-    let host = Arc::clone(dispatcher);
-    tasks.spawn(async move { registration::run(&*host, &host.dependencies).await });
-    tasks.spawn(dependencies::run(Arc::clone(dispatcher)));
-    tasks.spawn(connect::leaves::watch_roots(Arc::clone(dispatcher)));
-    tasks.spawn(conditions::run(Arc::clone(dispatcher), Arc::clone(tls)));
-    if !config.server {
-        follow::restore(dispatcher);
-        tasks.spawn(follow::run(Arc::clone(dispatcher)));
-    }
-    if config.certifies_agents() {
-        tasks.spawn(enrol::trust(Arc::clone(dispatcher), Arc::clone(tls)));
-    }
-    if config.tls.auto_encrypt.take {
-        tasks.spawn(enrol::renew(Arc::clone(dispatcher), Arc::clone(tls)));
-    }
-    if config.auto_config.introduction.is_some() {
-        tasks.spawn(enrol::follow_servers(Arc::clone(dispatcher)));
-    }
-    if config.server && config.acl.enabled {
-        tasks.spawn(acl::keep(Arc::clone(dispatcher)));
-    }
-    if config.server && config.connect {
-        let founding = connect::Founding { trust_domain: config.trust_domain, signing: config.signing.clone() };
-        tasks.spawn(connect::keep_with(Arc::clone(dispatcher), founding, mesh.ca));
-    }
-    if config.server {
-        let host = Arc::clone(dispatcher);
-        tasks.spawn(async move { lictor_api::tasks::mesh::bootstrap(&*host, mesh.entries).await });
-        let host = Arc::clone(dispatcher);
-        tasks.spawn(async move { replication::run(&*host, lictor_api::ca::intermediate::generate).await });
+    for task in Task::all(config) {
+        let (host, tls) = (Arc::clone(dispatcher), Arc::clone(tls));
+        match task {
+            Task::Registration => tasks.spawn(async move { registration::run(&*host, &host.dependencies).await }),
+            Task::Dependencies => tasks.spawn(dependencies::run(host)),
+            Task::Conditions => tasks.spawn(conditions::run(host, tls)),
+            Task::RootsWatch => tasks.spawn(async move { leaves::watch_roots(&*host, &host.state).await }),
+            Task::Cache => {
+                follow::restore(&host);
+                tasks.spawn(follow::run(host))
+            }
+            Task::Trust => tasks.spawn(enrol::trust(host, tls)),
+            Task::AgentCertificate => tasks.spawn(enrol::renew(host, tls)),
+            Task::ServerAddresses => tasks.spawn(enrol::follow_servers(host)),
+            Task::Acl => tasks.spawn(acl::keep(host)),
+            Task::Ca => {
+                let founding = connect::Founding { trust_domain: config.trust_domain, signing: config.signing.clone() };
+                tasks.spawn(connect::keep_with(host, founding, mesh.ca.clone()))
+            }
+            Task::MeshBootstrap => {
+                let entries = mesh.entries.clone();
+                tasks.spawn(async move { mesh::bootstrap(&*host, entries).await })
+            }
+            Task::WanProbes => tasks.spawn(async move { wan::probe(&*host).await }),
+            Task::Replication => tasks.spawn(async move { replication::run(&*host, intermediate::generate).await }),
+        };
     }
 }
 

@@ -12,6 +12,7 @@
 pub mod assemble;
 pub mod background;
 pub mod banner;
+pub mod compat;
 pub mod driver;
 pub mod embedded;
 mod grpc;
@@ -128,10 +129,11 @@ impl Started {
             config = sources.complete(enrol::settings(&config, &introduction).await?)?;
         }
         let (mesh, wan) = (sources.mesh_bootstrap(), sources.wan().unwrap_or_else(|| WanConfig::defaults(&config)));
+        let options = sources.options(&config);
         // Before the files are loaded, so that a change during the start is noticed.
         let mut reloader = Reloader::new(&config, sources);
         preflight::check(&config).map_err(|error| error.to_string())?;
-        let running = assemble::start_with(&config, mesh, wan, log).await?;
+        let running = assemble::start(&config, &options, mesh, wan, log).await?;
         reloader.started(&config, LocalApi::new(Arc::clone(&running.live.dispatcher)));
         let pid_file = PidFile::write(config.pid_file.as_deref());
         Ok(Self { config: config.without_definitions(), running, reloader, _pid_file: pid_file })

@@ -9,14 +9,13 @@ use crate::http::local::LocalApi;
 use crate::http::server::Connections;
 use crate::net::claims;
 use crate::net::dns::{self, Staleness};
-use crate::os::clock;
-use crate::os::manager;
+use crate::os::{clock, manager};
 use crate::telemetry::log::SetLevel;
 use arc_swap::ArcSwap;
 use lictor_api::conditions::Source;
 use lictor_base::metrics::Telemetry;
 use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_config::Resolved;
+use lictor_config::{Options, Resolved};
 use lictor_core::effect::Answer;
 use lictor_core::event::Event;
 use lictor_core::order::Reloaded;
@@ -56,6 +55,12 @@ pub trait Configured: Send {
         None
     }
 
+    /// The settings that `config`, the last one read, has no field for.
+    #[doc(hidden)]
+    fn options(&self, config: &Resolved) -> Options {
+        Options::from_debug(config)
+    }
+
     /// Called once, when the agent begins to serve requests.
     #[doc(hidden)]
     fn started(&mut self, _config: &Resolved, _api: LocalApi) {}
@@ -74,16 +79,17 @@ pub struct Live {
 impl Live {
     /// # Errors
     /// When a domain for DNS is not valid.
-    pub fn new(
+    pub(crate) fn with_options(
         dispatcher: &Arc<Dispatcher>,
         config: &Resolved,
+        options: &Options,
         log_level: SetLevel,
         tls: Arc<Tls>,
     ) -> Result<Self, String> {
         claims::configure(&dispatcher.handle, &config.tls, &tls).map_err(|error| error.to_string())?;
         Ok(Self {
             dispatcher: Arc::clone(dispatcher),
-            dns: Arc::new(ArcSwap::from_pointee(dns_settings(config)?)),
+            dns: Arc::new(ArcSwap::from_pointee(dns_settings(config, options)?)),
             staleness: Arc::new(ArcSwap::from_pointee(Staleness::of(&config.dns_config))),
             connections: Arc::new(Connections::new(config.limits.http_max_conns_per_client)),
             tls,
@@ -96,7 +102,7 @@ impl Live {
         manager::reloading();
         // Files are read on this thread, and clients of watches end on it.
         let reloaded = match tokio::task::block_in_place(|| sources.read_again()) {
-            Ok((config, reloaded)) => match self.apply(&config).await {
+            Ok((config, reloaded)) => match self.apply(&config, &sources.options(&config)).await {
                 Ok(()) => {
                     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
                     tracing::info!("configuration reloaded; changed: [{}]", reloaded.applied.join(", "));
@@ -108,7 +114,7 @@ impl Live {
         };
         manager::reloaded();
         let refused = reloaded.refused.first().map(|problem| Condition::new(ConditionKind::ConfigRefused, problem));
-        self.dispatcher.handle.meter.conditions.set(Source::Reload, refused, clock::now());
+        self.dispatcher.state.conditions().set(Source::Reload, refused, clock::now());
         for problem in &reloaded.refused {
             tracing::error!("configuration reload: {problem}");
         }
@@ -118,12 +124,12 @@ impl Live {
         reloaded
     }
 
-    async fn apply(&self, config: &Resolved) -> Result<(), String> {
+    async fn apply(&self, config: &Resolved, options: &Options) -> Result<(), String> {
         let handle = &self.dispatcher.handle;
         let facts = &handle.facts;
         let owned = assemble::owned_settings(config, facts.node_id);
         self.tls.reload(&config.tls).map_err(|error| error.to_string())?;
-        grpc::configure_tls(&facts.config, config, &self.tls);
+        grpc::configure_tls(&facts.config, options.grpc(), &self.tls);
         claims::configure(handle, &config.tls, &self.tls).map_err(|error| error.to_string())?;
         let sent = handle.mailbox.push(Lane::Consensus, Event::VerifyIncoming(config.tls.rpc.verify_incoming));
         sent.map_err(|_full| "the agent is too busy to take the TLS settings: try again".to_owned())?;
@@ -131,7 +137,7 @@ impl Live {
         let old = self.dns.load();
         let (domain, alt_domain, node) = (old.domain.clone(), old.alt_domain.clone(), old.node.clone());
         let (datacenter, cookies, ages) = (old.datacenter.clone(), old.cookies.clone(), Arc::clone(&old.ages));
-        let new = tokio::task::block_in_place(|| dns_settings(config))?;
+        let new = tokio::task::block_in_place(|| dns_settings(config, options))?;
         self.dns.store(Arc::new(lictor_dns::Settings { domain, alt_domain, node, datacenter, cookies, ages, ..new }));
         self.staleness.store(Arc::new(Staleness::of(&config.dns_config)));
         self.connections.limit(config.limits.http_max_conns_per_client);
@@ -153,10 +159,10 @@ impl Live {
 }
 
 /// Blocks while the host names of recursors are resolved.
-fn dns_settings(config: &Resolved) -> Result<lictor_dns::Settings, String> {
+fn dns_settings(config: &Resolved, options: &Options) -> Result<lictor_dns::Settings, String> {
     let mut settings = dns::settings(&config.dns_config, config)?;
     let resolve = |host: &str, port| (host, port).to_socket_addrs().map(Iterator::collect);
-    settings.recursors.servers = config.recursors(resolve, |warning| tracing::warn!("{warning}"));
+    settings.recursors.servers = config.recursors(options, resolve, |warning| tracing::warn!("{warning}"));
     Ok(settings)
 }
 

@@ -6,10 +6,12 @@ use super::tls;
 use super::world::{SECOND, World};
 use futures_util::FutureExt as _;
 use futures_util::future::join;
+use lictor_api::ca::intermediate::IntermediateKey;
 use lictor_api::call::Act;
+use lictor_api::dispatch::leaves;
 use lictor_api::forward::hand_over;
 use lictor_api::host::Host as _;
-use lictor_api::tasks::{acl, ca, conditions, dependencies, enrol, registration, subscription};
+use lictor_api::tasks::{Task, acl, ca, conditions, dependencies, enrol, registration, replication, subscription, wan};
 use lictor_catalog::model::Authority;
 use lictor_core::agent::LEAVE_TIMEOUT;
 use std::convert::Infallible;
@@ -18,40 +20,9 @@ use std::sync::{Arc, Mutex};
 impl World {
     pub(super) fn start_tasks(&mut self, node: usize) {
         let Some(facts) = self.process(node).map(|process| Arc::clone(&process.facts)) else { return };
-        let config = &facts.config;
-        self.spawn_own(node, async |desk| registration::run(&*desk, &desk.dependencies).await);
-        self.spawn_own(node, async |desk| dependencies::run(&*desk, &desk.dependencies).await);
-        self.spawn_own(node, async |desk| conditions::run(&*desk, &desk.conditions, async || Vec::new()).await);
-        if !config.server {
-            let file = Arc::clone(&self.nodes[node].cache_file);
-            self.spawn_own(node, async move |desk| {
-                desk.cache.parts().heed(&desk.speakers().secret_for_dns());
-                if let Some(bytes) = &*lock(&file) {
-                    desk.cache.parts().restore(bytes, desk.now(), desk.unix_ms()).expect("the agent's own file");
-                }
-                let persist = subscription::persist(&*desk, &desk.cache, || async { save_cache(&desk, &file) });
-                join(subscription::run(&*desk, &desk.cache), persist).await;
-            });
-        }
-        if config.certifies_agents() {
-            self.spawn_own(node, async |desk| {
-                let trust = |roots: &[&Authority]| {
-                    lock(&desk.tls).trusted = roots.iter().map(|root| root.id.clone()).collect();
-                    Ok::<_, Infallible>(())
-                };
-                ca::trust_roots(&*desk, trust).await;
-            });
-        }
-        if config.tls.auto_encrypt.take {
-            self.spawn_own(node, async |desk| enrol::renew(&*desk, &*desk).await);
-        }
-        if config.server && config.acl.enabled {
-            self.spawn_own(node, async |desk| acl::run(&*desk).await);
-        }
-        if config.server && config.connect {
-            self.spawn_own(node, async |desk| {
-                ca::maintain(&*desk, None, || Ok::<_, Infallible>(tls::root(desk.secret()))).await
-            });
+        for task in Task::all(&facts.config) {
+            let cache_file = Arc::clone(&self.nodes[node].cache_file);
+            self.spawn_own(node, async move |desk| run(&desk, task, &cache_file).await);
         }
     }
 
@@ -79,7 +50,7 @@ impl World {
     pub(super) fn stop_tasks(&mut self, node: usize) {
         let file = Arc::clone(&self.nodes[node].cache_file);
         self.spawn_own(node, async move |desk| {
-            desk.cache.parts().mark_unsaved();
+            desk.state.cache().lock().mark_unsaved();
             save_cache(&desk, &file);
         });
     }
@@ -90,8 +61,43 @@ impl World {
     }
 }
 
+async fn run(desk: &Desk, task: Task, cache_file: &Mutex<Option<Vec<u8>>>) {
+    match task {
+        Task::Registration => registration::run(desk, &desk.dependencies).await,
+        Task::Dependencies => dependencies::run(desk, &desk.dependencies).await,
+        Task::Conditions => conditions::run(desk, desk.state.conditions(), async || Vec::new()).await,
+        Task::RootsWatch => leaves::watch_roots(desk, &desk.state).await,
+        Task::Cache => {
+            let cache = desk.state.cache();
+            cache.lock().heed(&desk.speakers().secret_for_dns());
+            if let Some(bytes) = &*lock(cache_file) {
+                cache.lock().restore(bytes, desk.now(), desk.unix_ms()).expect("the agent's own file");
+            }
+            let persist = subscription::persist(desk, cache, || async { save_cache(desk, cache_file) });
+            join(subscription::run(desk, cache), persist).await;
+        }
+        Task::Trust => {
+            let trust = |roots: &[&Authority]| {
+                lock(&desk.tls).trusted = roots.iter().map(|root| root.id.clone()).collect();
+                Ok::<_, Infallible>(())
+            };
+            ca::trust_roots(desk, trust).await;
+        }
+        Task::AgentCertificate => enrol::renew(desk, desk).await,
+        Task::Acl => acl::run(desk).await,
+        Task::Ca => ca::maintain(desk, None, || Ok::<_, Infallible>(tls::root(desk.secret()))).await,
+        Task::WanProbes => wan::probe(desk).await,
+        Task::Replication => {
+            let key = || Ok::<_, Infallible>(IntermediateKey { public: Vec::new(), private: tls::KEY.into() });
+            replication::run(desk, key).await;
+        }
+        // Simulated agents have neither invitations nor config entries in files.
+        Task::ServerAddresses | Task::MeshBootstrap => {}
+    }
+}
+
 fn save_cache(desk: &Desk, file: &Mutex<Option<Vec<u8>>>) {
-    if let Some(snapshot) = desk.cache.parts().to_save(desk.now(), desk.unix_ms()) {
+    if let Some(snapshot) = desk.state.cache().lock().to_save(desk.now(), desk.unix_ms()) {
         *lock(file) = Some(snapshot.encode());
     }
 }

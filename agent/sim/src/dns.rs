@@ -1,10 +1,10 @@
-//! SRV queries at a client agent: the real DNS code and client cache, without the socket.
+//! SRV queries at any agent: the real DNS code and client cache, without the socket.
 
 use super::host::Desk;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use lictor_api::cache::dns::{DnsLookup, DnsRows};
 use lictor_api::cache::lookup::Staleness;
-use lictor_api::cache::remote;
 use lictor_api::host::Host as _;
 use lictor_catalog::{Scope, Status, Store, query};
 use lictor_dns::message::{self, Asker, Needs, Outcome, Transport};
@@ -22,26 +22,29 @@ struct CacheSource {
     max_age: Duration,
 }
 
+impl CacheSource {
+    fn lookup(&self) -> DnsLookup<'_, Desk> {
+        DnsLookup::new(&self.desk, &self.desk.state, self.max_age)
+    }
+}
+
 impl Source for CacheSource {
-    type Held = Arc<Store>;
+    type Held = DnsRows;
 
-    fn load(&self, scope: &Scope) -> Result<Option<Arc<Store>>, Unavailable> {
-        Ok(self.desk.cache.cached(&*self.desk, scope, self.max_age).map(|held| held.store))
+    fn load(&self, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
+        self.lookup().load(scope)
     }
 
-    async fn fetch(&self, scope: Scope) -> Result<Arc<Store>, Unavailable> {
-        self.desk.cache.fetch(&*self.desk, &scope, self.max_age).await.map(|held| held.store).ok_or(Unavailable)
+    async fn fetch(&self, scope: Scope) -> Result<DnsRows, Unavailable> {
+        self.lookup().fetch(&scope).await
     }
 
-    fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<Arc<Store>>, NoDatacenter> {
-        Ok(remote::cached(&*self.desk, datacenter, scope, self.max_age).or(Err(NoDatacenter))?.map(|rows| rows.store))
+    fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, NoDatacenter> {
+        self.lookup().load_remote(datacenter, scope)
     }
 
-    async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<Arc<Store>>, Unavailable> {
-        remote::fetch(&*self.desk, datacenter, scope, self.max_age)
-            .await
-            .map(|rows| Some(rows.store))
-            .or(Err(Unavailable))
+    async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
+        self.lookup().fetch_remote(datacenter, scope).await
     }
 
     fn now_unix(&self) -> u32 {

@@ -106,7 +106,7 @@ impl World {
             Effect::Push { ticket, command, credential } => self.push(node, ticket, command, credential),
             Effect::Conditions(found) => {
                 if let Some(desk) = self.process(node).map(|process| &process.desk) {
-                    desk.conditions.set(Source::StateMachine, found, self.nodes[node].local_now(self.now));
+                    desk.state.conditions().set(Source::StateMachine, found, self.nodes[node].local_now(self.now));
                 }
             }
             Effect::Wan(effect) => self.carry_out_wan(node, effect),

@@ -1,15 +1,12 @@
 //! Several production datacenters in one world. The first is the primary.
 
+use super::dns;
 use super::node::{Node, WAN_PORT};
 use super::production::Token;
 use super::task::{End, Origin};
 use super::world::{MS, Setup, World};
-use super::{dns, tls};
-use bytes::Bytes;
-use lictor_api::ca::intermediate::IntermediateKey;
 use lictor_api::call::{Call, Method};
 use lictor_api::forward;
-use lictor_api::tasks::{replication, wan};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
@@ -18,7 +15,6 @@ use lictor_config::{Resolved, WanConfig};
 use lictor_core::effect::WanEffect;
 use lictor_core::wan::WanPool;
 use lictor_gossip::Identity;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
@@ -111,13 +107,7 @@ impl World {
         let mut config = WanConfig::defaults(&process.facts.config);
         let primary = self.nodes.iter().filter(|other| datacenter > 0 && other.server && other.datacenter == Some(0));
         config.join = primary.map(|server| SocketAddr::new(server.ip, WAN_PORT).to_string()).collect();
-        process.desk.servers.wan.configure(&config);
-        self.spawn_own(node, async |desk| wan::probe(&*desk).await);
-        self.spawn_own(node, async |desk| {
-            let key =
-                || Ok::<_, Infallible>(IntermediateKey { public: Vec::new(), private: Bytes::from_static(tls::KEY) });
-            replication::run(&*desk, key).await;
-        });
+        process.desk.state.federation().configure(&config);
         if !config.join.is_empty() {
             self.spawn(node, Origin::Own, async move |desk| {
                 forward::join_wan(&*desk, &config.join, config.retry_interval, 0).await;
@@ -135,7 +125,7 @@ impl World {
                 let now = self.nodes[node].local_now(self.now);
                 let Some(process) = self.process(node) else { return };
                 let own = process.facts.config.datacenter.clone();
-                if process.desk.servers.wan.publish(Arc::clone(&view), &own, now) {
+                if process.desk.state.federation().publish(Arc::clone(&view), &own, now) {
                     self.nodes[node].wan_peers = view.remote_servers(&own).cloned().collect();
                     self.leadership_changed(node);
                 }

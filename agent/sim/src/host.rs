@@ -9,21 +9,23 @@ use super::stream::Outbox;
 use super::tls::{self, Tls};
 use bytes::Bytes;
 use lictor_api::acl::Speakers;
-use lictor_api::cache::lookup::ClientCache;
+use lictor_api::ca::authority::Key;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
-use lictor_api::conditions::Conditions;
+use lictor_api::dispatch::leaves::{self, KeyGenerator};
 use lictor_api::host::{Attempt, ClusterMember, Host, Operation};
 use lictor_api::hub::{Found, Recent, Thresholds, Unheard};
 use lictor_api::rpc::{self, Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use lictor_api::state::State;
 use lictor_api::state::cache::CachedRows;
-use lictor_api::state::servers::KnownServers;
 use lictor_api::tasks::dependencies::Dependencies;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::{Authority, Command, Index, Scope, Store};
 use lictor_config::facts::Facts;
+use lictor_config::{Options, WanConfig};
 use lictor_core::effect::Answer;
 use lictor_core::event::Event;
+use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -61,19 +63,16 @@ pub(super) enum Given {
 pub(super) struct Desk {
     facts: Arc<Facts>,
     speakers: Speakers,
-    thresholds: Thresholds,
     recent: Recent,
-    pub(super) cache: ClientCache,
-    pub(super) servers: KnownServers,
+    pub(super) state: State,
     pub(super) dependencies: Dependencies,
-    pub(super) conditions: Conditions,
     pub(super) tls: Mutex<Tls>,
     pub(super) outbox: Outbox,
-    state: Mutex<State>,
+    turn: Mutex<Turn>,
 }
 
 /// The process as its tasks see it during one poll, and their requests.
-struct State {
+struct Turn {
     now: Instant,
     unix_ms: u64,
     cluster: Option<Uuid>,
@@ -90,7 +89,7 @@ struct State {
 
 impl Desk {
     pub(super) fn new(facts: Arc<Facts>, thresholds: Thresholds, rng: Rng) -> Self {
-        let state = State {
+        let turn = Turn {
             now: Instant::default(),
             unix_ms: 0,
             cluster: None,
@@ -105,75 +104,65 @@ impl Desk {
             numbers: 0,
         };
         let speakers = Speakers::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
-        let (recent, servers, cache, dependencies, conditions, tls, outbox) = Default::default();
-        Self {
-            facts,
-            thresholds,
-            speakers,
-            recent,
-            servers,
-            cache,
-            dependencies,
-            conditions,
-            tls,
-            outbox,
-            state: Mutex::new(state),
-        }
+        let state =
+            State::new(Options::from_debug(&facts.config), &WanConfig::defaults(&facts.config), thresholds, None);
+        let (recent, dependencies, tls, outbox) = Default::default();
+        Self { facts, speakers, recent, state, dependencies, tls, outbox, turn: Mutex::new(turn) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+    fn turn(&self) -> MutexGuard<'_, Turn> {
+        lock(&self.turn)
     }
 
     /// A number that is unique in this process.
     pub(super) fn number(&self) -> u64 {
-        let mut state = self.state();
-        state.numbers += 1;
-        state.numbers
+        let mut turn = self.turn();
+        turn.numbers += 1;
+        turn.numbers
     }
 
     /// Updates what tasks see of the process.
     pub(super) fn show(&self, now: Instant, unix_ms: u64, process: &Process) {
-        let mut state = self.state();
-        (state.now, state.unix_ms, state.cluster) = (now, unix_ms, process.hello.cluster);
-        (state.view, state.local) = (Arc::clone(&process.view), Arc::clone(&process.local));
+        let mut turn = self.turn();
+        (turn.now, turn.unix_ms, turn.cluster) = (now, unix_ms, process.hello.cluster);
+        (turn.view, turn.local) = (Arc::clone(&process.view), Arc::clone(&process.local));
     }
 
     /// Called when the leader, its readiness or the known servers have changed.
     pub(super) fn leadership_changed(&self) {
-        self.state().leadership += 1;
+        self.turn().leadership += 1;
     }
 
     pub(super) fn give(&self, id: u64, given: Given) {
-        let mut state = self.state();
-        state.given.insert(id, given);
-        state.wakers.remove(&id).into_iter().for_each(Waker::wake);
+        let mut turn = self.turn();
+        turn.given.insert(id, given);
+        turn.wakers.remove(&id).into_iter().for_each(Waker::wake);
     }
 
     /// Sends an event to the agent while its task continues.
     pub(super) fn tell(&self, event: Event) {
-        self.state().told.push(event);
+        self.turn().told.push(event);
     }
 
     /// Takes the events that were sent since the last call.
     pub(super) fn told(&self) -> Vec<Event> {
-        std::mem::take(&mut self.state().told)
+        std::mem::take(&mut self.turn().told)
     }
 
     /// Takes the requests that were made since the last call.
     pub(super) fn asked(&self) -> Vec<(u64, Ask)> {
-        std::mem::take(&mut self.state().asked)
+        std::mem::take(&mut self.turn().asked)
     }
 
     async fn ask(&self, ask: Ask) -> Given {
         let id = self.number();
-        self.state().asked.push((id, ask));
+        self.turn().asked.push((id, ask));
         std::future::poll_fn(|context| {
-            let mut state = self.state();
-            if let Some(given) = state.given.remove(&id) {
+            let mut turn = self.turn();
+            if let Some(given) = turn.given.remove(&id) {
                 return Poll::Ready(given);
             }
-            state.wakers.insert(id, context.waker().clone());
+            turn.wakers.insert(id, context.waker().clone());
             Poll::Pending
         })
         .await
@@ -192,7 +181,7 @@ impl Desk {
             _ => Err(Failed::Lost),
         };
         if matches!(response, Err(Failed::NotSent | Failed::Lost)) {
-            self.servers.failed(to, self.now());
+            self.state.servers().failed(to, self.now());
         }
         response
     }
@@ -204,7 +193,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl ClusterMember for Desk {
     fn cluster(&self) -> Option<Uuid> {
-        self.state().cluster
+        self.turn().cluster
     }
 
     fn sign_intermediate(&self, root: &Authority, _: &str, _: &[u8]) -> Result<Authority, String> {
@@ -216,25 +205,32 @@ pub(super) fn decoded<T: DeserializeOwned>(answer: &Bytes) -> Result<T, Failed> 
     rpc::decode(answer).or(Err(Failed::Lost))
 }
 
+impl KeyGenerator for Desk {
+    fn generate_key(&self) -> Result<Key, impl std::fmt::Display> {
+        // The form of an uncompressed point.
+        Ok::<_, std::convert::Infallible>(Key { public: vec![4; 65], private: tls::KEY.to_vec() })
+    }
+}
+
 impl Host for Desk {
     fn facts(&self) -> &Facts {
         &self.facts
     }
 
     fn view(&self) -> Arc<View> {
-        Arc::clone(&self.state().view)
+        Arc::clone(&self.turn().view)
     }
 
     fn local(&self) -> Arc<LocalView> {
-        Arc::clone(&self.state().local)
+        Arc::clone(&self.turn().local)
     }
 
     fn now(&self) -> Instant {
-        self.state().now
+        self.turn().now
     }
 
     fn unix_ms(&self) -> u64 {
-        self.state().unix_ms
+        self.turn().unix_ms
     }
 
     fn speakers(&self) -> &Speakers {
@@ -242,7 +238,7 @@ impl Host for Desk {
     }
 
     fn secret(&self) -> Uuid {
-        self.state().rng.uuid()
+        self.turn().rng.uuid()
     }
 
     fn reset_file(&self, _: Index) -> Option<Index> {
@@ -255,7 +251,7 @@ impl Host for Desk {
     }
 
     fn rng(&self) -> Rng {
-        self.state().rng.split()
+        self.turn().rng.split()
     }
 
     fn hold(&self) -> Duration {
@@ -267,7 +263,7 @@ impl Host for Desk {
     }
 
     fn leadership(&self) -> u64 {
-        self.state().leadership
+        self.turn().leadership
     }
 
     async fn pause(&self, span: Duration, seen: u64) {
@@ -304,23 +300,19 @@ impl Host for Desk {
     }
 
     async fn survey(&self, _: Survey, _: &Call, _: &View) -> Reply {
-        absent()
+        Reply::text(501, "a simulated agent has no machine")
     }
 
-    fn leaf<'a>(&'a self, _: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
-        Box::pin(std::future::ready(absent()))
+    fn leaf<'a>(&'a self, read: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
+        Box::pin(leaves::read(self, &self.state, read))
     }
 
-    fn certify(&self, _: &Certify, _: &View) -> Attempt<Reply> {
-        Attempt::Done(absent())
+    fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply> {
+        tls::leaf(request, view).map_or(Attempt::Unserved(Unserved::NotCaughtUp), Attempt::Done)
     }
 
-    fn thresholds(&self) -> Thresholds {
-        self.thresholds
-    }
-
-    fn known_servers(&self) -> Option<&KnownServers> {
-        Some(&self.servers)
+    fn state(&self) -> Option<&State> {
+        Some(&self.state)
     }
 
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, _: bool) -> Result<Answered, Failed> {
@@ -333,7 +325,7 @@ impl Host for Desk {
         let timeout = Duration::from_millis(submission.budget_ms);
         let request = Request::Unary { path: "/submit/2", body: rpc::encode(&(submission, &submission.token)) };
         let response = decoded(&self.remote(to, request, timeout).await?)?;
-        self.cache.submitted(&submission.command, &response, self.now());
+        self.state.cache().submitted(&submission.command, &response, self.now());
         Ok(response)
     }
 
@@ -348,11 +340,11 @@ impl Host for Desk {
     }
 
     fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
-        self.cache.held(self, scope, late)
+        self.state.cache().held(self, scope, late)
     }
 
     fn want(&self, scope: Scope) {
-        self.cache.subscribe(scope, self.now());
+        self.state.cache().subscribe(scope, self.now());
     }
 
     async fn fetch(&self, to: SocketAddr, asked: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
@@ -360,8 +352,4 @@ impl Host for Desk {
         let chunks = self.remote(to, Request::Unary { path, body: rpc::encode(asked) }, timeout).await?;
         rpc::read_part(&chunks, asked.known)
     }
-}
-
-fn absent() -> Reply {
-    Reply::text(501, "a simulated agent stands on no machine and draws no keys")
 }

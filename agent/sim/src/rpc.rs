@@ -114,7 +114,7 @@ impl World {
             Request::Unary { path, body } => {
                 self.spawn(node, origin, async move |desk| match port::admit(&*desk, &caller, path) {
                     Ok(Endpoint::Unary(request)) => {
-                        let message = port::serve(&*desk, None, &caller, request, body).await;
+                        let message = port::serve(&*desk, &caller, request, body).await;
                         response(message.map(|message| message.0.concat().into()))
                     }
                     Ok(other) => unreachable!("{other:?} is sent as a request of its own kind"),
@@ -150,7 +150,7 @@ impl World {
     fn report_leader(&self, server: usize, client: usize) {
         let address = self.nodes[server].rpc_address();
         if let Some((server, client)) = self.process(server).zip(self.process(client)) {
-            client.desk.servers.responded(address, server.view.leader.as_ref().map(|leader| leader.rpc));
+            client.desk.state.servers().responded(address, server.view.leader.as_ref().map(|leader| leader.rpc));
         }
     }
 

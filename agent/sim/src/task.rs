@@ -119,7 +119,7 @@ impl World {
     /// Answers a client.
     pub(super) fn serve(&mut self, node: usize, op: usize, call: Call) {
         self.spawn(node, Origin::Client(op), async move |desk| {
-            let (reply, _) = lictor_api::dispatch::troubles::serve(&*desk, None, &desk.conditions, &call).await;
+            let (reply, _) = lictor_api::dispatch::serve(&*desk, &call).await;
             End::Reply(answer::finish(reply, Host::facts(&*desk)))
         });
     }

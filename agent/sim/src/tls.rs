@@ -6,8 +6,11 @@ use super::node::unix_ms;
 use super::rpc::{CONNECT_TIMEOUT, Request};
 use super::world::World;
 use bytes::Bytes;
+use lictor_api::ca::authority;
 use lictor_api::ca::identity::AgentIdentity;
+use lictor_api::call::{Certify, Reply};
 use lictor_api::host::Host as _;
+use lictor_api::http::connect;
 use lictor_api::port::enrol::{self, NotEnrolled};
 use lictor_api::port::{Caller, Peer};
 use lictor_api::rpc::wan::Greeting;
@@ -16,6 +19,7 @@ use lictor_api::tasks::enrol::AgentCertificate;
 use lictor_catalog::command::{CaUpdate, Successor};
 use lictor_catalog::model::Authority;
 use lictor_catalog::{Command, MeshCommand};
+use lictor_core::view::View;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::task::{Poll, Waker};
@@ -53,6 +57,19 @@ pub(super) const KEY: &[u8] = b"key";
 pub(super) fn intermediate(parent: &Authority, id: Uuid, unix_ms: u64) -> Authority {
     let (not_before, not_after) = (unix_ms / 1000, (unix_ms + 3 * LIFE_MS) / 1000);
     Authority { trust_domain: parent.trust_domain, not_before, not_after, ..root(id) }
+}
+
+/// A service's certificate, whose serial number is the ID of the CA that signed it. It outlasts every run.
+pub(super) fn leaf(request: &Certify, view: &View) -> Option<Reply> {
+    let certificate = authority::Certificate {
+        service: request.service.clone(),
+        uri: String::new(),
+        serial: view.store.signer()?.id.to_vec(),
+        der: Vec::new(),
+        not_before: 0,
+        not_after: 0,
+    };
+    Some(connect::signed(&certificate, view.applied, Duration::from_secs(72 * 3600)))
 }
 
 pub(super) fn sign(server: &Desk, request: &AskedCertificate) -> Result<Bytes, NotEnrolled> {

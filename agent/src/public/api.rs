@@ -50,10 +50,11 @@ pub mod call {
 
 pub mod forward {
     pub use lictor_api::authorize::{By, identify, identify_here, may_save, submit, submit_forwarded};
-    pub use lictor_api::cache::rows::{aliased, own_rows, part, seen, seen_by_agent};
+    pub use lictor_api::cache::rows::{aliased, own_rows, part, seen};
     pub use lictor_api::cache::views::changes;
+    pub use lictor_api::compat::{seen_by_agent, serve_forwarded};
     pub use lictor_api::dispatch::write::acted;
-    pub use lictor_api::dispatch::{admits, serve, serve_forwarded};
+    pub use lictor_api::dispatch::{admits, serve};
     pub use lictor_api::forward::{
         Decision as Next, Placement as Where, RetryState as Journey, current, given_up, join, other_leadership,
         other_servers, outcome_unknown, place, place_read, place_write, proposed, servers, still_leads,
@@ -266,9 +267,10 @@ pub mod hub {
 }
 
 pub mod rpc {
+    pub use lictor_api::compat::read_news;
     pub use lictor_api::rpc::{
         Answered, AskedCertificate, AskedPart, AskedSettings, AskedToFollow, AskedToSave, BEAT, CALL_MAX, ENVELOPE_MAX,
         Failed, Forwarded, HOPS_MAX, Hello, Malformed, News, PATHS, Paths, Refusal, Saved, Signature, Submission,
-        Submitted, Told, VERSION, decode, encode, read_news, read_part, write_news, write_part,
+        Submitted, Told, VERSION, decode, encode, read_part, write_news, write_part,
     };
 }

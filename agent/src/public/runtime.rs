@@ -5,7 +5,8 @@ pub mod acl {
     pub use lictor_runtime::background::acl::keep;
 }
 pub mod assemble {
-    pub use lictor_runtime::assemble::{Running, start};
+    pub use lictor_runtime::assemble::Running;
+    pub use lictor_runtime::compat::start;
 }
 pub mod audit {
     pub use lictor_runtime::telemetry::audit::{Audit, Line};
@@ -22,7 +23,7 @@ pub mod clock {
 pub mod connect {
     pub use lictor_runtime::background::connect::{Founding, keep};
     pub mod leaves {
-        pub use lictor_runtime::background::connect::leaves::Leaves;
+        pub use lictor_runtime::compat::Leaves;
     }
 }
 pub mod core {
@@ -41,7 +42,8 @@ pub mod dispatch {
     pub use lictor_runtime::driver::dispatch::Dispatcher;
 }
 pub mod dns {
-    pub use lictor_runtime::net::dns::{Held, Rows, Staleness, settings};
+    pub use lictor_api::cache::dns::DnsRows as Held;
+    pub use lictor_runtime::net::dns::{Rows, Staleness, settings};
 }
 pub mod enrol {
     pub use lictor_runtime::background::enrol::{certificate, hello, renew, settings, trust};

@@ -302,13 +302,6 @@ impl Speakers {
         *write(&self.known) = Known { revoked: confirmed, ..Known::default() };
     }
 
-    /// Whether rows that were shown to this token may be shown again while no server can be asked.
-    #[must_use]
-    pub fn still_shows(&self, secret: &str, now_ms: u64) -> bool {
-        let ends = read(&self.known).speakers.get(secret).and_then(|(speaker, _)| speaker.expires_ms);
-        !self.config.enabled || self.config.down != DownPolicy::Deny && ends.is_none_or(|end| now_ms < end)
-    }
-
     /// Who this counts as while no server can be asked. `last`: what was told of the token before. One that has ended gives
     /// nothing.
     #[must_use]

@@ -4,6 +4,7 @@
 pub mod agents;
 pub mod authority;
 pub mod identity;
+pub mod ingress;
 pub mod intermediate;
 pub mod pem;
 pub mod rotation;

@@ -6,18 +6,13 @@ use crate::forward::servers;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::views::{Content, Update, VIEW, ViewRequest};
 use crate::rpc::{self, AskedPart, Failed, Submitted};
-use crate::state::cache::{CachedRows, Entries, STALE, row_count};
-use futures_util::task::AtomicWaker;
+use crate::state::cache::{CachedRows, ClientCache, Entries, STALE, row_count};
 use lictor_base::time::Instant;
 use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::{Command, NodeCoordinate, Outcome, Scope, Store};
 use lictor_config::{DnsConfig, DownPolicy};
 use lictor_core::view::OUTDATED_AFTER;
 use std::net::SocketAddr;
-use std::panic::RefUnwindSafe;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::task::Poll;
 use std::time::Duration;
 
 /// Maximum time for a fetch from all servers together. It leaves time to answer from the cache before a resolver gives up.
@@ -48,49 +43,10 @@ impl Staleness {
     }
 }
 
-/// The client cache, as queries and the subscription share it.
-#[derive(Debug, Default)]
-pub struct ClientCache {
-    parts: Mutex<Entries>,
-    /// The server that is subscribed to.
-    server: Mutex<Option<SocketAddr>>,
-    /// Whether a view has shown the mesh's feature level.
-    has_mesh: AtomicBool,
-    has_work: AtomicBool,
-    subscriber: AtomicWaker,
-}
-
-// `AtomicWaker` does not declare it, but a panic cannot leave it inconsistent.
-impl RefUnwindSafe for ClientCache {}
-
 impl ClientCache {
-    pub fn parts(&self) -> MutexGuard<'_, Entries> {
-        self.parts.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Changes the cache, and wakes the subscription.
-    pub fn want(&self, change: impl FnOnce(&mut Entries)) {
-        change(&mut self.parts());
-        self.has_work.store(true, Ordering::Release);
-        self.subscriber.wake();
-    }
-
-    /// Waits for the next [`ClientCache::want`]. Only one task may do so.
-    pub(crate) async fn wanted(&self) {
-        std::future::poll_fn(|context| {
-            self.subscriber.register(context.waker());
-            if self.has_work.swap(false, Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
-    }
-
-    pub(crate) fn server(&self) -> MutexGuard<'_, Option<SocketAddr>> {
-        self.server.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Switches the cache to the current DNS token. It is read under the lock, so that a newer one is never undone.
     pub(crate) fn token<H: Host>(&self, host: &H) -> String {
-        let mut parts = self.parts();
+        let mut parts = self.lock();
         let token = host.speakers().secret_for_dns();
         parts.heed(&token);
         token
@@ -100,7 +56,7 @@ impl ClientCache {
     #[doc(hidden)]
     pub fn cached<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         let substitute = self.substitute(scope, host.now());
-        let mut parts = self.parts();
+        let mut parts = self.lock();
         let held = parts.get(substitute.as_ref().unwrap_or(scope), host.now());
         held.filter(|held| held.age <= max_age && held.store.covers(scope) && is_authorized(host, &parts, held, STALE))
     }
@@ -109,7 +65,7 @@ impl ClientCache {
     /// would end the whole subscription.
     fn substitute(&self, scope: &Scope, now: Instant) -> Option<Scope> {
         let service = scope.mesh_service()?;
-        let is_known = self.has_mesh.load(Ordering::Relaxed) || self.parts().peek(scope, now).is_some();
+        let is_known = self.lock().has_mesh || self.lock().peek(scope, now).is_some();
         (!is_known).then(|| Scope::Service(service.to_owned()))
     }
 
@@ -120,7 +76,7 @@ impl ClientCache {
             return self.cached(host, scope, STALE);
         }
         let substitute = self.substitute(scope, host.now());
-        let mut parts = self.parts();
+        let mut parts = self.lock();
         let held = parts.last(substitute.as_ref().unwrap_or(scope), host.now());
         held.filter(|held| held.store.covers(scope) && is_authorized(host, &parts, held, Duration::ZERO))
     }
@@ -147,7 +103,7 @@ impl ClientCache {
     async fn fetch_scope<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         let mut fetched = None;
         unless(sleep(host, FETCH_TIMEOUT), self.try_servers(host, scope, max_age, &mut fetched)).await;
-        let cached = self.parts().last(scope, host.now());
+        let cached = self.lock().last(scope, host.now());
         let (wanted, ttl) = match &fetched {
             Some(held) => (cached.is_some() || row_count(&held.store) > 0, host.speakers().config().ttl.max(STALE)),
             None => (cached.is_some(), STALE),
@@ -155,18 +111,18 @@ impl ClientCache {
         if wanted && !max_age.is_zero() {
             self.want(|parts| parts.want(scope.clone(), host.now()));
         }
-        fetched.or(cached).filter(|held| held.age <= max_age && is_authorized(host, &self.parts(), held, ttl))
+        fetched.or(cached).filter(|held| held.age <= max_age && is_authorized(host, &self.lock(), held, ttl))
     }
 
     /// Requests a view from one server after the other, until `newest` is fresh.
     async fn try_servers<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration, newest: &mut Option<CachedRows>) {
         let token = self.token(host);
-        let own_write = self.parts().recent_write(host.now()).is_some();
+        let own_write = self.lock().recent_write(host.now()).is_some();
         let max_age = if own_write { Duration::ZERO } else { max_age.min(OUTDATED_AFTER) };
-        let (subscribed, mut servers) = (*self.server(), servers(host));
+        let (subscribed, mut servers) = (self.lock().server, servers(host));
         servers.sort_by_key(|server| Some(*server) != subscribed);
         for server in servers {
-            let sent = self.parts().next_request(host.now());
+            let sent = self.lock().next_request(host.now());
             let request = ViewRequest { sent, scope: scope.clone(), token: token.clone(), max_age };
             let Ok((update, rows)) = request_view(host, server, request).await else { continue };
             let denied = !matches!(update.content, Content::Rows { .. }) && update.stamp.age.is_zero();
@@ -185,17 +141,17 @@ impl ClientCache {
             Command::Register(_) | Command::Deregister(_) | Command::Drain { .. } | Command::Restore(_)
         );
         if is_visible && *response == Submitted::Applied(Outcome::Done) {
-            self.parts().wrote(now);
+            self.lock().wrote(now);
         }
     }
 
     /// Passes a response for `token` to [`Entries::admit`].
     pub(crate) fn admit<H: Host>(&self, host: &H, token: &str, update: Update, mut rows: Store) -> Option<CachedRows> {
         if matches!(update.content, Content::Rows { .. }) {
-            self.has_mesh.store(rows.feature_level() >= MESH_LEVEL, Ordering::Relaxed);
+            self.lock().has_mesh = rows.feature_level() >= MESH_LEVEL;
         }
         own_coordinate(host).into_iter().for_each(|own| rows.place(own));
-        let mut parts = self.parts();
+        let mut parts = self.lock();
         parts.is_for(token).then(|| parts.admit(update, rows, host.now()))?
     }
 }
@@ -205,7 +161,7 @@ impl ClientCache {
     /// The result of a very recent [`ClientCache::fetch_from_leader`], so that the leader does not get this server's DNS load.
     #[doc(hidden)]
     pub fn recent<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
-        self.parts().peek(scope, host.now()).filter(|held| held.age <= max_age.min(LEADER_ROWS_TTL))
+        self.lock().peek(scope, host.now()).filter(|held| held.age <= max_age.min(LEADER_ROWS_TTL))
     }
 
     /// `None`: the rows are denied.

@@ -48,17 +48,6 @@ pub(crate) fn filtered<H: Host>(
     Ok(Filtered::rows(&view.store, scope, &authorize::reader(host, view, scope, token)?))
 }
 
-/// A part that another agent asked for. What is on its own node, `caller`, it may see whatever token it has.
-///
-/// # Errors
-/// [`Stranger`].
-pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, asked: &AskedPart) -> Result<Store, Stranger> {
-    match &asked.scope {
-        Scope::Node(node) if folded(node) == folded(caller) => Ok(of_own_node(view, node).into_inner()),
-        scope => seen(host, view, scope, &asked.token),
-    }
-}
-
 /// All rows of a node, for its own agent.
 pub(crate) fn of_own_node(view: &View, node: &str) -> Filtered<Store> {
     // The rows of a missing node can include another one, whose name lies below it.

@@ -5,7 +5,7 @@ use crate::acl::May;
 use crate::authorize;
 use crate::call::{Blocking, Consistency, Encoding, Read, Subject};
 use crate::forward::recent_view;
-use crate::host::{ClusterMember, Host};
+use crate::host::{ClusterMember, Host, large_size};
 use crate::hub::{Found, Unheard};
 use crate::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
 use crate::rpc::{self, AskedToFollow, News, Told, write_news};
@@ -60,7 +60,7 @@ impl Response {
 pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> Result<Bytes, Unserved> {
     let ViewRequest { sent, scope, token, max_age } = request;
     let (view, age) = recent_view(host, max_age).await?;
-    if scope.estimate_size(&view.store) >= host.thresholds().large {
+    if scope.estimate_size(&view.store) >= large_size(host) {
         // The hub has this state or a later one, and shares the work between agents.
         let watch = AskedToFollow { scope: scope.clone(), known: None };
         let response = next_change(host, &watch, &token, Format::Deltas).await;

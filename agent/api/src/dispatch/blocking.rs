@@ -5,7 +5,7 @@
 
 use crate::call::{Blocking, Consistency, Read, Reply, Subject};
 use crate::forward::{CALL_TIMEOUT, Placement, RequestContext, pass_to_leader, place_write, still_leads, trusted};
-use crate::host::{Attempt, Host, sleep, unless};
+use crate::host::{Attempt, Host, large_size, sleep, unless};
 use crate::hub::{Found, Unheard};
 use lictor_catalog::Index;
 use lictor_core::unserved::Unserved;
@@ -70,7 +70,7 @@ pub(super) async fn find<H: Host>(
     view: &Arc<View>,
     read: &Read,
 ) -> Result<(Found, bool), Attempt<Reply>> {
-    if read.subject.estimate_size(&view.store) < host.thresholds().large {
+    if read.subject.estimate_size(&view.store) < large_size(host) {
         return Ok(host.find(view, read));
     }
     if request.batched {

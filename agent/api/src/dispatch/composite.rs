@@ -3,10 +3,10 @@
 
 use super::topics;
 use crate::acl::Speaker;
-use crate::call::{Act, Blocking, Call, Composite, Method, Params, Read, Reply, Subject};
+use crate::call::{Act, Blocking, Call, Composite, Method, Params, Plan, Read, Reply, Subject};
 use crate::dispatch;
 use crate::forward::RequestContext;
-use crate::host::{Attempt, Host, sleep, unless};
+use crate::host::{Attempt, Host, agent_options, sleep, unless};
 use crate::http::connect::verdict;
 use crate::http::{self, answer, wire};
 use futures_util::future::Either;
@@ -14,7 +14,7 @@ use lictor_base::time::{Instant, format_duration};
 use lictor_catalog::mesh::{CentralDefaults, Intention, Proxy};
 use lictor_catalog::model::ServiceKind;
 use lictor_catalog::query::qualified_name;
-use lictor_catalog::{Index, Service};
+use lictor_catalog::{Index, MeshQuery, Query, Service};
 use lictor_local::Change;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
@@ -45,6 +45,24 @@ pub(super) async fn respond<H: Host>(
     })
 }
 
+/// Applies the settings of the mesh, which handlers do not see.
+pub(super) fn with_options<H: Host>(host: &H, mut plan: Plan) -> Plan {
+    match &mut plan {
+        Plan::Read(Read { subject: Subject::Catalog(Query::Mesh(MeshQuery::Summary(query))), .. }) => {
+            query.allows_by_default = agent_options(host).intentions_allow().unwrap_or(query.allows_by_default);
+        }
+        Plan::Composite(composite) => {
+            if let Composite::Proxy { read, .. } = &**composite
+                && !agent_options(host).central_defaults()
+            {
+                return Plan::Read(Read::clone(read));
+            }
+        }
+        _ => {}
+    }
+    plan
+}
+
 /// Adds [`DEFAULT_POLICY`] where it belongs. The setting of the agent nearest to the client decides, and without any
 /// the server's ACL policy.
 pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_>, mut reply: Reply) -> Reply {
@@ -53,7 +71,7 @@ pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_
     }
     let config = &host.facts().config;
     let by_acl = || reply.header(DEFAULT_POLICY).is_none().then(|| config.acl.allows_by_default());
-    let Some(allows) = config.mesh().intentions_allow.or_else(by_acl) else { return reply };
+    let Some(allows) = agent_options(host).intentions_allow().or_else(by_acl) else { return reply };
     reply.headers.retain(|(name, _)| name != DEFAULT_POLICY);
     reply.with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })
 }
@@ -97,7 +115,7 @@ async fn authorization<H: Host>(
     let matches: BTreeMap<String, Vec<Intention>> =
         serde_json::from_slice(&reply.body).map_err(|_text| failure("failed getting intention match", &reply))?;
     let deciding = matches.values().flatten().find(|intention| intention.matches_source(source));
-    let verdict = verdict(deciding, reply.header(DEFAULT_POLICY) == Some("allow"), host.facts());
+    let verdict = verdict(deciding, reply.header(DEFAULT_POLICY) == Some("allow"), &agent_options(host));
     Ok(Reply::json(wire::shown(&verdict, http::pretty(host.facts(), request.call))).with("x-cache", "MISS"))
 }
 

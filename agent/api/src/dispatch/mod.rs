@@ -4,6 +4,7 @@ mod blocking;
 mod client;
 mod composite;
 pub(crate) mod keys;
+pub mod leaves;
 mod read;
 mod topics;
 mod translate;
@@ -11,9 +12,9 @@ pub mod troubles;
 mod verify;
 pub mod write;
 
-use crate::acl::{Issuers, Who};
+use crate::acl::Who;
 use crate::authorize::{self, Grant};
-use crate::call::{Call, Plan, Reply};
+use crate::call::{Call, Method, Plan, Reply};
 use crate::forward::{
     Placement, RequestContext, Wait, deadline, given_up, outcome_unknown, pass_to_leader, place, repeat_blocking,
 };
@@ -40,22 +41,21 @@ pub async fn admits<H: Host>(host: &H, call: &Call) -> bool {
     authorize::route(host, host.view(), &request).await.is_ok()
 }
 
-/// Answers a call from a client of this agent, and returns its route. Logins work only by keys that their auth method
-/// lists.
+/// Responds to a request from a client of this agent, and returns its route.
 pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
-    serve_with(host, None, call).await
+    match host.state().filter(|_| call.path == troubles::PATH && call.method == Method::Get) {
+        // Boxed, so that it does not make every waiting query larger.
+        Some(state) => Box::pin(troubles::complete(host, state.conditions(), call)).await,
+        None => serve_route(host, call).await,
+    }
 }
 
-/// As [`serve`]. With `issuers`, auth methods can fetch keys and review tokens.
-pub async fn serve_with<H: Host>(host: &H, issuers: Option<&Issuers>, call: &Call) -> (Reply, Option<&'static Route>) {
+async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
     match routes::find(host.facts(), call) {
         Found::Answer(reply) => (reply, None),
         Found::Route(route, rest) => {
             let rewritten = wan::rewritten(host, route, call);
-            let request = RequestContext {
-                issuers,
-                ..RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest)
-            };
+            let request = RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest);
             let reply = match request.over_rate(host) {
                 Some(refusal) => refusal,
                 None => dispatch(host, &request).await.unwrap_or_else(given_up),
@@ -65,18 +65,8 @@ pub async fn serve_with<H: Host>(host: &H, issuers: Option<&Issuers>, call: &Cal
     }
 }
 
-/// Answers a call that another agent forwarded.
-pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answered {
-    serve_forwarded_with(host, None, forwarded, false).await
-}
-
-/// As [`serve_forwarded`], with the `issuers` of [`serve_with`].
-pub(crate) async fn serve_forwarded_with<H: Host>(
-    host: &H,
-    issuers: Option<&Issuers>,
-    forwarded: Forwarded,
-    batched: bool,
-) -> Answered {
+/// Responds to a request that another agent forwarded.
+pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, batched: bool) -> Answered {
     let Forwarded { call, hops, budget_ms } = forwarded;
     if batched && call.params.has("index") {
         return Answered::Unserved(Unserved::Busy);
@@ -105,7 +95,6 @@ pub(crate) async fn serve_forwarded_with<H: Host>(
                 hops,
                 begun,
                 deadline,
-                issuers,
                 batched,
             }
         }
@@ -169,7 +158,10 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
         let local = host.local();
         let (facts, now, unix_ms) = (host.facts(), host.now(), host.unix_ms());
         let context = Context { view: &view, local: &local, facts, now, unix_ms, speaker: &caller };
-        (request.route.handler)(&context, request.call, &request.rest).unwrap_or_else(Plan::Answer)
+        composite::with_options(
+            host,
+            (request.route.handler)(&context, request.call, &request.rest).unwrap_or_else(Plan::Answer),
+        )
     };
     match place(&plan, &view) {
         Placement::Here => {}

@@ -3,8 +3,10 @@
 //! The catalog lacks the worst troubles: those that keep it from being written or read. So this agent falls back to a stale
 //! read, adds what it knows itself, and says what is missing. The list is empty only if it is complete.
 
-use crate::acl::{Issuers, May, Who};
-use crate::call::{Call, Method, Reply};
+use super::serve_route;
+use crate::acl::{May, Who};
+use crate::authorize;
+use crate::call::{Call, Reply};
 use crate::conditions::{self, Active, Conditions, is_public, no_leader};
 use crate::forward::{servers, status};
 use crate::host::{Host, sleep, unless};
@@ -12,7 +14,6 @@ use crate::http::answer::Freshness;
 use crate::http::route::Route;
 use crate::http::wire::{self, WireTrouble};
 use crate::http::{self, acl};
-use crate::{authorize, dispatch};
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Noting, Resource};
 use lictor_catalog::model::{Condition, ConditionKind};
@@ -30,25 +31,15 @@ const STALE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Age from which a server's state is reported as outdated, in ms.
 const OUTDATED_MS: u64 = 5_000;
 
-/// As [`dispatch::serve_with`], with complete responses for [`PATH`].
-pub async fn serve<H: Host>(
+pub(super) async fn complete<H: Host>(
     host: &H,
-    issuers: Option<&Issuers>,
     conditions: &Conditions,
     call: &Call,
 ) -> (Reply, Option<&'static Route>) {
-    match call.path.as_str() {
-        // Boxed, so that it does not make every waiting query larger.
-        PATH if call.method == Method::Get => Box::pin(complete(host, conditions, call)).await,
-        _ => dispatch::serve_with(host, issuers, call).await,
-    }
-}
-
-async fn complete<H: Host>(host: &H, conditions: &Conditions, call: &Call) -> (Reply, Option<&'static Route>) {
     let call = &Call { gzip: false, ..call.clone() };
     let is_remote = http::options::remote_datacenter(host.facts(), call).is_some();
     let (reply, route) = if is_remote {
-        let (reply, route) = dispatch::serve(host, call).await;
+        let (reply, route) = serve_route(host, call).await;
         (Some(reply), route)
     } else {
         read(host, call).await
@@ -103,11 +94,11 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     let is_strict = params.has("consistent");
     let has_leader = if config.server { view.leader.is_some() } else { !servers(host).is_empty() };
     let has_state = if config.server { view.caught_up || has_leader } else { has_leader };
-    let within = async |timeout, call| unless(sleep(host, timeout), Box::pin(dispatch::serve(host, call))).await;
+    let within = async |timeout, call| unless(sleep(host, timeout), Box::pin(serve_route(host, call))).await;
     let is_served = |(reply, _): &(Reply, _)| is_strict || reply.status != 500;
 
     let first = match () {
-        () if is_strict || params.has("index") => Some(Box::pin(dispatch::serve(host, call)).await),
+        () if is_strict || params.has("index") => Some(Box::pin(serve_route(host, call)).await),
         () if has_leader && !params.has("stale") => within(LEADER_TIMEOUT, call).await,
         () => None,
     };

@@ -5,7 +5,7 @@ use crate::acl::{Issuers, LoginError, Validator};
 use crate::authorize::{self, Grant};
 use crate::call::{Login, Reply, Shown, Verification, WriteAnswer};
 use crate::forward::RequestContext;
-use crate::host::{Attempt, Host};
+use crate::host::{Attempt, Host, issuers};
 use crate::http::acl::login;
 use lictor_catalog::Command;
 use lictor_core::unserved::Unserved;
@@ -15,7 +15,7 @@ pub(super) async fn verify<H: Host>(
     request: &RequestContext<'_>,
     verification: Verification,
 ) -> Attempt<Reply> {
-    let Some(issuers) = request.issuers else {
+    let Some(issuers) = issuers(host) else {
         return refusal("this agent cannot contact the issuers of auth methods");
     };
     let (command, grant) = match verification {

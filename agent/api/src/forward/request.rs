@@ -1,6 +1,5 @@
 //! A request on its way: its route, its token and its deadlines.
 
-use crate::acl::Issuers;
 use crate::call::{Call, Reply};
 use crate::host::{Host, Operation};
 use crate::http::options;
@@ -27,7 +26,6 @@ pub(crate) struct RequestContext<'a> {
     /// When it arrived at this agent.
     pub(crate) begun: Instant,
     pub(crate) deadline: Instant,
-    pub(crate) issuers: Option<&'a Issuers>,
     /// Whether it shares its response with other calls, which must not wait behind a large result.
     pub(crate) batched: bool,
 }
@@ -36,17 +34,7 @@ impl<'a> RequestContext<'a> {
     /// For a call from a client of this agent.
     pub(crate) fn new<H: Host>(host: &H, call: &'a Call, route: &'static Route, rest: Cow<'a, str>) -> Self {
         let (secret, begun) = (host.speakers().secret_for(call.secret()), host.now());
-        Self {
-            call,
-            route,
-            rest,
-            secret,
-            hops: 0,
-            begun,
-            deadline: begun + CALL_TIMEOUT,
-            issuers: None,
-            batched: false,
-        }
+        Self { call, route, rest, secret, hops: 0, begun, deadline: begun + CALL_TIMEOUT, batched: false }
     }
 
     /// Whether this call may be repeated if its answer is lost.

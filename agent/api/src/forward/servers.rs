@@ -4,6 +4,7 @@ use super::{CALL_TIMEOUT, Placement, RequestContext, Wait, budget_ms, place_writ
 use crate::call::Reply;
 use crate::host::{Attempt, Host, Operation, unless};
 use crate::rpc::{Answered, Failed, Forwarded, HOPS_MAX};
+use crate::state::State;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
 use std::net::SocketAddr;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 /// The living servers of this datacenter, in random order.
 pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     let (members, datacenter) = (&host.local().members, &host.facts().config.datacenter);
-    let mut servers = match host.known_servers() {
+    let mut servers = match host.state().map(State::servers) {
         Some(known) => known.addresses(members, datacenter),
         None => lictor_core::server::rpc_addresses(members, datacenter),
     };
@@ -23,7 +24,7 @@ pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
 /// As [`servers`], with the presumed leader first.
 pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
     let mut servers = servers(host);
-    host.known_servers().into_iter().for_each(|known| known.order(&mut servers, host.now()));
+    host.state().map(State::servers).into_iter().for_each(|known| known.order(&mut servers, host.now()));
     servers
 }
 

@@ -1,4 +1,4 @@
-//! What forwarding needs from the agent.
+//! What the request path needs from the agent.
 
 mod attempt;
 mod timing;
@@ -6,20 +6,22 @@ mod timing;
 pub use attempt::{Attempt, Operation};
 pub(crate) use timing::{sleep, unless};
 
-use crate::acl::Speakers;
+use crate::acl::{Issuers, Speakers};
 use crate::ca::intermediate;
 use crate::call::{Act, Call, Certify, LeafRead, Read, Reply, Survey};
 use crate::hub::{Found, Thresholds, Unheard};
 use crate::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use crate::state::State;
 use crate::state::cache::CachedRows;
-use crate::state::servers::KnownServers;
 use bytes::Bytes;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::{Authority, Command, Index, Scope, Store};
+use lictor_config::Options;
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::view::{LocalView, View};
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -85,12 +87,6 @@ pub trait Host: Sync {
     /// Waits until the answer of a blocking read has changed, or until `until`.
     fn wait(&self, read: &Read, until: Instant) -> impl Future<Output = Result<Found, Unheard>> + Send;
 
-    /// What the hub behind [`Host::wait`] counts as large.
-    #[doc(hidden)]
-    fn thresholds(&self) -> Thresholds {
-        Thresholds::DEFAULT
-    }
-
     /// Collects data that only the process and its machine have.
     fn survey(&self, survey: Survey, call: &Call, view: &View) -> impl Future<Output = Reply> + Send;
 
@@ -100,9 +96,9 @@ pub trait Host: Sync {
     /// Signs a certificate with the cluster's root.
     fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply>;
 
-    /// What this host remembers of the servers between requests, if anything.
+    /// What this host remembers between requests. One that was written against a release has nothing.
     #[doc(hidden)]
-    fn known_servers(&self) -> Option<&KnownServers> {
+    fn state(&self) -> Option<&State> {
         None
     }
 
@@ -157,4 +153,18 @@ pub trait ClusterMember: Host {
     fn sign_intermediate(&self, root: &Authority, datacenter: &str, key: &[u8]) -> Result<Authority, String> {
         intermediate::sign(root, datacenter, key, self.unix_ms() / 1000).map_err(|error| error.to_string())
     }
+}
+
+/// Estimated size in bytes from which the hub evaluates a result on another thread.
+pub(crate) fn large_size<H: Host>(host: &H) -> usize {
+    host.state().map_or(Thresholds::DEFAULT, |state| state.thresholds).large
+}
+
+pub(crate) fn issuers<H: Host>(host: &H) -> Option<&Issuers> {
+    host.state()?.issuers.as_ref()
+}
+
+pub(crate) fn agent_options<H: Host>(host: &H) -> Cow<'_, Options> {
+    host.state()
+        .map_or_else(|| Cow::Owned(Options::from_debug(&host.facts().config)), |state| Cow::Borrowed(state.options()))
 }

@@ -16,7 +16,7 @@ use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::mesh::Intention;
 use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
-use lictor_config::facts::Facts;
+use lictor_config::Options;
 use lictor_config::signing::{self as settings, BadSigning, CaSettings};
 use percent_encoding::percent_decode_str;
 use schemars::JsonSchema;
@@ -188,9 +188,9 @@ pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Re
 }
 
 /// The response to [`authorize`], given the intention that decides.
-pub(crate) fn verdict(intention: Option<&Intention>, allows_by_default: bool, facts: &Facts) -> Verdict {
+pub(crate) fn verdict(intention: Option<&Intention>, allows_by_default: bool, options: &Options) -> Verdict {
     let Some(intention) = intention else {
-        let is_set = facts.config.mesh().intentions_allow.is_some();
+        let is_set = options.intentions_allow().is_some();
         let reason = if is_set { "Default intention policy" } else { "Default behavior configured by ACLs" };
         return Verdict { authorized: allows_by_default, reason: reason.to_owned() };
     };

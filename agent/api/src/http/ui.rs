@@ -65,8 +65,8 @@ pub fn metrics_proxy(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> 
 }
 
 fn summary(context: &Context<'_>, call: &Call, subject: Option<String>, encoding: Encoding) -> Result<Plan, Reply> {
-    let config = &context.facts.config;
-    let allows_by_default = config.mesh().intentions_allow.unwrap_or_else(|| config.acl.allows_by_default());
+    // `dispatch` applies `default_intention_policy`.
+    let allows_by_default = context.facts.config.acl.allows_by_default();
     read(context, call, Query::Mesh(MeshQuery::Summary(SummaryQuery { subject, allows_by_default })), encoding)
 }
 

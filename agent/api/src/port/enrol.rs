@@ -9,7 +9,7 @@ use crate::ca::authority::certify_identity;
 use crate::ca::identity::{AgentIdentity, TokenBinding};
 use crate::call::filter::Filter;
 use crate::call::filter::shape::LOGIN;
-use crate::host::Host;
+use crate::host::{Host, issuers};
 use crate::rpc::{AskedCertificate, AskedSettings};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -105,14 +105,12 @@ pub fn issuer<H: Host>(host: &H, asked: &AskedCertificate) -> Result<(Arc<Author
 /// # Errors
 /// [`NotEnrolled`].
 pub async fn settings<H: Host>(host: &H, asked: &AskedSettings, key: Option<&Key>) -> Result<String, NotEnrolled> {
-    settings_for(host, None, asked, None, key).await
+    settings_for(host, asked, None, key).await
 }
 
-/// As [`settings`]. An invitation admits only the `machine` that used it first. Without `issuers`, only listed
-/// keys verify the introduction.
+/// As [`settings`]. An invitation admits only the `machine` that used it first.
 pub async fn settings_for<H: Host>(
     host: &H,
-    issuers: Option<&Issuers>,
     asked: &AskedSettings,
     machine: Option<Uuid>,
     key: Option<&Key>,
@@ -122,7 +120,11 @@ pub async fn settings_for<H: Host>(
     if asked.datacenter != config.datacenter {
         return Err(NotEnrolled::Elsewhere);
     }
-    admit(authorization, &claims(authorization, issuers, &asked.token, host.unix_ms() / 1000).await?, &asked.node)?;
+    admit(
+        authorization,
+        &claims(authorization, issuers(host), &asked.token, host.unix_ms() / 1000).await?,
+        &asked.node,
+    )?;
     if !host.view().leading {
         return Err(Unserved::NoLeader.into());
     }

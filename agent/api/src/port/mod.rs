@@ -11,9 +11,9 @@ mod wan;
 
 pub use caller::{Caller, Peer};
 
-use crate::acl::{Issuers, Stranger};
+use crate::acl::Stranger;
 use crate::cache::views;
-use crate::dispatch::serve_forwarded_with;
+use crate::dispatch::serve_forwarded;
 use crate::forward::{current, status};
 use crate::host::{ClusterMember, Host};
 use crate::http::registration;
@@ -230,7 +230,6 @@ pub fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint,
 /// Serves a request that [`admit`] has accepted, and encodes the response.
 pub async fn serve<H: ClusterMember>(
     host: &H,
-    issuers: Option<&Issuers>,
     caller: &Caller,
     request: Unary,
     body: Bytes,
@@ -238,7 +237,7 @@ pub async fn serve<H: ClusterMember>(
     let response = match request {
         Unary::Call | Unary::BatchedCall => {
             let batched = request == Unary::BatchedCall;
-            return Ok(serve_forwarded_with(host, issuers, forwarded(caller, body)?, batched).await.into());
+            return Ok(serve_forwarded(host, forwarded(caller, body)?, batched).await.into());
         }
         Unary::Submit { token } => {
             let ((submission, token), size) = (with_token(&body, token)?, body.len());
@@ -254,7 +253,7 @@ pub async fn serve<H: ClusterMember>(
         Unary::Remote => {
             let (from, request) = (caller.remote().ok_or(PortError::NoHello)?, decode_request(&body)?);
             drop(body);
-            return Ok(Box::pin(wan::serve(host, issuers, from, request)).await);
+            return Ok(Box::pin(wan::serve(host, from, request)).await);
         }
         Unary::RelayPart => {
             let (datacenter, request): (String, _) = decode_request(&body)?;

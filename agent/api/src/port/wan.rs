@@ -1,6 +1,5 @@
 //! Serves the requests of other datacenters.
 
-use crate::acl::Issuers;
 use crate::call::Call;
 use crate::dispatch::{self, keys};
 use crate::forward::current;
@@ -10,16 +9,11 @@ use crate::rpc::{self, Answered, Forwarded, Message};
 use crate::wan::{COPY_TIMEOUT, rows, shared};
 
 /// Serves a server of the datacenter `from`.
-pub(super) async fn serve<H: ClusterMember>(
-    host: &H,
-    issuers: Option<&Issuers>,
-    from: &str,
-    request: Request,
-) -> Message {
+pub(super) async fn serve<H: ClusterMember>(host: &H, from: &str, request: Request) -> Message {
     Message::from(match request {
         Request::Probe => rpc::encode(&host.view().leading),
         Request::Call { call, budget_ms, shared } => {
-            return serve_call(host, issuers, *call, budget_ms, shared).await.into();
+            return serve_call(host, *call, budget_ms, shared).await.into();
         }
         Request::Part(request) => rows::encode(rows::own_part(host, &request).await),
         Request::Failover { name, query, token, max_age } => {
@@ -32,14 +26,8 @@ pub(super) async fn serve<H: ClusterMember>(
 }
 
 /// Serves the call of another datacenter.
-pub(super) async fn serve_call<H: Host>(
-    host: &H,
-    issuers: Option<&Issuers>,
-    call: Call,
-    budget_ms: u64,
-    shared: bool,
-) -> Answered {
-    match dispatch::serve_forwarded_with(host, issuers, Forwarded { call, hops: 0, budget_ms }, false).await {
+pub(super) async fn serve_call<H: Host>(host: &H, call: Call, budget_ms: u64, shared: bool) -> Answered {
+    match dispatch::serve_forwarded(host, Forwarded { call, hops: 0, budget_ms }, false).await {
         Answered::Reply(reply) if shared && reply.status == 200 => {
             // A follower may not have applied the write yet.
             let view = current(host, host.now() + COPY_TIMEOUT).await.unwrap_or_else(|_| host.view());

@@ -326,14 +326,6 @@ pub fn write_news(news: &News, rows: &[u8]) -> Bytes {
     encode_with_rows(news, rows)
 }
 
-/// The reverse of [`write_news`].
-///
-/// # Errors
-/// [`Malformed`].
-pub fn read_news(bytes: &[u8]) -> Result<(News, Store), Malformed> {
-    decode_with_rows(bytes)
-}
-
 /// A message, followed by the chunks of a store.
 pub(crate) fn encode_with_rows(message: &impl Serialize, rows: &[u8]) -> Bytes {
     [&encode(message), rows].concat().into()

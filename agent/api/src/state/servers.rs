@@ -2,7 +2,6 @@
 //!
 //! Servers name their leader with each response. It is only a hint: any server still forwards what it cannot serve.
 
-use super::federation::Federation;
 use lictor_base::time::Instant;
 use lictor_gossip::Member;
 use std::net::SocketAddr;
@@ -20,8 +19,6 @@ const SILENCE_MAX: Duration = Duration::from_millis(300);
 #[derive(Debug, Default)]
 pub struct KnownServers {
     state: Mutex<State>,
-    /// The servers of other datacenters.
-    pub wan: Arc<Federation>,
 }
 
 #[derive(Debug, Default)]

@@ -1,19 +1,8 @@
 //! The background tasks of an agent. The runtime and the simulator both run them.
 //!
-//! Each is an async function that never returns, over `forward::Host` and a small trait for what else it needs. Sockets, files
+//! Each is an async function that never returns, over `Host` and a small trait for what else it needs. Sockets, files
 //! and key generation stay behind those traits.
-//!
-//! | Module | Runs on | Job |
-//! |---|---|---|
-//! | [`acl`] | servers | creates the built-in and configured tokens, deletes expired ones |
-//! | [`ca`] | servers | creates the root certificate, trusts the current one |
-//! | [`wan`] | servers | probes the servers of other datacenters |
-//! | [`replication`] | servers | copies the primary datacenter's ACLs, config entries and roots |
-//! | [`enrol`] | client agents | obtains and renews the agent's certificate |
-//! | [`subscription`] | client agents | keeps the client cache up to date |
-//! | [`registration`] | all | notices a restore, or the removal of the agent's node |
-//! | [`conditions`] | all | looks for the agent's own problems, logs them and reports them |
-//! | [`dependencies`] | all | reports which services this node looks up |
+//! [`Task`] lists them.
 
 pub mod acl;
 pub mod ca;
@@ -26,6 +15,61 @@ pub mod registration;
 pub mod replication;
 pub mod subscription;
 pub mod wan;
+
+use lictor_config::Resolved;
+
+/// The runtime and the simulator match on it, so neither can miss a new task.
+#[derive(Clone, Copy, Debug)]
+pub enum Task {
+    /// Notices a restore, or the removal of the agent's node.
+    Registration,
+    /// Reports which services this node looks up.
+    Dependencies,
+    /// Finds the agent's own problems, logs them and reports them.
+    Conditions,
+    /// Notices when the certificates of services are outdated.
+    RootsWatch,
+    /// Updates and persists the client cache.
+    Cache,
+    /// Trusts the current roots on the server port.
+    Trust,
+    /// Renews the agent's own certificate.
+    AgentCertificate,
+    /// Saves the addresses of the servers for an invited agent.
+    ServerAddresses,
+    /// Creates the built-in and configured tokens, and deletes expired ones.
+    Acl,
+    /// Creates the root certificate.
+    Ca,
+    /// Writes `config_entries.bootstrap`.
+    MeshBootstrap,
+    /// Probes the servers of other datacenters.
+    WanProbes,
+    /// Copies the primary datacenter's ACLs, config entries and roots.
+    Replication,
+}
+
+impl Task {
+    /// The tasks of an agent with this configuration.
+    pub fn all(config: &Resolved) -> impl Iterator<Item = Self> + use<> {
+        let tasks = [
+            (Self::Registration, true),
+            (Self::Dependencies, true),
+            (Self::Conditions, true),
+            (Self::RootsWatch, true),
+            (Self::Cache, !config.server),
+            (Self::Trust, config.certifies_agents()),
+            (Self::AgentCertificate, config.tls.auto_encrypt.take),
+            (Self::ServerAddresses, config.auto_config.introduction.is_some()),
+            (Self::Acl, config.server && config.acl.enabled),
+            (Self::Ca, config.server && config.connect),
+            (Self::MeshBootstrap, config.server),
+            (Self::WanProbes, config.server),
+            (Self::Replication, config.server),
+        ];
+        tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
+    }
+}
 
 /// The log target of all tasks. Operators filter their lines by the module `agent.runtime`.
 const LOG: &str = "lictor_agent::runtime";

@@ -1,10 +1,10 @@
 //! Keeps the client cache up to date: subscribes to one server, and to another when that one fails or loses its leader.
 
-use crate::cache::lookup::ClientCache;
 use crate::forward;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::views::{Content, Duplex, Request, Update};
 use crate::rpc::{BEAT, Failed};
+use crate::state::cache::ClientCache;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
@@ -57,20 +57,20 @@ enum ConnectError {
 pub async fn run<H: Subscriber>(host: &H, cache: &ClientCache) {
     let mut backoff = RETRY;
     loop {
-        while cache.parts().is_empty() {
+        while cache.lock().is_empty() {
             cache.wanted().await;
         }
         let (leadership, started, token) = (host.leadership(), host.now(), cache.token(host));
         // With no server in sight, a fetch fails at once.
         let has_servers = !forward::servers(host).is_empty();
         let connection = connect(host, cache, &token).await;
-        cache.parts().set_offline(has_servers && matches!(connection, Err(ConnectError::Unreachable)));
+        cache.lock().set_offline(has_servers && matches!(connection, Err(ConnectError::Unreachable)));
         match connection {
             Ok(connection) => {
-                *cache.server() = Some(connection.server);
+                cache.lock().server = Some(connection.server);
                 // Whatever ends it, the remedy is another subscription.
                 let _ = receive_updates(host, cache, &token, connection).await;
-                *cache.server() = None;
+                cache.lock().server = None;
                 if host.now().since(started) > BEAT {
                     backoff = RETRY;
                     sleep(host, host.rng().span(RECONNECT_JITTER)).await;
@@ -78,7 +78,7 @@ pub async fn run<H: Subscriber>(host: &H, cache: &ClientCache) {
                 }
             }
             Err(ConnectError::Unsupported) => {
-                cache.parts().follow_none();
+                cache.lock().follow_none();
                 host.pause(RETRY_UNSUPPORTED, leadership).await;
             }
             Err(ConnectError::Unreachable) => {}
@@ -112,7 +112,7 @@ async fn open<H: Subscriber>(
     token: &str,
 ) -> Result<Option<Connection<H::Stream>>, Failed> {
     let Some(mut stream) = host.subscribe(server, token).await? else { return Ok(None) };
-    let sent = cache.parts().next_request(host.now());
+    let sent = cache.lock().next_request(host.now());
     stream.send(vec![Request::Heartbeat { sent }]).await?;
     let (greeting, _) = unless(sleep(host, CONNECT_TIMEOUT), stream.receive()).await.ok_or(Failed::Lost)??;
     Ok(Some(Connection { server, stream, age: greeting.stamp.age }))
@@ -128,11 +128,11 @@ async fn receive_updates<H: Subscriber>(
     let (started, mut had_leader) = (host.now(), age < OUTDATED_AFTER);
     // Agents that subscribed together must not move on together.
     let full_term = TERM.saturating_sub(host.rng().span(TERM / 4));
-    cache.parts().follow_another();
+    cache.lock().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let (mut in_flight, mut deadline) = (None, started);
     while host.speakers().secret_for_dns() == token {
-        let watches = cache.parts().watches(host.now());
+        let watches = cache.lock().watches(host.now());
         if !watches.is_empty() {
             stream.send(watches).await?;
         }
@@ -140,7 +140,7 @@ async fn receive_updates<H: Subscriber>(
             if in_flight.is_some() {
                 return Err(Failed::Lost);
             }
-            let sent = cache.parts().next_request(host.now());
+            let sent = cache.lock().next_request(host.now());
             stream.send(vec![Request::Heartbeat { sent }]).await?;
             (in_flight, deadline) = (Some(sent), host.now() + SILENCE);
         }
@@ -171,6 +171,6 @@ pub async fn persist<H: Host, F: Future>(host: &H, cache: &ClientCache, save: im
             sleep(host, SAVE_INTERVAL).await;
             save().await;
         }
-        cache.parts().mark_unsaved();
+        cache.lock().mark_unsaved();
     }
 }

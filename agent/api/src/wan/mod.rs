@@ -2,15 +2,7 @@
 //!
 //! Only servers talk across datacenters; a client agent forwards to its own servers as always. The server there handles a
 //! call as if its own client had made it, so it holds the call during an election, and authorizes it by its own rules.
-//!
-//! | Module | Job |
-//! |---|---|
-//! | `federation` | the known servers, and which of them respond |
-//! | `calls` | which datacenter a call is for, and forwarding it there |
-//! | `parts`, `cache` | rows for DNS, and the failover of prepared queries |
-//! | `shared` | the primary's side of replication |
-//! | `topics`, `keys` | responses about all datacenters |
-//! | `translate` | `translate_wan_addrs` |
+//! [`Federation`] knows the servers.
 
 mod calls;
 pub(crate) mod rows;
@@ -22,6 +14,7 @@ use crate::acl::digest;
 use crate::host::{Host, Operation, sleep, unless};
 use crate::rpc::wan::{REQUEST, Request, WanError};
 use crate::rpc::{self, Failed};
+use crate::state::State;
 use crate::state::federation::Federation;
 use bytes::Bytes;
 use lictor_catalog::Store;
@@ -31,7 +24,7 @@ use std::time::Duration;
 
 /// What this host knows about other datacenters, if it can know any.
 pub fn federation<H: Host>(host: &H) -> Option<&Federation> {
-    host.known_servers().map(|known| &*known.wan)
+    host.state().map(State::federation)
 }
 
 /// As [`federation`], on a server that knows another datacenter.

@@ -34,7 +34,7 @@ const FULL_BYTES: u64 = 64 << 10;
 
 pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     let data_dir = &dispatcher.handle.facts.config.data_dir;
-    let conditions = &dispatcher.handle.meter.conditions;
+    let conditions = dispatcher.state.conditions();
     let machine = || async {
         let mut found = tls.conditions();
         if let Some(dir) = data_dir.clone() {

@@ -1,6 +1,6 @@
 //! Runs the subscription of the client cache (`tasks/subscription.rs`), and reads and writes its file.
 
-pub use lictor_api::cache::lookup::ClientCache;
+pub use lictor_api::state::cache::ClientCache;
 
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
@@ -27,7 +27,7 @@ fn path(dir: &Path) -> PathBuf {
 pub fn restore(dispatcher: &Dispatcher) {
     let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
     let Ok(bytes) = std::fs::read(path(dir)) else { return };
-    let mut parts = dispatcher.followed.parts();
+    let mut parts = dispatcher.followed.lock();
     parts.heed(&dispatcher.speakers.secret_for_dns());
     if parts.restore(&bytes, clock::now(), clock::unix_ms()).is_err() {
         tracing::warn!("{} is damaged and ignored: the client cache starts empty", path(dir).display());
@@ -37,7 +37,7 @@ pub fn restore(dispatcher: &Dispatcher) {
 /// Writes what has changed, for the next run.
 pub fn save(dispatcher: &Dispatcher) {
     let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
-    let changed = dispatcher.followed.parts().to_save(clock::now(), clock::unix_ms());
+    let changed = dispatcher.followed.lock().to_save(clock::now(), clock::unix_ms());
     if let Some(changed) = changed
         && let Err(error) = datadir::replace(&path(dir), &changed.encode())
     {

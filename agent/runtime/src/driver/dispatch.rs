@@ -2,16 +2,13 @@
 
 mod backup;
 
-use crate::background::connect::ingress;
-use crate::background::connect::leaves::Leaves;
 use crate::background::dependencies::Dependencies;
-use crate::background::follow::ClientCache;
+use crate::compat::Leaves;
 use crate::driver::handle::{Handle, time_until};
 use crate::driver::hub::Hub;
 use crate::http::quota::{self, AnonymousQuota, Exhausted, Permit};
 use crate::http::rates::{Over, Rates};
 use crate::http::watch::Streams;
-use crate::net::issuers::HttpTransport;
 use crate::net::join;
 use crate::net::mdns::Neighbours;
 use crate::os::{clock, machine};
@@ -23,20 +20,21 @@ use crate::telemetry::meter::Event;
 use crate::telemetry::monitor::Monitor;
 use crate::telemetry::throttle::throttled;
 use bytes::Bytes;
-use lictor_api::acl::{ANYONE, Issuers, Speakers};
+use lictor_api::acl::{ANYONE, Speakers};
 use lictor_api::authorize::{self, By};
-use lictor_api::ca::authority;
+use lictor_api::ca::{authority, ingress};
 use lictor_api::cache::lookup;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Method, Read, Reply, Subject, Survey};
-use lictor_api::dispatch::troubles;
+use lictor_api::dispatch;
+use lictor_api::dispatch::leaves::{self, KeyGenerator};
 use lictor_api::host::{Attempt, ClusterMember, Host, Operation};
 use lictor_api::http::route::{Route, ServedBy};
 use lictor_api::http::{self, Context, answer, autopilot, wire};
 use lictor_api::hub::{Found, Recent, Unheard};
 use lictor_api::rpc::views::IDENTIFY;
 use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
-use lictor_api::state::cache::CachedRows;
-use lictor_api::state::servers::KnownServers;
+use lictor_api::state::State;
+use lictor_api::state::cache::{CachedRows, ClientCache};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
@@ -68,12 +66,11 @@ pub struct Dispatcher {
     pub streams: Arc<Streams>,
     pub leaves: Leaves,
     pub speakers: Speakers,
-    pub(crate) issuers: Issuers,
+    pub(crate) state: Arc<State>,
     /// Where tokens go that are set over the API; `None` if they last only as long as the process.
     tokens: Option<Mutex<Kept>>,
     audit: Option<Audit>,
     pub(crate) quota: AnonymousQuota,
-    pub(crate) verify_browser_host: bool,
     pub rng: Mutex<Rng>,
     /// Asks the process to read its configuration again.
     reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
@@ -88,9 +85,8 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    #[must_use]
-    pub fn new(
-        handle: Arc<Handle>,
+    pub(crate) fn with_state(
+        (state, handle): (Arc<State>, Arc<Handle>),
         hub: Arc<Hub>,
         client: Arc<Client>,
         monitor: Arc<Monitor>,
@@ -98,7 +94,11 @@ impl Dispatcher {
         reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
         (tokens, audit): (Option<Kept>, Option<Audit>),
     ) -> Self {
-        let (streams, leaves, recent, neighbours, followed, dependencies) = Default::default();
+        let (streams, leaves, recent, neighbours, dependencies) = Default::default();
+        let followed = state.cache().clone();
+        // These exist earlier, and have released constructors.
+        let _ = client.state.set(Arc::clone(&state));
+        let _ = handle.meter.state.set(Arc::clone(&state));
         let backups = Arc::new(Semaphore::new(backup::BACKUPS_MAX));
         let rates = Rates::new(handle.facts.config.limits.rates, handle.facts.config.server);
         let rng = Mutex::new(rng);
@@ -110,7 +110,6 @@ impl Dispatcher {
         }
         Self {
             quota: AnonymousQuota::new(&facts.config.acl),
-            verify_browser_host: facts.config.verify_browser_host(),
             handle,
             hub,
             client,
@@ -118,7 +117,7 @@ impl Dispatcher {
             streams,
             leaves,
             speakers,
-            issuers: Issuers::new(HttpTransport::default()),
+            state,
             tokens: tokens.map(Mutex::new),
             audit,
             rng,
@@ -138,16 +137,6 @@ impl Dispatcher {
         if self.handle.facts.config.ui.dependencies {
             self.dependencies.ask(&self.handle.local.load(), client, service, clock::now());
         }
-    }
-
-    /// Answers a call of a client, and writes the audit log.
-    pub async fn serve_client(&self, call: Call) -> Reply {
-        let line = self.audit_line(&call).await;
-        let reply = self.serve(call).await;
-        if let Some(line) = line {
-            line.finish(&reply);
-        }
-        reply
     }
 
     /// Begins the audit record of a request. This precedes the request, which may delete its own token.
@@ -193,7 +182,7 @@ impl Dispatcher {
     /// Answers a call that came in over HTTP, or from this agent itself.
     pub async fn serve(&self, call: Call) -> Reply {
         let begun = clock::now();
-        let (reply, route) = troubles::serve(self, Some(&self.issuers), &self.handle.meter.conditions, &call).await;
+        let (reply, route) = dispatch::serve(self, &call).await;
         if let Some(route) = route {
             self.served(route, &call, &reply, clock::now().since(begun));
         }
@@ -305,6 +294,12 @@ impl Dispatcher {
 impl ClusterMember for Dispatcher {
     fn cluster(&self) -> Option<Uuid> {
         self.client.hello().cluster
+    }
+}
+
+impl KeyGenerator for Dispatcher {
+    fn generate_key(&self) -> Result<authority::Key, impl std::fmt::Display> {
+        authority::generate()
     }
 }
 
@@ -474,11 +469,11 @@ impl Host for Dispatcher {
     }
 
     fn leaf<'a>(&'a self, read: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
-        Box::pin(self.leaves.read(self, read))
+        Box::pin(leaves::read(self, &self.state, read))
     }
 
-    fn known_servers(&self) -> Option<&KnownServers> {
-        Some(&self.client.servers)
+    fn state(&self) -> Option<&State> {
+        Some(&self.state)
     }
 
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {
@@ -492,7 +487,7 @@ impl Host for Dispatcher {
         let answered = self.asked(answered);
         let Call { method, path, .. } = &forwarded.call;
         if answered.is_ok() && *method != Method::Get && SHOWN.iter().any(|shown| path.starts_with(shown)) {
-            self.followed.parts().wrote(clock::now());
+            self.followed.lock().wrote(clock::now());
         }
         answered
     }

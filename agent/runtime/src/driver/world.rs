@@ -107,7 +107,9 @@ impl World {
             Effect::Fetch { ticket, known } => self.fetch(ticket, known),
             Effect::Push { ticket, command, credential } => self.push(ticket, command, credential),
             Effect::Told { after } => self.handle.meter.took(Figure::ToCatalog, after),
-            Effect::Conditions(found) => self.handle.meter.conditions.set(Source::StateMachine, found, clock::now()),
+            Effect::Conditions(found) => {
+                self.dispatcher.state.conditions().set(Source::StateMachine, found, clock::now())
+            }
             Effect::Wan(effect) => {
                 if let Some(port) = self.handle.wan.get() {
                     port.carry_out(effect, self);

@@ -62,13 +62,12 @@ pub(crate) struct Listeners {
 
 impl Listeners {
     /// An address that cannot be bound gets a warning: an agent works without gRPC.
-    pub(crate) fn bind(resolved: &Resolved) -> Self {
+    pub(crate) fn bind(resolved: &Resolved, config: GrpcConfig) -> Self {
         let bind = |addresses: Vec<HttpAddr>, encrypted| {
             let bound = addresses.into_iter().map(|address| Listener::bind(address, encrypted, resolved));
             let warn = |error: &ListenError| tracing::warn!("{error}. The agent runs without this listener");
             bound.filter_map(|bound| bound.inspect_err(warn).ok()).collect()
         };
-        let config = resolved.grpc();
         Self { plain: bind(config.plain_addresses(), false), encrypted: bind(config.tls_addresses(), true), config }
     }
 
@@ -82,7 +81,7 @@ impl Listeners {
 
     pub(crate) fn serve(self, tasks: &mut JoinSet<()>, dispatcher: &Arc<Dispatcher>, tls: &Arc<Tls>) {
         let started = &dispatcher.handle.facts.config;
-        configure_tls(started, started, tls);
+        configure_tls(started, &self.config, tls);
         let server = Arc::new(Server::new(Arc::clone(dispatcher), &self.config));
         let encrypted = self.encrypted.into_iter().map(|listener| (listener, Some(Arc::clone(tls))));
         for (listener, tls) in self.plain.into_iter().map(|listener| (listener, None)).chain(encrypted) {
@@ -95,9 +94,9 @@ impl Listeners {
 }
 
 /// Reads the certificates of `config`, if the port for them was opened at the start. A failure affects only gRPC.
-pub(crate) fn configure_tls(started: &Resolved, config: &Resolved, tls: &Tls) {
+pub(crate) fn configure_tls(started: &Resolved, config: &GrpcConfig, tls: &Tls) {
     if started.ports.grpc_tls.is_some()
-        && let Err(error) = tls.configure_grpc(&config.grpc().tls)
+        && let Err(error) = tls.configure_grpc(&config.tls)
     {
         tracing::warn!("tls.grpc is not applied: {error}");
     }

@@ -420,7 +420,7 @@ fn wants_gzip(accepted: &str) -> bool {
 
 /// Refuses a request that a page of another site makes through a browser.
 fn foreign(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
-    let verifies = dispatcher.verify_browser_host && origin::is_browser(&head.headers);
+    let verifies = dispatcher.state.options().verify_browser_host() && origin::is_browser(&head.headers);
     if !verifies && !head.headers.contains_key(header::ORIGIN) {
         return None;
     }

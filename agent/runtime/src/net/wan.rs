@@ -6,7 +6,7 @@ use crate::driver::dispatch::Dispatcher;
 use crate::driver::world::World;
 use crate::os::clock;
 use crate::storage::{datadir, wan_peers};
-use lictor_api::{forward, tasks};
+use lictor_api::forward;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_config::WanConfig;
@@ -32,7 +32,7 @@ impl Wan {
         agent: &mut Agent,
         facts: &Arc<Facts>,
         config: WanConfig,
-        keys: Vec<Key>,
+        (keys, plaintext): (Vec<Key>, lictor_gossip::Plaintext),
         (starts, rng, now): (u64, Rng, Instant),
     ) -> Result<Option<Self>, String> {
         let Some(address) = facts.config.addresses.serf_wan else { return Ok(None) };
@@ -44,12 +44,13 @@ impl Wan {
             Identity { id: facts.node_id, counter: starts, address: SocketAddr::new(config.advertise, address.port()) };
         let pool = WanPool::new(Arc::clone(facts), GossipConfig { keys, ..config.gossip(nonce_seed) }, me, rng, now);
         let mut pool = pool.map_err(|bad| format!("encrypt: {bad}"))?;
+        pool.allow_plaintext(plaintext);
         pool.remember(facts.config.data_dir.as_deref().map(wan_peers::read).unwrap_or_default(), now);
         agent.set_wan(pool, now);
         Ok(Some(Self { tcp, udp, config }))
     }
 
-    /// Serves the port, probes the other datacenters, and joins them.
+    /// Serves the port, and joins the other datacenters.
     pub(crate) fn serve(
         self,
         tasks: &mut JoinSet<()>,
@@ -59,13 +60,10 @@ impl Wan {
         let unusable = |error: std::io::Error| format!("a socket cannot be used: {error}");
         let (Self { tcp, udp, config }, handle) = (self, &dispatcher.handle);
         let _ = handle.wan.set(WanPort(udp.try_clone().map_err(unusable)?));
-        let _ = handle.meter.wan.set(Arc::clone(&dispatcher.client.servers.wan));
         let udp = tokio::net::UdpSocket::from_std(udp).map_err(unusable)?;
         let tcp = tokio::net::TcpListener::from_std(tcp).map_err(unusable)?;
         tasks.spawn(gossip::receive_in(Pool::Wan, udp, Arc::clone(handle)));
         tasks.spawn(gossip::serve_in(Pool::Wan, tcp, Arc::clone(handle), Arc::clone(answers)));
-        let host = Arc::clone(dispatcher);
-        tasks.spawn(async move { tasks::wan::probe(&*host).await });
         if !config.join.is_empty() {
             let (host, WanConfig { join, retry_interval, retry_max, .. }) = (Arc::clone(dispatcher), config);
             tasks.spawn(async move { forward::join_wan(&*host, &join, retry_interval, retry_max).await });
@@ -89,7 +87,7 @@ impl WanPort {
             WanEffect::Response { ticket, body } => world.answers.give(ticket, body),
             WanEffect::Publish(view) => {
                 let own = &world.handle.facts.config.datacenter;
-                if world.client.servers.wan.publish(Arc::clone(&view), own, clock::now()) {
+                if world.dispatcher.state.federation().publish(Arc::clone(&view), own, clock::now()) {
                     world.handle.leadership.send_modify(|changes| *changes += 1);
                     world.files.keep_wan_peers(view.remote_servers(own).cloned().collect());
                 }

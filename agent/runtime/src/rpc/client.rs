@@ -25,7 +25,7 @@ use lictor_api::rpc::{
     self, Answered, AskedCertificate, AskedPart, AskedSettings, AskedToSave, CALL_MAX, Failed, Forwarded, Hello, Paths,
     Saved, Signature, Submission, Submitted, Told,
 };
-use lictor_api::state::servers::KnownServers;
+use lictor_api::state::State;
 use lictor_catalog::Store;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope, News};
@@ -102,7 +102,7 @@ pub struct Client {
     pub(super) lines: Lines,
     pub(super) batches: Batches,
     responses: Budget,
-    pub(crate) servers: KnownServers,
+    pub(crate) state: OnceLock<Arc<State>>,
     envelopes: Mutex<HashMap<Way, Stream>>,
     streams: AtomicU64,
     from: OnceLock<EngineId>,
@@ -119,7 +119,7 @@ impl Client {
             lines: Lines::default(),
             batches: Batches::default(),
             responses: Budget::default(),
-            servers: KnownServers::default(),
+            state: OnceLock::new(),
             envelopes: Mutex::default(),
             streams: AtomicU64::new(0),
             from: OnceLock::new(),
@@ -165,7 +165,8 @@ impl Client {
 
     /// Connects to a server of another datacenter.
     async fn connect_remote(&self, to: SocketAddr) -> Result<Link, Failed> {
-        let datacenter = self.servers.wan.datacenter_at(to).ok_or(Failed::NotSent)?;
+        let datacenter =
+            self.state.get().and_then(|state| state.federation().datacenter_at(to)).ok_or(Failed::NotSent)?;
         let mut sender = Self::open(self.tls.connect_remote(to, &datacenter)).await?;
         let greeting = rpc::encode(&Greeting { from: self.hello(), to: datacenter });
         let answer = asked_early(&mut sender, request(wan::HELLO, full(greeting)), CONNECT_TIMEOUT).await?;
@@ -257,8 +258,10 @@ impl Client {
         receive: impl FnOnce(Incoming) -> F,
     ) -> Result<T, Failed> {
         let note = |failed: &Failed| {
-            if !matches!(failed, Failed::Refused(_)) {
-                self.servers.failed(to, clock::now());
+            if let Some(state) = self.state.get()
+                && !matches!(failed, Failed::Refused(_))
+            {
+                state.servers().failed(to, clock::now());
             }
         };
         // Held until the answer has arrived: its references count the calls on the connection.
@@ -280,8 +283,10 @@ impl Client {
                 return Err(refusal(response).await);
             }
             let leader = response.headers().get(rpc::LEADER).and_then(|leader| leader.to_str().ok()?.parse().ok());
-            if class != Class::Remote {
-                self.servers.responded(to, leader);
+            if let Some(state) = self.state.get()
+                && class != Class::Remote
+            {
+                state.servers().responded(to, leader);
             }
             receive(response.into_body()).await
         };

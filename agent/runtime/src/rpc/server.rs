@@ -186,7 +186,7 @@ impl Connection {
         if !matches!(request, Unary::Registration | Unary::Status) {
             self.dispatcher.handle.meter.count(Figure::RpcRequest, 1);
         }
-        port::serve(&*self.dispatcher, Some(&self.dispatcher.issuers), &self.caller, request, body).await
+        port::serve(&*self.dispatcher, &self.caller, request, body).await
     }
 
     /// A response that names this server's leader.
@@ -286,7 +286,7 @@ fn given<T: Into<Bytes>>(given: Result<T, NotEnrolled>) -> Answer {
 /// Settings come from the leader, which may be another server.
 async fn settings(asked: AskedSettings, machine: Option<Uuid>, dispatcher: &Dispatcher) -> Answer {
     let key = dispatcher.handle.gossip_key.load_full();
-    let settings = enrol::settings_for(dispatcher, Some(&dispatcher.issuers), &asked, machine, key.as_deref()).await;
+    let settings = enrol::settings_for(dispatcher, &asked, machine, key.as_deref()).await;
     let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);
     match (settings, leader) {
         (Err(NotEnrolled::Unserved(Unserved::NoLeader)), Some(leader)) if !asked.passed => {

@@ -6,7 +6,6 @@ use super::clients::Clients;
 use super::recorder::{Buckets, Recorder};
 use crate::os::{clock, machine};
 use crate::tls::Tls;
-use lictor_api::conditions::Conditions;
 use lictor_api::http::Context;
 use lictor_api::http::autopilot::Tally;
 use lictor_api::http::route::Route;
@@ -185,8 +184,7 @@ pub struct Meter {
     kept: Mutex<Kept>,
     /// The agent's certificates, once they are read.
     pub tls: OnceLock<Arc<Tls>>,
-    pub(crate) wan: OnceLock<Arc<lictor_api::state::federation::Federation>>,
-    pub(crate) conditions: Conditions,
+    pub(crate) state: OnceLock<Arc<lictor_api::state::State>>,
 }
 
 impl Default for Meter {
@@ -208,8 +206,7 @@ impl Default for Meter {
                 ..Kept::default()
             }),
             tls: OnceLock::new(),
-            wan: OnceLock::new(),
-            conditions: Conditions::default(),
+            state: OnceLock::new(),
         }
     }
 }
@@ -372,13 +369,13 @@ impl Meter {
             datacenter(Row::new("members.servers", alive("consul") as f64)),
             datacenter(Row::new("members.clients", alive("node") as f64)),
         ];
-        if let Some(wan) = self.wan.get().map(|federation| federation.status(*now)) {
+        if let Some(wan) = self.state.get().map(|state| state.federation().status(*now)) {
             gauges.extend(wan.datacenters.iter().map(|(name, error)| {
                 Row::new("lictor.wan.reachable", f64::from(u8::from(error.is_none()))).with("datacenter", name.clone())
             }));
             gauges.extend(wan.replication.lag(*now).map(|lag| Row::new("lictor.replication.lag", lag.as_secs_f64())));
         }
-        let active = self.conditions.active(*now);
+        let active = self.state.get().map(|state| state.conditions().active(*now)).unwrap_or_default();
         gauges.push(Row::new("lictor.conditions.active", active.len() as f64));
         gauges.extend(active.iter().map(|one| Row::new("lictor.condition", 1.0).with("condition", one.kind.name())));
         let busiest = self.clients.busiest().into_iter();

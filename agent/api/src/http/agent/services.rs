@@ -43,7 +43,7 @@ pub fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply>
         may: May::default(),
     };
     let is_proxy = context.local.services.get(id).is_some_and(|service| service.kind != ServiceKind::Typical);
-    if is_proxy && context.facts.config.mesh().central_defaults {
+    if is_proxy {
         let required = call.params.has(options::MERGE_CENTRAL_CONFIG);
         return Ok(Plan::Composite(Box::new(Composite::Proxy { read: Box::new(read), required })));
     }

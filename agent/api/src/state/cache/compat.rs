@@ -9,6 +9,13 @@ use lictor_catalog::{Scope, Store};
 use std::sync::Arc;
 use std::time::Duration;
 
+impl super::ClientCache {
+    /// Locks the entries.
+    pub fn parts(&self) -> std::sync::MutexGuard<'_, Entries> {
+        self.lock()
+    }
+}
+
 impl Entries {
     /// The time since any view was last confirmed; zero before the first.
     #[must_use]

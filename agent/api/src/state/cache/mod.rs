@@ -5,11 +5,13 @@
 
 mod compat;
 mod file;
+mod handle;
 mod history;
 #[cfg(test)]
 mod tests;
 
 pub use file::Snapshot;
+pub use handle::ClientCache;
 pub(crate) use history::{Position, Relation};
 
 use crate::rpc::AskedToFollow;
@@ -19,6 +21,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Index, Store};
 use std::collections::{BTreeSet, HashMap};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -127,6 +130,10 @@ pub struct Entries {
     token_expires_ms: Option<u64>,
     own_write: Option<Instant>,
     last_request: u64,
+    /// The server that is subscribed to.
+    pub(crate) server: Option<SocketAddr>,
+    /// Whether a view has shown the mesh's feature level.
+    pub(crate) has_mesh: bool,
     /// Whether any rows have changed since the last save.
     changed: bool,
 }

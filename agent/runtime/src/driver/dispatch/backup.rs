@@ -65,10 +65,10 @@ impl Dispatcher {
         let failed = |error: WanError| Reply::text(500, error.to_string());
         let is_server = self.facts().config.server;
         let servers = match is_server {
-            true => self.client.servers.wan.servers(datacenter, clock::now()).map_err(failed)?,
+            true => self.state.federation().servers(datacenter, clock::now()).map_err(failed)?,
             false => wan::federated_servers(self),
         };
-        let mut failure = failed(self.client.servers.wan.unreachable(datacenter));
+        let mut failure = failed(self.state.federation().unreachable(datacenter));
         for server in servers {
             let response = if is_server {
                 let body = rpc::encode(&(asked, wan::outgoing_token(self, token)));

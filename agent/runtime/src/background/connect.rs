@@ -1,9 +1,6 @@
 //! The cluster's own certificate authority: a root, created by the leader when there is none and stored in the
 //! catalog, and certificates for services, whose private keys never leave the agent that was asked for them.
 
-pub(crate) mod ingress;
-pub mod leaves;
-
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
 use lictor_api::ca::authority::FIRST_SERIAL;

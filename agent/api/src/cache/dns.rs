@@ -1,0 +1,155 @@
+//! The rows behind DNS answers, as the agent's DNS token may see them.
+//!
+//! A server uses its own state, and confirms it with a quorum when it is too old. A client agent uses the client cache.
+
+use super::{remote, rows};
+use crate::authorize::identify_here;
+use crate::forward::current;
+use crate::host::{Host, sleep, unless};
+use crate::rpc::wan::WanError;
+use crate::state::State;
+use crate::state::cache::{CachedRows, STALE};
+use crate::state::remote::RemoteRows;
+use lictor_catalog::{Scope, Store};
+use lictor_core::view::View;
+use lictor_dns::{NoDatacenter, Provenance, Unavailable};
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum time that a server waits for a recent state. Resolvers then try the next server.
+const FRESH_TIMEOUT: Duration = Duration::from_millis(900);
+/// Maximum time that an outdated server waits for the leader's rows before it uses its own.
+const LEADER_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The store for one answer.
+pub struct DnsRows {
+    origin: Origin,
+    age: Duration,
+    version: u64,
+}
+
+enum Origin {
+    Catalog(Arc<View>),
+    View(Arc<Store>),
+    Remote(RemoteRows),
+}
+
+impl DnsRows {
+    /// Differs whenever the rows do. `None` if they are stale.
+    #[doc(hidden)]
+    pub fn fresh_version(&self) -> Option<u64> {
+        (self.age < STALE).then_some(self.version)
+    }
+}
+
+impl Deref for DnsRows {
+    type Target = Store;
+
+    fn deref(&self) -> &Store {
+        match &self.origin {
+            Origin::Catalog(view) => &view.store,
+            Origin::View(store) => store,
+            Origin::Remote(remote) => &remote.store,
+        }
+    }
+}
+
+impl From<CachedRows> for DnsRows {
+    fn from(CachedRows { store, age, version }: CachedRows) -> Self {
+        Self { origin: Origin::View(store), age, version }
+    }
+}
+
+impl From<RemoteRows> for DnsRows {
+    fn from(remote: RemoteRows) -> Self {
+        Self { age: if remote.is_stale { STALE } else { Duration::ZERO }, origin: Origin::Remote(remote), version: 0 }
+    }
+}
+
+/// The decisions of a [`lictor_dns::Source`], with the same methods.
+pub struct DnsLookup<'a, H> {
+    host: &'a H,
+    state: &'a State,
+    max_age: Duration,
+}
+
+impl<'a, H: Host> DnsLookup<'a, H> {
+    pub const fn new(host: &'a H, state: &'a State, max_age: Duration) -> Self {
+        Self { host, state, max_age }
+    }
+
+    pub fn load(&self, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
+        let Self { host, state, max_age } = *self;
+        if !host.facts().config.server {
+            return Ok(state.cache().cached(host, scope, max_age).map(DnsRows::from));
+        }
+        let (view, now) = (host.view(), host.now());
+        if view.leader_ahead(now).is_some() {
+            return Ok(state.cache().recent(host, scope, max_age).map(DnsRows::from));
+        }
+        let age = view.age(now);
+        (view.caught_up && age <= max_age).then(|| self.own_rows(view, scope, age)).transpose()
+    }
+
+    pub async fn fetch(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
+        let Self { host, state, max_age } = *self;
+        if !host.facts().config.server {
+            return state.cache().fetch(host, scope, max_age).await.map(DnsRows::from).ok_or(Unavailable);
+        }
+        unless(sleep(host, FRESH_TIMEOUT), self.fetch_at_server(scope)).await.unwrap_or(Err(Unavailable))
+    }
+
+    pub fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, NoDatacenter> {
+        Ok(remote::cached(self.host, datacenter, scope, self.max_age).or(Err(NoDatacenter))?.map(DnsRows::from))
+    }
+
+    pub async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
+        match Box::pin(remote::fetch(self.host, datacenter, scope, self.max_age)).await {
+            Ok(rows) => Ok(Some(rows.into())),
+            Err(WanError::Unknown) => Ok(None),
+            Err(_) => Err(Unavailable),
+        }
+    }
+
+    pub fn provenance<'r>(&self, rows: &'r DnsRows) -> Option<Provenance<'r>> {
+        let Origin::Remote(RemoteRows { datacenter, .. }) = &rows.origin else { return None };
+        let translate = self.state.federation().translates();
+        (**datacenter != self.host.facts().config.datacenter).then_some(Provenance { datacenter, translate })
+    }
+
+    async fn fetch_at_server(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
+        let Self { host, state, max_age } = *self;
+        if let Some(Ok(rows)) = unless(sleep(host, LEADER_TIMEOUT), state.cache().fetch_from_leader(host, scope)).await
+        {
+            return rows.map(DnsRows::from).ok_or(Unavailable);
+        }
+        let mut leadership = host.leadership();
+        while !host.view().caught_up {
+            host.pause(FRESH_TIMEOUT, leadership).await;
+            leadership = host.leadership();
+        }
+        if host.view().age(host.now()) > max_age {
+            current(host, host.now() + FRESH_TIMEOUT).await.or(Err(Unavailable))?;
+        }
+        let view = host.view();
+        let age = view.age(host.now());
+        self.own_rows(view, scope, age)
+    }
+
+    /// Fails if the token does not exist.
+    fn own_rows(&self, view: Arc<View>, scope: &Scope, age: Duration) -> Result<DnsRows, Unavailable> {
+        let version = view.applied.0;
+        if !self.host.speakers().enabled() {
+            return Ok(DnsRows { origin: Origin::Catalog(view), age, version });
+        }
+        let token = self.host.speakers().secret_for_dns();
+        let rows = match scope {
+            // The query may have a token of its own.
+            Scope::Prepared(_) => rows::seen(self.host, &view, scope, &token).map(Arc::new),
+            _ => identify_here(self.host, &view, &token)
+                .map(|caller| self.state.server_views.get(&view, &caller.may, scope)),
+        };
+        Ok(DnsRows { origin: Origin::View(rows.or(Err(Unavailable))?), age, version })
+    }
+}

@@ -1,0 +1,45 @@
+//! Released functions that the agent itself no longer calls.
+
+use crate::acl::{Speakers, Stranger};
+use crate::cache::rows::{of_own_node, seen};
+use crate::dispatch;
+use crate::host::Host;
+use crate::rpc::{Answered, AskedPart, Forwarded, Malformed, News, decode_with_rows};
+use lictor_base::time::Instant;
+use lictor_catalog::model::folded;
+use lictor_catalog::{Scope, Store};
+use lictor_config::DownPolicy;
+use lictor_core::view::View;
+
+/// Responds to a request that another agent forwarded.
+pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answered {
+    dispatch::serve_forwarded(host, forwarded, false).await
+}
+
+/// A part that another agent asked for. What is on its own node, `caller`, it may see whatever token it has.
+///
+/// # Errors
+/// [`Stranger`].
+pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, asked: &AskedPart) -> Result<Store, Stranger> {
+    match &asked.scope {
+        Scope::Node(node) if folded(node) == folded(caller) => Ok(of_own_node(view, node).into_inner()),
+        scope => seen(host, view, scope, &asked.token),
+    }
+}
+
+/// The reverse of [`write_news`].
+///
+/// # Errors
+/// [`Malformed`].
+pub fn read_news(bytes: &[u8]) -> Result<(News, Store), Malformed> {
+    decode_with_rows(bytes)
+}
+
+impl Speakers {
+    /// Whether rows that were shown to this token may be shown again while no server can be asked.
+    #[must_use]
+    pub fn still_shows(&self, secret: &str, now_ms: u64) -> bool {
+        let expiry = self.told(secret, Instant(0), now_ms).and_then(|(caller, _)| caller.expires_ms);
+        !self.enabled() || self.config().down != DownPolicy::Deny && expiry.is_none_or(|expiry| now_ms < expiry)
+    }
+}

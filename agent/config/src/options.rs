@@ -1,0 +1,95 @@
+//! Settings that have no field in [`Resolved`], because a new field would break programs that build or destructure it.
+
+use super::settings::Settings;
+use super::{GrpcConfig, Host, Resolved, dns};
+use lictor_gossip::Plaintext;
+use lictor_local::PortRanges;
+use serde_json::Value;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+/// See the module documentation. [`Sources::options`](super::Sources::options) returns them.
+#[derive(Clone, Debug)]
+pub struct Options {
+    pub(crate) grpc: GrpcConfig,
+    /// With their templates expanded.
+    pub(crate) recursors: Vec<String>,
+    proxy_ports: PortRanges,
+    central_defaults: bool,
+    intentions_allow: Option<bool>,
+    verify_browser_host: bool,
+    gossip_plaintext: Plaintext,
+    discovery_max_stale: Duration,
+}
+
+impl Options {
+    /// Their warnings are in `config` already.
+    pub(crate) fn read(settings: &Settings<'_>, host: &Host, config: &Resolved) -> Self {
+        Self {
+            grpc: GrpcConfig::read(settings, host, &config.ports, &mut Vec::new()),
+            recursors: dns::recursor_entries(settings, host, &mut Vec::new()),
+            ..Self::from_keys(config, |key| settings.0.get(key).map(|leaf| &leaf.value))
+        }
+    }
+
+    /// The settings that do not depend on the machine.
+    pub(crate) fn from_keys<'a>(config: &Resolved, value: impl Fn(&str) -> Option<&'a Value>) -> Self {
+        let flag = |key, default| value(key).and_then(Value::as_bool).unwrap_or(default);
+        let text = |key| value(key).and_then(Value::as_str).filter(|text| !text.is_empty());
+        let port =
+            |key, default| value(key).and_then(Value::as_i64).map_or(default, |port| port.try_into().unwrap_or(0));
+        let range = |min, max, default: RangeInclusive<u16>| port(min, *default.start())..=port(max, *default.end());
+        let defaults = PortRanges::default();
+        let max_stale = text("discovery_max_stale").and_then(|text| lictor_base::time::parse_duration(text).ok());
+        Self {
+            grpc: GrpcConfig::default(),
+            recursors: Vec::new(),
+            proxy_ports: PortRanges {
+                sidecars: range("ports.sidecar_min_port", "ports.sidecar_max_port", defaults.sidecars),
+                checks: range("ports.expose_min_port", "ports.expose_max_port", defaults.checks),
+            },
+            central_defaults: flag("enable_central_service_config", true),
+            intentions_allow: text("default_intention_policy").map(|word| word == "allow"),
+            verify_browser_host: flag("http_config.verify_browser_host", config.dev),
+            gossip_plaintext: Plaintext {
+                incoming: !flag("encrypt_verify_incoming", true),
+                outgoing: !flag("encrypt_verify_outgoing", true),
+            },
+            discovery_max_stale: max_stale.unwrap_or_default(),
+        }
+    }
+
+    pub const fn grpc(&self) -> &GrpcConfig {
+        &self.grpc
+    }
+
+    /// `ports.sidecar_min_port`, `ports.expose_min_port`, and their maximums.
+    pub const fn proxy_ports(&self) -> &PortRanges {
+        &self.proxy_ports
+    }
+
+    /// `enable_central_service_config`
+    pub const fn central_defaults(&self) -> bool {
+        self.central_defaults
+    }
+
+    /// `default_intention_policy`, if it is set. Any word but `allow` denies.
+    pub const fn intentions_allow(&self) -> Option<bool> {
+        self.intentions_allow
+    }
+
+    /// `http_config.verify_browser_host`
+    pub const fn verify_browser_host(&self) -> bool {
+        self.verify_browser_host
+    }
+
+    /// What `encrypt_verify_incoming` and `encrypt_verify_outgoing` allow.
+    pub const fn gossip_plaintext(&self) -> Plaintext {
+        self.gossip_plaintext
+    }
+
+    /// Zero if default reads go to the leader.
+    pub const fn discovery_max_stale(&self) -> Duration {
+        self.discovery_max_stale
+    }
+}

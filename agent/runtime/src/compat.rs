@@ -1,0 +1,81 @@
+//! Released items that the agent itself no longer uses.
+
+use crate::assemble::{self, Running};
+use crate::driver::dispatch::Dispatcher;
+use crate::driver::handle::Handle;
+use crate::driver::hub::Hub;
+use crate::reload::Live;
+use crate::rpc::client::Client;
+use crate::storage::tokens::Kept;
+use crate::telemetry::audit::Audit;
+use crate::telemetry::log::SetLevel;
+use crate::telemetry::monitor::Monitor;
+use crate::tls::Tls;
+use lictor_api::call::{Call, LeafRead, Reply};
+use lictor_api::host::Host as _;
+use lictor_base::rng::Rng;
+use lictor_config::entries::MeshBootstrap;
+use lictor_config::{Options, Resolved, WanConfig};
+use lictor_core::order::Reloaded;
+use std::sync::Arc;
+use tokio::sync::{mpsc, oneshot};
+
+/// Starts everything, or nothing.
+///
+/// # Errors
+/// A sentence that names the cause and the remedy.
+pub async fn start(config: &Resolved, log: (Arc<Monitor>, SetLevel)) -> Result<Running, String> {
+    assemble::start(config, &Options::from_debug(config), MeshBootstrap::default(), WanConfig::defaults(config), log)
+        .await
+}
+
+/// The certificates of services that an agent has cached.
+#[derive(Debug, Default)]
+pub struct Leaves(());
+
+impl Leaves {
+    /// Responds once the certificate's index is above the client's, or the client's wait is over.
+    pub async fn read(&self, dispatcher: &Dispatcher, read: &LeafRead) -> Reply {
+        dispatcher.leaf(read).await
+    }
+}
+
+impl Live {
+    /// # Errors
+    /// When a domain for DNS is not valid.
+    pub fn new(
+        dispatcher: &Arc<Dispatcher>,
+        config: &Resolved,
+        log_level: SetLevel,
+        tls: Arc<Tls>,
+    ) -> Result<Self, String> {
+        Self::with_options(dispatcher, config, &Options::from_debug(config), log_level, tls)
+    }
+}
+
+impl Dispatcher {
+    #[must_use]
+    pub fn new(
+        handle: Arc<Handle>,
+        hub: Arc<Hub>,
+        client: Arc<Client>,
+        monitor: Arc<Monitor>,
+        rng: Rng,
+        reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
+        files: (Option<Kept>, Option<Audit>),
+    ) -> Self {
+        let config = &handle.facts.config;
+        let state = assemble::state(Options::from_debug(config), &WanConfig::defaults(config));
+        Self::with_state((state, handle), hub, client, monitor, rng, reloads, files)
+    }
+
+    /// Answers a call of a client, and writes the audit log.
+    pub async fn serve_client(&self, call: Call) -> Reply {
+        let line = self.audit_line(&call).await;
+        let reply = self.serve(call).await;
+        if let Some(line) = line {
+            line.finish(&reply);
+        }
+        reply
+    }
+}
