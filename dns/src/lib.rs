@@ -4,8 +4,6 @@
 //! the catalog that is needed, [`answer`](answer::answer) makes the answer, [`recursion`] says what other name servers must be asked
 //! for it, and the reply is cut to what the transport carries. All of it is pure but [`Ages`], which remembers when services
 //! changed, and `server`, which opens sockets, starts threads and tasks, and keeps replies.
-//!
-//! The default feature `server` enables that module. Without it, the crate depends on neither tokio nor hickory-server.
 
 mod ages;
 mod alias;
@@ -17,7 +15,6 @@ mod record;
 pub mod recursion;
 mod reverse;
 mod rows;
-#[cfg(feature = "server")]
 pub mod server;
 mod servers;
 mod service;

@@ -385,7 +385,6 @@ impl Question {
     }
 
     /// Whether the answer may have to wait for another datacenter.
-    #[cfg(feature = "server")]
     pub(crate) const fn may_be_remote(&self) -> bool {
         self.asked.elsewhere.is_some() || matches!(self.asked.subject, Subject::Prepared(_))
     }
