@@ -62,6 +62,8 @@ pub(crate) struct Ask<'a> {
     /// The name as it was asked: answers echo its spelling.
     pub(crate) owner: &'a Name,
     pub(crate) kind: RecordType,
+    /// The named port that was asked for.
+    pub(crate) port: Option<&'a str>,
     /// The address of the client.
     pub(crate) source: Option<IpAddr>,
     pub(crate) room: Room,
@@ -105,6 +107,7 @@ impl<'a> Ask<'a> {
             domain,
             owner,
             kind,
+            port: None,
             source,
             room,
             now_unix,
@@ -134,6 +137,9 @@ impl<'a> Ask<'a> {
             _ if asked.elsewhere.as_deref() != self.place.asked => self.not_found(),
             Subject::Node(name) => node::node(self, name),
             Subject::Service { name, tag } => service::service(self, name, tag.as_deref(), rng),
+            Subject::Port { name, tag, port } => {
+                service::service(&Ask { port: Some(port), ..*self }, name, tag.as_deref(), rng)
+            }
             Subject::Connect(name) => service::endpoints(self, name, Origin::Mesh, rng),
             Subject::Ingress(name) => service::endpoints(self, name, Origin::Ingress, rng),
             Subject::Prepared(name) => service::prepared(self, name, rng),
@@ -231,6 +237,7 @@ impl<'a> Ask<'a> {
             domain: asked.domain(self.settings),
             owner: target,
             kind: RecordType::ANY,
+            port: None,
             level: self.level + 1,
             ..*self
         };

@@ -42,6 +42,12 @@ pub enum Subject {
     Bad,
     /// Not in our domain.
     Outside,
+    /// The instances of a service that have a port of this name.
+    Port {
+        name: String,
+        tag: Option<String>,
+        port: String,
+    },
 }
 
 impl Asked {
@@ -53,8 +59,9 @@ impl Asked {
         };
         let labels: Option<Vec<&str>> = name.iter().take(count).map(|label| std::str::from_utf8(label).ok()).collect();
         let (subject, elsewhere) = match labels {
-            Some(labels) if labels.is_empty() => (Subject::Above, None),
-            Some(labels) => inside(&labels, kind, settings).unwrap_or((Subject::Bad, None)),
+            Some(labels) => named_port(&labels, kind, settings)
+                .or_else(|| inside(&labels, kind, settings))
+                .unwrap_or((Subject::Bad, None)),
             None => (Subject::Bad, None),
         };
         Self { subject, elsewhere, alternate }
@@ -96,7 +103,7 @@ impl Subject {
     fn scope(&self) -> Option<Scope> {
         match self {
             Self::Node(name) => Some(Scope::Node(name.clone())),
-            Self::Service { name, .. } => Some(Scope::Service(name.clone())),
+            Self::Service { name, .. } | Self::Port { name, .. } => Some(Scope::Service(name.clone())),
             Self::Connect(name) => Some(Scope::Connect(name.clone())),
             Self::Ingress(name) => Some(Scope::Ingress(name.clone())),
             Self::Virtual(name) => Some(Scope::Virtual(name.clone())),
@@ -164,19 +171,41 @@ fn reverse_v6<'a>(labels: impl Iterator<Item = &'a [u8]>) -> Option<IpAddr> {
     (count == 32).then(|| Ipv6Addr::from(value).into())
 }
 
+/// Whether the label gives the kind of a name.
+fn is_word(label: &str) -> bool {
+    ["service", "connect", "virtual", "ingress", "node", "query", "addr"]
+        .iter()
+        .any(|word| label.eq_ignore_ascii_case(word))
+}
+
+/// A service's name with the pair `<port>.port` among its suffixes, or a name above one.
+fn named_port(labels: &[&str], kind: RecordType, settings: &Settings) -> Option<(Subject, Option<String>)> {
+    let at = labels.iter().rposition(|label| label.eq_ignore_ascii_case("port"))?;
+    let (port, before) = labels[..at].split_last().unwrap_or((&"", &[]));
+    let after = &labels[at + 1..];
+    // Services, tags, nodes and datacenters may be called `port` too.
+    let is_kind = |label: &&str| is_word(label) || label.starts_with('_');
+    let is_datacenter = is_kind(port) && before.last().is_some_and(|label| !label.eq_ignore_ascii_case("service"));
+    if is_datacenter || after.iter().any(is_kind) {
+        return None;
+    }
+    match inside(&[before, after].concat(), kind, settings)? {
+        (Subject::Service { name, tag }, elsewhere) => {
+            Some((Subject::Port { name, tag, port: port.to_ascii_lowercase() }, elsewhere))
+        }
+        above @ (Subject::Above, _) => Some(above),
+        _ => None,
+    }
+}
+
 /// A name in our domain. Scanned from the right for the word that gives the kind: the labels to its left are the name's
 /// parts, those to its right give the datacenter.
 fn inside(labels: &[&str], kind: RecordType, settings: &Settings) -> Option<(Subject, Option<String>)> {
-    let is_word = |label: &str| {
-        ["service", "connect", "virtual", "ingress", "node", "query", "addr"]
-            .iter()
-            .any(|word| label.eq_ignore_ascii_case(word))
-    };
     let implied = |label: &str| kind == RecordType::SRV && label.starts_with('_');
     let foreign = |dc: &&str| !dc.eq_ignore_ascii_case(&settings.datacenter);
     let Some(at) = labels.iter().rposition(|label| is_word(label) || implied(label)) else {
         // Where, without a word on what: `dc1`, `dc1.dc`, and `_tcp` before them.
-        let place = if is_tcp(labels[0]) { &labels[1..] } else { labels };
+        let place = if labels.first().is_some_and(|first| is_tcp(first)) { &labels[1..] } else { labels };
         let other = match place {
             [dc] if dc.eq_ignore_ascii_case("dc") => None,
             _ => datacenter(place)?.filter(foreign),
@@ -286,6 +315,8 @@ mod tests {
             Subject::Node(name) => format!("node {name}"),
             Subject::Service { name, tag: None } => format!("service {name}"),
             Subject::Service { name, tag: Some(tag) } => format!("service {name} tag {tag}"),
+            Subject::Port { name, tag: None, port } => format!("service {name} port {port}"),
+            Subject::Port { name, tag: Some(tag), port } => format!("service {name} tag {tag} port {port}"),
             Subject::Address(address) => format!("addr {address}"),
             Subject::Reverse(address) => format!("reverse {address}"),
             Subject::Connect(name) => format!("connect {name}"),
@@ -372,6 +403,29 @@ mod tests {
             (".", "outside"),
         ] {
             check(name, RecordType::A, expected);
+        }
+    }
+
+    #[test]
+    fn a_port_is_named_after_the_service() {
+        for (name, expected) in [
+            ("api.service.GRPC.Port.consul.", "service api port grpc"),
+            ("v1.api.service.grpc.port.dc2.consul.", "service api tag v1 port grpc in dc2"),
+            ("_api._tcp.service.grpc.port.dc2.dc.consul.", "service api port grpc in dc2"),
+            ("api.service.dc2.dc.grpc.port.alt.consul.", "service api port grpc in dc2 alt"),
+            ("_api._tcp.grpc.port.consul.", "service api port grpc"),
+            ("api.service.query.port.consul.", "service api port query"),
+            ("port.service.port.port.consul.", "service port port port"),
+            ("service.grpc.port.consul.", "above"),
+            ("grpc.port.dc2.consul.", "above in dc2"),
+            ("port.consul.", "above"),
+            ("v1.port.service.consul.", "service port tag v1"),
+            ("api.service.port.consul.", "service api in port"),
+            ("api.service.port.dc.consul.", "service api in port"),
+            ("api.service.a.port.b.port.consul.", "bad"),
+            ("n1.node.grpc.port.consul.", "bad"),
+        ] {
+            check(name, RecordType::SRV, expected);
         }
     }
 

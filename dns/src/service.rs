@@ -14,10 +14,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 pub(crate) fn service(ask: &Ask<'_>, name: &str, tag: Option<&str>, rng: &mut impl FnMut(u64) -> u64) -> Answer {
-    let asked = query::instances(ask.store, name).filter(|instance| tag.is_none_or(|tag| has_tag(instance, tag)));
+    let instances = || query::instances(ask.store, name).filter(|instance| port(ask, instance).is_some());
+    let asked = instances().filter(|instance| tag.is_none_or(|tag| has_tag(instance, tag)));
     let answer = healthy(ask, name, asked, rng);
     let is_above = |tag: &str| {
-        let mut tags = query::instances(ask.store, name).filter(|instance| is_healthy(ask, instance));
+        let mut tags = instances().filter(|instance| is_healthy(ask, instance));
         tags.any(|instance| instance.service.tags.iter().any(|below| is_below(below, tag)))
     };
     if answer.code == ResponseCode::NXDomain && tag.is_some_and(is_above) { ask.no_data() } else { answer }
@@ -110,6 +111,12 @@ fn answer(ask: &Ask<'_>, instances: &mut [Instance], ttl: u32, rng: &mut impl Fn
     if answer.answers.is_empty() { ask.no_data() } else { answer }
 }
 
+/// The port that was asked for, if the instance has it.
+fn port(ask: &Ask<'_>, instance: &Instance) -> Option<u16> {
+    let Some(name) = ask.port else { return Some(instance.service.port) };
+    instance.service.extension.ports.iter().find(|named| named.name.eq_ignore_ascii_case(name)).map(|named| named.port)
+}
+
 /// Consul compares tags case-blind, as DNS names are.
 fn has_tag(instance: &Instance, tag: &str) -> bool {
     instance.service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
@@ -196,12 +203,15 @@ fn by_name(ask: &Ask<'_>, instances: &mut [Instance], ttl: u32, rng: &mut impl F
         && let Some(instance) = draw(&mut rest, rng)
     {
         let service = &instance.service;
-        if !given.insert((instance.node.name.as_str(), service.address.as_str(), service.port)) {
+        let Some(port) = port(ask, instance) else { continue };
+        if !given.insert((instance.node.name.as_str(), service.address.as_str(), port)) {
             continue;
         }
         let Some((target, beside)) = target(ask, instance, ttl, &mut told) else { continue };
-        let wan = service.tagged_addresses.get("wan").filter(|wan| ask.translates() && wan.port != 0);
-        let data = SRV::new(1, instance.weight(), wan.map_or(service.port, |wan| wan.port), target);
+        // The WAN address stands for the default port only.
+        let wan =
+            service.tagged_addresses.get("wan").filter(|wan| ask.translates() && wan.port != 0 && port == service.port);
+        let data = SRV::new(1, instance.weight(), wan.map_or(port, |wan| wan.port), target);
         answer.answers.push(Record::from_rdata(ask.owner.clone(), ttl, RData::SRV(data)));
         answer.additionals.extend(beside);
         if ask.settings.enable_additional_node_meta_txt

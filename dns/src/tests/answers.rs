@@ -344,3 +344,20 @@ fn ttls_are_configured() {
         &["NXDOMAIN aa", "ns consul. 5 SOA ns.consul. hostmaster.consul. 1000 1 2 3 5"],
     );
 }
+
+#[test]
+fn a_named_port_selects_the_healthy_instances_that_have_it() {
+    let fixture = "
+        node n1 10.0.0.1
+        node n2 10.0.0.2
+        service n1 a api 8080 port=http:8080 port=gRPC:9090
+        service n2 b api 8080 tags=old
+        service n2 c api 8081 port=http:8081 port=grpc:9091 check=critical
+    ";
+    let srv = "api.service.grpc.port.consul. 0 SRV 1 1 9090 n1.node.dc1.consul.";
+    check(fixture, "api.service.grpc.port.consul. SRV", &["NOERROR aa", srv, "ad n1.node.dc1.consul. 0 A 10.0.0.1"]);
+    check(fixture, "api.service.grpc.port.consul. A", &["NOERROR aa", "api.service.grpc.port.consul. 0 A 10.0.0.1"]);
+    check(fixture, "api.service.admin.port.consul. SRV", &["NXDOMAIN aa", "ns $SOA"]);
+    check(fixture, "old.api.service.grpc.port.consul. SRV", &["NXDOMAIN aa", "ns $SOA"]);
+    check(fixture, "grpc.port.consul. A", &["NOERROR aa", "ns $SOA"]);
+}

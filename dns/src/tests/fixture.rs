@@ -5,7 +5,7 @@ use crate::message::{Outcome, Transport, respond};
 use crate::source::{Source, Unavailable};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
-use lictor_catalog::model::{Extension, Locality, ServiceQuery, Template, Ttl, Weights};
+use lictor_catalog::model::{Extension, Locality, ServicePort, ServiceQuery, Template, Ttl, Weights};
 use lictor_catalog::store::Scope;
 use lictor_catalog::{
     Check, Command, Entry, Index, Node, Outcome as Applied, PreparedCommand, PreparedQuery, Register, Service, Status,
@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 /// Lines: `node NAME ADDRESS [meta=KEY:VALUE]… [tagged=NETWORK:ADDRESS]…`, `check NODE STATUS`, and
 /// `service NODE ID NAME PORT [addr=…] [tags=a,b] [check=STATUS] [weights=PASSING/WARNING]
-/// [zone=ZONE]`, and
+/// [zone=ZONE] [port=NAME:PORT]…`, and
 /// `query NAME SERVICE [tags=a,!b] [near=NODE] [ttl=SECONDS] [template=REGEXP]`.
 pub(crate) fn catalog(text: &str) -> Store {
     let mut store = Store::default();
@@ -90,6 +90,10 @@ fn register(words: &[&str]) -> Register {
             let weights = weights.unwrap_or_default();
             let zone = Some(option("zone")).filter(|zone| !zone.is_empty());
             let locality = zone.map(|zone| Locality { region: "r".to_owned(), zone });
+            let ports = options("port").into_iter().map(|text| {
+                let (name, number) = pair(&text, ':');
+                ServicePort { name, port: number.parse().expect("a port"), default: number == *port }
+            });
             let service = Service {
                 node: (*node).into(),
                 id: (*id).into(),
@@ -98,7 +102,7 @@ fn register(words: &[&str]) -> Register {
                 address: option("addr"),
                 tags: tags(words),
                 weights,
-                extension: Extension { locality, ports: Vec::new() },
+                extension: Extension { locality, ports: ports.collect() },
                 ..Service::default()
             };
             let checks = options("check").into_iter().map(|word| Check {
