@@ -89,7 +89,7 @@ pub struct Question {
     sent: Metadata,
     /// The header of the reply.
     metadata: Metadata,
-    query: Query,
+    pub(crate) query: Query,
     pub(crate) asked: Asked,
     edns: Option<Edns>,
     /// Whether the client takes signatures (DO).

@@ -249,7 +249,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
             }
             Recursion::Hosts(answer, hosts) => {
                 let look_up = hosts.into_iter().map(async |host| {
-                    let found = self.resolver.addresses(&host, recursors, now).await;
+                    let found = self.resolver.addresses(&host, question.query.query_type(), recursors, now).await;
                     (host, found)
                 });
                 question.complete(answer, join_all(look_up).await, settings, out);

@@ -177,16 +177,49 @@ impl Resolver {
         Some((**reply).clone())
     }
 
-    /// The records that lead to the addresses of a host.
-    pub(super) async fn addresses(&self, host: &Name, settings: &settings::Recursors, now: u32) -> Vec<Record> {
+    /// The records that lead to the addresses of a host, for a query of type `kind`. The second family is looked up only
+    /// if the host has no address of the first.
+    pub(super) async fn addresses(
+        &self,
+        host: &Name,
+        kind: RecordType,
+        settings: &settings::Recursors,
+        now: u32,
+    ) -> Vec<Record> {
+        let families: &[RecordType] = match kind {
+            RecordType::A => &[RecordType::A],
+            // Consul gives the IPv4 addresses for every type.
+            RecordType::AAAA => &[RecordType::AAAA, RecordType::A],
+            _ => &[RecordType::A, RecordType::AAAA],
+        };
+        let mut records = Vec::new();
+        for &family in families {
+            // The client does not wait for a second timeout.
+            let Some(found) = self.look_up(host, family, settings, now).await else { break };
+            records = found;
+            if records.iter().any(|record| record.record_type() == family) {
+                break;
+            }
+        }
+        records
+    }
+
+    /// `None` if no recursor responds.
+    async fn look_up(
+        &self,
+        host: &Name,
+        kind: RecordType,
+        settings: &settings::Recursors,
+        now: u32,
+    ) -> Option<Vec<Record>> {
         let mut message = Message::query();
         message.metadata.recursion_desired = true;
-        message.add_query(Query::query(host.clone(), RecordType::A));
+        message.add_query(Query::query(host.clone(), kind));
         let mut reply = self.ask(&message, Transport::Udp, settings, now).await;
         if reply.as_ref().is_some_and(|reply| reply.metadata.truncation) {
             reply = self.ask(&message, Transport::Tcp, settings, now).await;
         }
-        reply.map(|reply| reply.answers).unwrap_or_default()
+        reply.map(|reply| reply.answers)
     }
 
     fn flight(&self, key: &Key) -> Arc<Flight> {

@@ -5,7 +5,7 @@ use crate::server::{Server, TCP_MAX, bind};
 use crate::source::{Source, Unavailable};
 use crate::{Recursors, Settings};
 use hickory_proto::op::{Message, ResponseCode};
-use hickory_proto::rr::rdata::{A, PTR};
+use hickory_proto::rr::rdata::{A, AAAA, PTR};
 use hickory_proto::rr::{Name, RData, RecordType};
 use lictor_catalog::Store;
 use lictor_catalog::store::Scope;
@@ -223,4 +223,37 @@ fn recursors_are_asked_for_what_is_outside_the_domain() {
         }
     }
     assert!(broken.stop() > 0 && works.stop() > 0);
+}
+
+#[test]
+fn a_host_name_is_resolved_in_the_family_of_the_query() {
+    let recursor = NameServer::start(|_, question| {
+        let query = &question.queries[0];
+        let answers = match (query.name().to_ascii().as_str(), query.query_type()) {
+            ("both.example.", RecordType::A) => vec![(300, RData::A(A::new(192, 0, 2, 1)))],
+            (_, RecordType::AAAA) => vec![(300, RData::AAAA(AAAA::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)))],
+            _ => Vec::new(),
+        };
+        Some(reply(question, ResponseCode::NoError, answers))
+    });
+    let recursors = Recursors { servers: vec![recursor.address], random: false, timeout: Duration::from_secs(5) };
+    let store =
+        catalog("node n1 six.example\nservice n1 a six 80 addr=six.example\nservice n1 b both 80 addr=both.example");
+    served(Settings { recursors, ..Settings::default() }, Whole(store), |address| {
+        for (name, kind, records) in [
+            ("six.service", "AAAA", "CNAME six.example.\nsix.example. 0 AAAA 2001:db8::1"),
+            ("six.service", "SRV", "SRV 1 1 80 six.example.\nad six.example. 0 AAAA 2001:db8::1"),
+            ("six.service", "A", "CNAME six.example."),
+            ("n1.node", "AAAA", "CNAME six.example.\nsix.example. 300 AAAA 2001:db8::1"),
+            ("both.service", "AAAA", "CNAME both.example.\nboth.example. 0 AAAA 2001:db8::1"),
+            ("both.service", "SRV", "SRV 1 1 80 both.example.\nad both.example. 0 A 192.0.2.1"),
+        ] {
+            let response = over_udp(address, &question(&format!("{name}.consul. {kind}")).to_vec().unwrap());
+            assert_eq!(
+                written(&Message::from_vec(&response).unwrap()),
+                format!("NOERROR aa\n{name}.consul. 0 {records}")
+            );
+        }
+    });
+    recursor.stop();
 }
