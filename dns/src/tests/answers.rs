@@ -361,3 +361,19 @@ fn a_named_port_selects_the_healthy_instances_that_have_it() {
     check(fixture, "old.api.service.grpc.port.consul. SRV", &["NXDOMAIN aa", "ns $SOA"]);
     check(fixture, "grpc.port.consul. A", &["NOERROR aa", "ns $SOA"]);
 }
+
+#[test]
+fn a_ptr_record_has_the_ttl_of_its_node_or_service() {
+    let service_ttl = [("db".to_owned(), Duration::from_secs(5))].into();
+    let settings = Settings { node_ttl: Duration::from_secs(7), service_ttl, ..Settings::default() };
+    let fixture = "node n1 10.0.0.1\nservice n1 db db 80 addr=10.0.0.2";
+    for (name, record) in [("1.0.0.10.in-addr.arpa.", "7 PTR n1.node"), ("2.0.0.10.in-addr.arpa.", "5 PTR db.service")]
+    {
+        check_with(
+            &settings,
+            fixture,
+            &format!("{name} PTR"),
+            &["NOERROR aa", &format!("{name} {record}.dc1.consul.")],
+        );
+    }
+}
