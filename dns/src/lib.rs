@@ -8,6 +8,9 @@
 mod ages;
 mod alias;
 pub mod answer;
+#[cfg(any(test, feature = "malformed"))]
+#[doc(hidden)]
+pub mod fixture;
 pub mod message;
 pub mod name;
 mod node;

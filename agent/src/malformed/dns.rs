@@ -1,13 +1,13 @@
 //! Malformed DNS queries, and answers with arbitrary registered names and addresses.
 
-use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
-use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::op::Message;
+use hickory_proto::rr::RecordType;
 use lictor_base::malformed::{Seeds, Verdict};
 use lictor_catalog::model::ServiceAddress;
-use lictor_catalog::store::Scope;
 use lictor_catalog::{Command, Entry, Index, Node, Register, Service, Store};
+use lictor_dns::Settings;
+use lictor_dns::fixture::{Whole, query};
 use lictor_dns::message::{Outcome, Transport, respond};
-use lictor_dns::{Settings, Source, Unavailable};
 
 /// A query over UDP and over TCP. The reply, if any, decodes, carries the query's id, fits its transport and the size
 /// that the client accepts, and is not answered itself.
@@ -70,15 +70,7 @@ pub(super) fn messages() -> Seeds {
 }
 
 fn question(name: &str, kind: RecordType, size: Option<u16>) -> Option<Vec<u8>> {
-    let mut message = Message::new(7, MessageType::Query, OpCode::Query);
-    message.metadata.recursion_desired = true;
-    message.add_query(Query::query(Name::from_ascii(name).ok()?, kind));
-    if let Some(size) = size {
-        let mut edns = Edns::new();
-        edns.set_max_payload(size);
-        message.set_edns(edns);
-    }
-    message.to_vec().ok()
+    query(name, kind, size)?.to_vec().ok()
 }
 
 /// A registration as lines: service, node, node address, service address, tag, key and value of metadata. Whatever they
@@ -133,25 +125,6 @@ pub(super) fn catalog(bytes: &[u8]) -> Verdict {
         }
     }
     if accepted { Ok(()) } else { Err("no name that DNS can ask for".to_owned()) }
-}
-
-/// A source with the whole catalog.
-struct Whole(Store);
-
-impl Source for Whole {
-    type Held = Box<Store>;
-
-    fn load(&self, _: &Scope) -> Result<Option<Box<Store>>, Unavailable> {
-        Ok(Some(Box::new(self.0.clone())))
-    }
-
-    async fn fetch(&self, _: Scope) -> Result<Box<Store>, Unavailable> {
-        Err(Unavailable)
-    }
-
-    fn now_unix(&self) -> u32 {
-        1000
-    }
 }
 
 /// A recursor's response to the query with id 7 for the address of `a.`.

@@ -1,12 +1,11 @@
 //! A catalog written down as text, and replies written out as text.
 
 use crate::Settings;
+pub(crate) use crate::fixture::Whole;
 use crate::message::{Outcome, Transport, respond};
-use crate::source::{Source, Unavailable};
-use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::{Name, RData, Record, RecordType};
+use hickory_proto::op::{Message, MessageType, OpCode, ResponseCode};
+use hickory_proto::rr::{RData, Record};
 use lictor_catalog::model::{Extension, Locality, ServicePort, ServiceQuery, Template, Ttl, Weights};
-use lictor_catalog::store::Scope;
 use lictor_catalog::{
     Check, Command, Entry, Index, Node, Outcome as Applied, PreparedCommand, PreparedQuery, Register, Service, Status,
     Store,
@@ -120,38 +119,11 @@ fn register(words: &[&str]) -> Register {
     }
 }
 
-/// A source that has it all, at second 1000.
-pub(crate) struct Whole(pub(crate) Store);
-
-impl Source for Whole {
-    type Held = Box<Store>;
-
-    fn load(&self, _: &Scope) -> Result<Option<Box<Store>>, Unavailable> {
-        Ok(Some(Box::new(self.0.clone())))
-    }
-
-    async fn fetch(&self, _: Scope) -> Result<Box<Store>, Unavailable> {
-        Err(Unavailable)
-    }
-
-    fn now_unix(&self) -> u32 {
-        1000
-    }
-}
-
 /// `NAME TYPE [size]`: with a size, the client speaks EDNS.
 pub(crate) fn question(text: &str) -> Message {
     let words: Vec<&str> = text.split_whitespace().collect();
-    let mut message = Message::new(7, MessageType::Query, OpCode::Query);
-    message.metadata.recursion_desired = true;
-    let kind: RecordType = words[1].parse().expect("a type");
-    message.add_query(Query::query(Name::from_ascii(words[0]).expect("a name"), kind));
-    if let Some(size) = words.get(2) {
-        let mut edns = Edns::new();
-        edns.set_max_payload(size.parse().expect("a size"));
-        message.set_edns(edns);
-    }
-    message
+    let size = words.get(2).map(|size| size.parse().expect("a size"));
+    crate::fixture::query(words[0], words[1].parse().expect("a type"), size).expect("a name")
 }
 
 /// The bytes of the reply, and the decoded reply. The RNG always returns 0.
