@@ -26,6 +26,6 @@ mod terminating;
 mod tests;
 mod tls;
 
-pub use request::{BadRequest, Decoder, Request};
+pub use request::{BadRequest, Decoder, Request, frame};
 pub use resources::Resources;
 pub use session::{Rejection, Session};

@@ -71,7 +71,7 @@ impl Decoder {
 }
 
 /// A message in gRPC's framing.
-pub(crate) fn frame(message: &impl Message) -> Bytes {
+pub fn frame(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut framed = Vec::with_capacity(PREFIX + length);
     framed.put_u8(0);

@@ -2,7 +2,6 @@
 
 use super::stream::authority;
 use super::{Shared, failed};
-use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::{Ping, RecvStream};
 use http::{HeaderMap, Request};
 use lictor_local::checks::{Outcome, TlsOptions};
@@ -88,7 +87,8 @@ impl Shared {
             let (requests, connection) = h2::client::handshake(stream).await?;
             let answer = async {
                 let (response, mut body) = requests.ready().await?.send_request(request, false)?;
-                body.send_data(asked(service), true)?;
+                // prost encodes a string as a message with that field 1, which is a `HealthCheckRequest`.
+                body.send_data(lictor_xds::frame(&service.to_owned()), true)?;
                 let (head, body) = response.await?.into_parts();
                 let (message, trailers) = read(body).await?;
                 Ok(judged(&head.headers, &message, &trailers))
@@ -103,27 +103,6 @@ impl Shared {
         };
         ask.await.unwrap_or_else(|error: h2::Error| failed("gRPC check", "", &error))
     }
-}
-
-/// A `HealthCheckRequest` as a message of gRPC.
-fn asked(service: &str) -> Bytes {
-    let mut request = BytesMut::new();
-    if !service.is_empty() {
-        request.put_u8(0x0a);
-        let mut length = service.len();
-        while length > 0x7f {
-            request.put_u8(length as u8 | 0x80);
-            length >>= 7;
-        }
-        request.put_u8(length as u8);
-        request.put_slice(service.as_bytes());
-    }
-    let mut message = BytesMut::with_capacity(request.len() + 5);
-    // Not compressed.
-    message.put_u8(0);
-    message.put_u32(u32::try_from(request.len()).unwrap_or(u32::MAX));
-    message.put(request);
-    message.freeze()
 }
 
 async fn read(mut body: RecvStream) -> Result<(Vec<u8>, HeaderMap), h2::Error> {
