@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A watch keeps its last good value through every error, so a proxy works on without its agent or the servers. The
-//! crate has no I/O and needs no particular runtime.
+//! crate has no I/O and needs no particular runtime. The sidecar and the commands use its types for the HTTP API too.
 
 mod agent;
 mod assembly;
@@ -21,7 +21,7 @@ mod snapshot;
 mod tests;
 mod watch;
 
-pub use agent::{Agent, DEFAULT_POLICY_HEADER, Request, Response};
+pub use agent::{Agent, AgentError, DEFAULT_POLICY_HEADER, Request, Response};
 pub use assembly::{Incomplete, Source};
 pub use data::{Data, Health, Instance, Instances, Leaf, Registration, Roots, TaggedAddress};
 pub use follow::follow;

@@ -1,8 +1,9 @@
 //! The resources of the HTTP API that proxies read: their requests, and how their responses are decoded.
 
-use crate::agent::{Request, Response};
+use crate::agent::{DEFAULT_POLICY_HEADER, Request, Response, escape};
 use crate::data::{Data, HealthEntry, Instances, Leaf, Roots};
 use crate::intentions::Intentions;
+use http::Method;
 use lictor_catalog::mesh::{Chain, ChainOverrides, Intention};
 use lictor_catalog::query::qualified_name;
 use lictor_notation::weak;
@@ -75,36 +76,31 @@ impl Resource {
     }
 
     fn local_request(&self) -> Request {
-        let get = |path, name: &str| Request { path, name: name.to_owned(), ..Request::default() };
+        let get = |path: &str, name: &str| Request::new(Method::GET, path, name);
         match self {
             // Without the parameter, an agent that has no server would omit the defaults, which may restrict traffic.
-            Self::Registration(id) => {
-                Request { query: vec![("merge-central-config", String::new())], ..get("/v1/agent/service/", id) }
-            }
+            Self::Registration(id) => get("/v1/agent/service/", id).query("merge-central-config", ""),
             Self::Roots => get("/v1/agent/connect/ca/roots", ""),
             Self::Leaf(service) => get("/v1/agent/connect/ca/leaf/", service),
-            Self::Intentions(service) => Request {
-                query: vec![("by", "destination".to_owned()), ("name", qualified_name(service))],
-                ..get("/v1/connect/intentions/match", "")
-            },
+            Self::Intentions(service) => get("/v1/connect/intentions/match", "")
+                .query("by", "destination")
+                .query("name", qualified_name(service)),
             Self::Chain { service, overrides, datacenter } => {
                 let overrides = Some(overrides).filter(|overrides| **overrides != ChainOverrides::default());
                 let body = overrides.map(|overrides| serde_json::json!(overrides).to_string().into_bytes());
                 let query = datacenter.iter().map(|name| ("compile-dc", name.clone())).collect();
-                Request { body: body.unwrap_or_default(), query, ..get("/v1/discovery-chain/", service) }
+                let method = if body.is_some() { Method::POST } else { Method::GET };
+                Request { method, body: body.unwrap_or_default(), query, ..get("/v1/discovery-chain/", service) }
             }
             Self::Instances { service, filter, connect, .. } => Request {
                 query: (!filter.is_empty()).then(|| ("filter", filter.clone())).into_iter().collect(),
                 ..get(if *connect { "/v1/health/connect/" } else { "/v1/health/service/" }, service)
             },
-            Self::Query(name, _) => {
-                Request { suffix: "/execute", query: vec![("connect", "true".to_owned())], ..get("/v1/query/", name) }
-            }
+            Self::Query(name, _) => get(&format!("/v1/query/{}/execute", escape(name)), "").query("connect", true),
             Self::Services => get("/v1/catalog/services", ""),
-            Self::MeshGateways(_) => Request {
-                query: vec![("filter", r#"ServiceKind == "mesh-gateway""#.to_owned())],
-                ..get("/v1/catalog/services", "")
-            },
+            Self::MeshGateways(_) => {
+                get("/v1/catalog/services", "").query("filter", r#"ServiceKind == "mesh-gateway""#)
+            }
             Self::Datacenters => get("/v1/catalog/datacenters", ""),
             Self::ResolverEntries => get("/v1/config/service-resolver", ""),
             Self::MeshEntry => get("/v1/config/mesh/mesh", ""),
@@ -133,7 +129,10 @@ impl Resource {
                     .remove(&qualified_name(service))
                     .ok_or_else(|| format!("{service:?} is missing in the response"))?;
                 let list: Vec<Intention> = decode(&list.unwrap_or_default().into())?;
-                Data::Intentions(Arc::new(Intentions::new(list, response.allows_by_default)))
+                Data::Intentions(Arc::new(Intentions::new(
+                    list,
+                    response.header(DEFAULT_POLICY_HEADER) == Some("allow"),
+                )))
             }
             Self::Chain { .. } => {
                 #[derive(Deserialize)]

@@ -1,5 +1,6 @@
 use super::*;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
+use http::HeaderMap;
 use lictor_base::rng::Rng;
 use serde_json::{Value, json};
 use std::cell::RefCell;
@@ -16,15 +17,15 @@ struct Script {
 }
 
 impl Agent for Script {
-    async fn send(&self, request: Request) -> Result<Response, String> {
+    async fn send(&self, request: Request) -> Result<Response, AgentError> {
         let index = request.query.into_iter().find(|(key, _)| *key == "index");
         self.indexes.borrow_mut().push(index.map(|(_, index)| index));
         let Some((status, index, body)) = self.responses.borrow_mut().pop_front() else {
             return std::future::pending().await;
         };
-        let index = index.to_string();
-        let response = Response::new(status, body.to_string(), |name| (name == "x-consul-index").then_some(&*index));
-        if status == 0 { Err("unreachable".to_owned()) } else { Ok(response) }
+        let response =
+            Response::new(status, HeaderMap::new(), body.to_string()).with_header("x-consul-index", &index.to_string());
+        if status == 0 { Err(AgentError::Unavailable("unreachable".to_owned())) } else { Ok(response) }
     }
 
     async fn sleep(&self, _: Duration) {}
@@ -141,12 +142,12 @@ impl Api {
                 let request = resource.request();
                 let datacenter = request.query.iter().find(|(key, _)| *key == "dc");
                 let suffix = datacenter.map(|(_, name)| format!("?dc={name}")).unwrap_or_default();
-                let current = self.0.borrow().get(&(request.escaped_path() + &suffix)).cloned();
+                let current = self.0.borrow().get(&(request.path + &suffix)).cloned();
                 if std::mem::replace(&mut last, current.clone()) == current {
                     return Poll::Pending;
                 }
                 Poll::Ready(current.map(|(status, body)| match status {
-                    200 => resource.decode(&Response::new(200, body.to_string(), |_| None)).unwrap(),
+                    200 => resource.decode(&Response::new(200, HeaderMap::new(), body.to_string())).unwrap(),
                     404 => Data::Missing,
                     _ => Data::Refused("denied".into()),
                 }))

@@ -1,6 +1,6 @@
 //! Follows one resource with blocking queries.
 
-use crate::agent::{Agent, Request, Response};
+use crate::agent::{Agent, AgentError, Request, Response};
 use crate::data::Data;
 use crate::resource::Resource;
 use futures_util::future::{Either, select};
@@ -27,7 +27,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// After an outage or a restore, agents need some time to register their instances again. An empty list is ignored for
 /// this many polls.
 const RECOVERY_POLLS: u32 = 20;
-const ERROR_TEXT_MAX: usize = 1024;
 
 /// The values of a resource, each different from the one before. Errors are logged and retried; the stream never ends.
 pub fn watch<A: Agent>(agent: A, resource: Resource, rng: Rng) -> impl Stream<Item = Data> {
@@ -71,7 +70,7 @@ impl<A: Agent> Watch<A> {
                 let key = if matches!(self.resource, Resource::Registration(_)) { "hash" } else { "index" };
                 request.query.extend([(key, version.clone()), ("wait", WAIT.to_owned())]);
             }
-            let response = self.send(request).await;
+            let response = self.send(request).await.map_err(|error| error.to_string());
             let data = response.and_then(|response| self.accept(response)).unwrap_or_else(|error| self.fail(error));
             if let Some(data) = data.filter(|data| self.last.as_ref() != Some(data)) {
                 return self.last.insert(data).clone();
@@ -84,39 +83,37 @@ impl<A: Agent> Watch<A> {
         self.last.is_none() && self.resource.depends_on_wan()
     }
 
-    async fn send(&mut self, request: Request) -> Result<Response, String> {
+    async fn send(&mut self, request: Request) -> Result<Response, AgentError> {
         if !self.is_awaited() {
             return self.agent.send(request).await;
         }
         match select(pin!(self.agent.send(request)), pin!(self.agent.sleep(WAN_TIMEOUT))).await {
             Either::Left((response, _)) => response,
-            Either::Right(_) => Err(format!("there is no response after {WAN_TIMEOUT:?}")),
+            Either::Right(_) => Err(AgentError::Unavailable(format!("there is no response after {WAN_TIMEOUT:?}"))),
         }
     }
 
     fn accept(&mut self, response: Response) -> Result<Option<Data>, String> {
         let has_value = !matches!(self.last, None | Some(Data::Missing | Data::Refused(_)));
-        let reason = || {
-            let text = String::from_utf8_lossy(&response.body[..response.body.len().min(ERROR_TEXT_MAX)]);
-            format!("the agent responded {} ({})", response.status, text.trim())
-        };
+        let version =
+            response.header("x-consul-contenthash").or_else(|| response.header("x-consul-index")).map(str::to_owned);
         let data = match response.status {
             200 => self.resource.decode(&response)?,
             // A proxy that has been deregistered still has its listeners, so it must still get its intentions.
-            404 if has_value && matches!(self.resource, Resource::Registration(_)) => return Err(reason()),
+            404 if has_value && matches!(self.resource, Resource::Registration(_)) => return Err(response.reason()),
             404 => Data::Missing,
             400 | 403 if !has_value => {
                 (self.version, self.delay) = (None, self.backoff.delay(&mut self.rng));
-                return Ok(Some(Data::Refused(reason().into())));
+                return Ok(Some(Data::Refused(response.reason().into())));
             }
-            _ => return Err(reason()),
+            _ => return Err(response.reason()),
         };
         if self.error.take().is_some() {
             tracing::info!("reading {} works again", self.resource);
         }
         self.backoff = BACKOFF;
         let index = |version: &Option<String>| version.as_ref()?.parse::<u64>().ok();
-        if index(&response.version) < index(&self.version) {
+        if index(&version) < index(&self.version) {
             self.recovery_polls = RECOVERY_POLLS;
         }
         let is_emptied = match (&data, &self.last) {
@@ -130,7 +127,7 @@ impl<A: Agent> Watch<A> {
             return Ok(None);
         }
         self.recovery_polls = 0;
-        (self.version, self.delay) = match (&self.resource, &data, response.version) {
+        (self.version, self.delay) = match (&self.resource, &data, version) {
             (Resource::Query(..) | Resource::Datacenters, ..) => (None, SLOW_POLL_INTERVAL),
             (Resource::MeshGateways(_), Data::Names(names), version) => {
                 (version, if names.is_empty() { SLOW_POLL_INTERVAL } else { GATEWAY_NAMES_INTERVAL })

@@ -1,6 +1,6 @@
 //! Follows the instances of each upstream with blocking queries.
 
-use crate::agent::{Agent, AgentError, Request, Retry, knows_leader};
+use crate::agent::{Retry, knows_leader};
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
 use crate::proxy::Proxy;
@@ -10,13 +10,13 @@ use http::Method;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
 use lictor_catalog::model::CheckId;
+use lictor_mesh::{Agent, AgentError, Request};
 use lictor_runtime::os::clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
-use tokio::time::sleep;
 
 /// With the agent's jitter, this stays within a request's timeout.
 const WAIT: &str = "50s";
@@ -139,8 +139,8 @@ async fn fetch(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<Li
     request = if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) };
     let response = agent.send(request).await?.success()?;
     let mut listing = Listing {
-        index: response.index.unwrap_or_default().max(LOWEST_INDEX),
-        filtered: response.filtered,
+        index: response.index().unwrap_or_default().max(LOWEST_INDEX),
+        filtered: response.is_filtered(),
         ..Listing::default()
     };
     for entry in response.json::<Vec<Entry>>()? {
@@ -199,7 +199,7 @@ pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
                 retry.failed(error)
             }
         };
-        sleep(delay).await;
+        agent.sleep(delay).await;
     }
 }
 
@@ -215,7 +215,7 @@ pub(crate) async fn apply_zone(agent: &impl Agent, settings: &Settings, proxy: &
             Ok(zone) => return proxy.set_zone(zone),
             // A plain balancer needs `agent:read` for this, and works without it.
             Err(AgentError::Denied { .. }) if is_final => return,
-            Err(_) => sleep(Duration::from_secs(1)).await,
+            Err(_) => agent.sleep(Duration::from_secs(1)).await,
         }
     }
 }
@@ -234,6 +234,8 @@ async fn zone(agent: &impl Agent, settings: &Settings) -> Result<String, AgentEr
 #[cfg(test)]
 mod tests {
     use super::*;
+    use http::HeaderMap;
+    use lictor_mesh::Response;
 
     fn entry(service: &Value, checks: &[(&str, &str)]) -> Value {
         let mut fields = json!({"Address": "", "Port": 80, "Meta": null, "Weights": {"Passing": 5, "Warning": 2}});
@@ -274,14 +276,16 @@ mod tests {
     }
 
     impl Agent for Script<'_> {
-        async fn send(&self, _: Request<'_>) -> Result<crate::Response, AgentError> {
+        async fn send(&self, _: Request) -> Result<Response, AgentError> {
             self.sizes.send(self.upstream.size()).unwrap();
             let Some(response) = self.responses.borrow_mut().next() else { return std::future::pending().await };
             let (index, count) = response.ok_or_else(|| AgentError::Unavailable("away".to_owned()))?;
             let entries: Value = (1..=count).map(|port| entry(&json!({"Port": port}), &[])).collect();
-            let body = entries.to_string().into_bytes();
-            Ok(crate::Response { status: 200, body, index: Some(index), ..crate::Response::default() })
+            Ok(Response::new(200, HeaderMap::new(), entries.to_string())
+                .with_header("x-consul-index", &index.to_string()))
         }
+
+        async fn sleep(&self, _: Duration) {}
     }
 
     #[tokio::test]

@@ -24,7 +24,6 @@ mod startup;
 mod supervisor;
 mod upstream;
 
-pub use agent::{Agent, AgentError, Request, Response};
 pub use definition::{ConnectOptions, Definition, DefinitionError, ServiceOptions};
 pub use error::Error;
 #[cfg(feature = "malformed")]
@@ -32,6 +31,7 @@ pub use mesh::malformed;
 pub use settings::{MeshProxy, Protocol, Settings, UpstreamError, UpstreamSpec};
 
 use futures_util::future::{join, join_all};
+use lictor_mesh::Agent;
 use lictor_runtime::os::limits::OpenFiles;
 use mesh::Mesh;
 use program::Program;
@@ -68,11 +68,7 @@ impl Sidecar {
     ///
     /// # Errors
     /// When the agent refuses the token or the service, the program cannot be started, or `agent_exit` has resolved.
-    pub async fn run<A: Agent + lictor_mesh::Agent>(
-        &self,
-        agent: &A,
-        agent_exit: impl Future<Output = String>,
-    ) -> Result<u8, Error> {
+    pub async fn run<A: Agent>(&self, agent: &A, agent_exit: impl Future<Output = String>) -> Result<u8, Error> {
         let agent_exit = pin!(agent_exit);
         let mut events = Events::new(agent_exit)?;
         let (settings, preferred) = (&self.settings, self.proxy.preferred_upstreams());

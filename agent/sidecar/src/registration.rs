@@ -1,9 +1,11 @@
 //! Keeps the agent's registration in line with the program's phase.
 
-use crate::agent::{Agent, AgentError, Request, Retry};
+use crate::agent::Retry;
 use crate::definition::Definition;
 use http::Method;
 use lictor_catalog::model::CheckId;
+use lictor_local::Refused;
+use lictor_mesh::{Agent, AgentError, Request};
 use serde::Deserialize;
 use serde_json::json;
 use std::cell::Cell;
@@ -142,7 +144,12 @@ impl<'a, A: Agent> Registration<'a, A> {
         self.remove_previous().await?;
         self.was_sent = true;
         let request = Request::new(Method::PUT, "/v1/agent/service/register", "");
-        self.agent.send(request.query("replace-existing-checks", true).json(&self.service.body)).await?.success()?;
+        let response = self.agent.send(request.query("replace-existing-checks", true).json(&self.service.body)).await?;
+        // Consul reports this mistake of the client as 500.
+        if response.body == Refused::RemoteScriptsDisabled.to_string() {
+            return Err(AgentError::Invalid(response.reason()));
+        }
+        response.success()?;
         (self.is_current, self.is_healthy) = (true, None);
         tracing::info!("registered {:?} as an instance of {:?}", self.service.id, self.service.name);
         Ok(())

@@ -1,6 +1,6 @@
 //! Finds mistakes before the program starts.
 
-use crate::agent::{Agent, AgentError, knows_leader};
+use crate::agent::knows_leader;
 use crate::definition::Definition;
 use crate::discovery;
 use crate::error::Error;
@@ -8,6 +8,7 @@ use crate::registration::Registration;
 use crate::settings::Settings;
 use crate::upstream::Upstream;
 use futures_util::future::join_all;
+use lictor_mesh::{Agent, AgentError};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::Arc;

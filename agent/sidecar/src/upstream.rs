@@ -1,6 +1,5 @@
 //! The state of one upstream, shared by the proxy's threads, the discovery and the metrics.
 
-use crate::agent::AgentError;
 use crate::balancer::{Address, Balancer, MemberId, Outcome, RetryBudget};
 use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
@@ -8,6 +7,7 @@ use crate::proxy::{Connector, Endpoint};
 use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_mesh::AgentError;
 use lictor_runtime::os::clock;
 use lictor_runtime::os::lack::Seldom;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -85,9 +85,9 @@ pub(super) fn get_from_all<T: DeserializeOwned>(
 ) -> Result<(T, String), ClientError> {
     let answer = client.ask(Method::GET, path, query, Vec::new())?;
     if answer.status != 200 {
-        return Err(answer.refused());
+        return Err(answer.into());
     }
-    let missing = answer.headers.get(MISSING).and_then(|names| names.to_str().ok());
+    let missing = answer.header(MISSING);
     let warning = missing
         .map(|names| format!("Warning: datacenters that did not respond are left out: {}\n", names.replace(',', ", ")));
     Ok((client.parse(&answer.body)?, warning.unwrap_or_default()))

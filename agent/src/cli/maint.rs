@@ -5,10 +5,11 @@ use super::format::{self, Format};
 use super::table::printable;
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgMatches, Command};
-use client::{Answer, Client};
+use client::Client;
 use lictor_base::nearest::nearest;
 use lictor_catalog::model::{CheckId, NODE_MAINTENANCE};
 use lictor_config::flags::switch;
+use lictor_mesh::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -138,12 +139,12 @@ struct Listing {
 }
 
 fn look(client: &Client) -> Result<Listing, Failure> {
-    let read = |answer: Answer| {
+    let read = |answer: Response| {
         if answer.status != 200 {
-            return Err(answer.refused());
+            return Err(answer.into());
         }
         let checks: BTreeMap<String, Check> = client.parse(&answer.body)?;
-        Ok(Listing { found: out(checks.into_values()), is_filtered: answer.filtered })
+        Ok(Listing { found: out(checks.into_values()), is_filtered: answer.is_filtered() })
     };
     let answer = client.ask(reqwest::Method::GET, "/v1/agent/checks", &[], Vec::new());
     answer.and_then(read).map_err(Failure::doing("Error querying Consul agent"))

@@ -5,7 +5,7 @@ use super::format::{self, Format};
 use super::table::{self, Tone};
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgMatches, Command};
-use lictor_api::forward::troubles::PATH;
+use lictor_api::forward::troubles::{COMPLETED, PATH};
 use lictor_api::http::wire::WireTrouble;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -20,10 +20,10 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(super) async fn read(client: &Client) -> Result<Vec<WireTrouble>, ClientError> {
     let answer = client.send(reqwest::Method::GET, PATH, &[], Vec::new()).await?;
     if answer.status != 200 {
-        return Err(answer.refused());
+        return Err(answer.into());
     }
     let mut troubles: Vec<WireTrouble> = client.parse(&answer.body)?;
-    if !answer.has_conditions {
+    if answer.header(COMPLETED).is_none() {
         let output =
             "The agent is of an earlier release, which reports neither its own problems nor what a token hides.";
         let remedy = "Upgrade and restart the agent.";

@@ -3,11 +3,12 @@
 
 use super::child::{self, Ended, Program, outcome};
 use super::client;
-use super::client::{Answer, Client, ClientError, escape};
+use super::client::{Client, ClientError, escape};
 use super::terminal;
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_config::flags::switch;
+use lictor_mesh::Response;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::fmt::Display;
@@ -142,8 +143,8 @@ pub(super) struct Seen {
 
 impl Seen {
     /// Takes an answer. Returns its payload if that differs from the last one.
-    fn news(&mut self, form: Form, answer: &Answer) -> Result<Option<String>, serde_json::Error> {
-        let index = answer.index.unwrap_or_default();
+    fn news(&mut self, form: Form, answer: &Response) -> Result<Option<String>, serde_json::Error> {
+        let index = answer.index().unwrap_or_default();
         // After a server was reset, indexes start again.
         self.index = if index < self.index { 0 } else { index };
         let payload = match form {
@@ -161,8 +162,8 @@ impl Seen {
                 None => return Ok(None),
             },
         };
-        let was_filtered = std::mem::replace(&mut self.filtered, answer.filtered);
-        if self.payload.as_ref() == Some(&payload) && (form != Form::List || was_filtered == answer.filtered) {
+        let was_filtered = std::mem::replace(&mut self.filtered, answer.is_filtered());
+        if self.payload.as_ref() == Some(&payload) && (form != Form::List || was_filtered == answer.is_filtered()) {
             return Ok(None);
         }
         self.payload = Some(payload.clone());
@@ -285,7 +286,7 @@ pub(super) async fn next(
     }
 }
 
-pub(super) async fn poll(client: &Client, wanted: &Wanted, index: u64, pretty: bool) -> Result<Answer, ClientError> {
+pub(super) async fn poll(client: &Client, wanted: &Wanted, index: u64, pretty: bool) -> Result<Response, ClientError> {
     let mut query = wanted.query.clone();
     if index > 0 {
         query.extend([("index", index.to_string()), ("wait", WAIT.to_owned())]);
@@ -295,7 +296,7 @@ pub(super) async fn poll(client: &Client, wanted: &Wanted, index: u64, pretty: b
     }
     let answer = client.send(reqwest::Method::GET, &wanted.path, &query, Vec::new()).await?;
     let missing = answer.status == 404 && answer.body.is_empty() && matches!(wanted.form, Form::Key | Form::Keys);
-    if answer.status == 200 || missing { Ok(answer) } else { Err(answer.refused()) }
+    if answer.status == 200 || missing { Ok(answer) } else { Err(answer.into()) }
 }
 
 #[cfg(test)]
@@ -347,21 +348,13 @@ mod tests {
         }
     }
 
-    fn answer(status: u16, index: u64, body: &str) -> Answer {
-        Answer {
-            headers: http::HeaderMap::new(),
-            status,
-            body: body.as_bytes().to_vec(),
-            index: Some(index),
-            missing_rule: None,
-            filtered: false,
-            has_conditions: false,
-        }
+    fn answer(status: u16, index: u64, body: &str) -> Response {
+        Response::new(status, http::HeaderMap::new(), body.to_owned()).with_header("x-consul-index", &index.to_string())
     }
 
     #[track_caller]
-    fn news(seen: &mut Seen, form: Form, answer: &Answer, expected: Option<&str>) {
-        assert_eq!(seen.news(form, answer).expect("JSON").as_deref(), expected, "{answer:?}");
+    fn news(seen: &mut Seen, form: Form, answer: &Response, expected: Option<&str>) {
+        assert_eq!(seen.news(form, answer).expect("JSON").as_deref(), expected);
     }
 
     #[test]

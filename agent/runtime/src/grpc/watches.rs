@@ -5,7 +5,7 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use lictor_api::call::{Call, Method, Params};
 use lictor_api::forward::Host as _;
 use lictor_catalog::model::Secret;
-use lictor_mesh::{Agent, Data, Request, Resource, Response};
+use lictor_mesh::{Agent, AgentError, Data, Request, Resource, Response};
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,13 +19,14 @@ struct Api {
 }
 
 impl Agent for Api {
-    async fn send(&self, request: Request) -> Result<Response, String> {
+    async fn send(&self, request: Request) -> Result<Response, AgentError> {
         let mut params = Params::default();
         request.query.iter().for_each(|(name, value)| params.push(*name, value));
-        let call = Call::new(Method::parse(request.method()), request.escaped_path(), params);
+        let call = Call::new(Method::parse(request.method.as_str()), request.path, params);
         let call = Call { token: self.token.clone(), body: request.body.into(), ..call };
         let reply = self.dispatcher.serve(call).await;
-        Ok(Response::new(reply.status, reply.body.clone(), |name| reply.header(name)))
+        let response = Response::new(reply.status, http::HeaderMap::new(), reply.body);
+        Ok(reply.headers.iter().fold(response, |response, (name, value)| response.with_header(name, value)))
     }
 
     async fn sleep(&self, span: Duration) {

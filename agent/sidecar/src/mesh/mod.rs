@@ -19,13 +19,13 @@ mod routes;
 mod snapshots;
 mod targets;
 
-use crate::agent::{Agent, knows_leader};
+use crate::agent::knows_leader;
 use crate::error::Error;
 use crate::proxy::{Credentials, Material, Parameters, Proxy};
 use crate::settings::{MeshProxy, Settings};
 use futures_util::StreamExt as _;
 use lictor_catalog::mesh::TlsParameters;
-use lictor_mesh::{Incomplete, Leaf, Role, Snapshot};
+use lictor_mesh::{Agent, Incomplete, Leaf, Role, Snapshot};
 use lictor_runtime::os::clock;
 use listeners::Listeners;
 use snapshots::Snapshots;
@@ -53,7 +53,7 @@ pub(crate) struct Mesh<'a> {
 
 impl<'a> Mesh<'a> {
     pub(crate) fn new(
-        agent: &'a impl lictor_mesh::Agent,
+        agent: &'a impl Agent,
         source: &'a MeshProxy,
         settings: &'a Settings,
         proxy: &'a Proxy,

@@ -1,6 +1,7 @@
 //! Why a request has failed.
 
 use super::TIMEOUT;
+use lictor_mesh::Response;
 use lictor_pki::{describe, tls_error};
 use rustls::CertificateError;
 use std::error::Error as _;
@@ -37,6 +38,13 @@ pub(crate) enum ClientError {
     Form { address: String, cause: String },
     #[error("{option}: {problem}")]
     Option { option: &'static str, problem: String },
+}
+
+impl From<Response> for ClientError {
+    fn from(response: Response) -> Self {
+        let body = String::from_utf8_lossy(&response.body).trim_end().to_owned();
+        Self::Status { status: response.status, body, missing_rule: response.missing_rule() }
+    }
 }
 
 impl ClientError {

@@ -11,6 +11,7 @@ use super::progress::Progress;
 use contents::Contents;
 use error::failure;
 use lictor_base::cause::cause;
+use lictor_mesh::Response;
 use lictor_runtime::http::local::LocalApi;
 use options::renamed;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -38,22 +39,6 @@ pub(crate) fn escape(path: &str) -> String {
         segment => Cow::from(utf8_percent_encode(segment, PATH)),
     });
     escaped.collect()
-}
-
-/// Status and body of an answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
-    pub(crate) status: u16,
-    pub(crate) body: Vec<u8>,
-    /// `X-Consul-Index`.
-    pub(crate) index: Option<u64>,
-    /// `X-Lictor-Missing-Rule`.
-    pub(crate) missing_rule: Option<String>,
-    /// `X-Consul-Results-Filtered-By-ACLs`.
-    pub(crate) filtered: bool,
-    /// `X-Lictor-Conditions`.
-    pub(crate) has_conditions: bool,
-    pub(crate) headers: http::HeaderMap,
 }
 
 /// How a followed answer ended.
@@ -114,7 +99,7 @@ impl Client {
         path: &str,
         query: &[(&str, String)],
         body: Vec<u8>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Response, ClientError> {
         self.block_on(self.send(method, path, query, body))
     }
 
@@ -125,7 +110,7 @@ impl Client {
         path: &str,
         query: &[(&str, String)],
         body: Vec<u8>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Response, ClientError> {
         let address = self.options.address();
         let request =
             self.request(method, path, query).body(body).build().map_err(|error| failure(&address, &error))?;
@@ -136,11 +121,6 @@ impl Client {
                 .map_err(|error| ClientError::Broken { address: "this agent".to_owned(), cause: cause(&error) })?,
             None => self.http.execute(request).await.map_err(|error| failure(&address, &error))?,
         };
-        let status = response.status().as_u16();
-        let index = response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
-        let missing_rule = missing_rule(&response);
-        let filtered = response.headers().get("x-consul-results-filtered-by-acls").is_some_and(|value| value == "true");
-        let has_conditions = response.headers().contains_key(lictor_api::forward::troubles::COMPLETED);
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|error| failure(&address, &error))? {
             if body.len() + chunk.len() > BODY_MAX {
@@ -150,7 +130,7 @@ impl Client {
             body.extend_from_slice(&chunk);
         }
         let headers = std::mem::take(response.headers_mut());
-        Ok(Answer { status, body, index, missing_rule, filtered, has_conditions, headers })
+        Ok(Response::new(response.status().as_u16(), headers, body))
     }
 
     /// Sends a GET whose answer is read piece by piece, without a timeout.
@@ -258,7 +238,7 @@ impl Client {
         body: Vec<u8>,
     ) -> Result<Vec<u8>, ClientError> {
         let answer = self.ask(method, path, query, body)?;
-        if answer.status == 200 { Ok(answer.body) } else { Err(answer.refused()) }
+        if answer.status == 200 { Ok(answer.body.into()) } else { Err(answer.into()) }
     }
 
     /// A GET whose answer is JSON.
@@ -299,25 +279,13 @@ impl Client {
     }
 }
 
-impl Answer {
-    pub(crate) fn refused(&self) -> ClientError {
-        let body = String::from_utf8_lossy(&self.body).trim_end().to_owned();
-        ClientError::Status { status: self.status, body, missing_rule: self.missing_rule.clone() }
-    }
-}
-
-fn missing_rule(response: &reqwest::Response) -> Option<String> {
-    response.headers().get("x-lictor-missing-rule")?.to_str().ok().map(str::to_owned)
-}
-
 /// The response, if its status is 200.
 async fn succeeded(response: reqwest::Response) -> Result<reqwest::Response, ClientError> {
     if response.status() == 200 {
         return Ok(response);
     }
-    let (status, missing_rule) = (response.status().as_u16(), missing_rule(&response));
-    let body = response.text().await.unwrap_or_default().trim_end().to_owned();
-    Err(ClientError::Status { status, body, missing_rule })
+    let headers = response.headers().clone();
+    Err(Response::new(response.status().as_u16(), headers, response.bytes().await.unwrap_or_default()).into())
 }
 
 #[cfg(test)]

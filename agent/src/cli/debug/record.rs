@@ -114,7 +114,7 @@ impl Recorder<'_> {
 
     async fn ask(&self, path: &str) -> Result<Vec<u8>, ClientError> {
         let answer = self.client.send(reqwest::Method::GET, path, &[("pretty", String::new())], Vec::new()).await?;
-        if answer.status == 200 { Ok(answer.body) } else { Err(answer.refused()) }
+        if answer.status == 200 { Ok(answer.body.into()) } else { Err(answer.into()) }
     }
 
     /// Captures the metrics at each interval, as a sequence of JSON objects.

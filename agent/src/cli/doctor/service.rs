@@ -80,9 +80,9 @@ impl Catalog {
         let path = format!("/v1/health/service/{}", client::escape(name));
         let answer = client.ask(reqwest::Method::GET, &path, &[("stale", String::new())], Vec::new())?;
         if answer.status != 200 {
-            return Err(answer.refused());
+            return Err(answer.into());
         }
-        Ok(Self { instances: client.parse(&answer.body)?, is_filtered: answer.filtered })
+        Ok(Self { instances: client.parse(&answer.body)?, is_filtered: answer.is_filtered() })
     }
 
     /// The number of SRV records that DNS should have. It merges instances with the same address.

@@ -126,7 +126,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     };
     if !is_on(matches, "watch") {
         let may_hide = may_hide().map_err(Failure::doing("Error reading the caller's permissions"))?;
-        return render(&first.body, first.filtered || may_hide);
+        return render(&first.body, first.is_filtered() || may_hide);
     }
     let mut seen = Seen::default();
     let mut last = None;

@@ -77,7 +77,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         404 if json && (on("keys") || on("recurse")) => Ok(format::json(&[(); 0])),
         404 if on("keys") || on("recurse") => Ok(Output::default()),
         404 => Err(Failure::Refused(format!("Error! No key exists at: {key}"))),
-        _ => Err(doing()(answer.refused())),
+        _ => Err(doing()(answer.into())),
     }
 }
 

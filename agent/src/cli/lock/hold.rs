@@ -2,7 +2,8 @@
 //! to give it back. Starts no program and prints nothing.
 
 use super::slots::{Conflict, Holding, Request, Row, Slots};
-use crate::cli::client::{Answer, Client, ClientError, escape};
+use crate::cli::client::{Client, ClientError, escape};
+use lictor_mesh::Response;
 use reqwest::Method;
 use serde::Deserialize;
 use std::pin::Pin;
@@ -208,7 +209,7 @@ impl<'a> Holder<'a> {
         }
         let answer = self.ask(method, &format!("/v1/kv/{}", escape(&key)), &query, &body).await?;
         let rows: Vec<Row> = if answer.status == 404 { Vec::new() } else { self.client.parse(&answer.body)? };
-        let index = answer.index.unwrap_or_default();
+        let index = answer.index().unwrap_or_default();
         // After servers were reset, indexes start again.
         Ok((self.slots.read(&rows)?, if index < seen { 0 } else { index }))
     }
@@ -227,7 +228,7 @@ impl<'a> Holder<'a> {
         path: &str,
         query: &[(&str, String)],
         body: &[u8],
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Response, ClientError> {
         let mut failures = 0;
         loop {
             let answer = self.client.send(method.clone(), path, query, body.to_vec()).await.and_then(accepted);
@@ -241,10 +242,10 @@ impl<'a> Holder<'a> {
 }
 
 /// Accepts 200, and a 404 that means that there is no such key.
-fn accepted(answer: Answer) -> Result<Answer, ClientError> {
+fn accepted(answer: Response) -> Result<Response, ClientError> {
     match answer.status {
         200 => Ok(answer),
         404 if answer.body.is_empty() => Ok(answer),
-        _ => Err(answer.refused()),
+        _ => Err(answer.into()),
     }
 }

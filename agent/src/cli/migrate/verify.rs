@@ -297,7 +297,7 @@ fn get<T: serde::de::DeserializeOwned>(
 ) -> Result<Option<T>, ClientError> {
     let answer = client.ask(reqwest::Method::GET, path, query, Vec::new())?;
     match answer.status {
-        200 | 404 if answer.filtered => Err(ClientError::Option {
+        200 | 404 if answer.is_filtered() => Err(ClientError::Option {
             option: "-token",
             problem: "it cannot read all of them; use a management token".to_owned(),
         }),
@@ -305,7 +305,7 @@ fn get<T: serde::de::DeserializeOwned>(
         401 if answer.body.starts_with(b"ACL support disabled") => Ok(None),
         404 => Ok(None),
         500 if answer.body.ends_with(b"Connect must be enabled in order to use this endpoint") => Ok(None),
-        _ => Err(answer.refused()),
+        _ => Err(answer.into()),
     }
 }
 

@@ -5,14 +5,14 @@ mod flags;
 
 pub(crate) use flags::{Flags, arguments, check_flags, proxy_flags};
 
-use super::client::{self, Client};
+use super::client::Client;
 use super::verb::{Failure, Output, World};
 use clap::ArgMatches;
 use embedded::AgentConfig;
+use lictor_mesh::{Agent, AgentError, Request, Response};
 use lictor_runtime::embedded::EmbeddedAgent;
 use lictor_runtime::telemetry::log;
-use lictor_sidecar::{Agent, AgentError, Request, Response, Sidecar};
-use reqwest::Method;
+use lictor_sidecar::Sidecar;
 use std::time::Duration;
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
@@ -58,38 +58,21 @@ impl AgentClient<'_> {
             None => std::future::pending().await,
         }
     }
-
-    /// Unless the embedded agent has its port, another agent might respond there.
-    async fn check_running(&self) -> Result<(), String> {
-        match self.embedded {
-            Some(agent) if !agent.is_running().await => Err("the embedded agent does not run".to_owned()),
-            _ => Ok(()),
-        }
-    }
 }
 
 impl Agent for AgentClient<'_> {
-    async fn send(&self, request: Request<'_>) -> Result<Response, AgentError> {
-        self.check_running().await.map_err(AgentError::Unavailable)?;
-        let Request { method, path, name, query, body } = request;
-        let path = format!("{path}{}", client::escape(name));
-        match self.client.send(method, &path, &query, body).await {
-            Ok(client::Answer { status, body, index, missing_rule, filtered, .. }) => {
-                Ok(Response { status, body, index, filtered, missing_rule })
-            }
+    async fn send(&self, request: Request) -> Result<Response, AgentError> {
+        // Unless the embedded agent has its port, another agent might respond there.
+        if let Some(agent) = self.embedded
+            && !agent.is_running().await
+        {
+            return Err(AgentError::Unavailable("the embedded agent does not run".to_owned()));
+        }
+        match self.client.send(request.method, &request.path, &request.query, request.body).await {
+            Ok(response) => Ok(response),
             Err(error) if error.is_temporary() => Err(AgentError::Unavailable(error.to_string())),
             Err(error) => Err(AgentError::Invalid(error.to_string())),
         }
-    }
-}
-
-impl lictor_mesh::Agent for AgentClient<'_> {
-    async fn send(&self, request: lictor_mesh::Request) -> Result<lictor_mesh::Response, String> {
-        self.check_running().await?;
-        let method = Method::from_bytes(request.method().as_bytes()).map_err(|error| error.to_string())?;
-        let sent = self.client.send(method, &request.escaped_path(), &request.query, request.body).await;
-        let client::Answer { status, body, headers, .. } = sent.map_err(|error| error.to_string())?;
-        Ok(lictor_mesh::Response::new(status, body, |name| headers.get(name)?.to_str().ok()))
     }
 
     async fn sleep(&self, span: Duration) {

@@ -111,6 +111,6 @@ impl<'a> Registration<'a> {
 
     async fn put(&self, path: &str, body: &Value) -> Result<(), ClientError> {
         let response = self.client.send(Method::PUT, path, &[], body.to_string().into_bytes()).await?;
-        if response.status == 200 { Ok(()) } else { Err(response.refused()) }
+        if response.status == 200 { Ok(()) } else { Err(response.into()) }
     }
 }
