@@ -146,7 +146,7 @@ impl Instance {
 /// An element of the response of `health/service`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct HealthEntry {
+pub struct HealthEntry {
     node: Node,
     service: Service,
     checks: Option<Vec<Check>>,
@@ -192,8 +192,8 @@ struct Check {
 }
 
 impl HealthEntry {
-    /// `None` if it has no port. As in Consul, an instance in another datacenter is reached at its tagged address `wan`.
-    pub(crate) fn into_instance(self, is_remote: bool) -> Option<Instance> {
+    /// Its port may be 0. As in Consul, an instance in another datacenter is reached at its tagged address `wan`.
+    pub fn into_instance(self, is_remote: bool) -> Instance {
         let Self { node, service, checks } = self;
         let wan =
             service.tagged_addresses.filter(|_| is_remote).and_then(|mut all| all.remove("wan")).unwrap_or_default();
@@ -209,13 +209,13 @@ impl HealthEntry {
         });
         let health = health.max().unwrap_or(Health::Passing);
         let weight = |weights: Weights| if health == Health::Warning { weights.warning } else { weights.passing };
-        (port != 0).then(|| Instance {
+        Instance {
             host: host.trim_matches(['[', ']']).to_owned(),
             port,
             health,
             weight: service.weights.map_or(1, weight),
             zone: service.locality.unwrap_or_default().zone,
             meta: service.meta.unwrap_or_default(),
-        })
+        }
     }
 }

@@ -23,7 +23,7 @@ mod watch;
 
 pub use agent::{Agent, AgentError, DEFAULT_POLICY_HEADER, Request, Response};
 pub use assembly::{Incomplete, Source};
-pub use data::{Data, Health, Instance, Instances, Leaf, Registration, Roots, TaggedAddress};
+pub use data::{Data, Health, HealthEntry, Instance, Instances, Leaf, Registration, Roots, TaggedAddress};
 pub use follow::follow;
 pub use intentions::Intentions;
 pub use resource::{Remote, Resource};

@@ -174,7 +174,8 @@ impl Resource {
 
 /// Sorted, since prepared queries shuffle their results.
 fn instances(entries: Vec<HealthEntry>, is_remote: bool) -> Instances {
-    let mut instances: Vec<_> = entries.into_iter().filter_map(|entry| entry.into_instance(is_remote)).collect();
+    let mut instances: Vec<_> = entries.into_iter().map(|entry| entry.into_instance(is_remote)).collect();
+    instances.retain(|instance| instance.port != 0);
     instances.sort();
     instances.into()
 }

@@ -9,10 +9,8 @@ use crate::upstream::Upstream;
 use http::Method;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
-use lictor_catalog::model::CheckId;
-use lictor_mesh::{Agent, AgentError, Request};
+use lictor_mesh::{Agent, AgentError, Health, HealthEntry, Request};
 use lictor_runtime::os::clock;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -51,72 +49,18 @@ impl Listing {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Entry {
-    node: Node,
-    service: Service,
-    checks: Vec<Check>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Node {
-    address: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Service {
-    address: String,
-    port: u16,
-    weights: Weights,
-    meta: Option<BTreeMap<String, String>>,
-    locality: Option<Locality>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Weights {
-    passing: u16,
-    warning: u16,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Locality {
-    zone: String,
-}
-
-#[derive(Deserialize)]
-struct Check {
-    #[serde(rename = "CheckID")]
-    id: CheckId,
-    #[serde(rename = "Status")]
-    status: String,
-}
-
-impl Entry {
-    /// The instance, or why it gets no traffic. As in DNS, an instance with a warning is used.
-    fn into_instance(self, listen: SocketAddr) -> Result<Instance, &'static str> {
-        let Self { node, service, checks } = self;
-        let has = |status: &str| checks.iter().any(|check| check.status == status);
-        let weight = if has("warning") { service.weights.warning } else { service.weights.passing };
-        let host = if service.address.is_empty() { node.address } else { service.address };
-        let address = Address { host: host.trim_matches(['[', ']']).to_owned(), port: service.port };
-        if checks.iter().any(|check| check.id.is_maintenance()) {
-            Err("in maintenance")
-        } else if has("critical") {
-            Err("critical")
-        } else if weight == 0 {
-            Err("with weight 0")
-        } else if address.port == 0 {
-            Err("without a port")
-        } else if is_own_listener(&address, listen) {
-            Err("at the upstream's own address")
-        } else {
-            let slow_start = service.meta.and_then(|meta| parse_duration(meta.get(SLOW_START_KEY)?).ok());
-            let zone = service.locality.map(|locality| locality.zone).unwrap_or_default();
+/// The instance for the balancer, or why it gets no traffic. As in DNS, an instance with a warning is used.
+fn usable(instance: lictor_mesh::Instance, listen: SocketAddr) -> Result<Instance, &'static str> {
+    let lictor_mesh::Instance { host, port, health, weight, zone, meta } = instance;
+    let address = Address { host, port };
+    match health {
+        Health::Maintenance => Err("in maintenance"),
+        Health::Critical => Err("critical"),
+        _ if weight == 0 => Err("with weight 0"),
+        _ if port == 0 => Err("without a port"),
+        _ if is_own_listener(&address, listen) => Err("at the upstream's own address"),
+        Health::Passing | Health::Warning => {
+            let slow_start = meta.get(SLOW_START_KEY).and_then(|text| parse_duration(text).ok());
             Ok(Instance { address, weight, zone, slow_start })
         }
     }
@@ -143,8 +87,8 @@ async fn fetch(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<Li
         filtered: response.is_filtered(),
         ..Listing::default()
     };
-    for entry in response.json::<Vec<Entry>>()? {
-        match entry.into_instance(spec.listen) {
+    for entry in response.json::<Vec<HealthEntry>>()? {
+        match usable(entry.into_instance(false), spec.listen) {
             Ok(instance) => listing.instances.push(instance),
             Err(reason) => *listing.excluded.entry(reason).or_default() += 1,
         }
@@ -246,7 +190,10 @@ mod tests {
 
     fn instance(service: Value, checks: &[(&str, &str)]) -> Result<Instance, &'static str> {
         let entry = entry(&service, checks);
-        serde_json::from_value::<Entry>(entry).unwrap().into_instance("127.0.0.1:9000".parse().unwrap())
+        usable(
+            serde_json::from_value::<HealthEntry>(entry).unwrap().into_instance(false),
+            "127.0.0.1:9000".parse().unwrap(),
+        )
     }
 
     #[test]
