@@ -6,16 +6,13 @@ use crate::resource::Resource;
 use futures_util::future::{Either, select};
 use futures_util::stream::{self, Stream};
 use lictor_base::backoff::Backoff;
+use lictor_base::cursor::Cursor;
 use lictor_base::rng::Rng;
 use std::pin::pin;
 use std::time::Duration;
 
 /// With the agent's jitter, this stays within a request's timeout.
 const WAIT: &str = "50s";
-/// Bounds the rate of queries for a resource that changes constantly.
-const QUERY_INTERVAL: Duration = Duration::from_millis(20);
-/// For responses that cannot be blocked on.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// For prepared queries and the list of datacenters, which never block.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Finding the names of mesh gateways costs the servers a pass over the catalog, and the names hardly ever change.
@@ -34,9 +31,9 @@ pub fn watch<A: Agent>(agent: A, resource: Resource, rng: Rng) -> impl Stream<It
         agent,
         resource,
         rng,
-        backoff: BACKOFF,
-        delay: Duration::ZERO,
-        version: None,
+        cursor: Cursor::new(BACKOFF),
+        min_delay: Duration::ZERO,
+        hash: None,
         last: None,
         error: None,
         recovery_polls: 0,
@@ -48,11 +45,11 @@ struct Watch<A> {
     agent: A,
     resource: Resource,
     rng: Rng,
-    backoff: Backoff,
+    cursor: Cursor,
     /// Before the next request.
-    delay: Duration,
-    /// What the next request blocks on.
-    version: Option<String>,
+    min_delay: Duration,
+    /// What a registration blocks on, instead of an index.
+    hash: Option<String>,
     last: Option<Data>,
     /// The error that was last logged, until a request succeeds.
     error: Option<String>,
@@ -62,13 +59,16 @@ struct Watch<A> {
 impl<A: Agent> Watch<A> {
     async fn next(&mut self) -> Data {
         loop {
-            if !self.delay.is_zero() {
-                self.agent.sleep(self.delay).await;
+            let delay = self.cursor.delay().max(std::mem::take(&mut self.min_delay));
+            if !delay.is_zero() {
+                self.agent.sleep(delay).await;
             }
             let mut request = self.resource.request();
-            if let Some(version) = &self.version {
-                let key = if matches!(self.resource, Resource::Registration(_)) { "hash" } else { "index" };
-                request.query.extend([(key, version.clone()), ("wait", WAIT.to_owned())]);
+            if let Some(index) = self.cursor.index() {
+                request = match &self.hash {
+                    Some(hash) => request.query("hash", hash).query("wait", WAIT),
+                    None => request.query("index", index).query("wait", WAIT),
+                };
             }
             let response = self.send(request).await.map_err(|error| error.to_string());
             let data = response.and_then(|response| self.accept(response)).unwrap_or_else(|error| self.fail(error));
@@ -95,15 +95,13 @@ impl<A: Agent> Watch<A> {
 
     fn accept(&mut self, response: Response) -> Result<Option<Data>, String> {
         let has_value = !matches!(self.last, None | Some(Data::Missing | Data::Refused(_)));
-        let version =
-            response.header("x-consul-contenthash").or_else(|| response.header("x-consul-index")).map(str::to_owned);
         let data = match response.status {
             200 => self.resource.decode(&response)?,
             // A proxy that has been deregistered still has its listeners, so it must still get its intentions.
             404 if has_value && matches!(self.resource, Resource::Registration(_)) => return Err(response.reason()),
             404 => Data::Missing,
             400 | 403 if !has_value => {
-                (self.version, self.delay) = (None, self.backoff.delay(&mut self.rng));
+                self.cursor.fail(&mut self.rng);
                 return Ok(Some(Data::Refused(response.reason().into())));
             }
             _ => return Err(response.reason()),
@@ -111,9 +109,16 @@ impl<A: Agent> Watch<A> {
         if self.error.take().is_some() {
             tracing::info!("reading {} works again", self.resource);
         }
-        self.backoff = BACKOFF;
-        let index = |version: &Option<String>| version.as_ref()?.parse::<u64>().ok();
-        if index(&version) < index(&self.version) {
+        let index = match self.resource {
+            Resource::Query(..) | Resource::Datacenters => None,
+            Resource::Registration(_) => {
+                self.hash = response.header("x-consul-contenthash").map(str::to_owned);
+                // Hashes have no order, so the cursor gets a constant.
+                (self.hash.is_some() && data != Data::Missing).then_some(1)
+            }
+            _ => response.index(),
+        };
+        if self.cursor.advance(index) {
             self.recovery_polls = RECOVERY_POLLS;
         }
         let is_emptied = match (&data, &self.last) {
@@ -123,17 +128,14 @@ impl<A: Agent> Watch<A> {
         };
         if is_emptied && self.recovery_polls > 0 {
             self.recovery_polls -= 1;
-            (self.version, self.delay) = (None, POLL_INTERVAL);
+            self.cursor.advance(None);
             return Ok(None);
         }
         self.recovery_polls = 0;
-        (self.version, self.delay) = match (&self.resource, &data, version) {
-            (Resource::Query(..) | Resource::Datacenters, ..) => (None, SLOW_POLL_INTERVAL),
-            (Resource::MeshGateways(_), Data::Names(names), version) => {
-                (version, if names.is_empty() { SLOW_POLL_INTERVAL } else { GATEWAY_NAMES_INTERVAL })
-            }
-            (Resource::Registration(_), Data::Missing, _) | (_, _, None) => (None, POLL_INTERVAL),
-            (_, _, version) => (version, QUERY_INTERVAL),
+        self.min_delay = match (&self.resource, &data) {
+            (Resource::MeshGateways(_), Data::Names(names)) if !names.is_empty() => GATEWAY_NAMES_INTERVAL,
+            (Resource::Query(..) | Resource::Datacenters | Resource::MeshGateways(_), _) => SLOW_POLL_INTERVAL,
+            _ => Duration::ZERO,
         };
         Ok(Some(data))
     }
@@ -144,9 +146,7 @@ impl<A: Agent> Watch<A> {
             tracing::warn!("reading {} fails and is retried: {error}", self.resource);
             self.error = Some(error);
         }
-        // The next server may have a lower index, as in a rebuilt cluster, so the next query must not wait.
-        (self.version, self.delay) = (None, self.backoff.delay(&mut self.rng));
-        self.recovery_polls = RECOVERY_POLLS;
+        self.cursor.fail(&mut self.rng);
         refusal
     }
 }

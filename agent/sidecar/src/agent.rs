@@ -2,6 +2,7 @@
 
 use http::Method;
 use lictor_base::backoff::Backoff;
+use lictor_base::cursor::Cursor;
 use lictor_base::rng::Rng;
 use lictor_mesh::{Agent, AgentError, Request};
 use lictor_runtime::os::clock;
@@ -15,7 +16,7 @@ pub(crate) async fn knows_leader(agent: &impl Agent) -> bool {
 /// Backoff for requests to the agent. An error is logged when it first appears.
 pub(crate) struct Retry {
     task: String,
-    backoff: Backoff,
+    pub(crate) cursor: Cursor,
     rng: Rng,
     error: Option<AgentError>,
 }
@@ -24,7 +25,7 @@ impl Retry {
     const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
     pub(crate) fn new(task: String) -> Self {
-        Self { task, backoff: Self::BACKOFF, rng: Rng::new(clock::now().0), error: None }
+        Self { task, cursor: Cursor::new(Self::BACKOFF), rng: Rng::new(clock::now().0), error: None }
     }
 
     /// Returns the delay before the next attempt.
@@ -35,13 +36,15 @@ impl Retry {
             tracing::warn!("{} fails and is retried: {error}{note}", self.task);
             self.error = Some(error);
         }
-        self.backoff.delay(&mut self.rng)
+        self.cursor.fail(&mut self.rng);
+        self.cursor.delay()
     }
 
-    pub(crate) fn succeeded(&mut self) {
+    /// As [`Cursor::advance`].
+    pub(crate) fn succeeded(&mut self, index: Option<u64>) -> bool {
         if self.error.take().is_some() {
             tracing::info!("{} works again", self.task);
         }
-        self.backoff = Self::BACKOFF;
+        self.cursor.advance(index)
     }
 }

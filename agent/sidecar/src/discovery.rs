@@ -23,7 +23,6 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(50);
 /// After an outage or a restore, agents need some time to register their instances again. An empty list is ignored for
 /// this long.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
-const RECOVERY_QUERY_INTERVAL: Duration = Duration::from_millis(500);
 /// A query with this index is answered at once, and by the leader.
 const LOWEST_INDEX: u64 = 1;
 
@@ -119,31 +118,27 @@ pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), 
 /// Never returns. While queries fail, the upstream keeps its instances.
 pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
     let mut retry = Retry::new(format!("the lookup of {:?}", upstream.spec.to_string()));
-    let (mut index, mut was_interrupted, mut recovery_end) = (upstream.index(), false, Instant(0));
+    retry.cursor.advance(Some(upstream.index()).filter(|index| *index > 0));
+    let mut recovery_end = Instant(0);
     loop {
-        let delay = match fetch(agent, &upstream.spec, index).await {
+        let index = retry.cursor.index().unwrap_or_else(|| upstream.index().min(LOWEST_INDEX));
+        match fetch(agent, &upstream.spec, index).await {
             Ok(listing) => {
-                retry.succeeded();
-                if std::mem::take(&mut was_interrupted) || listing.index < index {
+                if retry.succeeded(Some(listing.index)) {
                     recovery_end = clock::now() + RECOVERY_TIME;
                 }
                 if listing.instances.is_empty() && upstream.size() > 0 && clock::now() < recovery_end {
-                    index = LOWEST_INDEX;
-                    RECOVERY_QUERY_INTERVAL
+                    retry.cursor.advance(None);
                 } else {
-                    index = listing.index;
                     upstream.update(listing);
-                    QUERY_INTERVAL
                 }
             }
             Err(error) => {
                 upstream.lookup_failed(&error);
-                // The next server may have a lower index, as in a rebuilt cluster, so the next query must not wait.
-                (index, was_interrupted) = (index.min(LOWEST_INDEX), true);
-                retry.failed(error)
+                retry.failed(error);
             }
-        };
-        agent.sleep(delay).await;
+        }
+        agent.sleep(retry.cursor.delay().max(QUERY_INTERVAL)).await;
     }
 }
 

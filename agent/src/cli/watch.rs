@@ -7,17 +7,19 @@ use super::client::{Client, ClientError, escape};
 use super::terminal;
 use super::verb::{Failure, Output, World};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use lictor_base::backoff::Backoff;
+use lictor_base::cursor::Cursor;
+use lictor_base::rng::Rng;
 use lictor_config::flags::switch;
 use lictor_mesh::Response;
+use lictor_runtime::os::clock;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::fmt::Display;
 use std::io::Write as _;
 use std::time::Duration;
 
-/// A failed poll is repeated after 5 s times the square of the number of consecutive failures, at most 3 minutes.
-const PAUSE: Duration = Duration::from_secs(5);
-const PAUSE_MAX: Duration = Duration::from_secs(180);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(180));
 /// How long one poll waits for a change; well below the timeout of a request.
 const WAIT: &str = "30s";
 
@@ -131,9 +133,9 @@ impl Wanted {
 }
 
 /// What was seen so far.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Seen {
-    pub(super) index: u64,
+    cursor: Cursor,
     /// Whether ACLs hid rows of the last response.
     pub(super) filtered: bool,
     /// The last payload that was passed on.
@@ -142,11 +144,18 @@ pub(super) struct Seen {
 }
 
 impl Seen {
+    pub(super) const fn new() -> Self {
+        Self { cursor: Cursor::new(BACKOFF), filtered: false, payload: None, event: None }
+    }
+
+    /// Of the last response; 0 if there is none.
+    pub(super) fn index(&self) -> u64 {
+        self.cursor.index().unwrap_or_default()
+    }
+
     /// Takes an answer. Returns its payload if that differs from the last one.
     fn news(&mut self, form: Form, answer: &Response) -> Result<Option<String>, serde_json::Error> {
-        let index = answer.index().unwrap_or_default();
-        // After a server was reset, indexes start again.
-        self.index = if index < self.index { 0 } else { index };
+        self.cursor.advance(answer.index());
         let payload = match form {
             Form::Key if answer.status == 404 => "null".to_owned(),
             Form::Keys if answer.status == 404 => "[]".to_owned(),
@@ -223,7 +232,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         Err(ClientError::Status { status, .. }) if status != 403 => {}
         Err(error) => return Err(Failure::doing("Error querying Consul agent")(error)),
     }
-    let mut seen = Seen::default();
+    let mut seen = Seen::new();
     if words.is_empty() {
         let payload = client.block_on(next(&client, &wanted, &mut seen, true, complain))?;
         return Ok(Output::line(payload));
@@ -241,7 +250,7 @@ async fn follow(client: &Client, wanted: &Wanted, program: &Program, mut seen: S
             _ = signals.next() => return Ok(Output::default()),
             payload = next(client, wanted, &mut seen, false, complain) => compact(&payload?) + "\n",
         };
-        let index = seen.index.to_string();
+        let index = seen.index().to_string();
         let ran = program.run(("CONSUL_INDEX", &index), payload.as_bytes(), &mut signals).await;
         match ran.map_err(|error| failed(&error))? {
             // A signal that stops the program also stops this process.
@@ -265,21 +274,18 @@ pub(super) async fn next(
     complain: fn(&str),
 ) -> Result<String, Failure> {
     let doing = || Failure::doing("Watch errored");
-    let mut failures = 0_u32;
     loop {
-        match poll(client, wanted, seen.index, pretty).await {
+        tokio::time::sleep(seen.cursor.delay()).await;
+        match poll(client, wanted, seen.index(), pretty).await {
             Ok(answer) => {
-                failures = 0;
                 let news = seen.news(wanted.form, &answer).map_err(|error| client.strange(&error)).map_err(doing())?;
                 if let Some(payload) = news {
                     return Ok(payload);
                 }
             }
             Err(error) if error.is_temporary() => {
-                failures += 1;
-                let pause = (PAUSE * failures.saturating_mul(failures)).min(PAUSE_MAX);
-                complain(&format!("Watch errored: {error}, retry in {}s", pause.as_secs()));
-                tokio::time::sleep(pause).await;
+                seen.cursor.fail(&mut Rng::new(clock::now().0));
+                complain(&format!("Watch errored: {error}, retry in {:.0}s", seen.cursor.delay().as_secs_f64()));
             }
             Err(error) => return Err(doing()(error)),
         }
@@ -373,29 +379,29 @@ mod tests {
 
     #[test]
     fn what_is_the_same_is_no_news() {
-        let seen = &mut Seen::default();
+        let seen = &mut Seen::new();
         news(seen, Form::Key, &answer(404, 3, ""), Some("null"));
         news(seen, Form::Key, &answer(404, 4, ""), None);
         news(seen, Form::Key, &answer(200, 5, "[{\"Key\":\"a\"}]"), Some("{\"Key\":\"a\"}"));
         news(seen, Form::Key, &answer(200, 9, "[{\"Key\":\"a\"}]"), None);
-        assert_eq!(seen.index, 9);
+        assert_eq!(seen.index(), 9);
         news(seen, Form::Key, &answer(200, 2, "[{\"Key\":\"b\"}]"), Some("{\"Key\":\"b\"}"));
-        assert_eq!(seen.index, 0, "the server was reset");
-        let seen = &mut Seen::default();
+        assert_eq!(seen.index(), 2, "the server was reset");
+        let seen = &mut Seen::new();
         news(
             seen,
             Form::Key,
             &answer(200, 1, "[\n    {\n        \"Key\": \"a\"\n    }\n]\n"),
             Some("{\n    \"Key\": \"a\"\n}"),
         );
-        let seen = &mut Seen::default();
+        let seen = &mut Seen::new();
         news(seen, Form::Keys, &answer(404, 3, ""), Some("[]"));
         assert!(seen.news(Form::Whole, &answer(200, 4, "{")).is_err());
     }
 
     #[test]
     fn events_are_handed_on_once() {
-        let seen = &mut Seen::default();
+        let seen = &mut Seen::new();
         news(seen, Form::Events, &answer(200, 1, "[]"), Some("[]"));
         news(seen, Form::Events, &answer(200, 2, "[]"), None);
         news(seen, Form::Events, &answer(200, 3, r#"[{"ID":"a"},{"ID":"b"}]"#), Some(r#"[{"ID":"a"},{"ID":"b"}]"#));

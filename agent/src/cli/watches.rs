@@ -143,7 +143,7 @@ impl Watch {
     fn run(self, mut dropped: oneshot::Receiver<()>) {
         let Self { client, wanted, handler } = self;
         let ended = client.block_on(async {
-            let mut seen = Seen::default();
+            let mut seen = Seen::new();
             loop {
                 let news = tokio::select! {
                     news = watch::next(&client, &wanted, &mut seen, false, |text| tracing::warn!("{text}")) => news,
@@ -153,7 +153,7 @@ impl Watch {
                     Ok(payload) => watch::compact(&payload) + "\n",
                     Err(failure) => break Some(failure),
                 };
-                if let Err(problem) = handler.take(&seen.index.to_string(), payload).await {
+                if let Err(problem) = handler.take(&seen.index().to_string(), payload).await {
                     tracing::error!("Failed to run watch handler: {problem}");
                 }
             }

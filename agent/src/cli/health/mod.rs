@@ -128,7 +128,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         let may_hide = may_hide().map_err(Failure::doing("Error reading the caller's permissions"))?;
         return render(&first.body, first.is_filtered() || may_hide);
     }
-    let mut seen = Seen::default();
+    let mut seen = Seen::new();
     let mut last = None;
     loop {
         let body = client.block_on(watch::next(&client, &wanted, &mut seen, false, watch::complain))?;

@@ -3,6 +3,8 @@
 
 use super::slots::{Conflict, Holding, Request, Row, Slots};
 use crate::cli::client::{Client, ClientError, escape};
+use lictor_base::backoff::Backoff;
+use lictor_base::cursor::Cursor;
 use lictor_mesh::Response;
 use reqwest::Method;
 use serde::Deserialize;
@@ -14,6 +16,7 @@ use tokio::time::{Sleep, sleep, timeout};
 const TTL: Duration = Duration::from_secs(15);
 /// Pause between a failure and the next attempt.
 const PAUSE: Duration = Duration::from_secs(1);
+const START: Cursor = Cursor::new(Backoff::new(PAUSE, PAUSE));
 /// How long one read waits for a change; well below the timeout of a request.
 const WAIT: &str = "30s";
 /// The same after a free slot was refused: the end of a lock's delay causes no change.
@@ -116,10 +119,11 @@ impl<'a> Holder<'a> {
         {
             return Err(LockError::Contender(self.slots.own_key()));
         }
-        let (mut seen, mut wait) = (0, WAIT);
+        let mut cursor = START;
+        let mut wait = WAIT;
         loop {
-            let (holding, index) = self.look(seen, wait).await?;
-            (seen, wait) = (index, WAIT);
+            let holding = self.look(&mut cursor, wait).await?;
+            wait = WAIT;
             observe(holding.value());
             // An earlier request may have taken the slot although its answer was lost.
             if self.slots.is_held(&holding) {
@@ -160,13 +164,10 @@ impl<'a> Holder<'a> {
 
     /// Watches the slot. Returns the reason why it is lost. `observe`: as for [`Holder::acquire`].
     pub(crate) async fn lost(&self, observe: impl Fn(&[u8])) -> LockError {
-        let mut seen = 0;
+        let mut cursor = START;
         loop {
-            match self.look(seen, WAIT).await {
-                Ok((holding, index)) if self.slots.is_held(&holding) => {
-                    seen = index;
-                    observe(holding.value());
-                }
+            match self.look(&mut cursor, WAIT).await {
+                Ok(holding) if self.slots.is_held(&holding) => observe(holding.value()),
                 Ok(_) => return LockError::Taken(self.slots.lock_key()),
                 Err(error) => return error,
             }
@@ -188,7 +189,7 @@ impl<'a> Holder<'a> {
 
     async fn leave(&self) -> Result<bool, LockError> {
         loop {
-            let (holding, _) = self.look(0, WAIT).await?;
+            let holding = self.look(&mut START.clone(), WAIT).await?;
             if self.slots.is_held(&holding) {
                 self.done(&self.slots.leave(&holding)).await?;
                 continue;
@@ -200,18 +201,18 @@ impl<'a> Holder<'a> {
         }
     }
 
-    /// The holders and their index. If `seen` is not 0, waits until the index differs or the wait is over.
-    async fn look(&self, seen: u64, wait: &str) -> Result<(Holding, u64), LockError> {
+    /// The holders. If the cursor has an index, waits until it differs or the wait is over.
+    async fn look(&self, cursor: &mut Cursor, wait: &str) -> Result<Holding, LockError> {
+        sleep(cursor.delay()).await;
         let Request { method, key, mut query, body } = self.slots.look();
         query.push(("consistent", String::new()));
-        if seen > 0 {
-            query.extend([("index", seen.to_string()), ("wait", wait.to_owned())]);
+        if let Some(index) = cursor.index() {
+            query.extend([("index", index.to_string()), ("wait", wait.to_owned())]);
         }
         let answer = self.ask(method, &format!("/v1/kv/{}", escape(&key)), &query, &body).await?;
         let rows: Vec<Row> = if answer.status == 404 { Vec::new() } else { self.client.parse(&answer.body)? };
-        let index = answer.index().unwrap_or_default();
-        // After servers were reset, indexes start again.
-        Ok((self.slots.read(&rows)?, if index < seen { 0 } else { index }))
+        cursor.advance(answer.index());
+        Ok(self.slots.read(&rows)?)
     }
 
     /// Sends a write, and returns whether it was applied.
