@@ -4,12 +4,13 @@
 //! the catalog that is needed, [`answer`](answer::answer) makes the answer, [`recursion`] says what other name servers must be asked
 //! for it, and the reply is cut to what the transport carries. All of it is pure but [`Ages`], which remembers when services
 //! changed, and `server`, which opens sockets, starts threads and tasks, and keeps replies.
-//!
-//! The default feature `server` enables that module. Without it, the crate depends on neither tokio nor hickory-server.
 
 mod ages;
 mod alias;
 pub mod answer;
+#[cfg(any(test, feature = "malformed"))]
+#[doc(hidden)]
+pub mod fixture;
 pub mod message;
 pub mod name;
 mod node;
@@ -17,7 +18,6 @@ mod record;
 pub mod recursion;
 mod reverse;
 mod rows;
-#[cfg(feature = "server")]
 pub mod server;
 mod servers;
 mod service;

@@ -1,6 +1,6 @@
 //! Follows the instances of each upstream with blocking queries.
 
-use crate::agent::{Agent, AgentError, Request, Retry, knows_leader};
+use crate::agent::{Retry, knows_leader};
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
 use crate::proxy::Proxy;
@@ -9,14 +9,12 @@ use crate::upstream::Upstream;
 use http::Method;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
-use lictor_catalog::model::CheckId;
+use lictor_mesh::{Agent, AgentError, Health, HealthEntry, Request};
 use lictor_runtime::os::clock;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
-use tokio::time::sleep;
 
 /// With the agent's jitter, this stays within a request's timeout.
 const WAIT: &str = "50s";
@@ -25,7 +23,6 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(50);
 /// After an outage or a restore, agents need some time to register their instances again. An empty list is ignored for
 /// this long.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
-const RECOVERY_QUERY_INTERVAL: Duration = Duration::from_millis(500);
 /// A query with this index is answered at once, and by the leader.
 const LOWEST_INDEX: u64 = 1;
 
@@ -51,72 +48,18 @@ impl Listing {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Entry {
-    node: Node,
-    service: Service,
-    checks: Vec<Check>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Node {
-    address: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Service {
-    address: String,
-    port: u16,
-    weights: Weights,
-    meta: Option<BTreeMap<String, String>>,
-    locality: Option<Locality>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Weights {
-    passing: u16,
-    warning: u16,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Locality {
-    zone: String,
-}
-
-#[derive(Deserialize)]
-struct Check {
-    #[serde(rename = "CheckID")]
-    id: CheckId,
-    #[serde(rename = "Status")]
-    status: String,
-}
-
-impl Entry {
-    /// The instance, or why it gets no traffic. As in DNS, an instance with a warning is used.
-    fn into_instance(self, listen: SocketAddr) -> Result<Instance, &'static str> {
-        let Self { node, service, checks } = self;
-        let has = |status: &str| checks.iter().any(|check| check.status == status);
-        let weight = if has("warning") { service.weights.warning } else { service.weights.passing };
-        let host = if service.address.is_empty() { node.address } else { service.address };
-        let address = Address { host: host.trim_matches(['[', ']']).to_owned(), port: service.port };
-        if checks.iter().any(|check| check.id.is_maintenance()) {
-            Err("in maintenance")
-        } else if has("critical") {
-            Err("critical")
-        } else if weight == 0 {
-            Err("with weight 0")
-        } else if address.port == 0 {
-            Err("without a port")
-        } else if is_own_listener(&address, listen) {
-            Err("at the upstream's own address")
-        } else {
-            let slow_start = service.meta.and_then(|meta| parse_duration(meta.get(SLOW_START_KEY)?).ok());
-            let zone = service.locality.map(|locality| locality.zone).unwrap_or_default();
+/// The instance for the balancer, or why it gets no traffic. As in DNS, an instance with a warning is used.
+fn usable(instance: lictor_mesh::Instance, listen: SocketAddr) -> Result<Instance, &'static str> {
+    let lictor_mesh::Instance { host, port, health, weight, zone, meta } = instance;
+    let address = Address { host, port };
+    match health {
+        Health::Maintenance => Err("in maintenance"),
+        Health::Critical => Err("critical"),
+        _ if weight == 0 => Err("with weight 0"),
+        _ if port == 0 => Err("without a port"),
+        _ if is_own_listener(&address, listen) => Err("at the upstream's own address"),
+        Health::Passing | Health::Warning => {
+            let slow_start = meta.get(SLOW_START_KEY).and_then(|text| parse_duration(text).ok());
             Ok(Instance { address, weight, zone, slow_start })
         }
     }
@@ -139,12 +82,12 @@ async fn fetch(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<Li
     request = if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) };
     let response = agent.send(request).await?.success()?;
     let mut listing = Listing {
-        index: response.index.unwrap_or_default().max(LOWEST_INDEX),
-        filtered: response.filtered,
+        index: response.index().unwrap_or_default().max(LOWEST_INDEX),
+        filtered: response.is_filtered(),
         ..Listing::default()
     };
-    for entry in response.json::<Vec<Entry>>()? {
-        match entry.into_instance(spec.listen) {
+    for entry in response.json::<Vec<HealthEntry>>()? {
+        match usable(entry.into_instance(false), spec.listen) {
             Ok(instance) => listing.instances.push(instance),
             Err(reason) => *listing.excluded.entry(reason).or_default() += 1,
         }
@@ -175,31 +118,27 @@ pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), 
 /// Never returns. While queries fail, the upstream keeps its instances.
 pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
     let mut retry = Retry::new(format!("the lookup of {:?}", upstream.spec.to_string()));
-    let (mut index, mut was_interrupted, mut recovery_end) = (upstream.index(), false, Instant(0));
+    retry.cursor.advance(Some(upstream.index()).filter(|index| *index > 0));
+    let mut recovery_end = Instant(0);
     loop {
-        let delay = match fetch(agent, &upstream.spec, index).await {
+        let index = retry.cursor.index().unwrap_or_else(|| upstream.index().min(LOWEST_INDEX));
+        match fetch(agent, &upstream.spec, index).await {
             Ok(listing) => {
-                retry.succeeded();
-                if std::mem::take(&mut was_interrupted) || listing.index < index {
+                if retry.succeeded(Some(listing.index)) {
                     recovery_end = clock::now() + RECOVERY_TIME;
                 }
                 if listing.instances.is_empty() && upstream.size() > 0 && clock::now() < recovery_end {
-                    index = LOWEST_INDEX;
-                    RECOVERY_QUERY_INTERVAL
+                    retry.cursor.advance(None);
                 } else {
-                    index = listing.index;
                     upstream.update(listing);
-                    QUERY_INTERVAL
                 }
             }
             Err(error) => {
                 upstream.lookup_failed(&error);
-                // The next server may have a lower index, as in a rebuilt cluster, so the next query must not wait.
-                (index, was_interrupted) = (index.min(LOWEST_INDEX), true);
-                retry.failed(error)
+                retry.failed(error);
             }
-        };
-        sleep(delay).await;
+        }
+        agent.sleep(retry.cursor.delay().max(QUERY_INTERVAL)).await;
     }
 }
 
@@ -215,7 +154,7 @@ pub(crate) async fn apply_zone(agent: &impl Agent, settings: &Settings, proxy: &
             Ok(zone) => return proxy.set_zone(zone),
             // A plain balancer needs `agent:read` for this, and works without it.
             Err(AgentError::Denied { .. }) if is_final => return,
-            Err(_) => sleep(Duration::from_secs(1)).await,
+            Err(_) => agent.sleep(Duration::from_secs(1)).await,
         }
     }
 }
@@ -234,6 +173,8 @@ async fn zone(agent: &impl Agent, settings: &Settings) -> Result<String, AgentEr
 #[cfg(test)]
 mod tests {
     use super::*;
+    use http::HeaderMap;
+    use lictor_mesh::Response;
 
     fn entry(service: &Value, checks: &[(&str, &str)]) -> Value {
         let mut fields = json!({"Address": "", "Port": 80, "Meta": null, "Weights": {"Passing": 5, "Warning": 2}});
@@ -244,7 +185,10 @@ mod tests {
 
     fn instance(service: Value, checks: &[(&str, &str)]) -> Result<Instance, &'static str> {
         let entry = entry(&service, checks);
-        serde_json::from_value::<Entry>(entry).unwrap().into_instance("127.0.0.1:9000".parse().unwrap())
+        usable(
+            serde_json::from_value::<HealthEntry>(entry).unwrap().into_instance(false),
+            "127.0.0.1:9000".parse().unwrap(),
+        )
     }
 
     #[test]
@@ -274,14 +218,16 @@ mod tests {
     }
 
     impl Agent for Script<'_> {
-        async fn send(&self, _: Request<'_>) -> Result<crate::Response, AgentError> {
+        async fn send(&self, _: Request) -> Result<Response, AgentError> {
             self.sizes.send(self.upstream.size()).unwrap();
             let Some(response) = self.responses.borrow_mut().next() else { return std::future::pending().await };
             let (index, count) = response.ok_or_else(|| AgentError::Unavailable("away".to_owned()))?;
             let entries: Value = (1..=count).map(|port| entry(&json!({"Port": port}), &[])).collect();
-            let body = entries.to_string().into_bytes();
-            Ok(crate::Response { status: 200, body, index: Some(index), ..crate::Response::default() })
+            Ok(Response::new(200, HeaderMap::new(), entries.to_string())
+                .with_header("x-consul-index", &index.to_string()))
         }
+
+        async fn sleep(&self, _: Duration) {}
     }
 
     #[tokio::test]

@@ -1,12 +1,11 @@
 //! A catalog written down as text, and replies written out as text.
 
 use crate::Settings;
+pub(crate) use crate::fixture::Whole;
 use crate::message::{Outcome, Transport, respond};
-use crate::source::{Source, Unavailable};
-use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::{Name, RData, Record, RecordType};
-use lictor_catalog::model::{Extension, Locality, ServiceQuery, Template, Ttl, Weights};
-use lictor_catalog::store::Scope;
+use hickory_proto::op::{Message, MessageType, OpCode, ResponseCode};
+use hickory_proto::rr::{RData, Record};
+use lictor_catalog::model::{Extension, Locality, ServicePort, ServiceQuery, Template, Ttl, Weights};
 use lictor_catalog::{
     Check, Command, Entry, Index, Node, Outcome as Applied, PreparedCommand, PreparedQuery, Register, Service, Status,
     Store,
@@ -18,7 +17,7 @@ use uuid::Uuid;
 
 /// Lines: `node NAME ADDRESS [meta=KEY:VALUE]… [tagged=NETWORK:ADDRESS]…`, `check NODE STATUS`, and
 /// `service NODE ID NAME PORT [addr=…] [tags=a,b] [check=STATUS] [weights=PASSING/WARNING]
-/// [zone=ZONE]`, and
+/// [zone=ZONE] [port=NAME:PORT]…`, and
 /// `query NAME SERVICE [tags=a,!b] [near=NODE] [ttl=SECONDS] [template=REGEXP]`.
 pub(crate) fn catalog(text: &str) -> Store {
     let mut store = Store::default();
@@ -90,6 +89,10 @@ fn register(words: &[&str]) -> Register {
             let weights = weights.unwrap_or_default();
             let zone = Some(option("zone")).filter(|zone| !zone.is_empty());
             let locality = zone.map(|zone| Locality { region: "r".to_owned(), zone });
+            let ports = options("port").into_iter().map(|text| {
+                let (name, number) = pair(&text, ':');
+                ServicePort { name, port: number.parse().expect("a port"), default: number == *port }
+            });
             let service = Service {
                 node: (*node).into(),
                 id: (*id).into(),
@@ -98,7 +101,7 @@ fn register(words: &[&str]) -> Register {
                 address: option("addr"),
                 tags: tags(words),
                 weights,
-                extension: Extension { locality, ports: Vec::new() },
+                extension: Extension { locality, ports: ports.collect() },
                 ..Service::default()
             };
             let checks = options("check").into_iter().map(|word| Check {
@@ -116,38 +119,11 @@ fn register(words: &[&str]) -> Register {
     }
 }
 
-/// A source that has it all, at second 1000.
-pub(crate) struct Whole(pub(crate) Store);
-
-impl Source for Whole {
-    type Held = Box<Store>;
-
-    fn load(&self, _: &Scope) -> Result<Option<Box<Store>>, Unavailable> {
-        Ok(Some(Box::new(self.0.clone())))
-    }
-
-    async fn fetch(&self, _: Scope) -> Result<Box<Store>, Unavailable> {
-        Err(Unavailable)
-    }
-
-    fn now_unix(&self) -> u32 {
-        1000
-    }
-}
-
 /// `NAME TYPE [size]`: with a size, the client speaks EDNS.
 pub(crate) fn question(text: &str) -> Message {
     let words: Vec<&str> = text.split_whitespace().collect();
-    let mut message = Message::new(7, MessageType::Query, OpCode::Query);
-    message.metadata.recursion_desired = true;
-    let kind: RecordType = words[1].parse().expect("a type");
-    message.add_query(Query::query(Name::from_ascii(words[0]).expect("a name"), kind));
-    if let Some(size) = words.get(2) {
-        let mut edns = Edns::new();
-        edns.set_max_payload(size.parse().expect("a size"));
-        message.set_edns(edns);
-    }
-    message
+    let size = words.get(2).map(|size| size.parse().expect("a size"));
+    crate::fixture::query(words[0], words[1].parse().expect("a type"), size).expect("a name")
 }
 
 /// The bytes of the reply, and the decoded reply. The RNG always returns 0.
