@@ -22,8 +22,9 @@ use uuid::Uuid;
 /// Level 2 adds services with named ports, the log's clock, and with it the history of checks; level 3 access control; level 4
 /// the journal, and which services are asked for from where; level 5 drains that keep a minimum of instances;
 /// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments; level 8 the conditions of
-/// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter.
-pub const FEATURE_LEVEL: u32 = 10;
+/// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter;
+/// level 11 the index of a restore.
+pub const FEATURE_LEVEL: u32 = 11;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
@@ -45,6 +46,9 @@ pub const MESH_LEVEL: u32 = 9;
 
 /// The feature level of [`Command::Replication`].
 pub const REPLICATION_LEVEL: u32 = 10;
+
+/// The feature level from which on a restore raises the indexes of queries. It adds no command.
+pub(crate) const RESTORE_INDEX_LEVEL: u32 = 11;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;

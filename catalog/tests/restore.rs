@@ -265,3 +265,38 @@ fn a_server_that_restarted_meanwhile_decides_as_the_others_do() {
         }
     }
 }
+
+fn at_level(level: u32) -> Server {
+    let mut server = Server::default();
+    server.apply(Command::FeatureLevel(level));
+    server
+}
+
+fn list_index(server: &Server) -> u64 {
+    Query::KvList { prefix: String::new() }.run(&server.store, &lictor_catalog::AllowAll).0.0
+}
+
+#[test]
+fn from_level_11_a_restore_raises_the_index_of_every_query_but_that_of_a_key() {
+    for (level, keys, expected) in [(10, 1, 1), (11, 1, 4), (10, 300, 300), (11, 300, 10_000_300)] {
+        let mut server = at_level(level);
+        server.take_over(1, &backup(keys));
+        server.restart();
+        assert_eq!((list_index(&server), server.read("old/000000").0), (expected, Index(1)));
+        server.set("new", "");
+        assert!(list_index(&server) > expected);
+    }
+}
+
+#[test]
+fn only_the_state_after_a_restore_has_format_9_and_its_backup_does_not() {
+    let mut server = at_level(11);
+    server.take_over(1, &Store::default());
+    let bytes: Vec<u8> = server.store.chunks().flatten().collect();
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(hex, include_str!("snapshot.9.hex").trim());
+    assert_eq!(Restore::whole(&bytes).expect("sound").restore_index(), Index(4));
+    let backup = server.store.without_staging();
+    assert!(backup.chunks().next().expect("a prologue")[8] < 9);
+    assert_eq!(at_level(10).take_over(1, &backup), Outcome::Done);
+}

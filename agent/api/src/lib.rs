@@ -1,15 +1,16 @@
 //! The request path: Consul's HTTP API, authorization, forwarding between agents, and background tasks.
 //!
-//! A request is a [`call::Call`], and its response a [`call::Reply`]. [`forward::serve`] turns one into the other:
+//! A request is a [`call::Call`], and its response a [`call::Reply`]. [`dispatch::serve`] turns one into the other:
 //!
 //! 1. [`http::routes`] finds the route, and [`acl`] identifies the caller;
 //! 2. the route's handler returns a [`call::Plan`], without waiting for anything;
-//! 3. [`forward`] executes the plan here, or sends the request to a server in an [`rpc`] message, where
-//!    [`forward::port`] admits it;
+//! 3. [`dispatch`] executes the plan here or from the [`cache`], or has [`forward`] send the request to a server, where
+//!    [`port`] admits it;
 //! 4. a blocking query waits in the [`hub`].
 //!
-//! The async functions have no runtime. Sockets, timers and the log come from a [`forward::Host`], which the runtime
-//! and the simulator implement. Prefer a small trait for a new capability, as in [`tasks`], to a method of `Host`.
+//! The async functions have no runtime. Sockets, timers and the log come from a [`host::Host`], which the runtime
+//! and the simulator implement; what is remembered between requests is in [`state::State`].
+//! Prefer a small trait for a new capability, as in [`tasks`], to a method of `Host`.
 //!
 //! # Features built on this path
 //!

@@ -222,7 +222,7 @@ const TABLE: &[Row] = rows! {
     "disable_remote_exec" Boolean Unused("true") "Disables `consul exec`.";
     "disable_update_check" Boolean Moot("false") "Disables the update check.";
     "discard_check_output" Boolean Works("false") "Omits check output from the catalog.";
-    "discovery_max_stale" Duration Unused("0s") "Makes default reads stale, up to this age.";
+    "discovery_max_stale" Duration Works("0s") "Makes default reads of `/v1/catalog` and `/v1/health` stale, up to this age.";
     "dns_config.a_record_limit" Number Works("0") "Maximum number of A and AAAA records per response; 0 is no limit.";
     "dns_config.adaptive_ttl" Boolean Works("false") "Caps a service's [TTL](dns.md#ttl) at the time since its last change. Not in Consul.";
     "dns_config.allow_stale" Boolean Works("true") "Allows DNS responses from stale data: [without servers](dns.md#without-servers).";

@@ -415,7 +415,7 @@ fn what_has_no_effect_yet_is_said_and_what_has_is_kept() {
     assert_eq!(said(quiet), "");
     let loud =
         "ports { grpc = 8502 } raft_snapshot_threshold = 9 discovery_max_stale = \"5s\" translate_wan_addrs = true";
-    assert_eq!(said(loud), "-hcl fragment 2: without effect so far: discovery_max_stale, raft_snapshot_threshold");
+    assert_eq!(said(loud), "-hcl fragment 2: without effect so far: raft_snapshot_threshold");
     let text = "http_config { allow_write_http_from = [\"127.0.0.0/8\"] } tagged_addresses { lan = \"10.9.9.9\" }";
     let kept = loaded(fragments(&["data_dir = \"/d\"", text]));
     assert_eq!((kept.http_config.write_from.len(), kept.tagged_addresses["lan"].as_str()), (1, "10.9.9.9"));

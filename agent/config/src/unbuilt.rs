@@ -72,8 +72,6 @@ mod tests {
         let check = |path: &str, value: Value, expected: bool| {
             assert_eq!(is_missed(path, &value), expected, "{path} = {value}")
         };
-        check("discovery_max_stale", "0s".into(), false);
-        check("discovery_max_stale", "5s".into(), true);
         check("disable_remote_exec", true.into(), false);
         check("disable_remote_exec", false.into(), true);
         check("telemetry.circonus_api_token", "".into(), false);

@@ -87,6 +87,7 @@ impl Live {
         tls: Arc<Tls>,
     ) -> Result<Self, String> {
         claims::configure(&dispatcher.handle, &config.tls, &tls).map_err(|error| error.to_string())?;
+        dispatcher.followed.lock().configure(&config.dns_config);
         Ok(Self {
             dispatcher: Arc::clone(dispatcher),
             dns: Arc::new(ArcSwap::from_pointee(dns_settings(config, options)?)),
@@ -140,6 +141,7 @@ impl Live {
         let new = tokio::task::block_in_place(|| dns_settings(config, options))?;
         self.dns.store(Arc::new(lictor_dns::Settings { domain, alt_domain, node, datacenter, cookies, ages, ..new }));
         self.staleness.store(Arc::new(Staleness::of(&config.dns_config)));
+        self.dispatcher.followed.lock().configure(&config.dns_config);
         self.connections.limit(config.limits.http_max_conns_per_client);
         self.dispatcher.rates.set(config.limits.rates);
         // Where metrics are sent, and what their names begin with, stays until the next start.

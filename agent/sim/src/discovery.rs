@@ -7,6 +7,7 @@ use super::client::call;
 use super::dns::{self, Instances};
 use super::production::Token;
 use super::task::{End, Origin};
+use super::watchers::Watchers;
 use super::world::{MS, World};
 use crate::Node;
 use lictor_api::cache::lookup::Staleness;
@@ -64,6 +65,7 @@ pub(super) struct Discovery {
     /// Each published catalog, and when it was first published.
     pub(super) states: BTreeMap<Index, (u64, Store)>,
     pub(super) probes: Vec<Probe>,
+    pub(super) watchers: Watchers,
     pub(super) longest_absence: Absence,
     absent_since: BTreeMap<(usize, String), u64>,
     conditions: BTreeMap<(usize, u64), Conditions>,
@@ -75,13 +77,26 @@ pub(super) struct Discovery {
 
 impl Discovery {
     pub(super) fn new(seed: u64) -> Self {
-        let (states, probes, longest_absence, absent_since, conditions) = Default::default();
+        let (states, probes, watchers, longest_absence, absent_since, conditions) = Default::default();
         let rng = Rng::new(seed ^ 0xd15c_0e41);
-        Self { states, probes, longest_absence, absent_since, conditions, last_restore: None, next_tick: None, rng }
+        Self {
+            states,
+            probes,
+            watchers,
+            longest_absence,
+            absent_since,
+            conditions,
+            last_restore: None,
+            next_tick: None,
+            rng,
+        }
     }
 
     pub(super) fn published(&mut self, now: u64, store: &Store) {
         if self.next_tick.is_some() {
+            if self.states.last_key_value().is_none_or(|(index, _)| *index < store.index()) {
+                self.watchers.published(now, store);
+            }
             self.states.entry(store.index()).or_insert_with(|| (now, store.clone()));
         }
     }
@@ -133,9 +148,14 @@ impl World {
         self.discovery.next_tick = Some(self.now + INTERVAL);
         self.observe_conditions();
         self.observe_absences();
+        for ((node, _), conditions) in self.discovery.conditions.clone() {
+            self.observe_watchers(node, conditions.faultless);
+        }
         let client = self.setup.servers + self.discovery.draw(self.setup.clients);
+        let server = self.discovery.draw(self.setup.servers);
         let (service, _) = SERVICES[self.discovery.draw(SERVICES.len())];
         self.probe_dns(client, service);
+        self.probe_dns(server, service);
         if self.production {
             let node = self.discovery.draw(self.nodes.len());
             let token = Token::Temporary(self.discovery.draw(TEMPORARY_TOKENS));
@@ -172,8 +192,7 @@ impl World {
     }
 
     fn probe_dns(&mut self, node: usize, service: &'static str) {
-        let Some(config) = self.process(node).map(|process| &process.facts.config).filter(|config| !config.server)
-        else {
+        let Some(config) = self.process(node).map(|process| &process.facts.config) else {
             return;
         };
         let max_age = Staleness::of(&config.dns_config).max_age();

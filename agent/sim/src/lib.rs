@@ -32,6 +32,8 @@ mod logs;
 mod net;
 mod node;
 mod production;
+#[cfg(test)]
+mod read_tests;
 mod rpc;
 mod storm;
 mod stream;
@@ -39,6 +41,7 @@ mod task;
 mod tls;
 mod trace;
 mod traffic;
+mod watchers;
 mod world;
 
 pub use bug::Bug;

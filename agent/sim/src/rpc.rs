@@ -124,7 +124,7 @@ impl World {
             Request::Subscribe { token, pipes } => {
                 let client = self.nodes[asker.node].ip;
                 self.spawn(node, Origin::Own, async move |desk| {
-                    views::subscription(&*desk, &token, pipes.accept(&desk, client)).await;
+                    views::subscription(&*desk, &token, views::Format::Deltas, pipes.accept(&desk, client)).await;
                     End::Nothing
                 });
                 self.respond(node, asker, Ok(Bytes::new()));

@@ -77,6 +77,10 @@ impl Configured for Followed {
         Some(self.sources.wan().clone())
     }
 
+    fn options(&self, _: &Resolved) -> lictor_config::Options {
+        self.sources.options().clone()
+    }
+
     fn started(&mut self, config: &Resolved, api: LocalApi) {
         if let Err(failure) = self.watches.insert(Watches::new(api)).follow(config) {
             tracing::error!("{failure}");

@@ -85,6 +85,8 @@ fn crates_below_the_runtime_have_no_async_io() {
     for name in ["notation", "base", "gossip", "consensus", "local", "config", "core", "pki", "api", "migrate", "sim"] {
         let manifest = std::fs::read_to_string(root().join(format!("agent/{name}/Cargo.toml"))).unwrap();
         let is_io = |line: &&str| ["tokio", "hyper", "reqwest", "lictor-runtime"].iter().any(|io| line.starts_with(io));
+        let sources = sources().into_iter().filter(|(path, _)| path.starts_with(&format!("agent/{name}/")));
+        complaints.extend(sources.filter(|(_, text)| text.contains("lictor_dns::server")).map(|(path, _)| path));
         complaints.extend(manifest.lines().filter(is_io).map(|line| format!("{name}: {line}")));
     }
     check("the simulator must be able to drive these crates:", &complaints);

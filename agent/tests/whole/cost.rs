@@ -116,7 +116,9 @@ async fn callers_without_a_token_leave_room_for_the_others() {
     }
     // The first exhausts the share of the server, the second that of the client agent.
     for query in ["filter=Node+matches+%22(a%7B999%7D)%7B4%7D%22".to_owned(), "a&".repeat(2000)] {
-        let path = format!("/v1/catalog/nodes?index=999999&{query}");
+        let current = get("/v1/catalog/nodes", &secure.root).await.unwrap();
+        let index = current.headers()["x-consul-index"].to_str().unwrap();
+        let path = format!("/v1/catalog/nodes?index={index}&{query}");
         let mut waiting: JoinSet<_> = (0..150).map(|_| get(&path, "")).collect();
         assert_eq!(waiting.join_next().await.unwrap().unwrap().unwrap().status(), 429);
         assert_eq!(get(&format!("{path}&wait=1ms"), &secure.root).await.unwrap().status(), 200);

@@ -77,7 +77,11 @@ async fn gauges_carry_the_hosts_name_and_prometheus_is_off_by_default() {
     assert_eq!(refused.status(), 415);
     assert!(refused.headers()["x-consul-reason"].to_str().unwrap().starts_with("Prometheus is not enabled"));
     // A waiting read is counted only while it waits.
-    let blocking = cluster.http.get(agent.url("/v1/kv/none?index=9999999&wait=60s")).send();
+    let index = cluster.http.get(agent.url("/v1/kv/none")).send().await.unwrap().headers()["x-consul-index"]
+        .to_str()
+        .unwrap()
+        .to_owned();
+    let blocking = cluster.http.get(agent.url(&format!("/v1/kv/none?index={index}&wait=60s"))).send();
     let blocking = tokio::spawn(blocking);
     let waiting = async |expected: f64| {
         let name = format!("consul.{}.rpc.queries_blocking", host.trim());

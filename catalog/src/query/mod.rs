@@ -305,7 +305,9 @@ impl Query {
     #[must_use]
     pub fn run_within(&self, store: &Store, range: NodeRange<'_>, authorizer: &dyn Authorizer) -> (Index, Rows) {
         let (index, rows) = self.answer(store, range, authorizer);
-        (index.max(Index(1)), rows)
+        // Clients such as libkv use the index of a key's read for a compare-and-set.
+        let lowest = if matches!(rows, Rows::KvEntry(Some(_))) { Index(0) } else { store.restore_index() };
+        (index.max(lowest).max(Index(1)), rows)
     }
 
     fn answer(&self, store: &Store, range: NodeRange<'_>, may: &dyn Authorizer) -> (Index, Rows) {

@@ -27,7 +27,7 @@ pub struct Delta {
 
 #[derive(Debug)]
 struct Version {
-    /// A hash of the changes that led to it. The first one is a fingerprint.
+    /// A hash of the changes that led to it. The first one is a digest.
     id: u64,
     /// Its second name, if a reader has got it whole: computing that takes every row.
     fingerprint: Option<u64>,
@@ -63,7 +63,7 @@ impl PartHistory {
             basis: basis(whole, &scope),
             scope,
             digests: digests.collect(),
-            versions: [Version { id: part.fingerprint()?, fingerprint: None, nodes: Vec::new() }].into(),
+            versions: [Version { id: part.digest(), fingerprint: part.fingerprint(), nodes: Vec::new() }].into(),
         })
     }
 
@@ -94,7 +94,7 @@ impl PartHistory {
         Some(self)
     }
 
-    /// Lets readers name the newest version by the fingerprint of its rows.
+    /// Lets readers name the newest version by the fingerprint or the digest of its rows.
     pub fn set_fingerprint(&mut self, fingerprint: u64) {
         if let Some(newest) = self.versions.back_mut() {
             newest.fingerprint = Some(fingerprint);
@@ -111,7 +111,7 @@ impl PartHistory {
         let nodes: BTreeSet<&Arc<str>> = later.flat_map(|later| &later.nodes).collect();
         let nodes: Vec<Arc<str>> = nodes.into_iter().cloned().collect();
         let unfiltered = whole.part_on(&self.scope, &nodes);
-        let mut rows = unfiltered.seen_by(may);
+        let mut rows = unfiltered.seen_by(may).with_virtual_addresses(whole);
         // The service's index also rises when an instance is only removed.
         rows.copy_name_indexes(&unfiltered);
         Some(Delta { version, nodes, rows })
@@ -133,11 +133,12 @@ fn basis(whole: &Store, scope: &Scope) -> (u32, Option<Index>) {
 }
 
 /// Changes with every row of a node in a part; `None` if the part lacks the node.
-fn digest(part: &Store, node: &str) -> Option<u64> {
-    let own = part.nodes.get(node)?.node.modify_index;
-    let services = part.services.of_node(node).map(|row| row.modify_index);
-    let checks = part.checks.of_node(node).map(|row| row.modify_index);
-    Some(services.chain(checks).fold(mix(0, own.0), |sum, index| mix(sum, index.0)))
+pub(super) fn digest(part: &Store, node: &str) -> Option<u64> {
+    let hash = |id: &str, index: Index| mix(mix(0, crc32c::crc32c(id.as_bytes()).into()), index.0);
+    let own = hash(node, part.nodes.get(node)?.node.modify_index);
+    let services = part.services.of_node(node).map(|row| hash(&row.id, row.modify_index));
+    let checks = part.checks.of_node(node).map(|row| hash(&row.id, row.modify_index));
+    Some(services.chain(checks).fold(mix(0, own), mix))
 }
 
 pub(super) const fn mix(sum: u64, value: u64) -> u64 {
@@ -155,6 +156,10 @@ impl Store {
             self.nodes.remove(node);
             self.coordinates.remove(node);
         }
+        let addresses = std::mem::take(&mut self.mesh.addresses);
         self.take_changes(rows);
+        for (name, offset) in addresses {
+            self.mesh.addresses.entry(name).or_insert(offset);
+        }
     }
 }

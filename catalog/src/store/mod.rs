@@ -79,6 +79,8 @@ pub struct Store {
     lift: u64,
     /// The restore that was committed last, by its id.
     restored: Option<u64>,
+    /// Above every index from before the last restore, and below those of later changes.
+    restore_index: Index,
     staging: Option<Arc<Staging>>,
     /// What a partial store holds; `None` for the whole catalog.
     scope: Option<Scope>,
@@ -124,6 +126,20 @@ impl Store {
     #[must_use]
     pub const fn last_restore(&self) -> Option<u64> {
         self.restored
+    }
+
+    /// The index of the last restore, or 0. A client with a lower one may have rows that were replaced.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn restore_index(&self) -> Index {
+        self.restore_index
+    }
+
+    /// No row or query has a higher index. After a restore it may be above [`Store::index`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn highest_index(&self) -> Index {
+        Index(self.index.0 + self.lift)
     }
 
     /// The autopilot settings.

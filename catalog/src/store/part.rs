@@ -2,7 +2,7 @@
 //!
 //! A part answers every query about what it covers exactly as the whole store would, index included.
 
-use super::delta::mix;
+use super::delta::{digest, mix};
 use super::prepared::Prepared;
 use super::{NodeRange, Store, Watch};
 use crate::acl::Authorizer;
@@ -122,7 +122,7 @@ impl Store {
         }
         if part.holds_only_endpoints() {
             // Endpoints change with the entries of gateways too, which a part does not have.
-            part.services.index = part.services.index.max(self.mesh.entries.index);
+            part.services.index = part.services.index.max(self.mesh.entries.index).max(self.restore_index);
         }
         part
     }
@@ -219,7 +219,26 @@ impl Store {
         self.coordinates.insert(Arc::new(coordinate));
     }
 
-    /// Changes with every row of this part; `None` for a whole store.
+    /// This part with the virtual addresses of its instances, which agents of earlier releases do not expect.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_virtual_addresses(mut self, whole: &Self) -> Self {
+        for name in self.services.iter().filter_map(|service| service.mesh_name()) {
+            let row = whole.mesh.addresses.get_key_value(&*folded(&name));
+            self.mesh.addresses.extend(row.map(|(name, offset)| (Arc::clone(name), *offset)));
+        }
+        self
+    }
+
+    /// As [`Store::fingerprint`], but it also tells rows apart that were written together.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        let nodes = self.nodes.rows().keys().filter_map(|node| digest(self, node));
+        nodes.fold(self.fingerprint().unwrap_or_default(), mix)
+    }
+
+    /// Changes with the index of every row of this part; `None` for a whole store.
     #[must_use]
     pub fn fingerprint(&self) -> Option<u64> {
         self.scope.as_ref()?;
@@ -272,7 +291,7 @@ impl Store {
     }
 
     fn take_addresses(&mut self, part: &Self) {
-        if matches!(part.scope, Some(Scope::Virtual(_))) {
+        if part.scope.is_some() {
             self.mesh.addresses = part.mesh.addresses.clone();
         }
     }
@@ -396,7 +415,7 @@ impl Store {
 
     fn take_name_index(&mut self, whole: &Self, name: &str) {
         if let Some((key, row)) = whole.services.names().get_key_value(name) {
-            self.services.set_name_index(Arc::clone(key), row.index);
+            self.services.set_name_index(Arc::clone(key), row.index.max(whole.restore_index));
         }
     }
 }

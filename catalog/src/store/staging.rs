@@ -7,15 +7,23 @@
 
 use super::apply::Change;
 use super::restore::Builder;
+use super::snapshot::INDEX_MAX;
 use super::tables::TABLES;
 use super::{Damaged, Refusal, Store};
-use crate::command::{CONDITIONS_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, REPLICATION_LEVEL, RestoreCommand, SEGMENTS_LEVEL};
+use crate::command::{
+    CONDITIONS_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, REPLICATION_LEVEL, RESTORE_INDEX_LEVEL, RestoreCommand, SEGMENTS_LEVEL,
+};
+use crate::model::Index;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Log time after which a restore without progress counts as abandoned.
 const ABANDONED_MS: u64 = 60 * 1000;
+
+/// How far indexes skip when a backup is ahead of this log. Its cluster went on writing after the backup, and clients
+/// bring those indexes along.
+const FOREIGN_INDEX_GAP: u64 = 10_000_000;
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Staging {
@@ -60,19 +68,19 @@ pub(crate) fn level_of(tables: &[Bytes]) -> u32 {
 /// Segments change nothing in the catalog, so a backup does not need their level, nor that of a table it never used.
 const fn needed_level(store: &Store) -> u32 {
     match store.feature_level {
-        REPLICATION_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
-        MESH_LEVEL..=REPLICATION_LEVEL if store.mesh.is_used() => MESH_LEVEL,
-        SEGMENTS_LEVEL..=REPLICATION_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
-        MESH_LEVEL..=REPLICATION_LEVEL => CONDITIONS_LEVEL,
+        REPLICATION_LEVEL..=RESTORE_INDEX_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
+        MESH_LEVEL..=RESTORE_INDEX_LEVEL if store.mesh.is_used() => MESH_LEVEL,
+        SEGMENTS_LEVEL..=RESTORE_INDEX_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
+        MESH_LEVEL..=RESTORE_INDEX_LEVEL => CONDITIONS_LEVEL,
         level => level,
     }
 }
 
 impl Store {
-    /// This store without what is staged for a restore: what a backup holds.
+    /// This store without the state of restores: what a backup holds.
     #[must_use]
     pub fn without_staging(&self) -> Self {
-        Self { staging: None, ..self.clone() }
+        Self { staging: None, restore_index: Index(0), ..self.clone() }
     }
 
     /// Whether a backup of this store can be restored.
@@ -128,9 +136,15 @@ impl Store {
         }
         store.succeed(self);
         store.restored = Some(id);
+        if store.feature_level >= RESTORE_INDEX_LEVEL {
+            if store.lift > self.lift && store.highest_index().0 < INDEX_MAX / 2 {
+                store.lift += FOREIGN_INDEX_GAP;
+            }
+            store.restore_index = store.highest_index();
+        }
         if store.feature_level >= JOURNAL_LEVEL {
             // Any service may be gone. As rows keep their indexes, nothing else tells readers of differences so.
-            store.services.extinct = store.services.extinct.max(change.index);
+            store.services.extinct = store.services.extinct.max(change.index).max(store.restore_index);
         }
         *self = store;
         change.touch_all();

@@ -16,7 +16,7 @@ use super::rows::{Encoder, each, encode, entries, one, sequence, values};
 use super::sessions::SessionRow;
 use super::{Damaged, Store};
 use crate::command::AclRow;
-use crate::model::{Check, KvEntry, NodeCoordinate, NodeName, Service, Session, folded};
+use crate::model::{Check, Index, KvEntry, NodeCoordinate, NodeName, Service, Session, folded};
 use std::sync::Arc;
 
 /// How one table is saved and restored.
@@ -341,6 +341,16 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| sequence(store.secondary.intermediates.clone().into_iter()),
         decode: |store, rows| each(rows, |row| store.secondary.intermediates.push(row)),
         on_restore: None,
+    },
+    Table {
+        number: 30,
+        name: "RestoreIndex",
+        format: 9,
+        header: &[field!(restore_index.0)],
+        len: |_| 0,
+        encode: |_| sequence(std::iter::empty::<()>()),
+        decode: |_, _| Err(Damaged::Row),
+        on_restore: Some(|backup, _| backup.restore_index = Index(0)),
     },
 ];
 

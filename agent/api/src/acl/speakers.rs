@@ -260,6 +260,11 @@ impl Speakers {
         Some((speaker, fresh))
     }
 
+    /// When a leader last confirmed a token.
+    pub(crate) fn confirmed(&self, secret: &str) -> Option<Instant> {
+        read(&self.known).speakers.get(secret).map(|(_, at)| *at)
+    }
+
     /// Remembers what a server told of a token. One that is unknown is asked for again each time.
     ///
     /// # Errors

@@ -40,6 +40,10 @@ impl Filtered<Store> {
         Self(rows)
     }
 
+    pub(crate) fn with_virtual_addresses(self, whole: &Store) -> Self {
+        Self(self.0.with_virtual_addresses(whole))
+    }
+
     pub(crate) fn in_first_layout(self) -> Self {
         Self(self.0.in_first_layout())
     }

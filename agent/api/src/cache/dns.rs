@@ -8,8 +8,8 @@ use crate::forward::current;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::wan::WanError;
 use crate::state::State;
+use crate::state::cache::remote::RemoteRows;
 use crate::state::cache::{CachedRows, STALE};
-use crate::state::remote::RemoteRows;
 use lictor_catalog::{Scope, Store};
 use lictor_core::view::View;
 use lictor_dns::{NoDatacenter, Provenance, Unavailable};
@@ -101,11 +101,20 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     }
 
     pub fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, NoDatacenter> {
-        Ok(remote::cached(self.host, datacenter, scope, self.max_age).or(Err(NoDatacenter))?.map(DnsRows::from))
+        Ok(remote::cached(self.host, self.state, (datacenter.to_owned(), scope.clone()), self.max_age)
+            .or(Err(NoDatacenter))?
+            .map(DnsRows::from))
     }
 
     pub async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
-        match Box::pin(remote::fetch(self.host, datacenter, scope, self.max_age)).await {
+        match Box::pin(remote::fetch(
+            self.host,
+            self.state.cache(),
+            (datacenter.to_owned(), scope.clone()),
+            self.max_age,
+        ))
+        .await
+        {
             Ok(rows) => Ok(Some(rows.into())),
             Err(WanError::Unknown) => Ok(None),
             Err(_) => Err(Unavailable),

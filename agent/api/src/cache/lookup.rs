@@ -1,18 +1,21 @@
 //! How a client agent gets a view: from its cache, or from the first server whose state is fresh enough.
 
+use super::missing::{self, Admission, MISSING_TTL};
 use super::rows::PART_TIMEOUT;
 use crate::authorize;
 use crate::forward::servers;
 use crate::host::{Host, sleep, unless};
-use crate::rpc::views::{Content, Update, VIEW, ViewRequest};
+use crate::rpc::views::{Content, LEGACY_VIEW, Update, VIEW, ViewRequest};
 use crate::rpc::{self, AskedPart, Failed, Submitted};
-use crate::state::cache::{CachedRows, ClientCache, Entries, STALE, row_count};
+use crate::state::cache::fetches::Fetch;
+use crate::state::cache::{CachedRows, ClientCache, Entries, STALE};
 use lictor_base::time::Instant;
 use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::{Command, NodeCoordinate, Outcome, Scope, Store};
 use lictor_config::{DnsConfig, DownPolicy};
 use lictor_core::view::OUTDATED_AFTER;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum time for a fetch from all servers together. It leaves time to answer from the cache before a resolver gives up.
@@ -46,9 +49,9 @@ impl Staleness {
 impl ClientCache {
     /// Switches the cache to the current DNS token. It is read under the lock, so that a newer one is never undone.
     pub(crate) fn token<H: Host>(&self, host: &H) -> String {
-        let mut parts = self.lock();
+        let mut entries = self.lock();
         let token = host.speakers().secret_for_dns();
-        parts.heed(&token);
+        entries.heed(&token);
         token
     }
 
@@ -56,9 +59,21 @@ impl ClientCache {
     #[doc(hidden)]
     pub fn cached<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         let substitute = self.substitute(scope, host.now());
-        let mut parts = self.lock();
-        let held = parts.get(substitute.as_ref().unwrap_or(scope), host.now());
-        held.filter(|held| held.age <= max_age && held.store.covers(scope) && is_authorized(host, &parts, held, STALE))
+        let mut entries = self.lock();
+        let key = substitute.as_ref().unwrap_or(scope);
+        let view = match entries.get(key, host.now()) {
+            Some(view) => {
+                Some(view).filter(|view| (view.age < STALE && entries.server.is_some()) || entries.has_existed(key))
+            }
+            // The owner of an address cannot be subscribed to.
+            None if matches!(scope, Scope::Address(_)) && !entries.has_existed(key) => {
+                just_fetched(&entries, key, host.now())
+            }
+            None => None,
+        };
+        view.filter(|view| {
+            view.age <= max_age && view.store.covers(scope) && is_authorized(host, &entries, view, STALE)
+        })
     }
 
     /// The scope to use instead of one of the mesh, until the servers are known to understand that. An earlier release
@@ -76,42 +91,75 @@ impl ClientCache {
             return self.cached(host, scope, STALE);
         }
         let substitute = self.substitute(scope, host.now());
-        let mut parts = self.lock();
-        let held = parts.last(substitute.as_ref().unwrap_or(scope), host.now());
-        held.filter(|held| held.store.covers(scope) && is_authorized(host, &parts, held, Duration::ZERO))
+        let mut entries = self.lock();
+        let key = substitute.as_ref().unwrap_or(scope);
+        let view = entries.last(key, host.now()).filter(|_| entries.has_existed(key));
+        view.filter(|view| view.store.covers(scope) && is_authorized(host, &entries, view, Duration::ZERO))
     }
 
     /// See [`Host::want`].
     #[doc(hidden)]
     pub fn subscribe(&self, scope: Scope, now: Instant) {
         let scope = self.substitute(&scope, now).unwrap_or(scope);
-        self.want(|parts| parts.want(scope, now));
+        self.want(|entries| entries.want(scope, now));
     }
 
     /// Fetches a view that is at most this old, and subscribes to it. Falls back to the cache.
     #[doc(hidden)]
     pub async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         if let Some(substitute) = self.substitute(scope, host.now()) {
-            let held = Box::pin(self.fetch_scope(host, &substitute, max_age)).await?;
-            if held.store.covers(scope) {
-                return Some(held);
+            let view = Box::pin(self.fetch_scope(host, &substitute, max_age)).await?;
+            // A view that no server has sent says nothing about the feature level.
+            if view.store.covers(scope) && view.version != 0 {
+                return Some(view);
             }
         }
         self.fetch_scope(host, scope, max_age).await
     }
 
     async fn fetch_scope<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
+        let is_repeated = self.lock().peek(scope, host.now()).is_some();
         let mut fetched = None;
-        unless(sleep(host, FETCH_TIMEOUT), self.try_servers(host, scope, max_age, &mut fetched)).await;
-        let cached = self.lock().last(scope, host.now());
-        let (wanted, ttl) = match &fetched {
-            Some(held) => (cached.is_some() || row_count(&held.store) > 0, host.speakers().config().ttl.max(STALE)),
-            None => (cached.is_some(), STALE),
-        };
+        unless(sleep(host, FETCH_TIMEOUT), self.fetch_once(host, scope, max_age, &mut fetched)).await;
+        let has_existed = self.lock().has_existed(scope);
+        let cached = self.lock().last(scope, host.now()).filter(|_| has_existed);
+        // Random names are not worth a subscription, and are rarely repeated.
+        let wanted = cached.is_some() || (fetched.is_some() && (has_existed || is_repeated));
         if wanted && !max_age.is_zero() {
-            self.want(|parts| parts.want(scope.clone(), host.now()));
+            self.want(|entries| entries.want(scope.clone(), host.now()));
         }
-        fetched.or(cached).filter(|held| held.age <= max_age && is_authorized(host, &self.lock(), held, ttl))
+        let ttl = if fetched.is_some() { host.speakers().config().ttl.max(STALE) } else { STALE };
+        fetched.or(cached).filter(|view| view.age <= max_age && is_authorized(host, &self.lock(), view, ttl))
+    }
+
+    /// Shares the result of a fetch that is running, and limits the rate of those for missing names.
+    async fn fetch_once<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration, newest: &mut Option<CachedRows>) {
+        let mut guard = self.begin(Fetch::View(scope.clone()));
+        if let Err(running) = &mut guard
+            && max_age >= MISSING_TTL
+        {
+            unless(sleep(host, MISSING_TTL / 4), running).await;
+            *newest = just_fetched(&self.lock(), scope, host.now());
+            if newest.is_some() {
+                return;
+            }
+        }
+        // Without stale reads, every query for a known name needs its own fetch.
+        let is_known =
+            self.lock().has_existed(scope) || (max_age.is_zero() && self.lock().peek(scope, host.now()).is_some());
+        let admission = if is_known { Admission::Exists } else { missing::admit(host, self, scope, max_age).await };
+        match admission {
+            Admission::Refused => {}
+            Admission::Missing => {
+                *newest =
+                    Some(CachedRows { store: Arc::new(Store::default().part(scope)), age: MISSING_TTL, version: 0 });
+            }
+            Admission::Exists | Admission::Charged => self.try_servers(host, scope, max_age, newest).await,
+        }
+        let mut entries = self.lock();
+        if admission == Admission::Charged && entries.has_existed(scope) {
+            entries.fetches.refund(&Fetch::View(scope.clone()));
+        }
     }
 
     /// Requests a view from one server after the other, until `newest` is fresh.
@@ -127,7 +175,7 @@ impl ClientCache {
             let Ok((update, rows)) = request_view(host, server, request).await else { continue };
             let denied = !matches!(update.content, Content::Rows { .. }) && update.stamp.age.is_zero();
             *newest = self.admit(host, &token, update, rows);
-            if denied || newest.as_ref().is_some_and(|held| held.age <= max_age) {
+            if denied || newest.as_ref().is_some_and(|view| view.age <= max_age) {
                 return;
             }
         }
@@ -151,8 +199,8 @@ impl ClientCache {
             self.lock().has_mesh = rows.feature_level() >= MESH_LEVEL;
         }
         own_coordinate(host).into_iter().for_each(|own| rows.place(own));
-        let mut parts = self.lock();
-        parts.is_for(token).then(|| parts.admit(update, rows, host.now()))?
+        let mut entries = self.lock();
+        entries.is_for(token).then(|| entries.admit(update, rows, host.now()))?
     }
 }
 
@@ -161,7 +209,7 @@ impl ClientCache {
     /// The result of a very recent [`ClientCache::fetch_from_leader`], so that the leader does not get this server's DNS load.
     #[doc(hidden)]
     pub fn recent<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
-        self.lock().peek(scope, host.now()).filter(|held| held.age <= max_age.min(LEADER_ROWS_TTL))
+        self.lock().peek(scope, host.now()).filter(|view| view.age <= max_age.min(LEADER_ROWS_TTL))
     }
 
     /// `None`: the rows are denied.
@@ -176,23 +224,31 @@ impl ClientCache {
     }
 }
 
+/// A view that is recent enough to be used without a subscription.
+fn just_fetched(entries: &Entries, scope: &Scope, now: Instant) -> Option<CachedRows> {
+    let max_age = entries.recent_write(now).map_or(MISSING_TTL, |written| now.since(written));
+    entries.peek(scope, now).filter(|rows| rows.age < max_age)
+}
+
 /// The coordinate of this agent's node, from which distances are measured. Few views include it.
 pub fn own_coordinate<H: Host>(host: &H) -> Option<NodeCoordinate> {
     Some(NodeCoordinate { coordinate: host.local().coordinate?, node: host.facts().node_name.clone() })
 }
 
 /// Whether the permissions that a view was filtered with still apply. After `ttl`, `down_policy` decides.
-fn is_authorized<H: Host>(host: &H, parts: &Entries, held: &CachedRows, ttl: Duration) -> bool {
+fn is_authorized<H: Host>(host: &H, entries: &Entries, view: &CachedRows, ttl: Duration) -> bool {
     let config = host.speakers().config();
-    let denied = config.enabled && held.age >= ttl && config.down == DownPolicy::Deny;
-    !denied && parts.token_expires_ms().is_none_or(|expiry| host.unix_ms() < expiry)
+    let denied = config.enabled && view.age >= ttl && config.down == DownPolicy::Deny;
+    !denied && entries.token_expires_ms().is_none_or(|expiry| host.unix_ms() < expiry)
 }
 
 async fn request_view<H: Host>(host: &H, server: SocketAddr, request: ViewRequest) -> Result<(Update, Store), Failed> {
-    match host.request(server, VIEW, rpc::encode(&request), PART_TIMEOUT).await? {
-        Some(response) => rpc::decode_with_rows(&response).or(Err(Failed::Lost)),
-        None => Box::pin(request_part(host, server, request)).await,
+    for path in [VIEW, LEGACY_VIEW] {
+        if let Some(response) = host.request(server, path, rpc::encode(&request), PART_TIMEOUT).await? {
+            return rpc::decode_with_rows(&response).or(Err(Failed::Lost));
+        }
     }
+    Box::pin(request_part(host, server, request)).await
 }
 
 /// Fetches a view from a server of an earlier release. Its age is known only if a quorum confirms it.

@@ -1,7 +1,9 @@
-//! Fills the client cache.
+//! Reads that an agent serves without forwarding them, and how the [client cache](crate::state::cache) is filled.
 
 pub mod dns;
 pub mod lookup;
-pub mod remote;
+mod missing;
+pub(crate) mod reads;
+mod remote;
 pub mod rows;
 pub mod views;

@@ -57,13 +57,13 @@ impl Response {
     }
 }
 
-pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> Result<Bytes, Unserved> {
+pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest, format: Format) -> Result<Bytes, Unserved> {
     let ViewRequest { sent, scope, token, max_age } = request;
     let (view, age) = recent_view(host, max_age).await?;
     if scope.estimate_size(&view.store) >= large_size(host) {
         // The hub has this state or a later one, and shares the work between agents.
         let watch = AskedToFollow { scope: scope.clone(), known: None };
-        let response = next_change(host, &watch, &token, Format::Deltas).await;
+        let response = next_change(host, &watch, &token, format).await;
         // Agents depend on fetches when there is no room for their watches.
         if let Some(response) = response.filter(|response| !matches!(response.content, Content::Overloaded(_))) {
             return Ok(response.encode(host, &token, sent, age));
@@ -71,7 +71,14 @@ pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> R
     }
     let response = match rows::filtered(host, &view, &scope, &token) {
         Ok(rows) => {
-            let content = Content::Rows { scope, whole: true, fingerprint: rows.fingerprint().unwrap_or_default() };
+            let (fingerprint, rows) = match format {
+                Format::Rows | Format::LegacyDeltas => (rows.fingerprint().unwrap_or_default(), rows),
+                Format::Deltas => {
+                    let rows = rows.with_virtual_addresses(&view.store);
+                    (rows.digest(), rows)
+                }
+            };
+            let content = Content::Rows { scope, whole: true, fingerprint };
             Response { view, content, rows: rows.encode(None) }
         }
         Err(_) => Response::without_rows(view, Content::Denied(scope)),
@@ -92,7 +99,12 @@ pub(crate) fn registration<H: ClusterMember>(host: &H, node: Option<&str>) -> Re
 }
 
 /// Serves [`rpc::views::SUBSCRIBE`], until the stream fails or this server cannot serve it.
-pub async fn subscription<H: ClusterMember>(host: &H, token: &str, mut stream: impl Duplex<Bytes, Request>) {
+pub async fn subscription<H: ClusterMember>(
+    host: &H,
+    token: &str,
+    format: Format,
+    mut stream: impl Duplex<Bytes, Request>,
+) {
     let mut pending = FuturesUnordered::new();
     let mut watches: HashMap<Scope, AbortHandle> = HashMap::new();
     while pending.len().max(watches.len()) <= WATCHES_MAX {
@@ -110,7 +122,7 @@ pub async fn subscription<H: ClusterMember>(host: &H, token: &str, mut stream: i
                 {
                     replaced.abort();
                 }
-                pending.push(Abortable::new(respond(host, token, request), registration));
+                pending.push(Abortable::new(respond(host, token, format, request), registration));
             }
             Either::Left(first) => {
                 let ready = std::iter::once(first).chain(std::iter::from_fn(|| pending.next().now_or_never()?));
@@ -129,11 +141,11 @@ pub async fn subscription<H: ClusterMember>(host: &H, token: &str, mut stream: i
 }
 
 /// The response to a subscriber's request, with the time of the request. `None`: this server cannot serve it.
-async fn respond<H: Host>(host: &H, token: &str, request: Request) -> Option<(u64, Response)> {
+async fn respond<H: Host>(host: &H, token: &str, format: Format, request: Request) -> Option<(u64, Response)> {
     match request {
         Request::Watch { sent, view, min_index } => {
             host.reach(min_index, host.now() + REEVALUATE).await.then_some(())?;
-            Some((sent, next_change(host, &view, token, Format::Deltas).await?))
+            Some((sent, next_change(host, &view, token, format).await?))
         }
         Request::Heartbeat { sent } => {
             let view = Some(host.view()).filter(|view| view.caught_up)?;
@@ -145,10 +157,12 @@ async fn respond<H: Host>(host: &H, token: &str, request: Request) -> Option<(u6
 }
 
 /// What a subscriber can apply.
-#[derive(Clone, Copy)]
-enum Format {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
     /// Only new rows, as on `/follow`.
     Rows,
+    /// With fingerprints in place of digests, and without virtual addresses.
+    LegacyDeltas,
     Deltas,
 }
 
@@ -156,7 +170,9 @@ impl Format {
     fn subject(self, AskedToFollow { scope, known }: &AskedToFollow) -> Subject {
         match self {
             Self::Rows => Subject::Part { scope: scope.clone(), since: known.unwrap_or_default().1 },
-            Self::Deltas => Subject::View { scope: scope.clone(), known: *known },
+            Self::LegacyDeltas | Self::Deltas => {
+                Subject::View { scope: scope.clone(), known: *known, legacy: self == Self::LegacyDeltas }
+            }
         }
     }
 
@@ -164,7 +180,7 @@ impl Format {
     fn content(self, watch: &AskedToFollow, version: u64, body: &Bytes) -> Option<(Content, Bytes)> {
         let (nodes, rows) = match self {
             Self::Rows => (None, &body[..]),
-            Self::Deltas => postcard::take_from_bytes(body).ok()?,
+            Self::LegacyDeltas | Self::Deltas => postcard::take_from_bytes(body).ok()?,
         };
         let scope = watch.scope.clone();
         let content = match nodes {

@@ -167,6 +167,12 @@ impl Reply {
         self
     }
 
+    /// Removes the headers with these lower-case names.
+    pub(crate) fn without(mut self, names: &[&str]) -> Self {
+        self.headers.retain(|(name, _)| !names.contains(&&**name));
+        self
+    }
+
     /// The value of a header, by its lower-case name.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
@@ -280,9 +286,9 @@ pub enum Subject {
     /// What has changed in a part of the catalog after this index. The index of the answer is the part's fingerprint.
     Part { scope: Scope, since: Index },
     /// As [`Self::Part`], for a reader that can apply deltas. `known`: its version, and the index of its last change.
-    /// The index of the answer is the new version.
+    /// The index of the answer is the new version. A `legacy` reader expects fingerprints, and no virtual addresses.
     #[doc(hidden)]
-    View { scope: Scope, known: Option<(u64, Index)> },
+    View { scope: Scope, known: Option<(u64, Index)>, legacy: bool },
     /// Nothing. It is answered after every wait for a [`Self::View`] that an earlier change has ended.
     #[doc(hidden)]
     Barrier,

@@ -4,14 +4,41 @@
 //! leader if that server knows one, else back to its sender. Wherever it goes, it waits for the rest of its time.
 
 use crate::call::{Blocking, Consistency, Read, Reply, Subject};
-use crate::forward::{CALL_TIMEOUT, Placement, RequestContext, pass_to_leader, place_write, still_leads, trusted};
+use crate::forward::{
+    CALL_TIMEOUT, Placement, RequestContext, WAITED_MIN, current, pass_to_leader, place_write, still_leads, trusted,
+};
 use crate::host::{Attempt, Host, large_size, sleep, unless};
 use crate::hub::{Found, Unheard};
-use lictor_catalog::Index;
+use lictor_catalog::{Index, Store};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// How long a query waits for a server to reach its index before the leader is asked. It also limits the rate of a client
+/// that repeats an index which this cluster never gave.
+pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Waits until this server has the state that the client has seen. `Ok(false)`: the leader lacks it too, so the index is
+/// from another cluster. `Err` is the result of a query that has moved, or must move.
+pub(super) async fn catch_up<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    blocking: Blocking,
+) -> Result<bool, Attempt<Reply>> {
+    let deadline = host.now() + CATCH_UP_TIMEOUT.min(blocking.wait);
+    let log_index =
+        |store: &Store| Index(blocking.min_index.0.saturating_sub(store.highest_index().0 - store.index().0));
+    let index = log_index(&host.view().store);
+    if host.reach(index, deadline).await {
+        return Ok(true);
+    }
+    match (current(host, host.now() + WAITED_MIN).await, place_write(&host.view())) {
+        (Ok(view), _) => Ok(view.applied >= log_index(&view.store)),
+        (Err(_), Placement::There(leader)) => Err(pass_to_leader(host, request, leader).await),
+        (Err(_), _) => Err(Attempt::Unserved(Unserved::NotCaughtUp)),
+    }
+}
 
 /// Waits at this server. `Err` is the result of a query that was refused, or has moved.
 pub(super) async fn wait<H: Host>(
@@ -38,8 +65,7 @@ pub(super) async fn wait<H: Host>(
         let now = host.now();
         let released = found.view.is_outdated(now) && found.index <= blocking.min_index && now < until;
         if read.consistency == Consistency::Stale {
-            let only_the_hub_lags = !host.view().is_outdated(now);
-            if released && (stays || only_the_hub_lags || found.view.leader_ahead(now).is_some()) {
+            if released && (stays || found.view.leader_ahead(now).is_some() || regains_leader(host, request).await) {
                 continue;
             }
             return Ok(found);
@@ -53,6 +79,16 @@ pub(super) async fn wait<H: Host>(
             Placement::Nowhere(why) => return Err(Attempt::Unserved(why)),
         }
     }
+}
+
+/// Whether this server is current or knows a leader. One that was paused needs a moment, and its own client has no other
+/// server to try.
+async fn regains_leader<H: Host>(host: &H, request: &RequestContext<'_>) -> bool {
+    let has_leader = || !host.view().is_outdated(host.now()) || host.view().leader_ahead(host.now()).is_some();
+    if request.hops == 0 && !has_leader() {
+        sleep(host, CATCH_UP_TIMEOUT).await;
+    }
+    has_leader()
 }
 
 fn unanswered(unheard: Unheard) -> Attempt<Reply> {

@@ -8,6 +8,7 @@ use crate::dispatch;
 use crate::forward::RequestContext;
 use crate::host::{Attempt, Host, agent_options, sleep, unless};
 use crate::http::connect::verdict;
+use crate::http::meta::{ResponseKind, ResponseMeta};
 use crate::http::{self, answer, wire};
 use futures_util::future::Either;
 use lictor_base::time::{Instant, format_duration};
@@ -65,15 +66,14 @@ pub(super) fn with_options<H: Host>(host: &H, mut plan: Plan) -> Plan {
 
 /// Adds [`DEFAULT_POLICY`] where it belongs. The setting of the agent nearest to the client decides, and without any
 /// the server's ACL policy.
-pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_>, mut reply: Reply) -> Reply {
+pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_>, reply: Reply) -> Reply {
     if reply.status != 200 || request.route.pattern.template() != MATCH {
         return reply;
     }
     let config = &host.facts().config;
     let by_acl = || reply.header(DEFAULT_POLICY).is_none().then(|| config.acl.allows_by_default());
     let Some(allows) = agent_options(host).intentions_allow().or_else(by_acl) else { return reply };
-    reply.headers.retain(|(name, _)| name != DEFAULT_POLICY);
-    reply.with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })
+    reply.without(&[DEFAULT_POLICY]).with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })
 }
 
 /// A request of its own, with the client's token. Boxed, because it is made while a request is served.
@@ -90,7 +90,7 @@ fn get<'a, H: Host>(
 /// Reads from the leader, or else from any server.
 async fn read_soon<H: Host>(host: &H, request: &RequestContext<'_>, path: &str, mut params: Params) -> Reply {
     let current = unless(sleep(host, READ_TIMEOUT), get(host, request, path, params.clone())).await;
-    if let Some(reply) = current.filter(|reply| reply.status < 500) {
+    if let Some(reply) = current.filter(|reply| ResponseMeta::of(reply).kind != ResponseKind::ServerError) {
         return reply;
     }
     params.push("stale", "");
@@ -145,6 +145,7 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
                 Some(reply) => reply,
                 None => read_soon(host, request, &path, params.clone()).await,
             };
+            let meta = ResponseMeta::of(&reply);
             match serde_json::from_slice::<CentralDefaults>(&reply.body) {
                 Ok(defaults) => {
                     if let Err(invalid) = proxy.try_merge(&defaults) {
@@ -158,11 +159,13 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
                     }
                 }
                 // Servers of earlier releases have neither the route nor any entries.
-                Err(_) if required && reply.status != 404 => return failure("central defaults cannot be read", &reply),
+                Err(_) if required && meta.kind != ResponseKind::NotFound => {
+                    return failure("central defaults cannot be read", &reply);
+                }
                 Err(_) => {}
             }
             service.proxy = proxy.to_json();
-            watch = reply.index().filter(|_| reply.status == 200).map(|index| (path, params, index));
+            watch = meta.index.filter(|_| meta.kind == ResponseKind::Success).map(|index| (path, params, index));
         }
         let hash = wire::content_hash(&service);
         if read.blocking.is_none_or(|blocking| blocking.min_index.0 != hash) || host.now() >= until {

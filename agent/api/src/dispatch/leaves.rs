@@ -86,7 +86,7 @@ async fn issue<H: KeyGenerator>(host: &H, read: &LeafRead, hosts: Option<Hosts>)
 /// Watches the roots from the first certificate on. Never returns.
 pub async fn watch_roots<H: Host>(host: &H, state: &State) {
     if let (RootsVersion { index: 0, .. }, first_roots) = state.leaves.roots() {
-        let _ = first_roots.await;
+        first_roots.await;
     }
     let mut cursor = Cursor::new(RETRY);
     loop {

@@ -1,6 +1,7 @@
 //! Handles a call: finds its route, carries out the plan here, or forwards it to where that can be done.
 
 mod blocking;
+pub(crate) mod cached;
 mod client;
 mod composite;
 pub(crate) mod keys;
@@ -24,6 +25,7 @@ use crate::http::routes::{self, Found};
 use crate::http::{self, Context, answer};
 use crate::rpc::{Answered, Forwarded};
 use crate::wan;
+use lictor_base::time::format_duration;
 use lictor_core::unserved::Unserved;
 use read::read;
 use write::{act, write};
@@ -54,6 +56,8 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
     match routes::find(host.facts(), call) {
         Found::Answer(reply) => (reply, None),
         Found::Route(route, rest) => {
+            let stale = with_discovery_max_stale(host, call);
+            let call = stale.as_deref().unwrap_or(call);
             let rewritten = wan::rewritten(host, route, call);
             let request = RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest);
             let reply = match request.over_rate(host) {
@@ -63,6 +67,18 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
             (translate::translated(host, call, reply), Some(route))
         }
     }
+}
+
+/// A default read of the catalog as `discovery_max_stale` changes it.
+fn with_discovery_max_stale<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
+    let max = Some(host.state()?.options().discovery_max_stale()).filter(|max| !max.is_zero())?;
+    let is_discovery = ["/v1/catalog/", "/v1/health/"].iter().any(|prefix| call.path.starts_with(prefix));
+    let has_mode = ["stale", "max_stale", "cached", "leader", "consistent"].iter().any(|name| call.params.has(name));
+    (call.method == Method::Get && is_discovery && !has_mode && call.path != troubles::PATH).then(|| {
+        let mut call = Box::new(call.clone());
+        call.params.push("max_stale", format_duration(max));
+        call
+    })
 }
 
 /// Responds to a request that another agent forwarded.
@@ -141,14 +157,8 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
         return Box::pin(wan::forward(host, request, destination)).await;
     }
     if request.route.served_by == ServedBy::Catalog && !host.facts().config.server {
-        if let Some(reply) = client::answer(host, request, false) {
-            return Attempt::Done(reply);
-        }
         // Boxed, so that it does not make the queries that wait at a server larger.
-        return match Box::pin(client::ask_servers(host, request)).await {
-            Attempt::Done(reply) => Attempt::Done(client::unless_outdated(host, request, reply).await),
-            unserved => client::answer(host, request, true).map_or(unserved, Attempt::Done),
-        };
+        return Box::pin(cached::attempt(host, request)).await;
     }
     let (caller, view) = match authorize::route(host, host.view(), request).await {
         Ok(admitted) => admitted,

@@ -5,10 +5,13 @@ use crate::acl::Speaker;
 use crate::authorize;
 use crate::call::{Consistency, Read, Reply, Subject};
 use crate::forward::{CALL_TIMEOUT, RequestContext, trusted};
-use crate::host::{Attempt, Host};
+use crate::host::{Attempt, Host, sleep};
 use crate::http::answer::{self, Freshness};
+use crate::http::staleness::AgeLimits;
+use crate::hub::Found;
 use crate::wan::{self, rows};
-use lictor_catalog::Query;
+use lictor_catalog::{Index, Query};
+use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,12 +32,32 @@ pub(super) async fn read<H: Host>(
     if let Err(refusal) = authorize::read(host, &view, &mut read, caller, request.route.permission).await {
         return Attempt::Done(refusal);
     }
+    if let Some(blocking) = &mut read.blocking
+        && read.subject.index_rises()
+        && blocking.min_index > view.store.highest_index()
+    {
+        // Boxed, so that this rare case does not make every waiting query larger.
+        match Box::pin(blocking::catch_up(host, request, *blocking)).await {
+            Ok(true) => {}
+            Ok(false) => blocking.min_index = Index(0),
+            Err(moved) => return moved,
+        }
+    }
     let (found, cached) = match read.blocking {
         Some(blocking) => {
+            // A waiting query must not keep an old catalog in memory.
+            drop(view);
             let found = match blocking::wait(host, request, &read, blocking).await {
                 Ok(found) => found,
                 Err(ended) => return ended,
             };
+            if read.subject.index_rises()
+                && found.index < blocking.min_index
+                && blocking.min_index < found.view.store.restore_index()
+            {
+                // A client that does not lower its index would spin.
+                sleep(host, (request.begun + blocking::CATCH_UP_TIMEOUT).since(host.now())).await;
+            }
             // The hub gets a view before readers do: the client's next read must not show an older one.
             host.reach(found.view.applied, host.now() + CALL_TIMEOUT).await;
             match authorize::after_wait(host, &found.view, &mut read, request).await {
@@ -57,20 +80,42 @@ pub(super) async fn read<H: Host>(
             }
         }
     };
+    respond(host, &read, &found, cached, (caller, request)).await
+}
+
+/// `is_shared`: an equal read of the same state has been evaluated before.
+async fn respond<H: Host>(
+    host: &H,
+    read: &Read,
+    found: &Found,
+    is_shared: bool,
+    (caller, request): (&Speaker, &RequestContext<'_>),
+) -> Attempt<Reply> {
     let mut freshness = Freshness::of(&found.view, host.now());
+    let is_too_old = |limits: AgeLimits| match limits.is_stale {
+        true => limits.max_stale.is_some_and(|max| freshness.last_contact > max),
+        false => limits.is_cached && freshness.last_contact > limits.in_outage(),
+    };
+    // The state may have aged during the wait.
+    if read.blocking.is_some()
+        && read.subject.index_rises()
+        && read.consistency == Consistency::Stale
+        && AgeLimits::of(request.call).is_ok_and(is_too_old)
+    {
+        return Attempt::Unserved(Unserved::NoLeader);
+    }
     // A quorum has just confirmed the leader, even if that took longer than a lease lasts.
     freshness.known_leader |= read.blocking.is_none() && read.consistency != Consistency::Stale;
     let filtered = found.filtered && caller.hears_of_filters();
     let failover = match &read.subject {
         Subject::Catalog(Query::Execute(_)) if wan::federated(host).is_some() => {
-            Box::pin(rows::failover_response(host, &found.view, &read, &request.secret)).await
+            Box::pin(rows::failover_response(host, &found.view, read, &request.secret)).await
         }
         _ => None,
     };
-    let reply =
-        answer::read_reply(&read, found.index, failover.as_ref().unwrap_or(&found.encoded), freshness, filtered);
+    let reply = answer::read_reply(read, found.index, failover.as_ref().unwrap_or(&found.encoded), freshness, filtered);
     let asks = request.call.params.has("cached");
     // What was cached is dropped when the state changes.
-    let age = cached.then_some(Duration::ZERO);
+    let age = is_shared.then_some(Duration::ZERO);
     Attempt::Done(if asks { answer::cached(reply, &read.subject, age) } else { reply })
 }

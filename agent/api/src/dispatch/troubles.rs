@@ -10,10 +10,11 @@ use crate::call::{Call, Reply};
 use crate::conditions::{self, Active, Conditions, is_public, no_leader};
 use crate::forward::{servers, status};
 use crate::host::{Host, sleep, unless};
+use crate::http;
 use crate::http::answer::Freshness;
+use crate::http::meta::{KNOWN_LEADER, ResponseMeta};
 use crate::http::route::Route;
 use crate::http::wire::{self, WireTrouble};
-use crate::http::{self, acl};
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Noting, Resource};
 use lictor_catalog::model::{Condition, ConditionKind};
@@ -28,8 +29,8 @@ pub const COMPLETED: &str = "x-lictor-conditions";
 /// How long the leader may take before any server is asked, and how long that one may.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const STALE_TIMEOUT: Duration = Duration::from_secs(4);
-/// Age from which a server's state is reported as outdated, in ms.
-const OUTDATED_MS: u64 = 5_000;
+/// Age from which a server's state is reported as outdated.
+const OUTDATED_AGE: Duration = Duration::from_secs(5);
 
 pub(super) async fn complete<H: Host>(
     host: &H,
@@ -47,6 +48,7 @@ pub(super) async fn complete<H: Host>(
     if let Some(refusal) = reply.as_ref().filter(|reply| reply.status != 200) {
         return (refusal.clone(), route);
     }
+    let meta = reply.as_ref().map(ResponseMeta::of);
     let secret = host.speakers().secret_for(call.secret());
     let (who, may) = match authorize::identify(host, &host.view(), &secret).await {
         Ok(caller) => (caller.who.clone(), caller.may.clone()),
@@ -57,15 +59,15 @@ pub(super) async fn complete<H: Host>(
     if !is_remote {
         // This agent's own conditions first: they may be why it knows no leader.
         known = of_this_agent(host, &active, &seen);
-        known.extend(leaderless(host, reply.as_ref(), &active, &may));
+        known.extend(leaderless(host, meta, &active, &may));
         announced = of_members(host, &seen);
     }
-    let blind_spots = blind_spots(reply.as_ref(), &who, &may, seen.left_out());
+    let blind_spots = blind_spots(meta, &who, &may, seen.left_out());
 
     let reply = reply.unwrap_or_else(|| {
         // The client's own index, so that it does not fall.
         let index = call.params.get("index").and_then(|index| index.parse::<u64>().ok()).unwrap_or(0).max(1);
-        Reply::json("[]").with("x-consul-index", index.to_string()).with("x-consul-knownleader", "false")
+        Reply::json("[]").with("x-consul-index", index.to_string()).with(KNOWN_LEADER, "false")
     });
     let reply = reply.with(COMPLETED, "true");
     if known.is_empty() && announced.is_empty() && blind_spots.is_empty() {
@@ -112,10 +114,10 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     served.map_or((None, None), |(reply, route)| (Some(reply), route))
 }
 
-fn leaderless<H: Host>(host: &H, reply: Option<&Reply>, active: &[Active], may: &May) -> Option<WireTrouble> {
+fn leaderless<H: Host>(host: &H, response: Option<ResponseMeta>, active: &[Active], may: &May) -> Option<WireTrouble> {
     let known = active.iter().find(|active| active.kind == ConditionKind::NoLeader);
-    let has_leader = match reply {
-        Some(reply) => reply.header("x-consul-knownleader") == Some("true"),
+    let has_leader = match response {
+        Some(meta) => meta.known_leader == Some(true),
         None if host.facts().config.server => Freshness::of(&host.view(), host.now()).known_leader,
         None => known.is_none(),
     };
@@ -151,8 +153,8 @@ fn of_members<H: Host>(host: &H, may: &Noting<'_>) -> Vec<WireTrouble> {
 }
 
 /// Why the list may be incomplete. `is_filtered`: this agent has left something out.
-fn blind_spots(reply: Option<&Reply>, who: &Who, may: &May, is_filtered: bool) -> Vec<WireTrouble> {
-    let Some(reply) = reply else {
+fn blind_spots(response: Option<ResponseMeta>, who: &Who, may: &May, is_filtered: bool) -> Vec<WireTrouble> {
+    let Some(meta) = response else {
         let output = "No server has responded, so the troubles of services and of other agents are unknown.";
         let remedy = "Run `lictor doctor` on this machine.";
         return vec![WireTrouble::of_visibility(
@@ -163,8 +165,7 @@ fn blind_spots(reply: Option<&Reply>, who: &Who, may: &May, is_filtered: bool) -
         )];
     };
     let mut found = Vec::new();
-    let age_ms = reply.header("x-consul-lastcontact").and_then(|ms| ms.parse::<u64>().ok()).unwrap_or(0);
-    if age_ms >= OUTDATED_MS {
+    if meta.age >= OUTDATED_AGE {
         let output = "The server that responded has lost contact with the leader, so newer troubles are missing.";
         found.push(WireTrouble::of_visibility("outdated", "List outdated", output.to_owned(), ""));
     }
@@ -172,8 +173,7 @@ fn blind_spots(reply: Option<&Reply>, who: &Who, may: &May, is_filtered: bool) -
     let reads_all = may.reads_all(Resource::Node) && may.reads_all(Resource::Service);
     let hidden = match who {
         Who::Anonymous => (!reads_all).then_some("The request has no token, and may not read all nodes and services."),
-        _ => (is_filtered || reply.header(acl::FILTERED).is_some())
-            .then_some("There are troubles that this token may not read."),
+        _ => (is_filtered || meta.is_filtered).then_some("There are troubles that this token may not read."),
     };
     found.extend(hidden.map(|output| {
         let remedy = "Use a token that may read all nodes and services.";

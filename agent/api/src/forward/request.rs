@@ -2,6 +2,7 @@
 
 use crate::call::{Call, Reply};
 use crate::host::{Host, Operation};
+use crate::http::meta::ResponseMeta;
 use crate::http::options;
 use crate::http::route::{Route, ServedBy};
 use lictor_base::time::Instant;
@@ -16,11 +17,12 @@ const BUDGET_MAX: Duration = Duration::from_secs(24 * 60);
 const DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// A call, its route, and how far it has come.
+#[derive(Clone)]
 pub(crate) struct RequestContext<'a> {
     pub(crate) call: &'a Call,
     pub(crate) route: &'static Route,
     pub(crate) rest: Cow<'a, str>,
-    /// With which the client speaks, or the agent for it.
+    /// The client's token, or the agent's default one.
     pub(crate) secret: String,
     pub(crate) hops: u8,
     /// When it arrived at this agent.
@@ -67,7 +69,7 @@ pub fn budget_ms<H: Host>(host: &H, deadline: Instant) -> u64 {
 /// What a blocking query waits for, at whichever server.
 #[derive(Clone, Copy)]
 pub(crate) struct Wait {
-    index: u64,
+    pub(crate) index: u64,
     begun: Instant,
     pub(crate) until: Instant,
 }
@@ -90,10 +92,11 @@ impl Wait {
 
     /// Whether a server has responded early only because it has no leader.
     pub(crate) fn is_cut_short(self, reply: &Reply, now: Instant) -> bool {
+        let meta = ResponseMeta::of(reply);
         // A refusal reports no leader either, as in Consul.
         now < self.until
-            && reply.status != 403
-            && reply.header("x-consul-knownleader") == Some("false")
-            && reply.index().is_some_and(|index| index <= self.index)
+            && !meta.is_refusal()
+            && meta.known_leader == Some(false)
+            && meta.index.is_some_and(|index| index <= self.index)
     }
 }

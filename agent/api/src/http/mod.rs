@@ -20,6 +20,7 @@ pub mod keyring;
 pub mod kv;
 pub mod lock;
 pub mod mesh;
+pub(crate) mod meta;
 pub mod openapi;
 pub mod operator;
 pub mod options;
@@ -32,6 +33,7 @@ pub mod routes;
 pub mod servers;
 pub mod session;
 pub mod snapshot;
+pub(crate) mod staleness;
 pub mod status;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! The parameters that many endpoints share: consistency, blocking, format, datacenter, and the filters of lists.
 
-use super::answer::Freshness;
+use super::staleness::AgeLimits;
 use super::{Context, pretty, undecodable};
 use crate::acl::May;
 use crate::call::filter::Filter;
@@ -53,7 +53,6 @@ pub fn read_now(context: &Context<'_>, call: &Call, query: Query) -> Result<Plan
 
 fn at_once(context: &Context<'_>, call: &Call, query: Query, encoding: Encoding) -> Result<Read, Reply> {
     here(context, call)?;
-    cache_control(&call.cache_control)?;
     let encoding = Encoding { pretty: pretty(context.facts, call), gzip: call.gzip, ..encoding };
     let (subject, consistency) = (Subject::Catalog(query), consistency(context, call)?);
     Ok(Read { subject, encoding, consistency, blocking: None, may: May::default() })
@@ -104,29 +103,29 @@ pub fn own_datacenter(context: &Context<'_>, name: &str) -> Result<(), Reply> {
     }
 }
 
+/// Where `?cached` has a meaning. Consul ignores it elsewhere.
+const CACHEABLE: [&str; 5] = ["/v1/catalog/", "/v1/health/", "/v1/query/", "/v1/discovery-chain/", "/v1/connect/"];
+
 pub fn consistency(context: &Context<'_>, call: &Call) -> Result<Consistency, Reply> {
-    let params = &call.params;
-    let max_stale = match params.get("max_stale").filter(|text| !text.is_empty()) {
-        None => None,
-        Some(text) => {
-            let bad = |_bad| Reply::text(400, format!("Invalid max_stale value {text:?}"));
-            Some(parse_duration(text).map_err(bad)?).filter(|span| !span.is_zero())
+    let limits = AgeLimits::of(call)?;
+    let is_cacheable = || limits.is_cached && CACHEABLE.iter().any(|prefix| call.path.starts_with(prefix));
+    let age = || context.view.age(context.now);
+    let is_stale = match limits.is_stale {
+        // If this view is older than allowed, go to the leader at once instead of answering from it first.
+        true => limits.max_stale.is_none_or(|max| age() <= max),
+        // A server's own state is its cache. An agent that has forwarded the request tries other servers first.
+        false => {
+            is_cacheable()
+                && call.agent.is_none()
+                && context.view.leader.is_none()
+                && context.view.caught_up
+                && age() < limits.in_outage()
         }
     };
-    let stale = params.has("stale") || max_stale.is_some();
-    let consistent = params.has("consistent");
-    if stale && consistent {
-        return Err(Reply::text(400, "Cannot specify ?stale with ?consistent, conflicting semantics."));
-    }
-    if params.has("cached") && consistent {
-        return Err(Reply::text(400, "Cannot specify ?cached with ?consistent, conflicting semantics."));
-    }
-    // If this view is older than allowed, go to the leader at once instead of answering from it first.
-    let too_stale = max_stale.is_some_and(|max| Freshness::of(context.view, context.now).last_contact > max);
-    Ok(match (consistent, stale && !too_stale) {
-        (true, _) => Consistency::Consistent,
-        (false, true) => Consistency::Stale,
-        (false, false) => Consistency::Default,
+    Ok(match is_stale {
+        true => Consistency::Stale,
+        false if call.params.has("consistent") => Consistency::Consistent,
+        false => Consistency::Default,
     })
 }
 
@@ -148,18 +147,6 @@ pub fn wait(facts: &Facts, call: &Call) -> Result<Duration, Reply> {
         .filter(|wait| !wait.is_zero())
         .unwrap_or(facts.config.http_config.default_query_time)
         .min(facts.config.http_config.max_query_time))
-}
-
-fn cache_control(header: &str) -> Result<(), Reply> {
-    for directive in header.split(',') {
-        let (name, value) = directive.split_once('=').unwrap_or((directive, ""));
-        let name = name.trim();
-        let counted = name.eq_ignore_ascii_case("max-age") || name.eq_ignore_ascii_case("stale-if-error");
-        if counted && go_u64(value.trim()).is_none() {
-            return Err(Reply::text(400, "Invalid Cache-Control header."));
-        }
-    }
-    Ok(())
 }
 
 /// `?near=`: the node with that name; `_agent` is the agent that the client called, `_ip` the node at the client's

@@ -87,7 +87,7 @@ pub(super) struct Evaluator {
     pub(super) hasher: RandomState,
     pub(super) thresholds: Thresholds,
     lists: Retained<Key, EncodedList>,
-    histories: Retained<(Scope, May), PartHistory>,
+    histories: Retained<(Scope, May, bool), PartHistory>,
 }
 
 impl Evaluator {
@@ -200,7 +200,7 @@ impl Evaluation {
     pub fn run(self) -> Evaluated {
         // A bug must cost one response, not a place in the lane. Retained state is taken out while it is changed.
         let outcome = catch_unwind(AssertUnwindSafe(|| match &self.key.0 {
-            Subject::View { scope, known: Some(known) } => self.delta(scope, *known),
+            Subject::View { scope, known: Some(known), legacy } => self.delta(scope, *known, *legacy),
             _ => self.list().unwrap_or_else(|| self.whole()),
         }));
         Evaluated { evaluation: self, outcome: outcome.ok() }
@@ -228,14 +228,14 @@ impl Evaluation {
         Some(outcome)
     }
 
-    fn delta(&self, scope: &Scope, (version, since): (u64, Index)) -> Outcome {
+    fn delta(&self, scope: &Scope, (version, since): (u64, Index), legacy: bool) -> Outcome {
         let (store, may) = (&self.view.store, &self.key.2);
-        let key = (scope.clone(), may.clone());
+        let key = (scope.clone(), may.clone(), legacy);
         let mut history = self.evaluator.histories.take(&key).and_then(|history| history.advance(store, may));
         let (version, encoded) = match history.as_ref().and_then(|history| history.delta(version, store, may)) {
             Some(delta) => (delta.version, wire::view(Some(&delta.nodes), &delta.rows)),
             None => {
-                let (fingerprint, part) = visible_part(store, scope, may);
+                let (fingerprint, part) = visible_part(store, scope, may, legacy);
                 history = history.or_else(|| PartHistory::new(store, &part));
                 history.iter_mut().for_each(|history| history.set_fingerprint(fingerprint));
                 (fingerprint, wire::view(None, &part.changes(since)))

@@ -49,12 +49,12 @@ impl<'a> Shown<'a> {
                 (Index(service.map_or(0, |(_, hash)| hash)), Self::Service(id, service))
             }
             Subject::Part { scope, since } => {
-                let (fingerprint, rows) = changes(&view.store, scope, Some(*since), may);
-                (fingerprint, Self::Part(rows))
+                let part = view.store.part(scope).seen_by(may);
+                (Index(part.fingerprint().unwrap_or_default()), Self::Part(Box::new(part.changes(*since))))
             }
-            Subject::View { scope, known } => {
-                let (fingerprint, rows) = changes(&view.store, scope, known.map(|(_, since)| since), may);
-                (fingerprint, Self::View(rows))
+            Subject::View { scope, known, legacy } => {
+                let (digest, rows) = visible_part(&view.store, scope, may, *legacy);
+                (Index(digest), Self::View(Box::new(known.map(|(_, since)| rows.changes(since)).unwrap_or(rows))))
             }
             Subject::Barrier => (Index(0), Self::Nothing),
         }
@@ -72,16 +72,14 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// The fingerprint of a part, and its rows that are newer than `since`.
-fn changes(store: &Store, scope: &Scope, since: Option<Index>, may: &dyn Authorizer) -> (Index, Box<Store>) {
-    let (fingerprint, part) = visible_part(store, scope, may);
-    (Index(fingerprint), Box::new(since.map(|since| part.changes(since)).unwrap_or(part)))
-}
-
-/// What may be seen of a part, with its fingerprint.
-pub(super) fn visible_part(store: &Store, scope: &Scope, may: &dyn Authorizer) -> (u64, Store) {
+/// What may be seen of a part, with its version.
+pub(super) fn visible_part(store: &Store, scope: &Scope, may: &dyn Authorizer, legacy: bool) -> (u64, Store) {
     let part = store.part(scope).seen_by(may);
-    (part.fingerprint().unwrap_or_default(), part)
+    if legacy {
+        return (part.fingerprint().unwrap_or_default(), part);
+    }
+    let part = part.with_virtual_addresses(store);
+    (part.digest(), part)
 }
 
 /// Evaluates and encodes a read at once.

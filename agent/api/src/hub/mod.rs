@@ -9,10 +9,11 @@
 //! No wake-up is lost: registration compares with the hub's own latest view *after* the waiter is filed, and a view
 //! reaches the hub before any request of its batch is answered. No answer is early either: a member keeps waiting while
 //! the index of its touched group is not above its own, or while the answer, after all options and filters, stays the
-//! same to the byte. A replaced store (snapshot installed) wakes every waiter.
+//! same to the byte. But the hub skips states, so that holds only for members whose own index it has evaluated. A replaced
+//! store wakes every waiter, and so does an index from before the last restore.
 //!
 //! While the view is outdated, changes do not arrive here. The waiters for catalog queries are then woken every few
-//! seconds, so that they can move to another server (`forward/blocking.rs`).
+//! seconds, so that they can move to another server (`dispatch/blocking.rs`).
 //!
 //! The agent's own data is waited for in the same way: the user events that it has received, and its own services.
 //! Only, their index does not rise: it is the id of the last event, or the content hash of the service. So any index
@@ -30,6 +31,7 @@
 
 mod evaluation;
 mod find;
+mod group;
 mod list;
 mod offload;
 mod recent;
@@ -45,6 +47,7 @@ use crate::acl::May;
 use crate::call::{Blocking, Encoding, Read, Subject};
 use crate::http::wire::Encoded;
 use evaluation::{Evaluator, Outcome};
+use group::Group;
 use lictor_base::time::Instant;
 use lictor_catalog::{Index, Touched, Watch};
 use lictor_core::view::{LocalView, View};
@@ -121,37 +124,6 @@ pub enum Unheard {
 pub struct Full;
 
 type Key = (Subject, Encoding, May);
-
-#[derive(Debug, Default)]
-struct Group {
-    /// What it waits for in the catalog.
-    watches: Vec<Watch>,
-    /// Sorted by the index that each member has seen: the first ones wake first.
-    members: BTreeSet<(Index, WaitId)>,
-    /// Index of the last known change of the answer.
-    changed: Option<Index>,
-    /// Hash of the last answer, for queries whose index can rise without a visible change.
-    print: Option<u64>,
-    progress: Progress,
-    /// Members that get the next result whatever its index.
-    expired: BTreeSet<WaitId>,
-}
-
-impl Group {
-    /// Notes the present answer, and returns the members that have not seen it.
-    fn update(&mut self, key: &Key, index: Index, print: Option<u64>) -> Vec<WaitId> {
-        if self.changed.is_none() || print.is_none() || self.print != print {
-            self.changed = Some(index);
-        }
-        self.print = print;
-        let seen = self.changed.unwrap_or(index);
-        let mut passed: Vec<WaitId> = self.members.range(..(seen, 0)).map(|&(_, id)| id).collect();
-        if !key.0.index_rises() {
-            passed.extend(self.members.range((seen, WaitId::MAX)..).map(|&(_, id)| id));
-        }
-        passed
-    }
-}
 
 /// Counters of the hub's work; evaluations and encodes that are missing from `answers` were saved by sharing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -251,11 +223,8 @@ impl Hub {
                 found => self.open(&key, found.map(|(found, print)| (found.index, print))),
             },
         };
-        let rises = key.0.index_rises();
-        let group = self.groups.entry(key).or_default();
-        group.members.insert((waiter.min_index, waiter.id));
-        group.progress.admit(waiter.id);
-        let sleeps = group.changed.is_some_and(|changed| !is_news(rises, changed, waiter.min_index));
+        let group = self.groups.get_mut(&key);
+        let sleeps = group.is_some_and(|group| group.join(&key, waiter.id, waiter.min_index, &self.view.store));
         self.waiters.insert(waiter.id, (name, waiter.min_index, waiter.deadline));
         self.deadlines.insert((waiter.deadline, waiter.id));
         if !sleeps {
@@ -367,7 +336,10 @@ impl Hub {
         }
         let changed = found.map(|(index, _)| index);
         let print = found.and_then(|(_, print)| print);
-        self.groups.insert(key.clone(), Group { watches, changed, print, ..Group::default() });
+        self.groups.insert(
+            key.clone(),
+            Group { watches, changed, evaluated: changed.unwrap_or_default(), print, ..Group::default() },
+        );
         name
     }
 
@@ -397,7 +369,7 @@ impl Hub {
         let mut passed = Vec::new();
         let Outcome { index, filtered, print, encoded } =
             self.evaluator.evaluate(&key, (&self.view, &self.local), true, |index, print| {
-                passed = group.update(&key, index, print);
+                passed = group.update(&key, index, print, &self.view.store);
                 passed.extend(&group.expired);
                 !passed.is_empty()
             });

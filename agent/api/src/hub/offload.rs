@@ -156,7 +156,7 @@ impl Hub {
         let Progress::Running { next, late } = std::mem::take(&mut group.progress) else { return };
         let mut passed = match failed {
             true => group.members.iter().map(|(_, id)| *id).collect(),
-            false => group.update(&key, index, print),
+            false => group.update(&key, index, print, &view.store),
         };
         passed.extend(&group.expired);
         passed.retain(|id| !late.contains(id));

@@ -12,13 +12,13 @@ mod wan;
 pub use caller::{Caller, Peer};
 
 use crate::acl::Stranger;
-use crate::cache::views;
+use crate::cache::views::{self, Format};
 use crate::dispatch::serve_forwarded;
 use crate::forward::{current, status};
 use crate::host::{ClusterMember, Host};
 use crate::http::registration;
 use crate::rpc::status::STATUS;
-use crate::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
+use crate::rpc::views::{IDENTIFY, LEGACY_SUBSCRIBE, LEGACY_VIEW, REGISTRATION, SUBSCRIBE, VIEW};
 use crate::rpc::{
     self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
     wan as remote,
@@ -50,7 +50,7 @@ pub enum Endpoint {
     /// Several of [`Unary::BatchedCall`].
     Calls,
     Follow,
-    Subscribe,
+    Subscribe(Format),
     Save {
         token: bool,
     },
@@ -77,7 +77,7 @@ pub enum Unary {
         age: bool,
     },
     Part(PartFormat),
-    View,
+    View(Format),
     Registration,
     Status,
     /// From another datacenter.
@@ -112,11 +112,13 @@ impl Endpoint {
             "/part/changed" => Self::Unary(Unary::Part(PartFormat::Fingerprint)),
             "/part/3" => Self::Unary(Unary::Part(PartFormat::Token { current: false })),
             "/part/current" => Self::Unary(Unary::Part(PartFormat::Token { current: true })),
-            VIEW => Self::Unary(Unary::View),
+            VIEW => Self::Unary(Unary::View(Format::Deltas)),
+            LEGACY_VIEW => Self::Unary(Unary::View(Format::LegacyDeltas)),
             REGISTRATION => Self::Unary(Unary::Registration),
             STATUS => Self::Unary(Unary::Status),
             "/follow" => Self::Follow,
-            SUBSCRIBE => Self::Subscribe,
+            SUBSCRIBE => Self::Subscribe(Format::Deltas),
+            LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas),
             "/save" => Self::Save { token: false },
             "/save/2" | remote::SAVE => Self::Save { token: true },
             remote::HELLO => Self::RemoteHello,
@@ -212,13 +214,14 @@ pub fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint,
         | Endpoint::Unary(_)
         | Endpoint::Calls
         | Endpoint::Follow
-        | Endpoint::Subscribe
+        | Endpoint::Subscribe(_)
         | Endpoint::Save { .. } => {
             caller.check_revocation(host)?;
         }
     }
     // Agents open a connection for each subscription.
-    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe) && caller.subscribed.swap(true, Ordering::Relaxed) {
+    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe(_)) && caller.subscribed.swap(true, Ordering::Relaxed)
+    {
         return Err(Unserved::Busy.into());
     }
     let has_greeted = if remote::is_remote(path) { caller.remote().is_some() } else { caller.hello().is_some() };
@@ -259,7 +262,7 @@ pub async fn serve<H: ClusterMember>(
             let (datacenter, request): (String, _) = decode_request(&body)?;
             Box::pin(rows::relay_part(host, &datacenter, request)).await
         }
-        Unary::View => views::fetch(host, decode_request(&body)?).await?,
+        Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
         Unary::Registration => rpc::encode(&views::registration(host, caller.node(&host.view().store))?),
         Unary::Status => rpc::encode(&status::of(host, caller.node(&host.view().store))),
     };

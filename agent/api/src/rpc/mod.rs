@@ -19,6 +19,7 @@
 //! | `/follow` | a framed secret of a token, then an endless stream of framed [`AskedToFollow`] | an endless stream of framed [`News`] |
 //! | `/view` | a `ViewRequest` | an `Update` and its rows |
 //! | `/subscribe/2` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows |
+//! | `/view/2`, `/subscribe/3` | as `/view` and `/subscribe/2` | the same, with digests and virtual addresses |
 //! | `/identify/2` | the secret of a token | [`Told`], and the age of the server's state |
 //! | `/registration` | nothing | the `Registration` of the caller's node |
 //! | `/save` | [`AskedToSave`] | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
@@ -30,7 +31,7 @@
 //! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
 //! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
 //!
-//! The paths for other datacenters are in [`wan`]. `forward::port` decides which caller may use which path.
+//! The paths for other datacenters are in [`wan`]. `port` decides which caller may use which path.
 //!
 //! A message never changes: a new format gets a new path. An agent uses it if the answer to `/hello` lists it, and the
 //! old one otherwise, so that servers can be upgraded in any order. Agents that know no tokens count as clients without one.

@@ -3,7 +3,6 @@
 //! Gossip only says where the servers are. Whether one responds is found by probes on the connection that requests use
 //! (`tasks::wan`), which notice a frozen server within seconds.
 
-use super::remote::RemoteParts;
 use super::sent_rows::SentRows;
 use crate::http::wan::{ReplicationStatus, WanStatus};
 use crate::http::wire::rfc3339;
@@ -32,7 +31,6 @@ pub struct Federation {
     state: Mutex<State>,
     replication: Mutex<ReplicationStatus>,
     pub(crate) sent: SentRows,
-    pub(crate) parts: RemoteParts,
 }
 
 #[derive(Debug, Default)]

@@ -51,7 +51,7 @@ pub(crate) struct LeafCache {
 impl LeafCache {
     /// The last known roots, and a listener for the next ones. Their index is 0 until a certificate is requested.
     pub(crate) fn roots(&self) -> (RootsVersion, Listener) {
-        let (version, signal) = &*self.roots.lock().unwrap_or_else(PoisonError::into_inner);
+        let (version, signal) = &mut *self.roots.lock().unwrap_or_else(PoisonError::into_inner);
         (*version, signal.listener())
     }
 

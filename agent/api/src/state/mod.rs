@@ -3,11 +3,10 @@
 pub mod cache;
 pub mod federation;
 pub(crate) mod leaves;
-pub mod remote;
 mod sent_rows;
 pub(crate) mod server_views;
 pub mod servers;
-mod signal;
+pub(crate) mod signal;
 
 use crate::acl::Issuers;
 use crate::conditions::Conditions;

@@ -26,6 +26,8 @@ struct State {
     /// The last list of members, and the servers in it. The list is long, and rarely changes.
     members: Arc<[Member]>,
     addresses: Vec<SocketAddr>,
+    /// Servers that respond although gossip lists them as failed.
+    reachable: Vec<SocketAddr>,
     leader: Option<SocketAddr>,
     /// When the leader was first chosen for a request after its last response.
     silent_since: Option<Instant>,
@@ -34,14 +36,19 @@ struct State {
 }
 
 impl KnownServers {
-    /// The living servers among `members`. The datacenter must be the same in each call.
+    /// The living servers among `members`, and the others that respond. The datacenter must be the same in each call.
     pub(crate) fn addresses(&self, members: &Arc<[Member]>, datacenter: &str) -> Vec<SocketAddr> {
         let mut state = self.lock();
         if !Arc::ptr_eq(&state.members, members) {
             state.addresses = lictor_core::server::rpc_addresses(members, datacenter);
             state.members = Arc::clone(members);
         }
-        state.addresses.clone()
+        let others = state.reachable.iter().filter(|server| !state.addresses.contains(server));
+        state.addresses.iter().chain(others).copied().collect()
+    }
+
+    pub(crate) fn set_reachable(&self, servers: Vec<SocketAddr>) {
+        self.lock().reachable = servers;
     }
 
     /// Notes the response of a server, which names a leader or none.

@@ -11,6 +11,7 @@ pub mod dependencies;
 pub mod enrol;
 mod leader;
 pub mod mesh;
+mod refresh;
 pub mod registration;
 pub mod replication;
 pub mod subscription;

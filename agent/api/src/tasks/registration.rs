@@ -5,28 +5,36 @@
 use super::dependencies::Dependencies;
 use crate::cache::views;
 use crate::call::Act;
-use crate::host::ClusterMember;
+use crate::host::{ClusterMember, Host};
 use crate::rpc::views::{REGISTRATION, Registration};
 use crate::state::cache::{Position, Relation};
 use crate::{forward, rpc};
 use bytes::Bytes;
+use futures_util::future::join_all;
+use lictor_core::server::rpc_addresses;
+use lictor_core::server::tags::ServerTags;
 use lictor_core::view::OUTDATED_AFTER;
+use lictor_gossip::MemberStatus;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Lengthens the interval in large clusters: all agents together poll at most 500 times a second.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(2);
+/// Maximum number of failed servers that one poll tries.
+const FAILED_MAX: usize = 7;
 const TIMEOUT: Duration = Duration::from_millis(900);
 
 pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     let (mut position, mut node) = (Position::default(), None);
     loop {
         let (leadership, requested) = (host.leadership(), host.now());
-        if let Some(Registration { stamp, node: created }) = poll(host).await {
+        if let Some(Registration { stamp, node: created }) = poll(host, &position).await {
             let relation = position.advance(&stamp, requested, host.now());
             let replaced = relation == Relation::Successor;
             if replaced {
                 host.speakers().invalidate(requested - stamp.age);
+                host.state().into_iter().for_each(|state| state.cache().lock().clear_responses());
             }
             let is_newest = relation != Relation::Superseded && stamp.index == Some(position.index());
             let previous = node;
@@ -44,17 +52,43 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
 }
 
 /// This node's registration, from a server that is in contact with a leader.
-async fn poll<H: ClusterMember>(host: &H) -> Option<Registration> {
+async fn poll<H: ClusterMember>(host: &H, position: &Position) -> Option<Registration> {
+    let set_reachable = |servers| host.state().map(|state| state.servers().set_reachable(servers));
     if forward::follows_log(host) {
+        set_reachable(Vec::new());
         return views::registration(host, Some(&host.facts().node_name)).ok();
     }
-    for server in forward::servers(host) {
-        if let Ok(Some(response)) = host.request(server, REGISTRATION, Bytes::new(), TIMEOUT).await
-            && let Ok(registration) = rpc::decode::<Registration>(&response)
-            && registration.stamp.age < OUTDATED_AFTER
-        {
+    let is_current = |registration: &Registration| registration.stamp.age < OUTDATED_AFTER;
+    let failed = failed_servers(host);
+    for server in forward::servers(host).into_iter().filter(|server| !failed.contains(server)) {
+        if let Some(registration) = request(host, server).await.filter(is_current) {
+            set_reachable(Vec::new());
             return Some(registration);
         }
     }
-    None
+    // Perhaps only gossip is cut off. But another cluster may have these addresses by now.
+    let probe = async |server: &SocketAddr| {
+        Some((*server, request(host, *server).await.filter(|response| position.is_same_cluster(&response.stamp))?))
+    };
+    let (servers, responses): (_, Vec<_>) =
+        join_all(failed.iter().take(FAILED_MAX).map(probe)).await.into_iter().flatten().unzip();
+    set_reachable(servers);
+    responses.into_iter().find(is_current)
+}
+
+/// The servers that gossip lists as failed, in random order.
+fn failed_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
+    let members = &host.local().members;
+    let failed = members.iter().filter(|member| member.status == MemberStatus::Dead).filter_map(ServerTags::of);
+    let mut servers: Vec<_> = failed.map(|tags| tags.rpc).collect();
+    if !servers.is_empty() {
+        let live = rpc_addresses(members, &host.facts().config.datacenter);
+        servers.retain(|server| !live.contains(server));
+        host.rng().shuffle(&mut servers);
+    }
+    servers
+}
+
+async fn request<H: Host>(host: &H, server: SocketAddr) -> Option<Registration> {
+    rpc::decode(&host.request(server, REGISTRATION, Bytes::new(), TIMEOUT).await.ok()??).ok()
 }

@@ -5,6 +5,7 @@ use crate::host::{Host, sleep, unless};
 use crate::rpc::views::{Content, Duplex, Request, Update};
 use crate::rpc::{BEAT, Failed};
 use crate::state::cache::ClientCache;
+use futures_util::future::join;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
@@ -55,6 +56,10 @@ enum ConnectError {
 }
 
 pub async fn run<H: Subscriber>(host: &H, cache: &ClientCache) {
+    join(subscribe(host, cache), super::refresh::run(host, cache)).await;
+}
+
+async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
     let mut backoff = RETRY;
     loop {
         while cache.lock().is_empty() {
@@ -156,7 +161,11 @@ async fn receive_updates<H: Subscriber>(
             deadline = host.now() + SILENCE;
         }
         let term = if has_leader { full_term } else { TERM_WITHOUT_LEADER };
-        if token_unknown || (had_leader && !has_leader) || host.now().since(started) > term {
+        if token_unknown
+            || cache.lock().has_many_abandoned_watches()
+            || (had_leader && !has_leader)
+            || host.now().since(started) > term
+        {
             break;
         }
         had_leader = has_leader;

@@ -245,7 +245,9 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
         }
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
         Endpoint::Follow => Response::new(Either::Right(follow::feed(body, dispatcher).await?)),
-        Endpoint::Subscribe => Response::new(Either::Right(subscription::serve(body, dispatcher).await?)),
+        Endpoint::Subscribe(format) => {
+            Response::new(Either::Right(subscription::serve(body, format, dispatcher).await?))
+        }
         Endpoint::Save { token } => save(body, token, connection).await?,
         Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
         Endpoint::State => state(body, dispatcher, caller).await?,

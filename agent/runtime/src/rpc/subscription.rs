@@ -12,7 +12,7 @@ use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use lictor_api::cache::views;
-use lictor_api::rpc::views::{Duplex, Request, SUBSCRIBE, Update};
+use lictor_api::rpc::views::{Duplex, LEGACY_SUBSCRIBE, Request, SUBSCRIBE, Update};
 use lictor_api::rpc::{self, CALL_MAX, Failed};
 use lictor_api::tasks::subscription::Subscriber;
 use lictor_catalog::Store;
@@ -88,8 +88,8 @@ impl Subscriber for Dispatcher {
 
     async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
         let link = self.client.connect(server).await?;
-        Ok(if link.paths.serve(SUBSCRIBE) {
-            Some(Stream::Subscribe(ClientEnd::open(link, SUBSCRIBE, token).await?))
+        Ok(if let Some(path) = [SUBSCRIBE, LEGACY_SUBSCRIBE].into_iter().find(|path| link.paths.serve(path)) {
+            Some(Stream::Subscribe(ClientEnd::open(link, path, token).await?))
         } else if link.paths.serve(follow::PATH) {
             Some(Stream::Follow(Feed::open(link, token).await?.into()))
         } else {
@@ -124,10 +124,16 @@ impl<T: DeserializeOwned> Duplex<Bytes, T> for ServerEnd {
 }
 
 /// Serves a subscription in a task of its own, and returns the body of the response.
-pub(super) async fn serve(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<Pieces, BadBody> {
+pub(super) async fn serve(
+    body: Incoming,
+    format: views::Format,
+    dispatcher: &Arc<Dispatcher>,
+) -> Result<Pieces, BadBody> {
     let (stream, token, response) = ServerEnd::accept(body).await?;
     let dispatcher = Arc::clone(dispatcher);
     // Cooperative scheduling would suspend watches that are ready, and let a heartbeat overtake them.
-    tokio::spawn(tokio::task::unconstrained(async move { views::subscription(&*dispatcher, &token, stream).await }));
+    tokio::spawn(tokio::task::unconstrained(
+        async move { views::subscription(&*dispatcher, &token, format, stream).await },
+    ));
     Ok(response)
 }

@@ -1,5 +1,5 @@
-//! Each DNS answer of a client agent is a state that the catalog had. The answers of one process never go back in time,
-//! never exceed `max_stale`, and become current once faults end.
+//! Each DNS answer is a state that the catalog had, is within `max_stale`, and is current once faults end. Those of a
+//! client agent's process never go back in time.
 
 use crate::discovery::{Period, Probe, ProbeResult, SERVICES};
 use crate::dns::{self, Instances};
@@ -32,6 +32,8 @@ pub(super) fn check(storm: &Storm) -> Result<(), String> {
             let max_age = if converged { CURRENT } else { nanos(*max_age).saturating_add(ALLOWANCE) };
             let given = given.entry((probe.node, probe.life)).or_default();
             let earlier = given.iter().filter(|(ended, _)| *ended <= probe.begun).map(|(_, period)| *period).max();
+            // A server that cannot write uses the leader's rows only while it reaches the leader.
+            let earlier = earlier.filter(|_| !storm.world.nodes[probe.node].server);
             let known = &timeline[..timeline.partition_point(|period| period.from <= *ended)];
             let period = locate(known, instances, probe, earlier.unwrap_or(0), max_age);
             given.push((*ended, period.map_err(|problem| format!("an answer {problem}: {probe:?}"))?));

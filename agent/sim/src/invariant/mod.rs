@@ -24,6 +24,7 @@ mod revoked;
 mod stale;
 mod state_machine;
 mod waiters;
+mod watchers;
 
 use super::storm::Storm;
 
@@ -58,6 +59,7 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "progress", check: progress::check },
     Invariant { name: "failover", check: |storm| unless_restored(storm, failover::check) },
     Invariant { name: "waiters", check: |storm| unless_restored(storm, waiters::check) },
+    Invariant { name: "watchers", check: watchers::check },
     Invariant { name: "membership", check: membership::check },
     Invariant { name: "catalog", check: catalog::check },
     Invariant { name: "critical", check: critical::check },

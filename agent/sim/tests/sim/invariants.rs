@@ -40,7 +40,7 @@ hold! {
     endings
     progress
     failover
-    waiters
+    waiters watchers
     membership
     catalog
     critical

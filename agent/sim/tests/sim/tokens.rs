@@ -72,7 +72,8 @@ fn a_cut_off_server_neither_refuses_a_new_token_nor_accepts_a_deleted_one() {
         expect(&mut world, Get, STALE, NEW, 200);
         expect(&mut world, Get, STALE, OLD, 403);
         // Long enough for every server to hand it back once. Only two queries, since simulated certificates expire soon.
-        let blocking = "/v1/kv/key?stale&index=999999&wait=8s";
+        let index = world.process(second).unwrap().view.store.index();
+        let blocking = &format!("/v1/kv/key?stale&index={index}&wait=8s");
         assert_eq!([NEW, OLD].map(|secret| status(&mut world, CLIENT, Get, blocking, secret)), [200, 403]);
     });
 }

@@ -23,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 30] = [
+const TABLE: [(&str, &str); 32] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -37,6 +37,8 @@ const TABLE: [(&str, &str); 30] = [
     ("/part/3", "--ooooY"),
     ("/part/current", "--ooooY"),
     ("/view", "--ooooY"),
+    ("/view/2", "--ooooY"),
+    ("/subscribe/3", "--ooooY"),
     ("/follow", "--ooooY"),
     ("/subscribe/2", "--ooooY"),
     // It is about the node in the greeting, which the certificate or the node's id must confirm.
@@ -75,9 +77,9 @@ fn request(path: &str, token: &str) -> Bytes {
         "/part" | "/part/2" => encode(&scope),
         "/part/changed" => encode(&(scope, 1_u64)),
         "/part/3" | "/part/current" => encode(&AskedPart { scope, known: None, token, current: false }),
-        "/view" => encode(&(1_u64, scope, token, Duration::ZERO)),
+        "/view" | "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
         "/follow" => stream(encode(&watch)),
-        "/subscribe/2" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
+        "/subscribe/2" | "/subscribe/3" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
         "/save" => encode(&save),
         "/save/2" | "/wan/save" => encode(&(save, token)),
         "/relay/save" => encode(&(save, token, "dc2")),
@@ -100,7 +102,7 @@ fn request(path: &str, token: &str) -> Bytes {
 }
 
 async fn response(port: &Port, path: &str, token: &str) -> (u16, Bytes) {
-    if !matches!(path, "/follow" | "/subscribe/2") {
+    if !matches!(path, "/follow" | "/subscribe/2" | "/subscribe/3") {
         return port.post(path, request(path, token)).await;
     }
     let mut stream = port.stream(path, request(path, token)).await;

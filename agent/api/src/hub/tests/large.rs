@@ -95,7 +95,11 @@ fn web() -> Key {
 
 /// Waits for a change of `part`, which has this version.
 fn subscribe(bench: &mut Bench, id: WaitId, part: &Store, version: u64) {
-    let subject = Subject::View { scope: Scope::Service("web".to_owned()), known: Some((version, part.last_change())) };
+    let subject = Subject::View {
+        scope: Scope::Service("web".to_owned()),
+        known: Some((version, part.last_change())),
+        legacy: true,
+    };
     bench.wait(id, plain(subject), Index(version));
 }
 

@@ -79,7 +79,7 @@ impl Entries {
             return None;
         }
         let (mut floor, mut views) = (self.floor, Vec::new());
-        for (scope, view) in &self.views {
+        for (scope, view) in self.views.iter() {
             let Some(held) = view.held(now).filter(|_| view.wanted) else {
                 floor = floor.max(view.index);
                 continue;

@@ -61,6 +61,11 @@ impl Position {
         self.index
     }
 
+    /// Whether a response is from the cluster that earlier ones were from.
+    pub(crate) fn is_same_cluster(&self, stamp: &Stamp) -> bool {
+        self.history.zip(stamp.history).is_some_and(|(ours, theirs)| ours.cluster == theirs.cluster)
+    }
+
     /// Moves to the state of a response if that is newer.
     pub(crate) fn advance(&mut self, stamp: &Stamp, requested: Instant, now: Instant) -> Relation {
         let relation = self.relation(stamp, requested);

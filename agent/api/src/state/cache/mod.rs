@@ -1,38 +1,51 @@
-//! The client cache: partial stores for one token, which serve DNS and stale reads, also while no server is reachable.
+//! The client cache, which serves DNS, `?cached` and `?stale`, also while no server is reachable. It holds views (partial
+//! stores) of this and other datacenters for the DNS token, and responses for any token, within one budget.
 //!
 //! Each view has its own index, and its own time of the last confirmation by a leader. All content enters through
-//! [`Entries::admit`], from fetches and subscriptions alike, and older content never replaces newer.
+//! `Entries::admit`, from fetches and subscriptions alike, and older content never replaces newer.
 
+mod budget;
 mod compat;
+pub(crate) mod fetches;
 mod file;
 mod handle;
 mod history;
+pub(crate) mod remote;
+pub(crate) mod responses;
 #[cfg(test)]
 mod tests;
+mod view;
 
+pub(crate) use budget::ROW_BYTES;
 pub use file::Snapshot;
 pub use handle::ClientCache;
 pub(crate) use history::{Position, Relation};
 
 use crate::rpc::AskedToFollow;
 use crate::rpc::views::{Content, Request, Update};
+use budget::{BUDGET, Entry as _, MISSING_BUDGET, Table};
+use fetches::Fetches;
 use history::Confirmation;
 use lictor_base::time::Instant;
+use lictor_catalog::model::Template;
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Index, Store};
-use std::collections::{BTreeSet, HashMap};
+use lictor_config::DnsConfig;
+use lictor_dns::Near;
+use remote::{RemoteKey, RemoteView};
+use responses::{CachedResponse, ReadKey, Refreshes};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use view::{CachedView, Replacement, Watch};
 
-/// Maximum number of wanted views. Empty ones are evicted first, then the least recently used.
-const PARTS_MAX: usize = 4096;
-/// Maximum number of other views. Names that do not exist must not evict those that do.
-const UNWANTED_MAX: usize = 1024;
-/// Maximum number of nodes, instances and checks in all views: with 1 KiB for each, 64 MiB.
-const ROWS_MAX: usize = 65_536;
-/// Maximum number of rows in a view that each new subscription sends in full.
-const SMALL: usize = 1000;
+/// How often a view that is sorted by distance is sent again, since its version does not cover coordinates.
+const COORDINATES_INTERVAL: Duration = Duration::from_secs(5);
+/// Lengthens that interval for large views.
+const COORDINATES_INTERVAL_PER_ROW: Duration = Duration::from_millis(2);
+/// How long that goes on after its last use.
+const COORDINATES_IDLE: Duration = Duration::from_secs(600);
 /// How long an unused view stays subscribed.
 const IDLE: Duration = Duration::from_secs(3600);
 /// How long a subscription may take to deliver this agent's own write.
@@ -45,76 +58,23 @@ pub const STALE: Duration = Duration::from_secs(5);
 pub struct CachedRows {
     pub store: Arc<Store>,
     pub age: Duration,
-    /// Differs whenever the rows do: their fingerprint, or the version that a delta named.
+    /// Differs whenever the rows do.
     pub version: u64,
-}
-
-/// The state of a view in the current subscription.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-enum Watch {
-    #[default]
-    Closed,
-    /// The request sent at this time waits for the next change.
-    Open(u64),
-    /// Not to be requested again from this server.
-    Refused,
-}
-
-#[derive(Debug, Default)]
-struct CachedView {
-    /// With their version.
-    rows: Option<(Arc<Store>, u64)>,
-    /// The rows lack no change up to this index, which is that of a row.
-    last_change: Index,
-    /// The highest index at which the catalog is known to have had these rows.
-    index: Index,
-    confirmed: Confirmation,
-    used: Instant,
-    /// Whether it is subscribed to, persisted, and served without servers. Other views only keep answers from going back.
-    wanted: bool,
-    /// Whether a subscription updates it, or will once a server is reachable, so that a fetch would add nothing.
-    live: bool,
-    watch: Watch,
-    /// Whether the next update must be whole.
-    needs_whole: bool,
-}
-
-impl CachedView {
-    fn held(&self, now: Instant) -> Option<CachedRows> {
-        let (store, version) = self.rows.clone()?;
-        Some(CachedRows { store, age: self.confirmed.age(now), version })
-    }
-
-    fn size(&self) -> usize {
-        self.rows.as_ref().map_or(0, |(store, _)| row_count(store))
-    }
-
-    fn version(&self) -> Option<u64> {
-        self.rows.as_ref().map(|(_, version)| *version)
-    }
-}
-
-/// How the rows of a response relate to those of a view.
-enum Replacement {
-    Whole {
-        fingerprint: u64,
-    },
-    /// They are added. Deleted rows are not listed, and show only in the fingerprint.
-    Additions {
-        fingerprint: u64,
-    },
-    Delta {
-        version: u64,
-        nodes: Vec<Arc<str>>,
-    },
 }
 
 /// See the module documentation.
 #[derive(Debug, Default)]
 pub struct Entries {
-    views: HashMap<Scope, CachedView>,
-    /// Totals over `views`.
-    rows: usize,
+    views: Table<Scope, CachedView>,
+    remote: Table<RemoteKey, RemoteView>,
+    responses: Table<ReadKey, CachedResponse>,
+    refreshes: Refreshes,
+    pub(crate) fetches: Fetches,
+    /// Whether `dns_config.near` sorts all services by distance.
+    sorts_by_distance: bool,
+    /// The number of evicted views that the server still watches.
+    abandoned_watches: usize,
+    /// The number of wanted views.
     wanted: usize,
     /// Views that may need a watch.
     unwatched: BTreeSet<Scope>,
@@ -170,6 +130,11 @@ impl Entries {
         self.views.get(scope)?.held(now)
     }
 
+    /// Whether a name is known to exist, or to have existed. Only then its view is served without servers.
+    pub(crate) fn has_existed(&self, scope: &Scope) -> bool {
+        self.views.get(scope).is_some_and(|view| view.has_existed)
+    }
+
     /// This agent has changed something in the catalog, and its clients may ask for it at once.
     pub const fn wrote(&mut self, now: Instant) {
         self.own_write = Some(now);
@@ -205,6 +170,7 @@ impl Entries {
         let (scope, rows) = match content {
             Content::Unchanged => {
                 self.confirm(stamp.index, confirmed, |sent, index| sent < request && is_current(index));
+                self.renew_coordinates(now);
                 return None;
             }
             Content::UnknownToken => {
@@ -235,12 +201,16 @@ impl Entries {
             && (watched || rows.as_ref().is_none_or(|(_, how)| matches!(how, Replacement::Whole { .. })))
         {
             let before = view.version();
+            let is_whole = matches!(rows, Some((_, Replacement::Whole { .. })));
             if view.replace_rows(rows) {
+                if is_whole {
+                    view.located = view.is_sorted(&scope, self.sorts_by_distance).then_some(now);
+                }
                 view.index = stamp.index.unwrap_or(view.index);
                 view.confirmed = view.confirmed.max(confirmed);
                 view.live |= watched;
             }
-            self.changed |= view.wanted && view.version() != before;
+            self.changed |= view.wanted && view.has_existed && view.version() != before;
             if view.wanted {
                 self.unwatched.insert(scope.clone());
             }
@@ -252,7 +222,7 @@ impl Entries {
 
     /// Confirms the watched views that `covers` selects, by the time of their watch and their index.
     fn confirm(&mut self, index: Option<Index>, confirmed: Confirmation, covers: impl Fn(u64, Index) -> bool) {
-        for (scope, view) in &mut self.views {
+        for (scope, view) in self.views.iter_mut() {
             match view.watch {
                 Watch::Open(sent) if covers(sent, view.index) && view.rows.is_some() && !view.needs_whole => {
                     view.index = index.unwrap_or(view.index);
@@ -269,17 +239,22 @@ impl Entries {
     fn invalidate(&mut self) {
         let views = std::mem::take(&mut self.views);
         self.forget();
-        for (scope, view) in views.into_iter().filter(|(_, view)| view.wanted) {
-            self.want(scope, view.used);
+        self.clear_responses();
+        for (scope, view) in views.iter().filter(|(_, view)| view.wanted) {
+            let new = CachedView { wanted: true, has_existed: view.has_existed, ..self.detach(scope, view.used) };
+            self.unwatched.insert(scope.clone());
+            self.attach(scope.clone(), new);
         }
     }
 
     /// Drops all views.
     pub fn forget(&mut self) {
-        self.views.clear();
+        self.views = Table::default();
+        self.remote = Table::default();
+        self.fetches.service_names = None;
         self.unwatched.clear();
         self.changed |= self.wanted > 0;
-        (self.rows, self.wanted, self.floor, self.token_expires_ms) = (0, 0, self.position.index, None);
+        (self.wanted, self.floor, self.token_expires_ms) = (0, self.position.index, None);
     }
 
     /// Drops all views if they are for another token.
@@ -295,73 +270,29 @@ impl Entries {
         let Some(view) = self.views.remove(scope) else {
             return CachedView { index: self.floor, used: now, ..CachedView::default() };
         };
-        self.rows -= view.size();
         self.wanted -= usize::from(view.wanted);
         view
     }
 
     /// Inserts a view, and evicts others to make room.
     fn attach(&mut self, scope: Scope, mut view: CachedView) {
-        if view.size() > ROWS_MAX {
+        if view.bytes() > BUDGET.bytes {
             (view.rows, view.watch) = (None, Watch::Refused);
         }
-        let lacks_rows = |cache: &Self| cache.rows + view.size() > ROWS_MAX;
-        if lacks_rows(self) || self.views.len() - self.wanted >= UNWANTED_MAX {
-            let unwanted = self.views.iter().filter(|(_, view)| !view.wanted).map(|(scope, _)| scope.clone());
-            unwanted.collect::<Vec<_>>().iter().for_each(|scope| self.evict(scope));
-        }
-        while lacks_rows(self) || (view.wanted && self.wanted >= PARTS_MAX) {
-            let wanted = self.views.iter().filter(|(_, view)| view.wanted);
-            let Some((.., oldest)) = wanted.map(|(scope, view)| (view.size() > 0, view.used, scope)).min() else {
-                break;
-            };
-            self.evict(&oldest.clone());
-        }
-        self.rows += view.size();
+        // A template matches any number of names.
+        let has_query = matches!(&scope, Scope::Prepared(name) if view.query(name).is_some_and(|query| query.template == Template::default()));
+        view.has_existed |= has_query || view.size() > 0;
         self.wanted += usize::from(view.wanted);
         self.views.insert(scope, view);
+        self.enforce_budget();
     }
 
     fn evict(&mut self, scope: &Scope) {
         let view = self.detach(scope, Instant::default());
         self.unwatched.remove(scope);
         self.floor = self.floor.max(view.index);
-        self.changed |= view.wanted;
-    }
-}
-
-impl CachedView {
-    /// Applies the rows of a response; `None` removes the rows. Returns `false` if they do not suffice.
-    fn replace_rows(&mut self, rows: Option<(Store, Replacement)>) -> bool {
-        let Some((rows, how)) = rows else {
-            (self.rows, self.watch, self.live) = (None, Watch::Refused, false);
-            return true;
-        };
-        let base = self.rows.as_ref().map(|(base, _)| (**base).clone());
-        let verified = |store: Store, fingerprint| {
-            (store.fingerprint() == Some(fingerprint)).then(|| (store.last_change(), store, fingerprint))
-        };
-        let replaced = match (how, base) {
-            (Replacement::Whole { fingerprint }, _) | (Replacement::Additions { fingerprint }, None) => {
-                verified(rows, fingerprint)
-            }
-            (Replacement::Additions { fingerprint }, Some(mut store)) => {
-                store.take_changes(&rows);
-                verified(store, fingerprint)
-            }
-            (Replacement::Delta { version, nodes }, base) => base.map(|mut store| {
-                store.apply_delta(&nodes, &rows);
-                (self.last_change.max(rows.last_change()), store, version)
-            }),
-        };
-        self.needs_whole = replaced.is_none();
-        let Some((last_change, store, version)) = replaced else { return false };
-        if self.version() != Some(version) {
-            // An open watch compares with the previous rows, and would miss a change back to them.
-            self.watch = Watch::Closed;
-        }
-        (self.rows, self.last_change) = (Some((Arc::new(store), version)), last_change);
-        true
+        self.changed |= view.wanted && view.has_existed;
+        self.abandoned_watches += usize::from(matches!(view.watch, Watch::Open(_)));
     }
 }
 
@@ -370,7 +301,7 @@ impl Entries {
     /// Subscribes to a view, or renews the subscription of an idle one.
     pub fn want(&mut self, scope: Scope, now: Instant) {
         let view = self.detach(&scope, now);
-        self.changed |= !view.wanted && view.rows.is_some();
+        self.changed |= !view.wanted && view.has_existed;
         self.unwatched.insert(scope.clone());
         self.attach(scope, CachedView { wanted: true, used: now, ..view });
     }
@@ -378,6 +309,33 @@ impl Entries {
     /// Starts a new subscription, in which no view is watched yet.
     pub const fn follow_another(&mut self) {
         self.resubscribe = true;
+        self.abandoned_watches = 0;
+    }
+
+    /// A watch cannot be cancelled, but ends with its subscription.
+    pub(crate) const fn has_many_abandoned_watches(&self) -> bool {
+        self.abandoned_watches > MISSING_BUDGET.entries
+    }
+
+    #[doc(hidden)]
+    pub fn configure(&mut self, config: &DnsConfig) {
+        self.sorts_by_distance = config.near == Near::Agent;
+    }
+
+    /// Requests all rows of the views whose coordinates are due.
+    fn renew_coordinates(&mut self, now: Instant) {
+        for (scope, view) in self.views.iter_mut() {
+            let interval = || COORDINATES_INTERVAL + COORDINATES_INTERVAL_PER_ROW * view.size() as u32;
+            if matches!(view.watch, Watch::Open(_))
+                && !view.needs_whole
+                && now.since(view.used) < COORDINATES_IDLE
+                && view.is_sorted(scope, self.sorts_by_distance)
+                && view.located.is_none_or(|located| now.since(located) >= interval())
+            {
+                (view.needs_whole, view.watch) = (true, Watch::Closed);
+                self.unwatched.insert(scope.clone());
+            }
+        }
     }
 
     pub(crate) const fn set_offline(&mut self, offline: bool) {
@@ -386,7 +344,7 @@ impl Entries {
 
     /// No server offers subscriptions, so every query needs a fetch.
     pub fn follow_none(&mut self) {
-        self.views.values_mut().for_each(|view| view.live = false);
+        self.views.iter_mut().for_each(|(_, view)| view.live = false);
     }
 
     /// The current server does not watch this view.
@@ -406,8 +364,6 @@ impl Entries {
     pub(crate) fn watches(&mut self, now: Instant) -> Vec<Request> {
         if std::mem::take(&mut self.resubscribe) {
             for (scope, view) in self.views.iter_mut().filter(|(_, view)| view.wanted) {
-                // Coordinates change without changing the fingerprint.
-                view.needs_whole |= view.live && !matches!(scope, Scope::Node(_)) && view.size() <= SMALL;
                 view.watch = Watch::Closed;
                 self.unwatched.insert(scope.clone());
             }

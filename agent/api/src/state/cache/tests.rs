@@ -1,4 +1,7 @@
 use super::*;
+use crate::acl::May;
+use crate::call::Reply;
+use crate::http::answer;
 use crate::rpc::views::{History, Stamp};
 use crate::rpc::{self, Malformed};
 use lictor_catalog::command::{Command, Deregister, Entry, Register};
@@ -98,15 +101,15 @@ fn what_the_agent_has_written_is_not_read_from_older_parts() {
 fn the_name_that_was_not_asked_for_the_longest_makes_room_and_an_unknown_one_takes_none() {
     let part = Arc::new(catalog(&["a"]).part(&scope("web")));
     let mut parts = Entries::default();
-    for name in 0..PARTS_MAX {
+    for name in 0..BUDGET.entries {
         parts.keep(scope(name), Arc::clone(&part), at(name as u64));
     }
     assert!(parts.last(&scope(0), at(5000)).is_some());
     parts.keep(scope("new"), Arc::clone(&part), at(5001));
     parts.keep(scope("unknown"), Arc::new(Store::default().part(&scope("unknown"))), at(5002));
     let mut held = |name: &str| parts.last(&scope(name), at(6000)).is_some();
-    assert_eq!([held("0"), held("1"), held("2"), held("new"), held("unknown")], [true, false, true, true, false]);
-    assert_eq!(parts.wanted, PARTS_MAX);
+    assert_eq!([held("0"), held("1"), held("200"), held("new"), held("unknown")], [true, false, true, true, false]);
+    assert_eq!(parts.wanted, BUDGET.entries / 32 * 31);
 }
 
 #[test]
@@ -196,10 +199,10 @@ fn a_removed_service_stays_removed_after_its_view_is_evicted() {
     apply(&mut current.catalog, Command::Deregister(Deregister::Node("a".into())));
     current.fetch(&mut cache, "web", 10);
     assert_eq!(outdated.fetch(&mut cache, "web", 11), Some((0, 1)));
-    for name in 0..10 * UNWANTED_MAX {
+    for name in 0..10 * MISSING_BUDGET.entries {
         current.fetch(&mut cache, &name.to_string(), 12);
     }
-    assert!(cache.views.len() <= UNWANTED_MAX);
+    assert!(cache.views.len() <= MISSING_BUDGET.entries);
     assert_eq!(outdated.fetch(&mut cache, "web", 13), None);
 }
 
@@ -284,7 +287,7 @@ fn a_file_of_format_1_is_read() {
 #[test]
 fn subscriptions_to_missing_services_evict_each_other() {
     let mut cache = watching(&Server::new(&["a"], 10));
-    for name in 0..PARTS_MAX + 10 {
+    for name in 0..BUDGET.entries + 10 {
         cache.want(scope(name), at(20));
     }
     assert_eq!(summary(cache.get(&scope("web"), at(20))), Some((1, 10)));
@@ -298,5 +301,68 @@ fn views_from_the_file_need_no_fetch_while_servers_are_unreachable() {
     for offline in [true, false] {
         cache.set_offline(offline);
         assert_eq!(summary(cache.get(&scope("web"), at(30))), offline.then_some((1, 20)));
+    }
+}
+
+fn cache_response(
+    cache: &mut Entries,
+    path: impl ToString,
+    body: &str,
+    (index, age): (u64, u64),
+    second: u64,
+) -> ReadKey {
+    let key = ReadKey { path: path.to_string(), ..ReadKey::default() };
+    let reply = answer::read_headers(Reply::json(body.to_owned()), Index(index), true, age * 1000);
+    cache.admit_response(&key, CachedResponse::new(&reply, May::default(), at(second)..=at(second), at(second)));
+    key
+}
+
+#[test]
+fn a_response_is_replaced_only_by_a_newer_one_and_needs_the_same_permissions() {
+    let mut cache = Entries::default();
+    for (version, second, expected) in [((7, 0), 10, 7), ((6, 5), 12, 7), ((8, 5), 13, 8), ((2, 0), 60, 2)] {
+        let key = cache_response(&mut cache, "/", "{}", version, second);
+        assert_eq!(cache.response(&key, &May::default(), at(second)).unwrap().0.index(), Some(expected));
+        assert!(cache.response(&key, &May::nothing(), at(second)).is_none());
+    }
+}
+
+#[test]
+fn neither_responses_nor_missing_names_evict_the_views_of_dns() {
+    let mut cache = watching(&Server::new(&["a"], 10));
+    let remote =
+        |nodes| Some(remote::RemoteRows { datacenter: "dc2".into(), store: Arc::new(catalog(nodes)), is_stale: false });
+    let key = |name: usize| ("dc2".to_owned(), scope(name));
+    cache.admit_remote(key(0), remote(&["a"]), at(10));
+    for name in 1..2 * BUDGET.entries {
+        cache.admit_remote(key(name), remote(&[]), at(20));
+        cache_response(&mut cache, name, "{}", (1, 0), 20);
+    }
+    assert!(cache.responses.len() < BUDGET.entries && cache.remote.len() <= MISSING_BUDGET.entries + 1);
+    (0..100)
+        .for_each(|name| drop(cache_response(&mut cache, format!("large {name}"), &"x".repeat(1 << 20), (2, 0), 30)));
+    assert!(cache.responses.len() < 64);
+    assert!(cache.get(&scope("web"), at(30)).is_some() && cache.remote(&key(0), at(30)).is_some());
+    cache.heed("another token");
+    assert!(cache.remote(&key(0), at(30)).is_none());
+}
+
+#[test]
+fn rows_with_equal_indexes_have_different_digests() {
+    let [blue, green] = ["blue", "green"].map(|node| catalog(&[node]).part(&scope("web")));
+    assert_eq!(blue.fingerprint(), green.fingerprint());
+    assert_ne!(blue.digest(), green.digest());
+}
+
+#[test]
+fn only_a_view_that_is_sorted_by_distance_is_requested_again() {
+    let server = Server::new(&["a", "b"], u64::MAX);
+    for is_sorted in [false, true] {
+        let mut cache = Entries { sorts_by_distance: is_sorted, ..watching(&server) };
+        server.heartbeat(&mut cache, 16);
+        assert_eq!(
+            cache.to_follow(at(16)).pop(),
+            is_sorted.then(|| AskedToFollow { scope: scope("web"), known: None })
+        );
     }
 }

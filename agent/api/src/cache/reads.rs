@@ -1,0 +1,282 @@
+//! `?cached` and `?stale` at a client agent.
+//!
+//! A read of one service is evaluated on its view, if the cache has one for the same permissions. Any other read has
+//! its last response cached under its token. For `?cached`, a blocking query keeps that current (`tasks::refresh`).
+
+use crate::acl::May;
+use crate::call::{Consistency, Method, Plan, Read, Reply, Subject};
+use crate::forward::{RequestContext, Wait};
+use crate::host::Host;
+use crate::http::answer::{self, Freshness};
+use crate::http::meta::{KNOWN_LEADER, LAST_CONTACT, ResponseKind, ResponseMeta};
+use crate::http::staleness::AgeLimits;
+use crate::http::{Context, options};
+use crate::state::cache::responses::{CachedResponse, ReadKey, Refresh};
+use crate::state::cache::{CachedRows, Entries, ROW_BYTES, STALE, row_count};
+use crate::{authorize, hub};
+use lictor_base::time::Instant;
+use lictor_catalog::model::folded;
+use lictor_catalog::query::{EndpointQuery, Origin};
+use lictor_catalog::{MeshQuery, Query, Scope};
+use lictor_config::DownPolicy;
+use lictor_core::view::View;
+use std::cmp::Reverse;
+use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
+
+/// Cached for `?cached` and `?stale`.
+const DISCOVERY: [&str; 8] = [
+    "/v1/health/service/{service}",
+    "/v1/health/connect/{service}",
+    "/v1/health/ingress/{service}",
+    "/v1/catalog/service/{service}",
+    "/v1/catalog/connect/{service}",
+    "/v1/catalog/services",
+    DATACENTERS,
+    EXECUTE,
+];
+/// Cached only for `?cached`: proxies read them with `?stale`, and must learn of an outage.
+const MESH: [&str; 3] = ["/v1/discovery-chain/{service}", "/v1/connect/intentions/match", "/v1/connect/ca/roots"];
+const DATACENTERS: &str = "/v1/catalog/datacenters";
+const EXECUTE: &str = "/v1/query/{id}/execute";
+/// The parameters that do not select rows.
+const MODES: [&str; 8] = ["cached", "stale", "max_stale", "leader", "consistent", "index", "wait", "token"];
+/// Maximum length of the name of a view, in bytes. DNS has no longer ones.
+const NAME_MAX: usize = 255;
+const REFRESH_WAIT_MIN: Duration = Duration::from_secs(1);
+const REFRESH_WAIT_MAX: Duration = Duration::from_secs(10);
+const CACHE_HEADERS: [&str; 2] = ["x-cache", "age"];
+
+/// How long the query of a refresh blocks. Each response confirms the rows, and applies changed permissions.
+pub(crate) fn refresh_wait<H: Host>(host: &H) -> Duration {
+    let acl = host.speakers().config();
+    if acl.enabled { (acl.ttl / 2).clamp(REFRESH_WAIT_MIN, REFRESH_WAIT_MAX) } else { REFRESH_WAIT_MAX }
+}
+
+/// Drops the responses for a token that a server has rejected.
+pub(crate) fn check_token<H: Host>(host: &H, token: &str, reply: &Reply) {
+    let meta = ResponseMeta::of(reply);
+    if meta.kind == ResponseKind::TokenError
+        && !meta.is_outdated()
+        && permissions(host, token).is_some()
+        && let Some(mut entries) = entries(host)
+    {
+        entries.remove_responses(token);
+    }
+}
+
+fn entries<H: Host>(host: &H) -> Option<MutexGuard<'_, Entries>> {
+    Some(host.state()?.cache().lock())
+}
+
+/// A token's last known permissions, unless it has expired or is known to be deleted.
+fn permissions<H: Host>(host: &H, token: &str) -> Option<May> {
+    if !host.speakers().enabled() {
+        return Some(May::default());
+    }
+    let (caller, _) = host.speakers().told(token, host.now(), host.unix_ms())?;
+    caller.expires_ms.is_none_or(|expiry| host.unix_ms() < expiry).then(|| caller.may.clone())
+}
+
+/// A read that the cache may serve, or whose response updates the cache.
+pub(crate) struct CacheableRead<'a, H> {
+    host: &'a H,
+    request: &'a RequestContext<'a>,
+    key: ReadKey,
+    pub(crate) limits: AgeLimits,
+}
+
+impl<'a, H: Host> CacheableRead<'a, H> {
+    pub(crate) fn of(host: &'a H, request: &'a RequestContext<'a>) -> Option<Self> {
+        let (call, route) = (request.call, request.route.pattern.template());
+        let is_cacheable = DISCOVERY.contains(&route) || (MESH.contains(&route) && call.params.has("cached"));
+        if call.method != Method::Get || !is_cacheable || options::blocking(host.facts(), call).is_err() {
+            return None;
+        }
+        let params = call.params.iter().filter(|(name, _)| !MODES.contains(name));
+        let key = ReadKey {
+            token: if host.speakers().enabled() { request.secret.clone() } else { String::new() },
+            path: call.path.clone(),
+            params: params.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            gzip: call.gzip,
+            source: call.source.filter(|_| route == EXECUTE || call.params.get("near") == Some("_ip")),
+        };
+        let limits = AgeLimits::of(call).ok()?;
+        // A later stale read must not go back behind what another read has shown.
+        (limits.allows_cache() || entries(host)?.has_response(&key)).then_some(Self { host, request, key, limits })
+    }
+
+    /// A response that needs no server.
+    pub(crate) fn current(&self) -> Option<Reply> {
+        let Self { host, limits, .. } = self;
+        let acl = host.speakers().config();
+        if !acl.enabled
+            && let Some((scope, read)) = self.view_read()
+        {
+            let rows = host.held(&scope, false);
+            if rows.is_none() && limits.is_cached {
+                host.want(scope);
+            }
+            return Some(self.evaluate(read, &rows.filter(|rows| rows.age < limits.normal())?, true));
+        }
+        if !limits.is_cached {
+            return None;
+        }
+        let (reply, age) = self.response()?;
+        let (refresh, own_write) =
+            entries(*host).map(|entries| (entries.refresh(&self.key), entries.recent_write(host.now())))?;
+        let max_age = match refresh {
+            Some(Refresh::Failing) if limits.max_age.is_none() => return self.last(),
+            Some(Refresh::Waiting) => limits.normal().min(refresh_wait(*host) + STALE),
+            _ => limits.max_age?.min(limits.normal()),
+        };
+        let lacks_write = own_write.is_some_and(|written| age >= host.now().since(written));
+        let is_current = age < max_age && !lacks_write && !(acl.enabled && age >= acl.ttl);
+        is_current.then(|| self.with_age(reply, age, refresh != Some(Refresh::Failing)))
+    }
+
+    /// The newest response that may be served during an outage.
+    pub(crate) fn last(&self) -> Option<Reply> {
+        let from_view = self.last_view().map(|(read, rows)| (self.evaluate(read, &rows, false), rows.age));
+        let response = self.last_response().map(|(reply, age)| (self.with_age(reply, age, false), age));
+        let newest = from_view.into_iter().chain(response).max_by_key(|(reply, age)| (reply.index(), Reverse(*age)));
+        newest.map(|(reply, _)| reply)
+    }
+
+    /// The size of the last response, if it may be served during an outage.
+    pub(crate) fn fallback_size(&self) -> Option<usize> {
+        self.last_response()
+            .map(|(reply, _)| reply.body.len())
+            .or_else(|| Some(row_count(&self.last_view()?.1.store) * ROW_BYTES))
+    }
+
+    /// What the client gets for a server's response: the cache may be ahead of a server that is cut off.
+    pub(crate) fn newest(&self, reply: Reply) -> Reply {
+        let meta = ResponseMeta::of(&reply);
+        if meta.kind != ResponseKind::Success {
+            return reply;
+        }
+        let blocks = ![EXECUTE, DATACENTERS].contains(&self.request.route.pattern.template());
+        let has_view = || !self.host.speakers().enabled() && self.view_read().is_some();
+        let needs_refresh = self.limits.is_cached && blocks && !has_view();
+        if let Some(mut entries) = entries(self.host).filter(|_| needs_refresh) {
+            entries.start_refresh(&self.key, self.host.now());
+        }
+        match meta.is_outdated().then(|| self.last()).flatten().filter(|last| last.index() > meta.index) {
+            Some(last) => last,
+            None if !self.limits.is_cached => reply,
+            None if meta.is_outdated() => self.with_age(reply, meta.age, true),
+            None => reply.without(&CACHE_HEADERS).with("x-cache", "MISS"),
+        }
+    }
+
+    /// Updates the cache with the response to a request that was sent at this time.
+    pub(crate) async fn admit(&self, reply: &Reply, sent: Instant) {
+        let Self { host, request, .. } = *self;
+        let meta = ResponseMeta::of(reply);
+        // A blocking query is evaluated at its end.
+        let evaluated = Wait::of(host, request).map_or(sent, |wait| host.now().min(wait.until).max(sent));
+        let response = match meta.kind {
+            ResponseKind::ClientError => return,
+            ResponseKind::NotFound | ResponseKind::TokenError | ResponseKind::Denial => None,
+            ResponseKind::Success | ResponseKind::ServerError => {
+                // Also after an error, such as that of another datacenter: the token may be gone.
+                if meta.kind == ResponseKind::ServerError || !self.has_recent_permissions() {
+                    let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
+                }
+                if meta.kind == ResponseKind::ServerError {
+                    return;
+                }
+                permissions(host, &request.secret)
+                    .and_then(|may| CachedResponse::new(reply, may, sent..=evaluated, host.now()))
+            }
+        };
+        if let Some(mut entries) = entries(host).filter(|_| response.is_some() || !meta.is_outdated()) {
+            entries.admit_response(&self.key, response);
+        }
+    }
+
+    /// By `acl.token_ttl`. With the TTL of roles, which is 0, every read would cost a second request.
+    fn has_recent_permissions(&self) -> bool {
+        let speakers = self.host.speakers();
+        let confirmed = speakers.confirmed(&self.request.secret);
+        !speakers.enabled() || confirmed.is_some_and(|at| self.host.now().since(at) < speakers.config().ttl)
+    }
+
+    fn response(&self) -> Option<(Reply, Duration)> {
+        let permissions = permissions(self.host, &self.request.secret)?;
+        entries(self.host)?.response(&self.key, &permissions, self.host.now())
+    }
+
+    fn last_response(&self) -> Option<(Reply, Duration)> {
+        let acl = self.host.speakers().config();
+        let ttl = if acl.enabled && acl.down == DownPolicy::Deny { acl.ttl } else { Duration::MAX };
+        self.response().filter(|(_, age)| *age < self.limits.in_outage().min(ttl))
+    }
+
+    fn last_view(&self) -> Option<(Read, CachedRows)> {
+        let speakers = self.host.speakers();
+        if speakers.enabled() && self.request.secret != speakers.secret_for_dns() {
+            return None;
+        }
+        let (scope, read) = self.view_read()?;
+        Some((read, self.host.held(&scope, true).filter(|rows| rows.age < self.limits.in_outage())?))
+    }
+
+    /// The view that has all rows of this read.
+    fn view_read(&self) -> Option<(Scope, Read)> {
+        let Self { host, request, .. } = *self;
+        let context = Context {
+            view: &host.view(),
+            local: &host.local(),
+            facts: host.facts(),
+            now: host.now(),
+            unix_ms: host.unix_ms(),
+            speaker: &host.speakers().anyone(),
+        };
+        let Ok(Plan::Read(read)) = (request.route.handler)(&context, request.call, &request.rest) else { return None };
+        let (name, scope): (_, fn(String) -> Scope) = match &read.subject {
+            Subject::Catalog(Query::HealthService { name, .. } | Query::ServiceNodes { name, .. }) => {
+                (name, Scope::Service)
+            }
+            Subject::Catalog(Query::Mesh(MeshQuery::Endpoints(EndpointQuery {
+                service,
+                origin: Origin::Mesh,
+                ..
+            }))) => (service, Scope::Connect),
+            _ => return None,
+        };
+        // A view lacks the coordinates of other nodes.
+        let scope =
+            (!request.call.params.has("near") && name.len() <= NAME_MAX).then(|| scope(folded(name).into_owned()))?;
+        Some((scope, read))
+    }
+
+    fn evaluate(&self, read: Read, rows: &CachedRows, known_leader: bool) -> Reply {
+        let view = Arc::new(View { store: (*rows.store).clone(), ..View::default() });
+        let datacenter = &self.host.facts().config.datacenter;
+        let found = hub::find(&view, &self.host.local(), (&read.subject, &read.encoding, &May::default()), datacenter);
+        let read = Read { consistency: Consistency::Stale, ..read };
+        let reply = answer::read_reply(
+            &read,
+            found.index,
+            &found.encoded,
+            Freshness { known_leader, last_contact: rows.age },
+            false,
+        );
+        if self.limits.is_cached { answer::cached(reply, &read.subject, Some(rows.age)) } else { reply }
+    }
+
+    fn with_age(&self, mut reply: Reply, age: Duration, reaches_servers: bool) -> Reply {
+        for (name, value) in &mut reply.headers {
+            match &**name {
+                LAST_CONTACT => *value = age.as_millis().to_string().into(),
+                KNOWN_LEADER if !reaches_servers => *value = "false".into(),
+                "x-consul-effective-consistency" => *value = Consistency::Stale.word().into(),
+                _ => {}
+            }
+        }
+        let reply = reply.without(&CACHE_HEADERS);
+        if self.limits.is_cached { reply.with("x-cache", "HIT").with("age", age.as_secs().to_string()) } else { reply }
+    }
+}

@@ -1,0 +1,95 @@
+//! Requests at a client agent: when the cache serves them, and when the servers do.
+
+use super::client;
+use crate::authorize;
+use crate::cache::reads::{self, CacheableRead};
+use crate::call::{Call, Reply};
+use crate::forward::{RequestContext, Wait};
+use crate::host::{Attempt, Host, sleep, unless};
+use crate::http::meta::{ResponseKind, ResponseMeta};
+use lictor_base::time::format_duration;
+use lictor_core::unserved::Unserved;
+use std::time::Duration;
+
+/// How long the servers may take while the cache has a response.
+const FALLBACK_TIMEOUT: Duration = Duration::from_millis(3500);
+/// The slowest link on which a large response still arrives in that time, in bytes per second.
+const RATE_MIN: usize = 100_000;
+/// How often a blocking query that waits on the cache tries the servers.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
+    let attempt = match CacheableRead::of(host, request) {
+        // Boxed, so that other requests stay small.
+        Some(read) => Box::pin(serve(host, request, &read)).await,
+        None => client::forward(host, request).await,
+    };
+    if let Attempt::Done(reply) = &attempt {
+        reads::check_token(host, &request.secret, reply);
+    }
+    attempt
+}
+
+async fn serve<H: Host>(host: &H, request: &RequestContext<'_>, read: &CacheableRead<'_, H>) -> Attempt<Reply> {
+    let wait = Wait::of(host, request);
+    let seen = wait.map(|wait| wait.index);
+    let is_new = |reply: &Reply| seen.is_none() || reply.index() > seen;
+    loop {
+        if (wait.is_none() || read.limits.is_cached)
+            && let Some(reply) = read.current().filter(is_new)
+        {
+            return Attempt::Done(reply);
+        }
+        let timeout = async {
+            match read.fallback_size().filter(|_| wait.is_none()) {
+                Some(size) => Box::pin(fallback_timeout(host, &request.secret, size)).await,
+                None => std::future::pending().await,
+            }
+        };
+        let attempt = unless(timeout, revalidate(host, request, read)).await;
+        let failure = match attempt.unwrap_or(Attempt::Unserved(Unserved::Unreachable)) {
+            Attempt::Done(reply) if ResponseMeta::of(&reply).kind != ResponseKind::ServerError => {
+                return Attempt::Done(read.newest(reply));
+            }
+            busy @ Attempt::Unserved(Unserved::Busy) => return busy,
+            failure => failure,
+        };
+        let is_usable = |last: &Reply| is_new(last) || (read.limits.is_cached && last.index() == seen);
+        let Some(last) = read.last().filter(is_usable) else { return failure };
+        match wait.filter(|wait| !is_new(&last) && host.now() < wait.until) {
+            Some(wait) => sleep(host, wait.until.since(host.now()).min(RETRY_INTERVAL)).await,
+            None => return Attempt::Done(last),
+        }
+    }
+}
+
+/// Checks the token meanwhile: this datacenter's servers may work while another one is slow.
+async fn fallback_timeout<H: Host>(host: &H, token: &str, size: usize) {
+    let deadline = host.now() + FALLBACK_TIMEOUT + Duration::from_secs((size / RATE_MIN) as u64);
+    let rest = || sleep(host, deadline.since(host.now()));
+    sleep(host, RETRY_INTERVAL).await;
+    unless(rest(), authorize::resolve(host, &host.view(), token)).await;
+    rest().await;
+}
+
+/// Gets a response from the servers, and caches it. Without a leader, any server's state serves `?cached`.
+pub(crate) async fn revalidate<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    read: &CacheableRead<'_, H>,
+) -> Attempt<Reply> {
+    let (sent, max_age) = (host.now(), read.limits.in_outage());
+    let mut attempt = client::forward(host, request).await;
+    if attempt == Attempt::Unserved(Unserved::NoLeader) && !read.limits.is_stale && !max_age.is_zero() {
+        let mut call = Box::new(Call { params: request.call.params.without("max_stale"), ..request.call.clone() });
+        call.params.push("stale", "");
+        if max_age.as_secs() < u32::MAX.into() {
+            call.params.push("max_stale", format_duration(max_age));
+        }
+        attempt = client::forward(host, &RequestContext { call: &call, ..request.clone() }).await;
+    }
+    if let Attempt::Done(reply) = &attempt {
+        read.admit(reply, sent).await;
+    }
+    attempt
+}

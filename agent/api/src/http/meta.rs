@@ -1,0 +1,62 @@
+//! What the status and headers of a response say, for the agent that has forwarded its request.
+
+use super::acl::{FILTERED, MISSING_RULE};
+use crate::call::Reply;
+use std::time::Duration;
+
+pub(crate) const KNOWN_LEADER: &str = "x-consul-knownleader";
+pub(crate) const LAST_CONTACT: &str = "x-consul-lastcontact";
+/// The age from which a server may be cut off.
+pub(crate) const CUT_OFF_AGE: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ResponseKind {
+    Success,
+    NotFound,
+    /// A 403 that names no missing rule.
+    TokenError,
+    /// The token lacks a rule. The size limit of a transaction depends on the token too.
+    Denial,
+    ClientError,
+    ServerError,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ResponseMeta {
+    pub(crate) kind: ResponseKind,
+    pub(crate) index: Option<u64>,
+    pub(crate) known_leader: Option<bool>,
+    /// Time since a leader confirmed the server's state.
+    pub(crate) age: Duration,
+    pub(crate) is_filtered: bool,
+}
+
+impl ResponseMeta {
+    pub(crate) fn of(reply: &Reply) -> Self {
+        let kind = match reply.status {
+            200 => ResponseKind::Success,
+            _ if reply.header(MISSING_RULE).is_some() => ResponseKind::Denial,
+            403 => ResponseKind::TokenError,
+            404 => ResponseKind::NotFound,
+            413 => ResponseKind::Denial,
+            500.. => ResponseKind::ServerError,
+            _ => ResponseKind::ClientError,
+        };
+        Self {
+            kind,
+            index: reply.index(),
+            known_leader: reply.header(KNOWN_LEADER).map(|word| word == "true"),
+            age: Duration::from_millis(reply.header(LAST_CONTACT).and_then(|ms| ms.parse().ok()).unwrap_or(0)),
+            is_filtered: reply.header(FILTERED).is_some(),
+        }
+    }
+
+    /// Whether the request had no effect because of its token.
+    pub(crate) const fn is_refusal(&self) -> bool {
+        matches!(self.kind, ResponseKind::TokenError | ResponseKind::Denial)
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.age >= CUT_OFF_AGE
+    }
+}

@@ -1,0 +1,69 @@
+//! The waiters for one query, and which of them lack its present answer.
+
+use super::offload::Progress;
+use super::{Key, WaitId, is_news};
+use lictor_catalog::{Index, Store, Watch};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    /// What it waits for in the catalog.
+    pub(super) watches: Vec<Watch>,
+    /// Sorted by the index that each member has seen: the first ones wake first.
+    pub(super) members: BTreeSet<(Index, WaitId)>,
+    /// Index of the last known change of the answer.
+    pub(super) changed: Option<Index>,
+    /// Index of the last evaluation.
+    pub(super) evaluated: Index,
+    /// Hash of the last answer, for queries whose index can rise without a visible change.
+    pub(super) print: Option<u64>,
+    pub(super) progress: Progress,
+    /// Members that get the next result whatever its index.
+    pub(super) expired: BTreeSet<WaitId>,
+}
+
+impl Group {
+    /// Adds a member. Returns whether it is known to have the present answer.
+    pub(super) fn join(&mut self, key: &Key, id: WaitId, seen: Index, store: &Store) -> bool {
+        let rises = key.0.index_rises();
+        let is_unknown = rises && self.changed.is_some_and(|changed| seen > changed) && seen != self.evaluated && {
+            let peer = self.members.range((seen, 0)..=(seen, WaitId::MAX)).next();
+            let has_current_peer = peer.is_some_and(|(_, peer)| !self.expired.contains(peer));
+            seen < store.restore_index() || (seen < self.evaluated && !has_current_peer)
+        };
+        if is_unknown {
+            self.expired.insert(id);
+        }
+        self.members.insert((seen, id));
+        self.progress.admit(id);
+        !is_unknown && self.changed.is_some_and(|changed| !is_news(rises, changed, seen))
+    }
+
+    /// Marks the members whose index lies strictly between two others.
+    fn expire_between(&mut self, low: Index, high: Index) {
+        if low < high {
+            self.expired.extend(self.members.range((low, WaitId::MAX)..(high, 0)).map(|&(_, id)| id));
+        }
+    }
+
+    /// Notes the present answer, and returns the members that have an earlier one.
+    pub(super) fn update(&mut self, key: &Key, index: Index, print: Option<u64>, store: &Store) -> Vec<WaitId> {
+        if self.changed.is_none() || print.is_none() || self.print != print {
+            self.changed = Some(index);
+        } else if key.0.index_rises() {
+            // They have seen a state that was skipped here, and that a later change may have undone.
+            self.expire_between(self.evaluated, index);
+        }
+        if key.0.index_rises() {
+            self.expire_between(index, store.restore_index());
+        }
+        self.evaluated = index;
+        self.print = print;
+        let seen = self.changed.unwrap_or(index);
+        let mut passed: Vec<WaitId> = self.members.range(..(seen, 0)).map(|&(_, id)| id).collect();
+        if !key.0.index_rises() {
+            passed.extend(self.members.range((seen, WaitId::MAX)..).map(|&(_, id)| id));
+        }
+        passed
+    }
+}

@@ -1,0 +1,84 @@
+//! Limits the fetches of a client cache: one at a time for each view, and few for names that do not exist.
+
+use super::ClientCache;
+use crate::state::signal::{Listener, Signal};
+use lictor_base::time::Instant;
+use lictor_catalog::Scope;
+use std::collections::{HashMap, HashSet};
+use std::mem::{Discriminant, discriminant};
+use std::time::Duration;
+
+/// Time between two fetches of missing names, after a burst.
+const MISS_INTERVAL: Duration = Duration::from_millis(10);
+const MISS_BURST: u32 = 200;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Fetch {
+    View(Scope),
+    Remote(super::remote::RemoteKey),
+    ServiceNames,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Fetches {
+    running: HashMap<Fetch, Signal>,
+    /// When the fetches that were charged will be paid for. A flood of one kind of name delays no other kind.
+    paid_at: HashMap<(bool, Option<Discriminant<Scope>>), Instant>,
+    /// The folded names of all services, and when they were requested. `None` inside: the request failed.
+    pub(crate) service_names: Option<(Instant, Option<HashSet<String>>)>,
+}
+
+impl Fetches {
+    pub(crate) fn is_running(&self, fetch: &Fetch) -> bool {
+        self.running.contains_key(fetch)
+    }
+
+    /// Charges the fetch of a name that may not exist. Returns its delay, or `None` if that would exceed `max`.
+    pub(crate) fn charge(&mut self, fetch: &Fetch, now: Instant, max: Duration) -> Option<Duration> {
+        let paid_at = self.paid_at(fetch);
+        let delay = paid_at.since(now).saturating_sub(MISS_INTERVAL * MISS_BURST);
+        (delay <= max).then(|| {
+            *paid_at = (*paid_at).max(now) + MISS_INTERVAL;
+            delay
+        })
+    }
+
+    /// The name did exist.
+    pub(crate) fn refund(&mut self, fetch: &Fetch) {
+        let paid_at = self.paid_at(fetch);
+        *paid_at = *paid_at - MISS_INTERVAL;
+    }
+
+    fn paid_at(&mut self, fetch: &Fetch) -> &mut Instant {
+        let kind = match fetch {
+            Fetch::View(scope) => (false, Some(discriminant(scope))),
+            Fetch::Remote((_, scope)) => (true, Some(discriminant(scope))),
+            Fetch::ServiceNames => (false, None),
+        };
+        self.paid_at.entry(kind).or_default()
+    }
+}
+
+/// A fetch is running until this is dropped.
+pub(crate) struct FetchGuard<'a> {
+    cache: &'a ClientCache,
+    fetch: Fetch,
+}
+
+impl Drop for FetchGuard<'_> {
+    fn drop(&mut self) {
+        self.cache.lock().fetches.running.remove(&self.fetch);
+    }
+}
+
+impl ClientCache {
+    /// The error completes when the fetch that is running already has ended.
+    pub(crate) fn begin(&self, fetch: Fetch) -> Result<FetchGuard<'_>, Listener> {
+        let running = &mut self.lock().fetches.running;
+        if let Some(signal) = running.get_mut(&fetch) {
+            return Err(signal.listener());
+        }
+        running.insert(fetch.clone(), Signal::default());
+        Ok(FetchGuard { cache: self, fetch })
+    }
+}

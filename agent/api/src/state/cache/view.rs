@@ -1,0 +1,136 @@
+//! One view of this datacenter, and how updates apply to it.
+
+use super::budget::{Entry, ROW_BYTES};
+use super::history::Confirmation;
+use super::{CachedRows, row_count};
+use lictor_base::time::Instant;
+use lictor_catalog::{Index, PreparedQuery, Scope, Store, query};
+use std::sync::Arc;
+
+/// The state of a view in the current subscription.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum Watch {
+    #[default]
+    Closed,
+    /// The request sent at this time waits for the next change.
+    Open(u64),
+    /// Not to be requested again from this server.
+    Refused,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct CachedView {
+    /// With their version.
+    pub(super) rows: Option<(Arc<Store>, u64)>,
+    /// The rows lack no change up to this index, which is that of a row.
+    pub(super) last_change: Index,
+    /// The highest index at which the catalog is known to have had these rows.
+    pub(super) index: Index,
+    pub(super) confirmed: Confirmation,
+    pub(super) used: Instant,
+    /// Whether it is subscribed to, persisted, and served without servers. Other views only keep answers from going back.
+    pub(super) wanted: bool,
+    /// Whether a subscription updates it, or will once a server is reachable, so that a fetch would add nothing.
+    pub(super) live: bool,
+    pub(super) watch: Watch,
+    /// Whether the next update must be whole.
+    pub(super) needs_whole: bool,
+    /// Whether it has ever had a row.
+    pub(super) has_existed: bool,
+    /// When all coordinates were last sent, if the view is sorted by distance.
+    pub(super) located: Option<Instant>,
+}
+
+impl CachedView {
+    pub(super) fn held(&self, now: Instant) -> Option<CachedRows> {
+        let (store, version) = self.rows.clone()?;
+        let version = version ^ self.located.unwrap_or_default().0;
+        Some(CachedRows { store, age: self.confirmed.age(now), version })
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.rows.as_ref().map_or(0, |(store, _)| row_count(store))
+    }
+
+    pub(super) fn query(&self, name: &str) -> Option<PreparedQuery> {
+        query::resolve(&self.rows.as_ref()?.0, name)
+    }
+
+    /// Whether the order of its answers depends on coordinates.
+    pub(super) fn is_sorted(&self, scope: &Scope, by_default: bool) -> bool {
+        let is_near = match scope {
+            Scope::Prepared(name) => by_default || self.query(name).is_some_and(|query| !query.service.near.is_empty()),
+            Scope::Service(_) | Scope::Connect(_) | Scope::Ingress(_) => by_default,
+            Scope::Node(_) | Scope::Address(_) | Scope::Servers | Scope::Virtual(_) => false,
+        };
+        is_near && self.rows.as_ref().is_some_and(|(rows, _)| rows.sizes().nodes > 1)
+    }
+
+    pub(super) fn version(&self) -> Option<u64> {
+        self.rows.as_ref().map(|(_, version)| *version)
+    }
+
+    /// Applies the rows of a response; `None` removes the rows. Returns `false` if they do not suffice.
+    pub(super) fn replace_rows(&mut self, rows: Option<(Store, Replacement)>) -> bool {
+        let Some((rows, how)) = rows else {
+            (self.rows, self.watch, self.live) = (None, Watch::Refused, false);
+            return true;
+        };
+        let base = self.rows.as_ref().map(|(base, _)| (**base).clone());
+        let verified = |store: Store, fingerprint| {
+            // Servers of earlier releases send the fingerprint.
+            (store.digest() == fingerprint || store.fingerprint() == Some(fingerprint))
+                .then(|| (store.last_change(), store, fingerprint))
+        };
+        let replaced = match (how, base) {
+            (Replacement::Whole { fingerprint }, _) | (Replacement::Additions { fingerprint }, None) => {
+                verified(rows, fingerprint)
+            }
+            (Replacement::Additions { fingerprint }, Some(mut store)) => {
+                store.take_changes(&rows);
+                verified(store, fingerprint)
+            }
+            (Replacement::Delta { version, nodes }, base) => base.map(|mut store| {
+                store.apply_delta(&nodes, &rows);
+                (self.last_change.max(rows.last_change()), store, version)
+            }),
+        };
+        self.needs_whole = replaced.is_none();
+        let Some((last_change, store, version)) = replaced else { return false };
+        if self.version() != Some(version) {
+            // An open watch compares with the previous rows, and would miss a change back to them.
+            self.watch = Watch::Closed;
+        }
+        (self.rows, self.last_change) = (Some((Arc::new(store), version)), last_change);
+        true
+    }
+}
+
+/// How the rows of a response relate to those of a view.
+pub(super) enum Replacement {
+    Whole {
+        fingerprint: u64,
+    },
+    /// They are added. Deleted rows are not listed, and show only in the fingerprint.
+    Additions {
+        fingerprint: u64,
+    },
+    Delta {
+        version: u64,
+        nodes: Vec<Arc<str>>,
+    },
+}
+
+impl Entry for CachedView {
+    fn used(&self) -> Instant {
+        self.used
+    }
+
+    fn bytes(&self) -> usize {
+        self.size() * ROW_BYTES
+    }
+
+    fn is_missing(&self) -> bool {
+        !self.has_existed
+    }
+}

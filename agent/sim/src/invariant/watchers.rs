@@ -1,0 +1,7 @@
+//! Once changes and faults stop, every blocking query and stream holds the current result within five seconds.
+
+use crate::Storm;
+
+pub(super) fn check(storm: &Storm) -> Result<(), String> {
+    storm.world.discovery.watchers.violation.clone().map_or(Ok(()), Err)
+}

@@ -1,0 +1,251 @@
+//! Blocking queries, caches and certificates in a production cluster, in situations that random faults rarely reach.
+
+use crate::host::{Desk, lock};
+use crate::production::Token;
+use crate::{MS, SECOND, Setup, World, call, dns};
+use lictor_api::call::{Call, Method, Reply};
+use lictor_api::host::Host as _;
+use lictor_api::{dispatch, port};
+use lictor_consensus::Algorithm;
+use lictor_gossip::MemberStatus;
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
+
+const CLIENT: usize = 3;
+/// Its `down_policy` is `deny`.
+const STRICT_CLIENT: usize = 5;
+const WEB: &str = "/v1/health/service/web?passing";
+
+/// Three servers, three client agents, and `web` on the external node `a`.
+fn cluster(seed: u64) -> World {
+    let algorithm = if seed.is_multiple_of(2) { Algorithm::Raft } else { Algorithm::Paxos };
+    let mut world = World::production(Setup::new(algorithm, seed, 3, 3));
+    world.run(10 * SECOND);
+    world.instance("web", "a", "passing");
+    world.run(SECOND);
+    world
+}
+
+impl World {
+    fn finish<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &mut self,
+        node: usize,
+        task: impl FnOnce(Arc<Desk>) -> F,
+    ) -> T {
+        let output = Arc::new(Mutex::new(None));
+        let slot = Arc::clone(&output);
+        self.spawn_own(node, |desk| futures_util::FutureExt::map(task(desk), move |value| *lock(&slot) = Some(value)));
+        self.run_until(60 * SECOND, |_| lock(&output).is_some());
+        lock(&output).take().expect("the task ends")
+    }
+
+    fn read(&mut self, node: usize, token: Token, target: &str, cache_control: &str) -> Reply {
+        let request =
+            Call { token: token.secret(), cache_control: cache_control.into(), ..call(Method::Get, target, "") };
+        self.finish(node, async move |desk| dispatch::serve(&*desk, &request).await.0)
+    }
+
+    fn manage(&mut self, method: Method, target: &str, body: &str) {
+        assert_eq!(self.answer(self.leader().unwrap(), method, target, body, SECOND).unwrap().status, 200);
+    }
+
+    fn instance(&mut self, service: &str, node: &str, status: &str) {
+        let check = json!({"Name": service, "ServiceID": service, "Status": status});
+        let body = json!({"Node": node, "Address": "10.9.0.1", "Service": {"Service": service}, "Check": check});
+        self.manage(Method::Put, "/v1/catalog/register", &body.to_string());
+    }
+
+    /// The number of instances, or `None` for SERVFAIL; and whether that took a request.
+    fn resolve(&mut self, node: usize, service: &str) -> (Option<usize>, bool) {
+        let service = service.to_owned();
+        self.finish(node, async move |desk| {
+            let start = desk.now();
+            (dns::look_up(Arc::clone(&desk), &service).await.map(|found| found.len()), desk.now() > start)
+        })
+    }
+
+    fn stop_servers(&mut self) {
+        (0..3).for_each(|server| self.crash(server, false));
+        self.run(20 * SECOND);
+    }
+
+    fn restore(&mut self, backup: lictor_catalog::Store) {
+        let token = Token::Management.secret();
+        self.finish(self.leader().unwrap(), async move |desk| port::restore::restore(&*desk, &backup, &token).await)
+            .unwrap();
+    }
+}
+
+fn rows(reply: &Reply) -> Option<usize> {
+    serde_json::from_slice::<Vec<Value>>(&reply.body).ok().map(|rows| rows.len())
+}
+
+#[test]
+fn watchers_hear_of_changes_that_undo_each_other() {
+    for seed in 0..2 {
+        let mut world = cluster(seed);
+        world.start_discovery();
+        for round in 0..8 {
+            world.run(7 * SECOND);
+            let leader = world.leader().unwrap();
+            // This follower gets both changes in one batch.
+            world.net.cut.insert((leader, (leader + 1 + round % 2) % 3));
+            world.instance("web", "b", "passing");
+            world.run(60 * MS);
+            world.instance("web", "b", "critical");
+            world.net.heal();
+        }
+        assert_eq!(world.discovery.watchers.violation, None);
+    }
+}
+
+#[test]
+fn an_index_from_before_a_restore_returns_once() {
+    let mut world = cluster(0);
+    world.manage(Method::Put, "/v1/kv/key", "old");
+    let backup = world.process(world.leader().unwrap()).unwrap().view.store.without_staging();
+    world.manage(Method::Put, "/v1/kv/key", "new");
+    world.instance("web", "b", "passing");
+    let before = [WEB, "/v1/kv/key?raw"].map(|target| (target, world.read(CLIENT, Token::Management, target, "")));
+    world.restore(backup);
+    for (target, old) in before {
+        let mut wait = |on: &Reply| {
+            let start = world.now;
+            let reply =
+                world.read(CLIENT, Token::Management, &format!("{target}&wait=9s&index={}", on.index().unwrap()), "");
+            (reply, (world.now - start) / SECOND)
+        };
+        let (restored, seconds) = wait(&old);
+        assert!(seconds == 0 && restored.body != old.body, "{target}");
+        assert_eq!(wait(&restored).1, 9, "{target}");
+    }
+}
+
+#[test]
+fn only_an_index_above_the_leaders_gets_an_older_result() {
+    let mut world = cluster(0);
+    assert_eq!(rows(&world.read(CLIENT, Token::Management, &format!("{WEB}&stale&index=999999"), "")), Some(1));
+    let leader = world.leader().unwrap();
+    let follower = (leader + 1) % 3;
+    world.net.partition(&[&[follower], &[leader, (leader + 2) % 3]]);
+    world.instance("web", "b", "passing");
+    let index = world.read(leader, Token::Management, WEB, "").index().unwrap();
+    let target = format!("{WEB}&stale&wait=1s&index={index}");
+    assert_eq!(world.read(follower, Token::Management, &target, "").status, 500);
+    (0..6).for_each(|_| assert_eq!(rows(&world.read(CLIENT, Token::Management, &target, "")), Some(2)));
+}
+
+#[test]
+fn a_cached_read_is_kept_current_and_outlasts_the_servers_within_its_limits() {
+    let (mut world, token, target) = (cluster(0), Token::of_service("web"), format!("{WEB}&cached"));
+    for node in [CLIENT, STRICT_CLIENT] {
+        assert_eq!(world.read(node, token, &target, "").header("x-cache"), Some("MISS"));
+        assert_eq!(world.read(node, token, &target, "").header("x-cache"), Some("HIT"));
+    }
+    world.instance("web", "b", "passing");
+    world.run(SECOND / 2);
+    world.stop_servers();
+    let last = world.read(CLIENT, token, &target, "");
+    assert_eq!(
+        (rows(&last), last.header("age"), last.header("x-consul-knownleader")),
+        (Some(2), Some("20"), Some("false"))
+    );
+    for (node, token, query, header, expected) in [
+        (CLIENT, token, "stale", "", Some(2)),
+        (CLIENT, token, &format!("cached&wait=3s&index={}", last.index().unwrap()), "", Some(2)),
+        (CLIENT, token, "cached", "max-age=2, stale-if-error=600", Some(2)),
+        (CLIENT, token, "cached", "max-age=2, stale-if-error=10", None),
+        (CLIENT, token, "stale&max_stale=10s", "", None),
+        (CLIENT, token, "", "", None),
+        (CLIENT, Token::of_service("db"), "cached", "", None),
+        (STRICT_CLIENT, token, "cached", "", None),
+    ] {
+        assert_eq!(
+            rows(&world.read(node, token, &format!("{WEB}&{query}"), header)),
+            expected,
+            "{node} {query} {header}"
+        );
+    }
+}
+
+#[test]
+fn a_deleted_or_expired_token_gets_no_cached_response() {
+    let (mut world, target) = (cluster(1), format!("{WEB}&cached"));
+    let tokens = [Token::of_service("web"), Token::Expiring];
+    assert_eq!(tokens.map(|token| rows(&world.read(CLIENT, token, &target, ""))), [Some(1), Some(0)]);
+    world.manage(Method::Delete, &format!("/v1/acl/token/{}", tokens[0].accessor()), "");
+    world.run(3 * SECOND);
+    world.stop_servers();
+    assert_eq!(tokens.map(|token| rows(&world.read(CLIENT, token, &target, ""))), [None, Some(0)]);
+    world.run(60 * SECOND);
+    assert_eq!(rows(&world.read(CLIENT, Token::Expiring, &target, "")), None);
+}
+
+#[test]
+fn a_missing_name_is_cached_until_it_is_registered_or_the_servers_are_lost() {
+    let mut world = cluster(0);
+    for name in ["new", "never"] {
+        (0..2).for_each(|_| assert_eq!(world.resolve(CLIENT, name), (Some(0), true)));
+        world.run(20 * SECOND);
+        assert_eq!(world.resolve(CLIENT, name), (Some(0), false));
+    }
+    world.instance("new", "a", "passing");
+    world.run(100 * MS);
+    assert_eq!(world.resolve(CLIENT, "new"), (Some(1), false));
+    world.stop_servers();
+    assert_eq!(["new", "never"].map(|name| world.resolve(CLIENT, name).0), [Some(1), None]);
+}
+
+#[test]
+fn random_names_make_few_requests_and_keep_no_real_name_out() {
+    let mut world = cluster(0);
+    let (requests, real) = world.finish(CLIENT, async |desk| {
+        let mut requests = 0;
+        for name in 0..5000 {
+            let start = desk.now();
+            assert_eq!(dns::look_up(Arc::clone(&desk), &format!("x{name}")).await.map(|found| found.len()), Some(0));
+            requests += usize::from(desk.now() > start);
+        }
+        (requests, dns::look_up(desk, "web").await.map(|found| found.len()))
+    });
+    assert!(requests < 300, "{requests}");
+    assert_eq!(real, Some(1));
+}
+
+#[test]
+fn an_agent_that_gossip_has_cut_off_keeps_its_servers() {
+    let mut world = cluster(0);
+    (0..6).for_each(|node| world.block_inbound(node, true));
+    let is_alone = |world: &World| {
+        let members = &world.process(CLIENT).unwrap().local.members;
+        members.iter().filter(|member| member.is_server()).all(|member| member.status == MemberStatus::Dead)
+    };
+    assert!(world.run_until(600 * SECOND, is_alone));
+    world.run(SECOND);
+    assert_eq!(rows(&world.read(CLIENT, Token::of_service("web"), WEB, "")), Some(1));
+    assert_eq!(world.resolve(CLIENT, "web").0, Some(1));
+}
+
+#[test]
+fn the_dns_of_a_server_honours_its_token_and_max_stale() {
+    let mut world = cluster(0);
+    assert_eq!([0, 1].map(|server| world.resolve(server, "web").0), [Some(1); 2]);
+    world.net.partition(&[&[0], &[1], &[2]]);
+    world.run(6 * SECOND);
+    assert_eq!([0, 1].map(|server| world.resolve(server, "web").0), [None, Some(1)], "only the first has a max_stale");
+    for (token, expected) in [(Token::Expiring, Some(0)), (Token::Temporary(0), None)] {
+        world.process(1).unwrap().desk.speakers().set_tokens(|tokens| tokens.dns = token.secret().into());
+        assert_eq!(world.resolve(1, "web").0, expected);
+    }
+}
+
+#[test]
+fn the_certificate_of_a_service_is_replaced_after_a_rotation() {
+    let (mut world, token) = (cluster(1), Token::of_service("web"));
+    let signer = |reply: &Reply| serde_json::from_slice::<Value>(&reply.body).unwrap()["SerialNumber"].clone();
+    let old = world.read(CLIENT, token, "/v1/agent/connect/ca/leaf/web", "");
+    world.rotate_root(world.leader().unwrap());
+    let new =
+        world.read(CLIENT, token, &format!("/v1/agent/connect/ca/leaf/web?wait=6s&index={}", old.index().unwrap()), "");
+    assert_ne!(signer(&new), signer(&old));
+}

@@ -1,0 +1,110 @@
+//! Clients that watch the passing instances of `web` at every agent, as load balancers do.
+
+use super::client::call;
+use super::host::{Desk, lock};
+use super::production::Token;
+use super::world::{SECOND, World};
+use lictor_api::call::{Call, Method, Source};
+use lictor_api::dispatch::serve;
+use lictor_api::host::Host as _;
+use lictor_api::http::watch::feed::Feed;
+use lictor_base::backoff::Backoff;
+use lictor_base::cursor::Cursor;
+use lictor_catalog::{Status, Store, query};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// How long a watcher may lack a change, once changes and faults have stopped.
+const DELAY_MAX: u64 = 5 * SECOND;
+const TARGETS: [&str; 4] = [
+    "/v1/health/service/web?passing",
+    "/v1/health/service/web?passing&stale",
+    "/v1/health/service/web?passing&cached",
+    "/v1/watch?service=web&passing&stale",
+];
+
+/// Each as `node/id`.
+type Instances = BTreeSet<String>;
+
+#[derive(Default)]
+pub(super) struct Watchers {
+    /// What each has last received, by node, life and target.
+    results: BTreeMap<(usize, u64, &'static str), Arc<Mutex<Instances>>>,
+    expected: Instances,
+    /// When `expected` last changed.
+    changed: u64,
+    pub(super) violation: Option<String>,
+}
+
+impl Watchers {
+    /// Notes the newest catalog.
+    pub(super) fn published(&mut self, now: u64, store: &Store) {
+        let passing = query::instances(store, "web").filter(|instance| instance.status() == Status::Passing);
+        let expected = passing.map(|instance| format!("{}/{}", instance.node.name, instance.service.id)).collect();
+        if self.expected != expected {
+            (self.expected, self.changed) = (expected, now);
+        }
+    }
+}
+
+impl World {
+    /// Starts the watchers of a process, and checks them. `faultless`: since when it has had no fault.
+    pub(super) fn observe_watchers(&mut self, node: usize, faultless: Option<u64>) {
+        for target in TARGETS {
+            let (watchers, key) = (&mut self.discovery.watchers, (node, self.nodes[node].life, target));
+            let Some(result) = watchers.results.get(&key) else {
+                let result = Arc::clone(watchers.results.entry(key).or_default());
+                self.spawn_own(node, async move |desk| watch(&desk, target, &result).await);
+                continue;
+            };
+            let (now, result, expected) = (self.now, lock(result), &watchers.expected);
+            if faultless.is_some_and(|since| since.max(watchers.changed) + DELAY_MAX < now) && *result != *expected {
+                let violation = || format!("at {now}, {target} at node {node} has {result:?}, not {expected:?}");
+                watchers.violation.get_or_insert_with(violation);
+            }
+        }
+    }
+}
+
+async fn watch(desk: &Desk, target: &str, result: &Mutex<Instances>) {
+    let mut read = Call { token: Token::of_service("web").secret(), ..call(Method::Get, target, "") };
+    let mut cursor = Cursor::new(Backoff::new(Duration::from_millis(200), Duration::from_secs(1)));
+    let mut feed = None;
+    loop {
+        desk.pause(cursor.delay(), desk.leadership()).await;
+        let mut request = read.clone();
+        cursor.index().into_iter().for_each(|index| request.params.push("index", index.to_string()));
+        let (reply, _) = serve(desk, &request).await;
+        if let Some(Source::Watch(subscription)) = reply.stream {
+            read = subscription.watches[0].read.clone();
+            feed = Some(Feed::new(1, *subscription));
+        } else if reply.status == 200 {
+            cursor.advance(reply.index());
+            match &mut feed {
+                Some(feed) => apply(&feed.answered(0, &reply).expect("rows of health"), &mut lock(result)),
+                None => *lock(result) = instances(&serde_json::from_slice(&reply.body).expect("JSON")),
+            }
+        } else {
+            cursor.fail(&mut desk.rng());
+        }
+    }
+}
+
+fn instances(rows: &Value) -> Instances {
+    let key = |row: &Value| Some(format!("{}/{}", row["Node"]["Node"].as_str()?, row["Service"]["ID"].as_str()?));
+    rows.as_array().into_iter().flatten().filter_map(key).collect()
+}
+
+/// Applies the events of a stream.
+fn apply(events: &str, result: &mut Instances) {
+    for data in events.lines().filter_map(|line| line.strip_prefix("data: ")) {
+        let data: Value = serde_json::from_str(data).expect("JSON");
+        match data["Key"].as_str() {
+            None => *result = instances(&data["Rows"]),
+            Some(key) if data["Row"].is_null() => _ = result.remove(key),
+            Some(key) => _ = result.insert(key.to_owned()),
+        }
+    }
+}
