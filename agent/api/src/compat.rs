@@ -27,7 +27,7 @@ pub fn seen_by_agent<H: Host>(host: &H, view: &View, caller: &str, asked: &Asked
     }
 }
 
-/// The reverse of [`write_news`].
+/// The reverse of [`write_news`](crate::rpc::write_news).
 ///
 /// # Errors
 /// [`Malformed`].

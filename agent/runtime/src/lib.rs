@@ -1,7 +1,7 @@
 //! Everything outside of the agent's deterministic core: tokio, hyper, the disk, processes, signals and clocks. Only
 //! this crate turns outside input into events, and effects into actions.
 //!
-//! [`run`] starts the log, enrols the agent if necessary, and calls [`assemble::start`]. That locks the data directory,
+//! [`run`] starts the log, enrols the agent if necessary, and calls `assemble::start`. That locks the data directory,
 //! binds the sockets, opens the log store, and only then starts threads and tasks. [`driver::handle::Handle`] reaches the
 //! state machine's thread, and [`driver::dispatch::Dispatcher`] serves requests.
 //!

@@ -58,6 +58,7 @@ mod parts;
 mod port;
 mod prepared;
 mod production;
+mod released_host;
 mod reload;
 mod rename;
 mod road;

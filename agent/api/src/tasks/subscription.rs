@@ -173,7 +173,7 @@ async fn receive_updates<H: Subscriber>(
     Ok(())
 }
 
-/// Calls `save` regularly, which writes [`cache::Entries::to_save`] to the disk.
+/// Calls `save` regularly, which writes the cache to the disk.
 pub async fn persist<H: Host, F: Future>(host: &H, cache: &ClientCache, save: impl Fn() -> F) {
     loop {
         for _ in 0..SAVE_ALWAYS_EVERY {

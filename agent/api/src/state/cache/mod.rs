@@ -280,7 +280,8 @@ impl Entries {
             (view.rows, view.watch) = (None, Watch::Refused);
         }
         // A template matches any number of names.
-        let has_query = matches!(&scope, Scope::Prepared(name) if view.query(name).is_some_and(|query| query.template == Template::default()));
+        let query = if let Scope::Prepared(name) = &scope { view.query(name) } else { None };
+        let has_query = query.is_some_and(|query| query.template == Template::default());
         view.has_existed |= has_query || view.size() > 0;
         self.wanted += usize::from(view.wanted);
         self.views.insert(scope, view);
