@@ -277,12 +277,14 @@ fn list_index(server: &Server) -> u64 {
 }
 
 #[test]
-fn from_level_11_a_restore_raises_the_index_of_every_query_but_that_of_a_key() {
+fn from_level_11_a_restore_raises_the_index_of_blocking_queries_but_not_that_of_a_key() {
     for (level, keys, expected) in [(10, 1, 1), (11, 1, 4), (10, 300, 300), (11, 300, 10_000_300)] {
         let mut server = at_level(level);
         server.take_over(1, &backup(keys));
         server.restart();
         assert_eq!((list_index(&server), server.read("old/000000").0), (expected, Index(1)));
+        let execution = Query::Execute(lictor_catalog::Execution::default());
+        assert_eq!(execution.run(&server.store, &lictor_catalog::AllowAll).0, Index(1));
         server.set("new", "");
         assert!(list_index(&server) > expected);
     }

@@ -306,7 +306,9 @@ impl Query {
     pub fn run_within(&self, store: &Store, range: NodeRange<'_>, authorizer: &dyn Authorizer) -> (Index, Rows) {
         let (index, rows) = self.answer(store, range, authorizer);
         // Clients such as libkv use the index of a key's read for a compare-and-set.
-        let lowest = if matches!(rows, Rows::KvEntry(Some(_))) { Index(0) } else { store.restore_index() };
+        let is_key = matches!(rows, Rows::KvEntry(Some(_)));
+        let never_blocks = matches!(self, Self::Execute(_) | Self::Txn { .. });
+        let lowest = if is_key || never_blocks { Index(0) } else { store.restore_index() };
         (index.max(lowest).max(Index(1)), rows)
     }
 
