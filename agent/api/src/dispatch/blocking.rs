@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// How long a query waits for a server to reach its index before the leader is asked. It also limits the rate of a client
 /// that repeats an index which this cluster never gave.
-pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Waits until this server has the state that the client has seen. `Ok(false)`: the leader lacks it too, so the index is
 /// from another cluster. `Err` is the result of a query that has moved, or must move.
@@ -63,6 +63,12 @@ pub(super) async fn wait<H: Host>(
             return Ok(found);
         }
         let now = host.now();
+        let has_fallen = found.index < blocking.min_index && blocking.min_index < found.view.store.restore_index();
+        if has_fallen && now < request.begun + CATCH_UP_TIMEOUT {
+            // A client that does not lower its index would spin. The lease in this result will have ended by then.
+            sleep(host, (request.begun + CATCH_UP_TIMEOUT).since(now)).await;
+            continue;
+        }
         let released = found.view.is_outdated(now) && found.index <= blocking.min_index && now < until;
         if read.consistency == Consistency::Stale {
             if released && (stays || found.view.leader_ahead(now).is_some() || regains_leader(host, request).await) {

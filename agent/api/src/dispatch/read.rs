@@ -5,7 +5,7 @@ use crate::acl::Speaker;
 use crate::authorize;
 use crate::call::{Consistency, Read, Reply, Subject};
 use crate::forward::{CALL_TIMEOUT, RequestContext, trusted};
-use crate::host::{Attempt, Host, sleep};
+use crate::host::{Attempt, Host};
 use crate::http::answer::{self, Freshness};
 use crate::http::staleness::AgeLimits;
 use crate::hub::Found;
@@ -51,13 +51,6 @@ pub(super) async fn read<H: Host>(
                 Ok(found) => found,
                 Err(ended) => return ended,
             };
-            if read.subject.index_rises()
-                && found.index < blocking.min_index
-                && blocking.min_index < found.view.store.restore_index()
-            {
-                // A client that does not lower its index would spin.
-                sleep(host, (request.begun + blocking::CATCH_UP_TIMEOUT).since(host.now())).await;
-            }
             // The hub gets a view before readers do: the client's next read must not show an older one.
             host.reach(found.view.applied, host.now() + CALL_TIMEOUT).await;
             match authorize::after_wait(host, &found.view, &mut read, request).await {
