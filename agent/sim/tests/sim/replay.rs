@@ -10,7 +10,8 @@ use std::sync::{Mutex, OnceLock};
 /// given up (19), a deposed leader that returned a value that its successor had not applied (608), a snapshot that
 /// arrived while another was being written (67). And storms in which a server leaves (38) or joins (76), which does not
 /// happen in the first twenty.
-const LEARNT: [u64; 8] = [38, 67, 76, 162, 185, 382, 608, 776];
+/// With Paxos, only seed 47 has a client agent that returns.
+const LEARNT: [u64; 9] = [47, 38, 67, 76, 162, 185, 382, 608, 776];
 
 /// Number of storms in a normal run.
 pub(crate) const STORMS: u64 = 20;
