@@ -66,17 +66,22 @@ async fn has_service<H: Host>(host: &H, cache: &ClientCache, name: &str) -> Opti
         }
         match cache.begin(Fetch::ServiceNames) {
             Ok(_guard) => {
-                let names = (host.now(), unless(sleep(host, PART_TIMEOUT), service_names(host)).await.flatten());
-                cache.lock().fetches.service_names = Some(names);
+                let (requested, token) = (host.now(), host.speakers().secret_for_dns());
+                let names = unless(sleep(host, PART_TIMEOUT), service_names(host, &token)).await.flatten();
+                let mut entries = cache.lock();
+                if !entries.is_for(&token) {
+                    return None;
+                }
+                entries.fetches.service_names = Some((requested, names));
             }
             Err(running) => running.await,
         }
     }
 }
 
-async fn service_names<H: Host>(host: &H) -> Option<HashSet<String>> {
+async fn service_names<H: Host>(host: &H, token: &str) -> Option<HashSet<String>> {
     let mut call = Call::new(Method::Get, "/v1/catalog/services", Params::parse("stale"));
-    call.token = host.speakers().secret_for_dns();
+    token.clone_into(&mut call.token);
     let forwarded = Forwarded { call, hops: 1, budget_ms: budget_ms(host, host.now() + PART_TIMEOUT) };
     for server in servers(host) {
         let Ok(Answered::Reply(reply)) = host.forward_call(server, &forwarded, false).await else { continue };

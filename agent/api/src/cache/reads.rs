@@ -55,9 +55,8 @@ pub(crate) fn refresh_wait<H: Host>(host: &H) -> Duration {
 
 /// Drops the responses for a token that a server has rejected.
 pub(crate) fn check_token<H: Host>(host: &H, token: &str, reply: &Reply) {
-    let meta = ResponseMeta::of(reply);
-    if meta.kind == ResponseKind::TokenError
-        && !meta.is_outdated()
+    if ResponseKind::of(reply) == ResponseKind::TokenError
+        && !ResponseMeta::of(reply).is_outdated()
         && permissions(host, token).is_some()
         && let Some(mut entries) = entries(host)
     {

@@ -6,7 +6,7 @@ use crate::cache::reads::{self, CacheableRead};
 use crate::call::{Call, Reply};
 use crate::forward::{RequestContext, Wait};
 use crate::host::{Attempt, Host, sleep, unless};
-use crate::http::meta::{ResponseKind, ResponseMeta};
+use crate::http::meta::ResponseKind;
 use lictor_base::time::format_duration;
 use lictor_core::unserved::Unserved;
 use std::time::Duration;
@@ -41,14 +41,14 @@ async fn serve<H: Host>(host: &H, request: &RequestContext<'_>, read: &Cacheable
             return Attempt::Done(reply);
         }
         let timeout = async {
-            match read.fallback_size().filter(|_| wait.is_none()) {
+            match wait.is_none().then(|| read.fallback_size()).flatten() {
                 Some(size) => Box::pin(fallback_timeout(host, &request.secret, size)).await,
                 None => std::future::pending().await,
             }
         };
         let attempt = unless(timeout, revalidate(host, request, read)).await;
         let failure = match attempt.unwrap_or(Attempt::Unserved(Unserved::Unreachable)) {
-            Attempt::Done(reply) if ResponseMeta::of(&reply).kind != ResponseKind::ServerError => {
+            Attempt::Done(reply) if ResponseKind::of(&reply) != ResponseKind::ServerError => {
                 return Attempt::Done(read.newest(reply));
             }
             busy @ Attempt::Unserved(Unserved::Busy) => return busy,

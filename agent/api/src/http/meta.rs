@@ -21,6 +21,20 @@ pub(crate) enum ResponseKind {
     ServerError,
 }
 
+impl ResponseKind {
+    pub(crate) fn of(reply: &Reply) -> Self {
+        match reply.status {
+            200 => Self::Success,
+            _ if reply.header(MISSING_RULE).is_some() => Self::Denial,
+            403 => Self::TokenError,
+            404 => Self::NotFound,
+            413 => Self::Denial,
+            500.. => Self::ServerError,
+            _ => Self::ClientError,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ResponseMeta {
     pub(crate) kind: ResponseKind,
@@ -33,17 +47,8 @@ pub(crate) struct ResponseMeta {
 
 impl ResponseMeta {
     pub(crate) fn of(reply: &Reply) -> Self {
-        let kind = match reply.status {
-            200 => ResponseKind::Success,
-            _ if reply.header(MISSING_RULE).is_some() => ResponseKind::Denial,
-            403 => ResponseKind::TokenError,
-            404 => ResponseKind::NotFound,
-            413 => ResponseKind::Denial,
-            500.. => ResponseKind::ServerError,
-            _ => ResponseKind::ClientError,
-        };
         Self {
-            kind,
+            kind: ResponseKind::of(reply),
             index: reply.index(),
             known_leader: reply.header(KNOWN_LEADER).map(|word| word == "true"),
             age: Duration::from_millis(reply.header(LAST_CONTACT).and_then(|ms| ms.parse().ok()).unwrap_or(0)),
