@@ -87,7 +87,14 @@ pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, 
 /// TCP first, without sharing: two agents on one port must collide rather than split the questions between them.
 fn bind_once(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, TcpListener)> {
     let family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
-    let stream = socket(family, SockType::Stream, close_on_exec(), None)?;
+    let open = |kind| {
+        let socket = socket(family, kind, close_on_exec(), None)?;
+        if family == AddressFamily::Inet6 {
+            setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
+        }
+        io::Result::Ok(socket)
+    };
+    let stream = open(SockType::Stream)?;
     setsockopt(&stream, sockopt::ReuseAddr, &true)?;
     bind_socket(stream.as_raw_fd(), &SockaddrStorage::from(address))?;
     listen(&stream, Backlog::new(TCP_BACKLOG)?)?;
@@ -95,7 +102,7 @@ fn bind_once(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>,
     let address = listener.local_addr()?;
     let mut bound = Vec::with_capacity(sockets);
     for _ in 0..sockets.max(1) {
-        let datagram = socket(family, SockType::Datagram, close_on_exec(), None)?;
+        let datagram = open(SockType::Datagram)?;
         if sockets > 1 {
             setsockopt(&datagram, sockopt::ReusePort, &true)?;
         }

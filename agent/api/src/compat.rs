@@ -3,17 +3,37 @@
 use crate::acl::{Speakers, Stranger};
 use crate::cache::rows::{of_own_node, seen};
 use crate::dispatch;
-use crate::host::Host;
+use crate::host::{Host, sleep};
 use crate::rpc::{Answered, AskedPart, Forwarded, Malformed, News, decode_with_rows};
+use crate::tasks::join::{FIRST_DELAY, gave_up, request};
+use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
 use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
 use lictor_config::DownPolicy;
+use lictor_core::act::Act;
 use lictor_core::view::View;
+use std::time::Duration;
 
 /// Responds to a request that another agent forwarded.
 pub async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded) -> Answered {
     dispatch::serve_forwarded(host, forwarded, false).await
+}
+
+/// Joins through `names` until it works once. Gives up after `tries` (0: never).
+///
+/// # Errors
+/// The error of the last attempt.
+pub async fn join<H: Host>(host: &H, names: &[String], interval: Duration, tries: u32) -> Result<(), String> {
+    let (mut backoff, mut tried) = (Backoff::new(FIRST_DELAY.min(interval), interval), 0_u32);
+    while let Err(problem) = request(host, Act::JoinConfigured(names.to_vec())).await {
+        tried = tried.saturating_add(1);
+        if tried == tries {
+            return Err(gave_up(tries, &problem));
+        }
+        sleep(host, backoff.delay(&mut host.rng())).await;
+    }
+    Ok(())
 }
 
 /// A part that another agent asked for. What is on its own node, `caller`, it may see whatever token it has.

@@ -31,6 +31,7 @@ pub enum Source {
     Backups,
     MeshRoot,
     Wan,
+    PacketSize,
 }
 
 /// An active condition.
@@ -83,6 +84,10 @@ impl Conditions {
             .map(|((kind, _), (condition, since))| Active { kind: *kind, condition: condition.clone(), since: *since })
             .collect();
         active.dedup_by_key(|active| active.kind);
+        if active.iter().any(|active| active.kind == ConditionKind::AddressLost) {
+            // Its remedy would mislead.
+            active.retain(|active| active.kind != ConditionKind::Unreachable);
+        }
         active
     }
 
@@ -112,7 +117,7 @@ const fn delay(kind: ConditionKind) -> Duration {
     Duration::from_secs(match kind {
         Kind::DiskLow | Kind::ClockSkew => 15,
         Kind::NoServers | Kind::ServerConnection | Kind::ServerRefused | Kind::NoCluster | Kind::NoLeader => 8,
-        Kind::AgentToken | Kind::UnknownToken | Kind::RegistrationRefused => 5,
+        Kind::AgentToken | Kind::UnknownToken | Kind::RegistrationRefused | Kind::AddressLost => 5,
         Kind::NameConflict | Kind::JoinerRefused | Kind::DatacenterLost | Kind::LogUnconfirmed => 3,
         _ => 0,
     })
@@ -139,6 +144,7 @@ pub(crate) const fn isolates(kind: ConditionKind) -> bool {
             | Kind::NoCluster
             | Kind::NoLeader
             | Kind::LogUnconfirmed
+            | Kind::AddressLost
     )
 }
 

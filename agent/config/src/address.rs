@@ -111,6 +111,11 @@ impl Host {
         self.unique(|ip| matches!(ip, IpAddr::V6(v6) if !local(v6)))
     }
 
+    pub(crate) fn is_ipv6_only(&self) -> bool {
+        let ipv4 = self.unique(|ip| matches!(ip, IpAddr::V4(v4) if !v4.is_loopback() && !v4.is_link_local()));
+        ipv4.is_empty() && !self.global_v6().is_empty()
+    }
+
     fn unique(&self, wanted: impl Fn(&IpAddr) -> bool) -> Vec<IpAddr> {
         let mut found: Vec<IpAddr> = Vec::new();
         for ip in self.interfaces.iter().filter(|one| one.is_up()).map(Interface::ip) {
@@ -138,9 +143,10 @@ impl Host {
         if usable.is_empty() && others.is_empty() {
             let loopback: IpAddr =
                 if wildcard.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+            let family = if wildcard.is_ipv4() { "IPv4" } else { "IPv6" };
             warnings.push(format!(
-                "this machine has only loopback addresses, so {loopback} is advertised: no other machine can join; \
-                 give -advertise or -bind to change that"
+                "this machine has only loopback addresses for {family}, so {loopback} is advertised: no other machine \
+                 can join; give -advertise or -bind to change that"
             ));
             return Ok(loopback);
         }

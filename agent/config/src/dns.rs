@@ -1,16 +1,15 @@
 //! `dns_config`, `recursors`, and the domains.
 
-use super::Resolved;
 use super::address::Host;
 use super::dial::{unix_path, with_host};
 use super::error::ConfigError;
-use super::rules;
 use super::settings::Settings;
+use super::{Resolved, rules};
 use lictor_base::time::{NOTATION, parse_duration};
 use lictor_dns::{Near, Unhealthy};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The domain, unless another is set.
@@ -132,14 +131,15 @@ impl Recursor {
     fn parse(text: &str) -> Option<Self> {
         const PORT: u16 = 53;
         let text = with_host(text);
-        let ip = text.trim_matches(['[', ']']).parse::<IpAddr>();
-        if let Ok(address) = text.parse().or_else(|_no_port| ip.map(|ip| SocketAddr::new(ip, PORT))) {
+        if let Ok(address) = text.parse() {
             return Some(Self::Address(address));
         }
-        match text.rsplit_once(':') {
-            Some((host, port)) => Some(Self::Name(host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?)),
-            None => Some(Self::Name(text.into_owned(), PORT)),
-        }
+        let (host, port) = crate::dial::split(&text)?;
+        let port = port.unwrap_or(PORT);
+        Some(
+            host.parse()
+                .map_or_else(|_| Self::Name(host.to_owned(), port), |ip| Self::Address(SocketAddr::new(ip, port))),
+        )
     }
 }
 

@@ -35,8 +35,9 @@ pub enum ConfigError {
     #[error("data_dir cannot be empty; set data_dir, give -data-dir=<path>, or use -dev to keep everything in memory")]
     NoDataDir,
     #[error(
-        "{key}: no single private IPv4 address to advertise to the other members; set advertise_addr (-advertise) or \
+        "{key}: no single {} address to advertise to the other members; set advertise_addr (-advertise) or \
          bind_addr (-bind) to one of: {}",
+        if candidates.iter().any(|address| address.contains(':')) { "IPv6" } else { "private IPv4" },
         candidates.join(", ")
     )]
     NoAddress { key: &'static str, candidates: Vec<String> },

@@ -11,10 +11,11 @@ use super::resolved::{
     Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,
 };
 use super::settings::Settings;
-use super::tls::TlsConfig;
+use super::tls::{self, TlsConfig};
 use super::unix::UnixSockets;
 use super::wan::WanConfig;
-use super::{audit, auto_config, debug, dns, rules, tls, ui, unbuilt};
+use super::{audit, auto_config, debug, dns, rules, ui, unbuilt};
+use crate::dial;
 use crate::signing::{BadSigning, CaSettings, provided_by};
 use lictor_base::json::Object;
 use lictor_base::origin::Origins;
@@ -23,7 +24,7 @@ use lictor_catalog::model::{Locality, Secret, Signing, folded};
 use lictor_consensus::{Algorithm, COMMAND_BYTES_MAX};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
@@ -365,6 +366,26 @@ impl Settings<'_> {
     }
 }
 
+/// `0.0.0.0` becomes `::` where members can reach the agent only by IPv6.
+fn bind_address(settings: &Settings<'_>, host: &Host) -> Result<IpAddr, ConfigError> {
+    if let Some(bind) = settings.address(host, "bind_addr")?.filter(|bind| *bind != Ipv4Addr::UNSPECIFIED) {
+        return Ok(bind);
+    }
+    let is_local =
+        |name: &str| matches!(name, "" | "localhost") || name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let mut names =
+        ["retry_join", "start_join", "auto_config.server_addresses"].into_iter().flat_map(|path| settings.texts(path));
+    let needs_ipv6 = match settings.address(host, "advertise_addr")? {
+        Some(ip) => ip.is_ipv6() && host.interfaces.iter().any(|interface| interface.ip() == ip),
+        None => {
+            host.is_ipv6_only()
+                && settings.text("advertise_addr_ipv4").is_none()
+                && names.any(|name| !dial::split(&name).is_some_and(|(name, _)| is_local(name)))
+        }
+    };
+    Ok(if needs_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() })
+}
+
 fn addresses(
     settings: &Settings<'_>,
     host: &Host,
@@ -372,7 +393,7 @@ fn addresses(
     server: bool,
     warnings: &mut Vec<String>,
 ) -> Result<Addresses, ConfigError> {
-    let bind = settings.address(host, "bind_addr")?.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    let bind = bind_address(settings, host)?;
     let tcp = |addresses: Vec<HttpAddr>| {
         let tcp = addresses.into_iter().filter_map(|address| match address {
             HttpAddr::Tcp(address) => Some(address),

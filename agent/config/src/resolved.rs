@@ -249,6 +249,13 @@ pub struct JoinConfig {
     pub retry_max: u32,
 }
 
+impl JoinConfig {
+    #[doc(hidden)]
+    pub fn names(&self) -> Vec<String> {
+        [&self.retry_join[..], &self.start_join].concat()
+    }
+}
+
 /// When and how the agent leaves the cluster.
 #[derive(Clone, Debug)]
 pub struct LeaveConfig {

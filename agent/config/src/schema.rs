@@ -128,7 +128,7 @@ const TABLE: &[Row] = rows! {
     "addresses.grpc_tls" Text Works("") "Addresses for gRPC with TLS.";
     "addresses.http" Text Works("") "Addresses for HTTP, separated by spaces, instead of `client_addr`; also `unix:///path`.";
     "addresses.https" Text Works("") "Addresses for HTTPS.";
-    "advertise_addr" Text Works("") "Address that other members use for this agent. Defaults to `bind_addr`, or the machine's only private IPv4 address.";
+    "advertise_addr" Text Works("") "Address that other members use for this agent. Defaults to `bind_addr`, or [the machine's only address](networks.md#the-agents-address).";
     "advertise_addr_ipv4" Text Works("") "As `advertise_addr`, if `bind_addr` is IPv4; also the node's `lan_ipv4` address.";
     "advertise_addr_ipv6" Text Works("") "As `advertise_addr`, if `bind_addr` is IPv6; also the node's `lan_ipv6` address.";
     "advertise_addr_wan" Text Works("") "Address that other datacenters use for this agent; by default `advertise_addr`.";
@@ -192,7 +192,7 @@ const TABLE: &[Row] = rows! {
     "check_reap_interval" Duration Moot("30s") "Interval between scans for services to deregister.";
     "check_update_interval" Duration Works("5m") "Maximum delay before an output-only change is synced to the catalog; at most 10 s for a failing check.";
     "checks" Definitions Works("") "Several checks.";
-    "client_addr" Text Works("127.0.0.1") "Addresses for HTTP and DNS, separated by spaces.";
+    "client_addr" Text Works("127.0.0.1") "Addresses for HTTP and DNS, separated by spaces. `0.0.0.0` is IPv4 only, and `::` both families.";
     "cloud" Anything Unused("") "Connection to HashiCorp's cloud.";
     "config_entries.bootstrap" Anything Works("") "Config entries that a server writes when it first leads, unless they exist.";
     "connect.ca_config" Anything Works("") "Certificates: `cluster_id` (trust domain), `leaf_cert_ttl`, `intermediate_cert_ttl`, `root_cert_ttl`, and the root's `private_key_type`, `private_key_bits`, `private_key` and `root_cert`. Used until they are set over the API.";
@@ -354,10 +354,10 @@ const TABLE: &[Row] = rows! {
     "reporting.license.enabled" Boolean Unused("true") "Reports to HashiCorp (Consul Enterprise).";
     "retry_interval" Duration Works("30s") "Maximum backoff of `retry_join`.";
     "retry_interval_wan" Duration Works("30s") "As `retry_interval`, between datacenters.";
-    "retry_join" Texts Works("") "Members to join at startup, retried until one responds: names or addresses, with an optional port.";
+    "retry_join" Texts Works("") "Members to [join](networks.md#joining) at startup, and whenever the servers are lost: names or addresses, with an optional port.";
     "retry_join_wan" Texts Works("") "Servers of other datacenters to join, written as in `retry_join`.";
-    "retry_max" Number Works("0") "Attempts of `retry_join` before the agent stops; 0 is no limit.";
-    "retry_max_wan" Number Works("0") "Number of attempts of `retry_join_wan`, after which the server continues alone; 0 is no limit.";
+    "retry_max" Number Works("0") "Number of retry intervals after which an agent that has never joined stops; 0 is no limit.";
+    "retry_max_wan" Number Works("0") "Number of retry intervals after which a server that has never joined the WAN continues alone; 0 is no limit.";
     "revision" Text Moot("") "Build information.";
     "rpc.enable_streaming" Boolean Unused("true") "Streaming from servers to agents.";
     "segment" Text Unused("") "Network segment (Consul Enterprise). A value is refused.";

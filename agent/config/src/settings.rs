@@ -116,6 +116,11 @@ impl Settings<'_> {
         let mut found = host.addresses(text, port, unix).or_else(|problem| self.refuse(path, problem))?;
         found.sort();
         found.dedup();
+        // `::` covers both families, and no other socket can share its port.
+        let all = HttpAddr::Tcp((std::net::Ipv6Addr::UNSPECIFIED, port).into());
+        if found.contains(&all) {
+            found.retain(|address| *address == all || matches!(address, HttpAddr::Unix(_)));
+        }
         Ok(found)
     }
 }

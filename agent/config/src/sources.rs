@@ -20,6 +20,7 @@ pub struct Sources {
     started: Prints,
     mesh: MeshBootstrap,
     wan: WanConfig,
+    detects_address: bool,
     options: Options,
 }
 
@@ -50,8 +51,32 @@ impl Sources {
         let (files, merged, config) = super::read(&args, host).map_err(ConfigError::placed)?;
         let wan = WanConfig::read(&Settings(&merged), host, &config, &mut Vec::new());
         let options = Options::read(&Settings(&merged), host, &config);
+        let is_given =
+            |path| Settings(&merged).address(host, path).is_ok_and(|ip| ip == Some(config.addresses.advertise));
+        let detects_address =
+            !["bind_addr", "advertise_addr", "advertise_addr_ipv4", "advertise_addr_ipv6"].into_iter().any(is_given);
         let (mesh, merged) = (MeshBootstrap::read(&merged), merged.prints());
-        Ok((Self { args, files: packed(files), started: merged.clone(), merged, mesh, wan, options }, config))
+        Ok((
+            Self { args, files: packed(files), started: merged.clone(), merged, mesh, wan, options, detects_address },
+            config,
+        ))
+    }
+
+    /// Whether the advertised address is the machine's only one, rather than a setting.
+    #[doc(hidden)]
+    pub const fn detects_address(&self) -> bool {
+        self.detects_address
+    }
+
+    /// Repeats [`Self::load`], before the agent has started.
+    ///
+    /// # Errors
+    /// [`ConfigError`].
+    #[doc(hidden)]
+    pub fn load_again(&mut self, host: &Host) -> Result<Resolved, ConfigError> {
+        let config;
+        (*self, config) = Self::load(self.args.clone(), host)?;
+        Ok(config)
     }
 
     /// What was configured at the start for a new cluster's mesh.

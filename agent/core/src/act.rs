@@ -4,6 +4,7 @@ use lictor_catalog::model::{CheckId, Secret};
 use lictor_config::AgentToken;
 use lictor_gossip::{Announcement, KeyOrder};
 use lictor_local::Change;
+use std::net::SocketAddr;
 use uuid::Uuid;
 
 /// An action of the agent itself, answered when it is done.
@@ -58,4 +59,6 @@ pub enum Act {
     },
     /// The first attempt to join has ended, so gossip shows the cluster if there is one.
     EndSearch,
+    /// Joins those of these former members that are still in this agent's cluster.
+    Rejoin(Vec<SocketAddr>),
 }

@@ -20,7 +20,9 @@ use crate::wan::WanPool;
 use lictor_base::metrics::Counts;
 use lictor_base::time::Instant;
 use lictor_config::facts::Facts;
-use lictor_gossip::{Gossip, GossipCounts, KeysTold, Member, MemberEvent, MemberStatus, Output, UserEvent};
+use lictor_gossip::{
+    Gossip, GossipCounts, JoinKind, KeysTold, Lineage, Member, MemberEvent, MemberStatus, Output, UserEvent,
+};
 use lictor_local::Heard;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -52,6 +54,8 @@ pub struct Agent {
     role: Option<Role>,
     owned: crate::owned::Owned,
     members: Arc<[Member]>,
+    /// With those of other clusters that it was joined with.
+    listed: Arc<[Member]>,
     /// Joins that gossip is still working on.
     joins: BTreeSet<Ticket>,
     leaving: Option<Leaving>,
@@ -93,12 +97,15 @@ pub struct Parts {
 impl Agent {
     #[must_use]
     pub fn new(parts: Parts) -> Self {
-        let Parts { facts, gossip, mut role, owned } = parts;
+        let Parts { facts, mut gossip, mut role, owned } = parts;
+        if !facts.config.join.names().is_empty() {
+            gossip.await_join();
+        }
         if let Some(role) = &mut role {
             role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
         }
         let tagged = role.as_ref().map(Role::tags);
-        let members = gossip.members().into();
+        let members: Arc<[Member]> = gossip.members().into();
         Self {
             shown: Arc::clone(&facts.config.debug),
             views: 0,
@@ -107,6 +114,7 @@ impl Agent {
             wan: None,
             role,
             owned,
+            listed: Arc::clone(&members),
             members,
             joins: BTreeSet::new(),
             leaving: None,
@@ -159,10 +167,10 @@ impl Agent {
                 effects.push(Effect::GossipAnswer { ticket, body });
             }
             Event::GossipAnswered { dial, answer } => self.gossip.answered(now, dial, answer),
-            Event::Join { addresses, ticket } => {
-                self.joins.insert(ticket);
-                self.gossip.join(now, addresses, ticket);
-            }
+            Event::Join { addresses, ticket } => self.join(now, addresses, ticket, JoinKind::Explicit),
+            Event::JoinConfigured { addresses, ticket } => self.join(now, addresses, ticket, JoinKind::Configured),
+            // Another cluster's leader must not add a server that has no log yet.
+            Event::Envelope { cluster: Some(cluster), .. } if self.gossip.excludes(Lineage::of(cluster)) => {}
             Event::Envelope { from, cluster, envelope, state } => {
                 self.with_role(|role| role.envelope(from, envelope, state.map(|state| *state), cluster, now, effects));
             }
@@ -210,6 +218,11 @@ impl Agent {
         }
     }
 
+    fn join(&mut self, now: Instant, addresses: Vec<SocketAddr>, ticket: Ticket, kind: JoinKind) {
+        self.joins.insert(ticket);
+        self.gossip.join_as(now, addresses, ticket, kind);
+    }
+
     fn with_role(&mut self, act: impl FnOnce(&mut Role)) {
         if let Some(role) = &mut self.role {
             act(role);
@@ -240,6 +253,7 @@ impl Agent {
                 let answer = if is_known { Answer::Done } else { Answer::UnknownMember(node) };
                 self.answers.push(Effect::Answer { ticket, answer });
             }
+            Act::Rejoin(addresses) => self.join(now, addresses, ticket, JoinKind::Remembered),
             Act::Keys(order) => self.gossip.rekey(now, ticket, order),
             Act::Turn => effects.push(Effect::Answer { ticket, answer: Answer::Done }),
             Act::EndSearch => {
@@ -391,14 +405,14 @@ impl Agent {
                 Output::Changed => changed = true,
                 Output::Event(event) => self.note(&event, joined > JOINED_LINES_MAX),
                 Output::Heard(event) => self.hear(event),
-                Output::Joined { ticket, reached } => self.joined(ticket, Ok(reached), effects),
+                Output::Joined { ticket, reached } => self.joined(ticket, Ok(reached)),
                 // The ticket stays open: gossip keeps trying.
                 Output::JoinWaits { ticket: _, to, reason } => {
                     tracing::warn!("{to} does not admit this agent yet: {reason}");
                 }
                 Output::JoinFailed { ticket, failures } => {
                     let causes: Vec<String> = failures.iter().map(|(to, cause)| format!("{to}: {cause}")).collect();
-                    self.joined(ticket, Err(causes.join("; ")), effects);
+                    self.joined(ticket, Err(causes.join("; ")));
                 }
                 Output::Conflict { name, first, second } => {
                     tracing::warn!("{name:?} is the name of two live members, at {first} and {second}: rename one");
@@ -414,21 +428,35 @@ impl Agent {
                     effects.push(Effect::KeepKeys(keys));
                 }
                 Output::Gone => self.gone(effects),
+                Output::Cluster { lineage, former } => {
+                    if let Some(former) = former {
+                        tracing::warn!("this agent has changed from cluster {former} to cluster {lineage}");
+                        self.owned.resync(now);
+                    }
+                    effects.push(Effect::Lineage(lineage));
+                }
             }
         }
         if changed {
-            self.members = self.gossip.members().into();
-            self.local_changed = true;
-            let (members, alive) = (Arc::clone(&self.members), self.alive());
-            self.with_role(|role| role.members(&members, now));
-            self.owned.cluster_size(alive);
-            let servers = crate::server::rpc_addresses(&self.members, &self.facts.config.datacenter);
-            // A client agent syncs again when it sees a new server; a server does so once it can serve.
-            if self.role.is_none() && servers.iter().any(|server| !self.servers.contains(server)) {
-                self.owned.server_known(now);
-            }
-            self.servers = servers.into_iter().collect();
+            self.update_members(now);
         }
+    }
+
+    fn update_members(&mut self, now: Instant) {
+        self.members = self.gossip.members().into();
+        let foreign = self.gossip.foreign_members();
+        self.listed =
+            if foreign.is_empty() { Arc::clone(&self.members) } else { [&self.members, &foreign[..]].concat().into() };
+        self.local_changed = true;
+        let (members, alive) = (Arc::clone(&self.members), self.alive());
+        self.with_role(|role| role.members(&members, now));
+        self.owned.cluster_size(alive);
+        let servers = crate::server::rpc_addresses(&self.members, &self.facts.config.datacenter);
+        // A client agent syncs again when it sees a new server; a server does so once it can serve.
+        if self.role.is_none() && servers.iter().any(|server| !self.servers.contains(server)) {
+            self.owned.server_known(now);
+        }
+        self.servers = servers.into_iter().collect();
     }
 
     /// Another live member has this agent's ID. Anyone with the gossip key can say so, which must not stop a server that
@@ -480,9 +508,9 @@ impl Agent {
         self.members.iter().filter(|member| member.status == MemberStatus::Alive).count()
     }
 
-    fn joined(&mut self, ticket: Ticket, result: Result<usize, String>, effects: &mut Vec<Effect>) {
+    fn joined(&mut self, ticket: Ticket, result: Result<usize, String>) {
         if self.joins.remove(&ticket) {
-            effects.push(Effect::Answer { ticket, answer: Answer::Joined(result) });
+            self.answers.push(Effect::Answer { ticket, answer: Answer::Joined(result) });
         }
     }
 
@@ -510,7 +538,7 @@ impl Agent {
         let health_score = self.gossip.counts().unhealthy;
         self.views += 1;
         LocalView {
-            members: Arc::clone(&self.members),
+            members: Arc::clone(&self.listed),
             services,
             checks,
             node: self.owned.node(),

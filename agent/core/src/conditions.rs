@@ -40,6 +40,7 @@ pub fn of_join(member: SocketAddr, error: &JoinError) -> Condition {
         JoinError::Refused(JoinRefused::Key | JoinRefused::NeedsKey | JoinRefused::NoKey) => ConditionKind::GossipKey,
         JoinError::Refused(JoinRefused::Datacenter { .. }) => ConditionKind::Datacenter,
         JoinError::Refused(JoinRefused::Name { .. }) => ConditionKind::NameConflict,
+        JoinError::Refused(JoinRefused::NoCluster) => ConditionKind::NoServers,
         JoinError::Refused(_) | JoinError::Unreadable => ConditionKind::JoinRefused,
         _ => ConditionKind::NoServers,
     };
@@ -47,7 +48,7 @@ pub fn of_join(member: SocketAddr, error: &JoinError) -> Condition {
 }
 
 pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts) -> Vec<Condition> {
-    let Diagnosis { reachability, join_error, refused_joiners } = diagnosis;
+    let Diagnosis { reachability, join_error, refused_joiners, links, has_foreign_servers } = diagnosis;
     let config = &facts.config;
     let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
     let mut found = Vec::new();
@@ -66,6 +67,18 @@ pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts)
             format!("this agent reaches the other members, but nothing arrives at its advertised address {address}"),
         )),
     });
+    found.extend(links.first().map(|(name, lineage)| {
+        Condition::new(
+            ConditionKind::OtherCluster,
+            format!("this agent was joined with {name}, which belongs to cluster {lineage}"),
+        )
+    }));
+    if has_foreign_servers && config.server {
+        found.push(Condition::new(
+            ConditionKind::MergedClusters,
+            "agents of an earlier release also use the servers of another cluster",
+        ));
+    }
     let name = folded(&facts.node_name);
     let is_namesake = |member: &&Member| member.id != facts.node_id && member.is_live() && folded(&member.name) == name;
     found.extend(members.iter().find(is_namesake).map(|other| {

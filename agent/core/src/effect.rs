@@ -11,7 +11,7 @@ use lictor_catalog::{Command, Index, Outcome, Store, Touched};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::store::State;
 use lictor_consensus::{EngineId, Envelope, Write};
-use lictor_gossip::{Key, NotFired, UserEvent};
+use lictor_gossip::{Key, Lineage, NotFired, UserEvent};
 use lictor_local::checks::{Probe, Run};
 use lictor_local::{Credential, Refused, SyncTicket, Ticket as PersistTicket, Write as Record};
 use std::net::SocketAddr;
@@ -88,6 +88,8 @@ pub enum Effect {
     ConfirmServer(ServerClaim),
     /// This server belongs to that cluster from now on; its messages and greetings carry the id.
     Cluster(Uuid),
+    /// This agent is in this cluster from now on, as a server or as a client agent.
+    Lineage(Lineage),
     Store(Job),
     /// A state that is no longer needed. Dropping it takes long, so that is done on another thread.
     Retire(Store),

@@ -112,6 +112,11 @@ pub enum Event {
     Held,
     /// For the WAN pool.
     Wan(WanEvent),
+    /// As [`Self::Join`], through the addresses of `retry_join`.
+    JoinConfigured {
+        addresses: Vec<SocketAddr>,
+        ticket: Ticket,
+    },
     /// From another server.
     Report(Box<ReplicaReport>),
     /// The result of an `Effect::Digest`.

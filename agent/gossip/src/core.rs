@@ -2,12 +2,15 @@
 //! to peers over TCP in `exchange`, and joins in `join`.
 
 use super::check::Check;
+use super::cluster::OwnCluster;
 use super::config::GossipConfig;
 use super::diagnosis::Symptoms;
 use super::exchange::Dialing;
 use super::identity::{Codec, Identity};
 use super::join::Ticket;
 use super::keyring::{BadKey, Keyring};
+use super::lineage::{LINEAGE_TAG, Lineage};
+use super::link::Link;
 use super::member::{Member, MemberStatus, is_server};
 use super::merge::Merge;
 use super::output::{MemberEvent, Output, UnknownMember};
@@ -38,6 +41,8 @@ const URGENT: Duration = Duration::from_millis(10);
 const REAP_PERIOD: Duration = Duration::from_secs(60);
 /// Reconnects per period of an agent that knows no live member: it has no probes by which to notice the end of a cut.
 const RECONNECTS_ALONE: u32 = 6;
+/// Size of [`Item::Cluster`] with its length.
+const CLUSTER_ITEM: usize = 11;
 const FAREWELL_PERIOD: Duration = Duration::from_millis(100);
 const FAREWELLS: u32 = 10;
 /// Maximum number of members that are told directly of a leave, before gossip spreads it.
@@ -84,6 +89,8 @@ pub struct Gossip {
     pub(super) incarnation: u16,
     pub(super) card: Card,
     pub(super) table: Table,
+    pub(super) cluster: OwnCluster,
+    pub(super) links: BTreeMap<SocketAddr, Link>,
     pub(super) suspicions: BTreeMap<Uuid, Suspicion>,
     /// Members that foca knows.
     pub(super) probed: Vec<Identity>,
@@ -144,6 +151,8 @@ impl Gossip {
             incarnation: 0,
             card: Card { id: me.id, counter: me.counter, version: 1, name, tags: Arc::new(tags) },
             table: Table::default(),
+            cluster: OwnCluster::default(),
+            links: BTreeMap::new(),
             suspicions: BTreeMap::new(),
             probed: Vec::new(),
             news: Queue::default(),
@@ -182,6 +191,7 @@ impl Gossip {
             let first = gossip.rng.span(period);
             gossip.timers.set(now + first, task);
         }
+        gossip.adopt(now, gossip.card.lineage());
         Ok(gossip)
     }
 
@@ -293,6 +303,7 @@ impl Gossip {
                 if step == 0 || self.table.living() == 0 {
                     self.reconnect(now);
                 }
+                self.poll_links(now);
                 let next = Task::Reconnect((step + 1) % RECONNECTS_ALONE);
                 self.timers.set(now + self.config.reconnect_period / RECONNECTS_ALONE, next);
             }
@@ -310,6 +321,17 @@ impl Gossip {
 
     /// Replaces our own tags, everywhere.
     pub fn set_tags(&mut self, now: Instant, tags: BTreeMap<String, String>) {
+        self.retag(tags);
+        if let Some(lineage) = self.card.lineage().filter(|lineage| self.cluster.lineage != Some(*lineage)) {
+            self.set_lineage(now, lineage);
+        }
+        self.flush(now);
+    }
+
+    pub(super) fn retag(&mut self, mut tags: BTreeMap<String, String>) {
+        if let (None, Some(lineage)) = (Lineage::of_tags(&tags), self.cluster.lineage) {
+            tags.insert(LINEAGE_TAG.to_owned(), lineage.to_string());
+        }
         if *self.card.tags == tags {
             return;
         }
@@ -317,7 +339,6 @@ impl Gossip {
         self.card.tags = Arc::new(tags);
         self.out.push(Output::Changed);
         self.publish(&self.card.clone());
-        self.flush(now);
     }
 
     /// Announces that this agent leaves; [`Output::Gone`] reports the end of the announcement.
@@ -325,6 +346,16 @@ impl Gossip {
         if self.phase != Phase::Present {
             return;
         }
+        let item = self.announce_leave();
+        self.queue.clear();
+        self.queue.push(Key::Left(self.card.id), u32::MAX, || item);
+        self.phase = Phase::Leaving;
+        self.out.push(Output::Changed);
+        self.timers.set(now, Task::Farewell(0));
+    }
+
+    /// Tells some members directly. Returns the item.
+    pub(super) fn announce_leave(&mut self) -> Vec<u8> {
         let left = Left { id: self.card.id, counter: self.me().counter, forced: false, prune: false };
         let item = wire::write(&Item::Left(left));
         let mut to: Vec<SocketAddr> = self.table.live().map(|entry| entry.who.address).collect();
@@ -333,11 +364,7 @@ impl Gossip {
         for to in to {
             self.send_item(to, &item);
         }
-        self.queue.clear();
-        self.queue.push(Key::Left(left.id), u32::MAX, || item);
-        self.phase = Phase::Leaving;
-        self.out.push(Output::Changed);
-        self.timers.set(now, Task::Farewell(0));
+        item
     }
 
     fn farewell(&mut self, now: Instant, said: u32) {
@@ -358,7 +385,7 @@ impl Gossip {
     /// [`UnknownMember`] when no member has this name.
     pub fn force_leave(&mut self, now: Instant, name: &str, prune: bool) -> Result<(), UnknownMember> {
         let found: Vec<Identity> = self.table.named(name).map(|entry| entry.who).collect();
-        if found.is_empty() && folded(name) != folded(&self.card.name) {
+        if !self.unlink(name) && found.is_empty() && folded(name) != folded(&self.card.name) {
             return Err(UnknownMember(name.to_owned()));
         }
         for who in found {
@@ -392,7 +419,7 @@ impl Gossip {
     /// Queues a card for gossip. One that is too large for a packet travels by push/pull only.
     pub(super) fn publish(&mut self, card: &Card) {
         let bytes = wire::write(&Item::Card(card.clone()));
-        let room = self.packet_room().saturating_sub(2 + self.swim_config.max_packet_size.get());
+        let room = self.packet_room().saturating_sub(2 + CLUSTER_ITEM + self.swim_config.max_packet_size.get());
         if bytes.len() + 2 <= room {
             let times = self.transmissions();
             self.queue.push(Key::Card(card.id), times, || bytes);
@@ -473,6 +500,10 @@ impl Gossip {
             }
         }
         let Some(event) = self.table.shift(id) else { return };
+        if self.cluster.lineage.is_none() {
+            let live = self.table.shown(id).filter(|member| member.is_live());
+            self.adopt(now, live.and_then(|member| Lineage::of_tags(&member.tags)));
+        }
         self.changed = true;
         if self.table.shown(id).is_some_and(Member::is_server) {
             // Requests are routed by the list, so this change does not wait for others.

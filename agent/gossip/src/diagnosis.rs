@@ -3,6 +3,7 @@
 use super::core::Gossip;
 use super::identity::Identity;
 use super::keyring::{BadKey, Key, NONCE};
+use super::lineage::Lineage;
 use super::output::JoinError;
 use super::seal::{Kind, Seal};
 use super::wire::{self, Ask, JoinRefused, Numbered, Reply, Sync};
@@ -21,6 +22,8 @@ const RECEIVED_WITHIN: Duration = Duration::from_secs(30);
 /// How long a refused joiner is reported: two default intervals of `retry_join`, and some more.
 const JOINER_FOR: Duration = Duration::from_secs(75);
 const JOINERS_MAX: usize = 8;
+/// How long a server of another cluster is reported: several periods of push/pull.
+const FOREIGN_FOR: Duration = Duration::from_secs(300);
 
 /// How the other members reach this agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +42,10 @@ pub struct Diagnosis {
     pub join_error: Option<(SocketAddr, JoinError)>,
     /// The agents that it has lately refused, by their addresses.
     pub refused_joiners: Vec<(SocketAddr, NodeName, JoinRefused)>,
+    /// The live agents of other clusters that it was joined with.
+    pub links: Vec<(NodeName, Lineage)>,
+    /// Whether a member, which must be of an earlier release, has lately listed a server of another cluster.
+    pub has_foreign_servers: bool,
 }
 
 #[derive(Debug, Default)]
@@ -46,6 +53,7 @@ pub(super) struct Symptoms {
     /// Since when no probe was answered over UDP, and how many were over TCP.
     fallbacks: Option<(Instant, u32)>,
     received: Option<Instant>,
+    foreign_server: Option<Instant>,
     join_error: Option<(SocketAddr, JoinError)>,
     refused_joiners: BTreeMap<SocketAddr, (Instant, NodeName, JoinRefused)>,
 }
@@ -67,6 +75,10 @@ impl Symptoms {
         *count = count.saturating_add(1);
     }
 
+    pub(super) const fn heard_foreign_server(&mut self, now: Instant) {
+        self.foreign_server = Some(now);
+    }
+
     pub(super) fn joined(&mut self) {
         self.join_error = None;
     }
@@ -84,6 +96,7 @@ impl Symptoms {
         self.refused_joiners.retain(|_, (at, ..)| now.since(*at) < JOINER_FOR);
         let has_room = self.refused_joiners.len() < JOINERS_MAX || self.refused_joiners.contains_key(&joiner);
         match reply {
+            Reply::Refused(JoinRefused::NoCluster) => {}
             Reply::Refused(why) if has_room => {
                 self.refused_joiners.insert(joiner, (now, name.clone(), why.clone()));
             }
@@ -114,7 +127,13 @@ impl Gossip {
         }
         let Symptoms { join_error, refused_joiners, .. } = &self.symptoms;
         let recent = refused_joiners.iter().filter(|(_, (at, ..))| now.since(*at) < JOINER_FOR);
+        let linked = self.links.values().filter_map(|link| Some((link.members.first()?, link.lineage)));
         Diagnosis {
+            links: linked
+                .filter(|(agent, _)| agent.is_live())
+                .map(|(agent, lineage)| (agent.name.clone(), lineage))
+                .collect(),
+            has_foreign_servers: self.symptoms.foreign_server.is_some_and(|at| now.since(at) < FOREIGN_FOR),
             reachability: self.symptoms.reachability(now),
             join_error: join_error.clone(),
             refused_joiners: recent.map(|(joiner, (_, name, why))| (*joiner, name.clone(), why.clone())).collect(),

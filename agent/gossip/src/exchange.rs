@@ -8,7 +8,7 @@ use super::output::{DialError, JoinError, Output};
 use super::seal::{Kind, Seal, Unopened};
 use super::table::{Entry, Life};
 use super::timers::Task;
-use super::wire::{self, Ask, JoinRefused, Numbered, Reply, Row, Sync};
+use super::wire::{self, Ask, JoinKind, JoinRefused, Numbered, Origin, Reply, Row, Sync};
 use bytes::Bytes;
 use foca::{Header, Message, State};
 use lictor_base::time::Instant;
@@ -37,6 +37,7 @@ pub(super) enum Errand {
         number: u8,
     },
     Check(u64),
+    Link(SocketAddr),
     Keys {
         ticket: u64,
         id: Uuid,
@@ -46,7 +47,7 @@ pub(super) enum Errand {
 
 #[derive(Debug)]
 pub(super) struct Dialing {
-    errand: Errand,
+    pub(super) errand: Errand,
     number: u64,
 }
 
@@ -61,7 +62,11 @@ impl Gossip {
         let (dial, number) = (self.numbered, self.rng.number());
         // Keys never travel in plain text.
         let close = if matches!(ask, Ask::Keys { .. }) { Seal::close_sealed } else { Seal::close };
-        let payload = wire::write(&Numbered { number, content: ask });
+        let kind = if let Errand::Join { ticket, .. } = errand { self.kind_of(ticket) } else { JoinKind::Remembered };
+        // Probes are frequent, and the servers take a pass over all members.
+        let has_servers = !matches!(ask, Ask::Ping { .. } | Ask::Keys { .. }) && self.has_servers();
+        let origin = Origin { kind, lineage: self.cluster.lineage, has_servers };
+        let payload = wire::write(&(Numbered { number, content: ask }, origin));
         let body = Bytes::from(close(&mut self.seal, Kind::Request, &payload));
         self.dials.insert(dial, Dialing { errand, number });
         self.timers.set(now + self.config.dial_timeout, Task::Dial(dial));
@@ -93,6 +98,7 @@ impl Gossip {
             },
             Errand::Fallback { target, number } => self.fallback_answered(now, target, number, reply),
             Errand::Keys { ticket, id, name } => self.keys_told(now, ticket, (id, name), reply),
+            Errand::Link(to) => self.link_answered(now, to, reply),
             Errand::Check(check) => {
                 if let Ok(Reply::Pong { from, incarnation }) = reply {
                     self.check_dialled(now, check, from, incarnation);
@@ -138,11 +144,11 @@ impl Gossip {
         };
         let is_unauthenticated = self.seal.is_unauthenticated(Kind::Request, body);
         let (number, reply) = match opened {
-            Ok(payload) => match wire::read::<Numbered<Ask>>(&payload) {
-                Some(Numbered { number, content: Ask::Keys { .. } }) if is_unauthenticated => {
+            Ok(payload) => match wire::read_request(&payload) {
+                Some((Numbered { number, content: Ask::Keys { .. } }, _)) if is_unauthenticated => {
                     (number, Reply::Refused(JoinRefused::NeedsKey))
                 }
-                Some(Numbered { number, content }) => (number, self.answer(now, content)),
+                Some((Numbered { number, content }, origin)) => (number, self.answer(now, content, origin)),
                 None => (0, Reply::Refused(JoinRefused::Unreadable)),
             },
             Err(unopened) => {
@@ -165,15 +171,19 @@ impl Gossip {
         Bytes::from(close(&mut self.seal, Kind::Answer, &wire::write(&Numbered { number, content: reply })))
     }
 
-    fn answer(&mut self, now: Instant, ask: Ask) -> Reply {
+    fn answer(&mut self, now: Instant, ask: Ask, origin: Option<Origin>) -> Reply {
         if self.phase != Phase::Present {
             return Reply::Refused(JoinRefused::Leaving);
         }
         match ask {
             Ask::Join { name, sync } => {
                 let joiner = sync.from.address;
-                let reply = self.answer_join(now, &name, sync);
-                self.symptoms.answered_joiner(now, joiner, &name, &reply);
+                let reply = self.answer_join(now, &name, sync, origin);
+                if origin.is_none_or(|origin| origin.kind != JoinKind::Remembered)
+                    || !matches!(reply, Reply::Refused(JoinRefused::Cluster { .. }))
+                {
+                    self.symptoms.answered_joiner(now, joiner, &name, &reply);
+                }
                 reply
             }
             Ask::Sync { target, sync } => {
@@ -181,6 +191,10 @@ impl Gossip {
                     return Reply::Refused(refused);
                 }
                 if target != self.card.id {
+                    return Reply::Refused(JoinRefused::NotMe);
+                }
+                if !self.accepts_sync(&sync, origin) {
+                    self.send_card(sync.from.address);
                     return Reply::Refused(JoinRefused::NotMe);
                 }
                 if self.is_joining() {
@@ -195,13 +209,19 @@ impl Gossip {
                 if let Some(refused) = self.foreign(&sync) {
                     return Reply::Refused(refused);
                 }
-                if folded(&name) != folded(&self.card.name) {
+                let would_adopt =
+                    self.cluster.lineage.is_some() && origin.is_some_and(|origin| origin.lineage.is_none());
+                if folded(&name) != folded(&self.card.name) || would_adopt || !self.accepts_sync(&sync, origin) {
                     return Reply::Refused(JoinRefused::NotMe);
                 }
                 self.merge_request(now, sync);
                 Reply::State(self.state(now))
             }
-            Ask::Ping { target, .. } | Ask::Keys { target, .. } if target != self.card.id => {
+            Ask::Link(from) if self.links.contains_key(&from) => Reply::State(self.state(now)),
+            Ask::Link(_) => Reply::Refused(JoinRefused::NotMe),
+            Ask::Ping { target, .. } | Ask::Keys { target, .. }
+                if target != self.card.id || self.is_foreign(origin.and_then(|origin| origin.lineage)) =>
+            {
                 Reply::Refused(JoinRefused::NotMe)
             }
             Ask::Keys { by, order, trial, .. } => Reply::Keys(self.obey(now, by, &order, trial)),
@@ -217,7 +237,7 @@ impl Gossip {
         }
     }
 
-    /// Why this push/pull belongs to another cluster.
+    /// Why this push/pull belongs to another datacenter or pool.
     pub(super) fn foreign(&self, sync: &Sync) -> Option<JoinRefused> {
         let Sync { datacenter, label, .. } = sync;
         // `ours` and `theirs` are from the point of view of the agent that is refused.
@@ -248,14 +268,13 @@ impl Gossip {
         }
     }
 
-    fn sync(&mut self, now: Instant, target: Uuid, with: SocketAddr, again: bool) {
+    pub(super) fn sync(&mut self, now: Instant, target: Uuid, with: SocketAddr, again: bool) {
         let ask = Ask::Sync { target, sync: self.state(now) };
         self.dial(now, with, Errand::Sync { target, with, again }, ask);
     }
 
-    /// Another agent listens at this member's address. If it has the same name, it is the same machine with an emptied
-    /// data directory, and may not know any member yet; any other agent may belong to another cluster and is left
-    /// alone.
+    /// Another agent listens at this member's address. If it has the same name, it may be the same machine with an
+    /// emptied data directory. It refuses if it has another cluster, or a `retry_join` of its own.
     fn meet_heir(&mut self, now: Instant, former: Uuid) {
         let (Some(entry), Some(card)) = (self.table.get(former), self.table.cards.get(&former)) else { return };
         let (with, name) = (entry.who.address, card.name.clone());
@@ -281,7 +300,7 @@ impl Gossip {
     }
 
     fn synced(&mut self, now: Instant, with: SocketAddr, again: bool, sync: Sync) {
-        if self.foreign(&sync).is_some() {
+        if self.foreign(&sync).is_some() || self.is_foreign(self.lineage_of(&sync)) {
             return;
         }
         let before = self.me();
@@ -294,7 +313,7 @@ impl Gossip {
     }
 
     /// What this agent knows of itself.
-    fn own_state(&self, now: Instant) -> Sync {
+    pub(super) fn own_state(&self, now: Instant) -> Sync {
         let mut sync = self.state_of(now, std::iter::empty());
         sync.events.clear();
         sync
@@ -302,7 +321,7 @@ impl Gossip {
 
     /// Everything that this agent knows, itself first.
     pub(super) fn state(&self, now: Instant) -> Sync {
-        self.state_of(now, self.table.entries.values())
+        self.state_of(now, self.table.entries.values().filter(|entry| !self.is_excluded(&entry.who)))
     }
 
     fn state_of<'a>(&self, now: Instant, others: impl Iterator<Item = &'a Entry>) -> Sync {

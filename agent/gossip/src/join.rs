@@ -1,6 +1,8 @@
 //! Joining, from both sides. An agent asks to be let in before its first gossip packet; the member that it asks first
 //! checks whether its id or name has another live holder. Owns the running joins.
 
+mod foreign;
+
 use super::check::Purpose;
 use super::core::{Gossip, Phase};
 use super::exchange::Errand;
@@ -8,7 +10,7 @@ use super::identity::Identity;
 use super::output::{JoinError, Output};
 use super::table::Life;
 use super::timers::Task;
-use super::wire::{Ask, JoinRefused, Left, Reply, Sync};
+use super::wire::{Ask, JoinKind, JoinRefused, Left, Origin, Reply, Sync};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{NodeName, folded};
 use std::net::SocketAddr;
@@ -25,7 +27,12 @@ const VERDICT: Duration = Duration::from_secs(3);
 /// One `join` of the host.
 #[derive(Debug, Default)]
 pub(super) struct Ticket {
+    kind: JoinKind,
     waiting: usize,
+    /// One address is this agent's own.
+    found_itself: bool,
+    /// One address leads to live servers of this agent's cluster.
+    found_servers: bool,
     reached: usize,
     failures: Vec<(SocketAddr, JoinError)>,
     /// Addresses whose refusal for the name has been reported: once per ticket.
@@ -35,6 +42,12 @@ pub(super) struct Ticket {
 impl Gossip {
     /// Asks each address to let this agent in. The ticket comes back in [`Output::Joined`] or [`Output::JoinFailed`].
     pub fn join(&mut self, now: Instant, addresses: Vec<SocketAddr>, ticket: u64) {
+        self.join_as(now, addresses, ticket, JoinKind::Explicit);
+    }
+
+    /// As [`Self::join`]. Only an explicit join counts this agent's own address as reached.
+    #[doc(hidden)]
+    pub fn join_as(&mut self, now: Instant, addresses: Vec<SocketAddr>, ticket: u64, kind: JoinKind) {
         let refused = if self.phase != Phase::Present {
             Some(JoinError::Leaving)
         } else if addresses.len() > ADDRESSES_MAX || self.tickets.len() >= TICKETS_MAX || addresses.is_empty() {
@@ -47,22 +60,28 @@ impl Gossip {
             self.out.push(Output::JoinFailed { ticket, failures });
             return;
         }
-        self.tickets.insert(ticket, Ticket { waiting: addresses.len(), ..Ticket::default() });
+        self.tickets.insert(ticket, Ticket { kind, waiting: addresses.len(), ..Ticket::default() });
         for to in addresses {
             self.ask_to_join(now, ticket, to, 0);
         }
         self.flush(now);
     }
 
-    /// This agent has asked to join, but knows no live member yet.
+    /// This agent has asked to join, but knows no member yet.
     pub(super) fn is_joining(&self) -> bool {
-        !self.tickets.is_empty() && self.table.living() == 0
+        !self.tickets.is_empty() && self.table.entries.is_empty()
+    }
+
+    pub(super) fn kind_of(&self, ticket: u64) -> JoinKind {
+        self.tickets.get(&ticket).map_or(JoinKind::Remembered, |ticket| ticket.kind)
     }
 
     pub(super) fn ask_to_join(&mut self, now: Instant, ticket: u64, to: SocketAddr, tries: u32) {
-        let ask = Ask::Join { name: self.card.name.clone(), sync: self.state(now) };
+        // An earlier release would merge the members, whatever its cluster.
+        let sync = if self.cluster.lineage.is_some() { self.own_state(now) } else { self.state(now) };
+        let ask = Ask::Join { name: self.card.name.clone(), sync };
         if !self.dial(now, to, Errand::Join { ticket, to, tries }, ask) {
-            self.join_done(ticket, to, Some(JoinError::TooMany));
+            self.join_done(now, ticket, to, Some(JoinError::TooMany));
         }
     }
 
@@ -75,16 +94,17 @@ impl Gossip {
         reply: Result<Reply, JoinError>,
     ) {
         let error = match reply {
-            Ok(Reply::State(sync)) => {
-                if let Some(refused) = self.foreign(&sync) {
-                    JoinError::Refused(refused)
-                } else {
-                    self.symptoms.joined();
-                    return self.merge(now, sync, Some((ticket, to)));
-                }
-            }
+            Ok(Reply::State(sync)) => match self.join_accepted(now, ticket, to, sync) {
+                Ok(()) => return,
+                Err(refused) => refused.into(),
+            },
             // This was the agent's own address.
-            Ok(Reply::Pong { .. }) => return self.join_done(ticket, to, None),
+            Ok(Reply::Pong { .. }) => {
+                let Some(open) = self.tickets.get_mut(&ticket) else { return };
+                open.found_itself = true;
+                open.reached += usize::from(open.kind == JoinKind::Explicit);
+                return self.count_response(now, ticket);
+            }
             Ok(Reply::Wait) if tries < WAITS => {
                 return self.timers.set(now + WAIT, Task::Join { ticket, to, tries: tries + 1 });
             }
@@ -106,30 +126,71 @@ impl Gossip {
             Ok(Reply::Keys(_)) => JoinError::Unreadable,
             Err(error) => error,
         };
-        self.join_done(ticket, to, Some(error));
+        self.join_done(now, ticket, to, Some(error));
     }
 
-    pub(super) fn join_done(&mut self, number: u64, to: SocketAddr, error: Option<JoinError>) {
+    fn join_accepted(&mut self, now: Instant, ticket: u64, to: SocketAddr, sync: Sync) -> Result<(), JoinRefused> {
+        self.foreign(&sync).map_or(Ok(()), Err)?;
+        let servers: Vec<_> = sync.servers().map(|(address, _)| address).collect();
+        if let Some(theirs) = self.lineage_of(&sync).filter(|theirs| self.is_foreign(Some(*theirs))) {
+            if !self.card.has_log() || self.kind_of(ticket) != JoinKind::Explicit {
+                // It has taken this agent in.
+                self.send_card(sync.from.address);
+                return Err(JoinRefused::Cluster { theirs, servers });
+            }
+            self.link(now, theirs, &sync);
+            self.join_done(now, ticket, to, None);
+            return Ok(());
+        }
+        self.tickets.entry(ticket).and_modify(|open| open.found_servers |= !servers.is_empty());
+        self.symptoms.joined();
+        let member = sync.from.id;
+        // The request had no members, and this one may lack them, or have to refute its failure.
+        let is_new = !self.table.get(member).is_some_and(|known| known.is_live());
+        let pushes = self.cluster.lineage.is_some() && !self.table.entries.is_empty() && is_new;
+        self.merge(now, sync, Some((ticket, to)));
+        if pushes {
+            self.sync(now, member, to, false);
+        }
+        Ok(())
+    }
+
+    pub(super) fn join_done(&mut self, now: Instant, number: u64, to: SocketAddr, error: Option<JoinError>) {
         let Some(ticket) = self.tickets.get_mut(&number) else { return };
-        ticket.waiting = ticket.waiting.saturating_sub(1);
         match error {
             None => ticket.reached += 1,
             Some(error) => {
-                self.symptoms.join_failed(to, error.clone());
+                let is_reused =
+                    matches!(error, JoinError::Refused(JoinRefused::Cluster { .. } | JoinRefused::NoCluster));
+                if !is_reused || ticket.kind != JoinKind::Remembered {
+                    self.symptoms.join_failed(to, error.clone());
+                }
                 ticket.failures.push((to, error));
             }
         }
-        if ticket.waiting > 0 {
-            return;
-        }
-        let Some(Ticket { reached, failures, .. }) = self.tickets.remove(&number) else { return };
-        self.out.push(match reached {
-            0 => Output::JoinFailed { ticket: number, failures },
-            _ => Output::Joined { ticket: number, reached },
-        });
+        self.count_response(now, number);
     }
 
-    pub(super) fn answer_join(&mut self, now: Instant, name: &NodeName, sync: Sync) -> Reply {
+    fn count_response(&mut self, now: Instant, number: u64) {
+        let Some(mut ticket) = self.tickets.remove(&number) else { return };
+        ticket.waiting = ticket.waiting.saturating_sub(1);
+        if ticket.waiting > 0 {
+            self.tickets.insert(number, ticket);
+        } else if let Some((to, lineage)) = self.next_cluster(&ticket) {
+            self.change_cluster(now, lineage);
+            self.tickets.insert(number, Ticket { kind: JoinKind::Remembered, waiting: 1, ..Ticket::default() });
+            self.ask_to_join(now, number, to, 0);
+        } else {
+            let Ticket { kind, reached, found_itself, failures, .. } = ticket;
+            self.cluster.awaits_join &= kind != JoinKind::Configured || !failures.is_empty();
+            self.out.push(match reached {
+                0 if !found_itself => Output::JoinFailed { ticket: number, failures },
+                _ => Output::Joined { ticket: number, reached },
+            });
+        }
+    }
+
+    pub(super) fn answer_join(&mut self, now: Instant, name: &NodeName, sync: Sync, origin: Option<Origin>) -> Reply {
         if let Some(refused) = self.foreign(&sync) {
             return Reply::Refused(refused);
         }
@@ -145,6 +206,13 @@ impl Gossip {
         }
         if !self.is_allowed(joiner.address) {
             return Reply::Refused(JoinRefused::Network(joiner.address.ip()));
+        }
+        if let Some(reply) = self.answer_foreign(now, name, &sync, origin) {
+            return reply;
+        }
+        if self.is_excluded(&joiner) {
+            // A server that has followed a bootstrap late.
+            sync.sender().into_iter().for_each(|card| self.take_card(now, card, true));
         }
         if !self.admits(&joiner) {
             return Reply::Refused(JoinRefused::Full);

@@ -6,14 +6,15 @@
 //! packets, user events, network coordinates, reconnecting to failed members so that partitions heal, and a check that
 //! a failed member can be reached before it counts as alive again. See [`Gossip`].
 //!
-//! Call [`Gossip::join`] once, then [`Gossip::packet`], [`Gossip::request`] and [`Gossip::answered`] as bytes arrive,
+//! Call [`Gossip::join`], then [`Gossip::packet`], [`Gossip::request`] and [`Gossip::answered`] as bytes arrive,
 //! and [`Gossip::timer`] at [`Gossip::deadline`]. After each call, carry out [`Gossip::outputs`].
 //!
 //! `seal` opens a packet (version, cluster, key) before `swim` passes it to foca. `table` lists all members; in a large
 //! cluster foca probes a random `sample` of them, and `merge` takes long lists in slices. `rekey` changes the keyring in
-//! two rounds: every live member agrees, then all apply the change.
+//! two rounds: every live member agrees, then all apply the change. `cluster` keeps clusters apart.
 
 mod check;
+mod cluster;
 mod config;
 mod core;
 mod diagnosis;
@@ -21,6 +22,8 @@ mod exchange;
 pub mod identity;
 mod join;
 mod keyring;
+mod lineage;
+mod link;
 #[cfg(feature = "malformed")]
 pub mod malformed;
 mod member;
@@ -47,10 +50,11 @@ pub use config::GossipConfig;
 pub use diagnosis::{Diagnosis, Inquiry, Reachability};
 pub use identity::{CodecError, Identity};
 pub use keyring::{BadKey, Key, KeyOrder, KeyRefused};
+pub use lineage::Lineage;
 pub use member::{Member, MemberStatus};
 pub use output::{DialError, JoinError, MemberEvent, Output, UnknownMember};
 pub use rekey::{KeysTold, NoKeys};
 pub use seal::Plaintext;
 pub use user_event::filter as event_filter;
 pub use user_event::{Announcement, EVENT_MAX, NotFired, UserEvent, VERSION as EVENT_VERSION};
-pub use wire::JoinRefused;
+pub use wire::{JoinKind, JoinRefused};

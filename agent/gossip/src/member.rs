@@ -6,6 +6,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use uuid::Uuid;
 
+/// Marks a member of another cluster.
+pub(super) const FOREIGN_TAG: &str = "foreign";
+
 /// A member and its status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
@@ -26,7 +29,13 @@ impl Member {
 
     #[must_use]
     pub fn is_server(&self) -> bool {
-        is_server(&self.tags)
+        is_server(&self.tags) && !self.is_foreign()
+    }
+
+    /// Whether it belongs to another cluster, and is only listed.
+    #[doc(hidden)]
+    pub fn is_foreign(&self) -> bool {
+        self.tags.contains_key(FOREIGN_TAG)
     }
 }
 

@@ -33,9 +33,16 @@ pub(super) struct Merge {
     joined: Option<(u64, SocketAddr)>,
 }
 
+impl Merge {
+    pub(super) fn discard(&mut self) {
+        self.rows = Vec::new().into_iter();
+    }
+}
+
 impl Gossip {
     /// Merges what another member knows, a long list in slices. `joined` is reported when all of it is merged.
     pub(super) fn merge(&mut self, now: Instant, sync: Sync, joined: Option<(u64, SocketAddr)>) {
+        self.adopt(now, self.lineage_of(&sync));
         let Sync { datacenter: _, label: _, from, mut rows, event_clock, events } = sync;
         self.take_events(event_clock, events);
         let is_newcomer = joined.is_some() && self.table.living() == 0;
@@ -48,7 +55,7 @@ impl Gossip {
         let mut merge = Merge { rows: rows.into_iter(), from, pass_on, joined };
         self.take_slice(now, &mut merge);
         if merge.rows.len() == 0 || self.merges.len() >= MERGES_MAX {
-            return self.merged(&merge);
+            return self.merged(now, &merge);
         }
         if self.merges.is_empty() {
             self.timers.set(now + SLICE_PAUSE, Task::Merge);
@@ -61,7 +68,7 @@ impl Gossip {
         let sender = sync.from;
         if self.check_return(now, sender) {
             for card in sync.rows.extract_if(.., |row| row.who.id == sender.id).filter_map(|row| row.card) {
-                self.take_card(&card, true);
+                self.take_card(now, &card, true);
             }
         }
         self.merge(now, sync, None);
@@ -72,7 +79,7 @@ impl Gossip {
         let Some(mut merge) = self.merges.pop_front() else { return };
         self.take_slice(now, &mut merge);
         if merge.rows.len() == 0 {
-            self.merged(&merge);
+            self.merged(now, &merge);
         } else {
             self.merges.push_front(merge);
         }
@@ -88,11 +95,11 @@ impl Gossip {
         }
     }
 
-    fn merged(&mut self, merge: &Merge) {
+    fn merged(&mut self, now: Instant, merge: &Merge) {
         if let Some((ticket, to)) = merge.joined {
             // The command that asked for the join may list the members next.
             self.list_at = None;
-            self.join_done(ticket, to, None);
+            self.join_done(now, ticket, to, None);
         }
     }
 
@@ -101,11 +108,17 @@ impl Gossip {
         let id = row.who.id;
         let known = self.table.get(id).map(|entry| (entry.who, entry.incarnation, entry.is_live()));
         let down = row.state == WireState::Down;
+        if let Some(card) = row.card.as_ref().filter(|card| self.is_foreign(card.lineage())) {
+            if card.has_log() && !down {
+                self.symptoms.heard_foreign_server(now);
+            }
+            return self.take_card(now, card, false);
+        }
         if !self.admits(&row.who) || (known.is_none() && down && !self.is_worth_keeping(&row)) {
             return;
         }
         if let Some(card) = row.card.as_ref().filter(|card| card.id == id) {
-            self.take_card(card, pass_on);
+            self.take_card(now, card, pass_on);
         }
         if down {
             // What `mark` keeps may be news even if the state is not.

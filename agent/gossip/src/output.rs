@@ -1,6 +1,7 @@
 //! What membership asks of its host, and what it reports. Owns nothing.
 
 use super::keyring::Key;
+use super::lineage::Lineage;
 use super::member::Member;
 use super::rekey::KeysTold;
 use super::user_event::UserEvent;
@@ -69,6 +70,11 @@ pub enum Output {
     Rekeyed(Vec<Key>),
     /// The leave has been announced often enough; the host may exit.
     Gone,
+    /// This agent is in this cluster from now on.
+    Cluster {
+        lineage: Lineage,
+        former: Option<Lineage>,
+    },
 }
 
 /// A change of another member. A member is reported only once its tags are known.

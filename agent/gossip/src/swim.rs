@@ -144,6 +144,9 @@ impl Gossip {
         let Ok(length) = u16::try_from(swim.len()) else { return };
         let room = self.packet_room();
         let mut payload = [length.to_be_bytes().as_slice(), &swim].concat();
+        if let Some(lineage) = self.cluster.lineage {
+            wire::append(&mut payload, &wire::write(&Item::Cluster(lineage)), room);
+        }
         if let Some(suspicion) = self.suspicions.get(&to.id) {
             // Lifeguard's buddy system: every message to a suspect tells it of the suspicion, so that it can refute at
             // once.
@@ -201,22 +204,27 @@ impl Gossip {
             self.counts.packets_malformed += 1;
             return;
         };
+        let Ok(swim) = (!swim.is_empty()).then(|| Swim::read(swim)).transpose() else {
+            self.counts.packets_malformed += 1;
+            return;
+        };
+        let lineage =
+            items.iter().find_map(|item| if let Item::Cluster(lineage) = item { Some(*lineage) } else { None });
+        if let Some(Swim { header, .. }) = &swim
+            && (header.dst.id != self.card.id || !self.accepts_packet(now, header.src, lineage))
+        {
+            self.counts.packets_refused += 1;
+            return;
+        }
         // Leaves first, so that a Down in the same packet is not taken for a failure.
         let (farewells, items): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| matches!(item, Item::Left(_)));
         for item in farewells {
             self.take_item(now, from, item);
         }
-        if !swim.is_empty() {
-            match Swim::read(swim) {
-                Ok(swim) => {
-                    let place = items.iter().find_map(|item| match item {
-                        Item::Coordinate(place) => Some(*place),
-                        _ => None,
-                    });
-                    self.take_swim(now, swim, place);
-                }
-                Err(_) => self.counts.packets_malformed += 1,
-            }
+        if let Some(swim) = swim {
+            let place =
+                items.iter().find_map(|item| if let Item::Coordinate(place) = item { Some(*place) } else { None });
+            self.take_swim(now, swim, place);
         }
         for item in items {
             self.take_item(now, from, item);
@@ -320,9 +328,9 @@ impl Gossip {
         self.tell_foca(now, news, step);
     }
 
-    /// Whether a member may be known: it comes from an allowed network, and there is room for it.
+    /// Whether a member may be known: it comes from an allowed network and no other cluster, and there is room for it.
     pub(super) fn admits(&self, who: &Identity) -> bool {
-        self.is_allowed(who.address) && (!self.is_full() || self.table.get(who.id).is_some())
+        self.is_allowed(who.address) && !self.is_excluded(who) && (!self.is_full() || self.table.get(who.id).is_some())
     }
 
     pub(super) fn is_allowed(&self, address: SocketAddr) -> bool {
@@ -351,7 +359,7 @@ impl Gossip {
         match item {
             Item::Left(left) if left.id != self.card.id => self.take_left(now, left),
             Item::Left(_) => {}
-            Item::Card(card) => self.take_card(&card, true),
+            Item::Card(card) => self.take_card(now, &card, true),
             Item::Suspect(doubt) => self.take_doubt(now, &doubt),
             Item::Ping { nonce, target } if target == self.card.id => {
                 let pong = wire::write(&Item::Pong { nonce, from: self.me() });
@@ -360,14 +368,16 @@ impl Gossip {
             Item::Ping { .. } => {}
             Item::Pong { nonce, from } => self.check_answered(now, nonce, from),
             Item::Event(event) => self.take_event(event),
-            // Read with the ack that it came beside.
-            Item::Coordinate(_) => {}
+            // Read with the message that they came beside.
+            Item::Coordinate(_) | Item::Cluster(_) => {}
         }
     }
 
-    pub(super) fn take_card(&mut self, card: &Card, pass_on: bool) {
+    pub(super) fn take_card(&mut self, now: Instant, card: &Card, pass_on: bool) {
+        self.follow_bootstrap(now, card.id, card.counter, card.lineage());
         if card.id != self.card.id && self.table.learn(card, self.config.members_max) {
             self.touched.insert(card.id);
+            self.classify(now, card);
             if pass_on {
                 self.publish(card);
             }

@@ -94,6 +94,8 @@ fn rank(life: &Life) -> (u64, std::net::SocketAddr, bool, u16, bool) {
 pub(super) struct Table {
     pub(super) entries: BTreeMap<Uuid, Entry>,
     pub(super) cards: BTreeMap<Uuid, Card>,
+    /// The counters of the cards that name another cluster.
+    pub(super) foreign: BTreeMap<Uuid, u64>,
     /// Members as the host was last shown them, by folded name.
     shown: BTreeMap<(Arc<str>, Uuid), Member>,
     living: usize,
@@ -200,16 +202,18 @@ impl Table {
     /// Forgets a member. Returns it as the host was last shown it.
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Member> {
         self.cards.remove(&id);
+        self.foreign.remove(&id);
         let entry = self.entries.remove(&id)?;
         self.living -= usize::from(entry.is_live());
         self.shown.remove(&(entry.shown?, id))
     }
 
-    /// Members that have been down for long enough to be forgotten.
+    /// Members that have been down for long enough to be forgotten, and the cards of agents that were never members.
     pub(super) fn expired(&self, now: Instant, dead: Duration, left: Duration) -> Vec<Uuid> {
         let over =
             |entry: &&Entry| !entry.is_live() && now.since(entry.since) >= if entry.has_left() { left } else { dead };
-        self.entries.values().filter(over).map(|entry| entry.who.id).collect()
+        let foreign = self.foreign.keys().copied().filter(|id| !self.entries.contains_key(id));
+        self.entries.values().filter(over).map(|entry| entry.who.id).chain(foreign).collect()
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::identity::{Identity, WireState};
 use super::keyring::{Key, KeyOrder, KeyRefused};
+use super::lineage::{CLUSTER_TAG, Lineage};
 use super::user_event::UserEvent;
 use lictor_catalog::Coordinate;
 use lictor_catalog::model::NodeName;
@@ -26,6 +27,15 @@ impl Card {
     pub(crate) const fn age(&self) -> (u64, u64) {
         (self.counter, self.version)
     }
+
+    pub(crate) fn lineage(&self) -> Option<Lineage> {
+        Lineage::of_tags(&self.tags)
+    }
+
+    /// Whether it is a server that has data, and so never changes its cluster.
+    pub(crate) fn has_log(&self) -> bool {
+        self.tags.contains_key(CLUSTER_TAG)
+    }
 }
 
 /// One of our own items in a packet. Each is preceded by its length, so that an older release can skip a newer kind.
@@ -46,6 +56,8 @@ pub(crate) enum Item {
     Event(UserEvent),
     /// Beside an ack: the sender's network coordinate.
     Coordinate(Coordinate),
+    /// Beside every message of foca: the sender's cluster.
+    Cluster(Lineage),
 }
 
 /// The first fields of an [`Item::Card`].
@@ -101,6 +113,43 @@ pub struct Sync {
     pub(crate) events: Vec<UserEvent>,
 }
 
+impl Sync {
+    pub(crate) fn sender(&self) -> Option<&Card> {
+        self.rows.first()?.card.as_ref().filter(|card| card.id == self.from.id)
+    }
+
+    pub(crate) fn live(&self) -> impl Iterator<Item = (SocketAddr, &Card)> {
+        let live = self.rows.iter().filter(|row| row.state != WireState::Down);
+        live.filter_map(|row| Some((row.who.address, row.card.as_ref()?)))
+    }
+
+    /// The live servers that have a log.
+    pub(crate) fn servers(&self) -> impl Iterator<Item = (SocketAddr, &Card)> {
+        self.live().filter(|(_, card)| card.has_log())
+    }
+}
+
+/// Who has named the address of a request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JoinKind {
+    /// No one: a member had it.
+    #[default]
+    Remembered,
+    /// `retry_join`.
+    Configured,
+    /// The command `join`.
+    Explicit,
+}
+
+/// Follows every request. Earlier releases neither send nor read it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    pub(crate) kind: JoinKind,
+    pub(crate) lineage: Option<Lineage>,
+    /// Whether the sender knows a live server of its cluster.
+    pub(crate) has_servers: bool,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ask {
     /// Asks to be let in, before the first gossip packet.
@@ -113,6 +162,8 @@ pub enum Ask {
     Heir { name: NodeName, sync: Sync },
     /// To do something with its keys, or with `trial` to say whether it could.
     Keys { target: Uuid, by: Uuid, order: KeyOrder, trial: bool },
+    /// Requests the members, for the linked agent of another cluster that has this address.
+    Link(SocketAddr),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -170,6 +221,15 @@ pub enum JoinRefused {
     Full,
     #[error("the member admits no agent from {0}: add its network to serf_lan_allowed_cidrs there")]
     Network(IpAddr),
+    /// `servers`: its live ones, if the joiner could change to it.
+    #[error("the member belongs to another cluster, {theirs}{}: join a member of this agent's cluster", obstacle(.servers))]
+    Cluster { theirs: Lineage, servers: Vec<SocketAddr> },
+    #[error("the member has no cluster yet: try again when it has one")]
+    NoCluster,
+}
+
+const fn obstacle(servers: &[SocketAddr]) -> &'static str {
+    if servers.is_empty() { ", which has no live server, or has a member with this agent's name" } else { "" }
 }
 
 pub fn write(record: &impl Serialize) -> Vec<u8> {
@@ -178,6 +238,10 @@ pub fn write(record: &impl Serialize) -> Vec<u8> {
 
 pub fn read<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok()
+}
+
+pub(crate) fn read_request(bytes: &[u8]) -> Option<(Numbered<Ask>, Option<Origin>)> {
+    postcard::take_from_bytes(bytes).ok().map(|(request, rest)| (request, read(rest)))
 }
 
 /// Appends an item that [`write`] wrote; false when it does not fit below `size_max`.

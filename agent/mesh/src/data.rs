@@ -50,6 +50,8 @@ pub struct Registration {
     pub proxy: Proxy,
     /// Empty for a proxy that is not registered.
     pub datacenter: String,
+    #[serde(skip)]
+    pub is_node_ipv6: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -60,6 +62,11 @@ pub struct TaggedAddress {
 }
 
 impl Registration {
+    /// Where it listens without an address of its own. Callers then use the node's.
+    pub const fn wildcard(&self) -> &'static str {
+        if self.is_node_ipv6 { "::" } else { "0.0.0.0" }
+    }
+
     /// The service that it acts as: a proxy's destination, or a gateway's own name.
     pub fn identity(&self) -> &str {
         self.proxy.subject(&self.service)

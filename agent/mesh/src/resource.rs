@@ -1,7 +1,7 @@
 //! The resources of the HTTP API that proxies read: their requests, and how their responses are decoded.
 
 use crate::agent::{DEFAULT_POLICY_HEADER, Request, Response, escape};
-use crate::data::{Data, HealthEntry, Instances, Leaf, Roots};
+use crate::data::{Data, HealthEntry, Instances, Leaf, Registration, Roots};
 use crate::intentions::Intentions;
 use http::Method;
 use lictor_catalog::mesh::{Chain, ChainOverrides, Intention};
@@ -114,7 +114,10 @@ impl Resource {
     pub(crate) fn decode(&self, response: &Response) -> Result<Data, String> {
         let body = &response.body[..];
         Ok(match self {
-            Self::Registration(_) => Data::Registration(Arc::new(document(body)?)),
+            Self::Registration(_) => {
+                let is_node_ipv6 = response.header("x-lictor-node-family") == Some("ipv6");
+                Data::Registration(Arc::new(Registration { is_node_ipv6, ..document(body)? }))
+            }
             Self::Roots => {
                 let roots: Roots = document(body)?;
                 if roots.certificates.is_empty() {

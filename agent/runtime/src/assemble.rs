@@ -23,6 +23,7 @@ use crate::os::{clock, manager};
 use crate::storage::datadir::{self, DataDir};
 use crate::storage::disk::{self, Reopen};
 use crate::storage::files::Files;
+use crate::storage::peers::Peers;
 use crate::storage::records::Records;
 use crate::storage::tokens::Kept as KeptTokens;
 use crate::storage::{keyring, log_store as storage, takeover};
@@ -33,10 +34,9 @@ use crate::telemetry::{meter, statsd};
 use lictor_api::acl::Issuers;
 use lictor_api::ca::intermediate;
 use lictor_api::dispatch::leaves;
-use lictor_api::forward;
 use lictor_api::hub::Thresholds;
 use lictor_api::state::State;
-use lictor_api::tasks::{Task, mesh, registration, replication, wan};
+use lictor_api::tasks::{Task, join, mesh, registration, replication, wan};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::Node;
@@ -162,7 +162,7 @@ pub(crate) async fn start(
     let (grpc, facts) = grpc::Listeners::bind(config, options.grpc().clone()).with_facts(facts);
     let (endings, ended) = unbounded_channel();
 
-    let remembered = data_dir.as_ref().map(DataDir::peers).unwrap_or_default();
+    let remembered = config.data_dir.as_deref().map(Peers::read).unwrap_or_default();
     let server = config.server.then(|| start_role(config, data_dir.as_ref(), node_id, rng.split()));
     let (role, log) = server.transpose()?.unzip();
     let now = clock::now();
@@ -170,7 +170,8 @@ pub(crate) async fn start(
     let ports = options.proxy_ports().clone();
     let owned = Owned::start_with(owned_settings(config, node_id), Some(ports), kept, rng.split(), now);
     let keys = (keys, options.gossip_plaintext());
-    let gossip = gossip_value(config, keys.clone(), &facts, role.as_ref(), (starts, rng.split(), now))?;
+    let mut gossip = gossip_value(config, keys.clone(), &facts, role.as_ref(), (starts, rng.split(), now))?;
+    gossip.remember(now, remembered.lineage, remembered.addresses.clone());
     let (cluster, engine) = (role.as_ref().and_then(Role::cluster), role.as_ref().map(|role| role.tags().engine));
     let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
     let state = state(options.clone(), &wan_config);
@@ -206,13 +207,12 @@ pub(crate) async fn start(
         peers: Vec::new(),
     };
     let mut tasks = JoinSet::new();
-    start_tasks(&mut tasks, config, &mesh, &dispatcher, &live.tls);
+    start_tasks(&mut tasks, config, &mesh, &dispatcher, &live.tls, (&remembered.addresses, &endings));
     serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
     grpc.serve(&mut tasks, &dispatcher, &live.tls);
     wan.map(|wan| wan.serve(&mut tasks, &dispatcher, &answers)).transpose()?;
-    threads.push(start_core(agent, world, &handle, endings.clone())?);
+    threads.push(start_core(agent, world, &handle, endings)?);
     tasks.spawn(manager::show_life(Arc::clone(&handle)));
-    join_cluster(&mut tasks, config, &dispatcher, remembered, endings);
     Ok(Running { node_id, handle, endings: ended, reloads, live, hub, tasks, threads, data_dir })
 }
 
@@ -228,7 +228,7 @@ fn start_role(
     rng: Rng,
 ) -> Result<(Role, Box<dyn Storage>), String> {
     let has_peers = data_dir.is_some_and(|dir| !dir.peers().is_empty());
-    let log = storage::open(data_dir, node, has_peers || !join_names(config).is_empty())?;
+    let log = storage::open(data_dir, node, has_peers || !config.join.names().is_empty())?;
     let now = clock::now();
     let mut role =
         Role::start(role_config(config, node), &log.found, log.store, rng, now).map_err(|error| error.to_string())?;
@@ -242,13 +242,9 @@ fn start_role(
     Ok((role, log.storage))
 }
 
-fn join_names(config: &Resolved) -> Vec<String> {
-    config.join.retry_join.iter().chain(&config.join.start_join).cloned().collect()
-}
-
 /// Whether a server would bootstrap alone before it has tried to join.
 fn searches_first(config: &Resolved) -> bool {
-    config.bootstrap_expect == 1 && !join_names(config).is_empty()
+    config.bootstrap_expect == 1 && !config.join.names().is_empty()
 }
 
 type Kept = Vec<(String, Vec<u8>)>;
@@ -268,7 +264,8 @@ async fn trusted(
     kept: Option<&KeptTokens>,
 ) -> Result<(Arc<Tls>, Arc<Client>), String> {
     let tls = Arc::new(Tls::new(&config.tls).map_err(|error| error.to_string())?);
-    let client = Arc::new(Client::new(enrol::hello(config, facts.node_id), Arc::clone(&tls)));
+    let client =
+        Arc::new(Client::new(enrol::hello(config, facts.node_id), Arc::clone(&tls)).bound_to(config.addresses.bind));
     if config.tls.auto_encrypt.take {
         let mut tokens = config.acl.tokens.clone();
         if let Some(kept) = kept {
@@ -433,12 +430,19 @@ fn start_tasks(
     mesh: &MeshBootstrap,
     dispatcher: &Arc<Dispatcher>,
     tls: &Arc<Tls>,
+    (remembered, endings): (&[SocketAddr], &UnboundedSender<Ending>),
 ) {
     tasks.spawn(meter::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
     for task in Task::all(config) {
         let (host, tls) = (Arc::clone(dispatcher), Arc::clone(tls));
         match task {
+            Task::Join => {
+                let (remembered, endings) = (remembered.to_vec(), endings.clone());
+                tasks.spawn(async move {
+                    drop(endings.send(Ending::Fatal(join::run(&*host, remembered, manager::ready).await)))
+                })
+            }
             Task::Registration => tasks.spawn(async move { registration::run(&*host, &host.dependencies).await }),
             Task::Dependencies => tasks.spawn(dependencies::run(host)),
             Task::Conditions => tasks.spawn(conditions::run(host, tls)),
@@ -506,39 +510,4 @@ fn serve(
         tasks.spawn(server::serve(rpc, Arc::clone(dispatcher), Arc::clone(&live.tls)));
     }
     Ok(())
-}
-
-/// Joins the cluster, through the configured addresses and through the members that were alive last time.
-fn join_cluster(
-    tasks: &mut JoinSet<()>,
-    config: &Resolved,
-    dispatcher: &Arc<Dispatcher>,
-    remembered: Vec<SocketAddr>,
-    endings: UnboundedSender<Ending>,
-) {
-    let (interval, tries) = (config.join.retry_interval, config.join.retry_max);
-    if !remembered.is_empty() {
-        let dispatcher = Arc::clone(dispatcher);
-        tasks.spawn(async move {
-            // All of them may be gone by now, which is no reason to stop.
-            if forward::rejoin(&*dispatcher, &remembered, interval).await.is_ok() {
-                manager::ready();
-            }
-        });
-    }
-    let names = join_names(config);
-    if names.is_empty() {
-        return manager::ready();
-    }
-    let dispatcher = Arc::clone(dispatcher);
-    let searches = searches_first(config) && dispatcher.client.hello().cluster.is_none();
-    tasks.spawn(async move {
-        if searches {
-            forward::search(&*dispatcher, &names).await;
-        }
-        match forward::join(&*dispatcher, &names, interval, tries).await {
-            Ok(()) => manager::ready(),
-            Err(problem) => drop(endings.send(Ending::Fatal(problem))),
-        }
-    });
 }

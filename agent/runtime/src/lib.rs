@@ -121,10 +121,11 @@ impl Started {
         mut sources: Box<dyn Configured>,
         log: (Arc<Monitor>, log::SetLevel),
     ) -> Result<Self, String> {
+        lictor_pki::install_provider();
+        config = net::address::wait(config, &mut *sources).await?;
         for warning in &config.warnings {
             tracing::warn!("{warning}");
         }
-        lictor_pki::install_provider();
         if let Some(introduction) = config.auto_config.introduction.clone() {
             config = sources.complete(enrol::settings(&config, &introduction).await?)?;
         }

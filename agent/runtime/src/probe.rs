@@ -15,25 +15,21 @@ mod stream;
 use self::http::Ask;
 use self::proxy::Proxies;
 use super::tls::Tls;
+use crate::net::dial;
+use crate::net::lookup::lookup_address;
 use crate::os::clock;
 use crate::os::lack::{self, Seldom};
 use crate::os::limits::OpenFiles;
 use lictor_base::cause::cause;
 use lictor_base::time::format_duration;
-use lictor_config::dial::with_host;
 use lictor_local::checks::{Captured, Outcome, Probe, Run};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
-
-/// Maximum number of concurrent lookups of host names. Each blocks a thread until the system's resolver gives up, even
-/// after the check has timed out, and other tasks need threads too.
-const LOOKUPS_MAX: usize = 32;
 
 /// Executes probes. Clones share their state.
 #[derive(Clone, Debug)]
@@ -42,7 +38,6 @@ pub struct Prober(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     proxies: Arc<Proxies>,
-    lookups: Arc<Semaphore>,
     /// The limits of open files for started programs, if they differ from the agent's.
     programs: Option<OpenFiles>,
     /// The agent's certificates, if checks use them.
@@ -56,7 +51,6 @@ impl Prober {
     pub fn new(programs: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
         Self(Arc::new(Shared {
             proxies: Arc::new(Proxies::of_environment()),
-            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
             programs,
             agent_tls,
             running: Mutex::default(),
@@ -159,11 +153,11 @@ impl Shared {
 
     async fn ask_udp(&self, address: &str, limit: Duration) -> Outcome {
         let connect = async {
-            let peers = self.look_up(address, limit).await?;
+            // Unlike the service, the name server must not be silent.
+            let late = |_| io::Error::other("the look-up of the host timed out");
+            let peers = timeout(limit * 3 / 2, lookup_address(address, limit)).await.map_err(late)??;
             let peer = *peers.first().ok_or_else(|| io::Error::other("no address found for the host"))?;
-            let any: SocketAddr = if peer.is_ipv4() { ([0; 4], 0).into() } else { ([0; 16], 0).into() };
-            let socket = tokio::net::UdpSocket::bind(any).await?;
-            socket.connect(peer).await?;
+            let socket = tokio::net::UdpSocket::from_std(dial::udp(peer)?)?;
             Ok((socket.local_addr()?, peer, socket))
         };
         let (local, peer, socket) = match connect.await {
@@ -176,26 +170,6 @@ impl Shared {
         };
         let refused = |error| failed(&format!("read udp {local}->{peer}"), ": read", &error as &io::Error);
         ask.await.map_or_else(refused, |_| Outcome::Connected)
-    }
-
-    /// The addresses of `host:port`. The wait for a free thread is limited, so that it is not mistaken for a slow host.
-    async fn look_up(&self, address: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
-        let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "the address is not of the form host:port");
-        let address = with_host(address);
-        let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
-        let port: u16 = port.parse().map_err(|_not_a_number| invalid())?;
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        if let Ok(address) = host.parse::<IpAddr>() {
-            return Ok(vec![SocketAddr::new(address, port)]);
-        }
-        let Ok(Ok(place)) = timeout(limit, Arc::clone(&self.lookups).acquire_owned()).await else {
-            return Err(nix::errno::Errno::EAGAIN.into());
-        };
-        let found = tokio::task::spawn_blocking(move || {
-            let _until_it_is_over = place;
-            (host.as_str(), port).to_socket_addrs().map(Iterator::collect)
-        });
-        found.await.map_err(io::Error::other)?
     }
 }
 

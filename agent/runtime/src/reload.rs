@@ -43,6 +43,12 @@ pub trait Configured: Send {
     /// When they make no configuration with the others.
     fn complete(&mut self, given: String) -> Result<Resolved, String>;
 
+    /// The configuration with the address that the machine has now, before the start. `None` if a setting names the address.
+    #[doc(hidden)]
+    fn detect_address(&mut self) -> Option<Result<Resolved, String>> {
+        None
+    }
+
     /// What a new cluster's mesh begins with.
     #[doc(hidden)]
     fn mesh_bootstrap(&self) -> lictor_config::entries::MeshBootstrap {

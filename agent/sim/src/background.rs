@@ -22,7 +22,8 @@ impl World {
         let Some(facts) = self.process(node).map(|process| Arc::clone(&process.facts)) else { return };
         for task in Task::all(&facts.config) {
             let cache_file = Arc::clone(&self.nodes[node].cache_file);
-            self.spawn_own(node, async move |desk| run(&desk, task, &cache_file).await);
+            let peers = self.nodes[node].peers.clone();
+            self.spawn_own(node, async move |desk| run(&desk, task, peers, &cache_file).await);
         }
     }
 
@@ -61,8 +62,9 @@ impl World {
     }
 }
 
-async fn run(desk: &Desk, task: Task, cache_file: &Mutex<Option<Vec<u8>>>) {
+async fn run(desk: &Desk, task: Task, peers: Vec<std::net::SocketAddr>, cache_file: &Mutex<Option<Vec<u8>>>) {
     match task {
+        Task::Join => drop(lictor_api::tasks::join::run(desk, peers, || {}).await),
         Task::Registration => registration::run(desk, &desk.dependencies).await,
         Task::Dependencies => dependencies::run(desk, &desk.dependencies).await,
         Task::Conditions => conditions::run(desk, desk.state.conditions(), async || Vec::new()).await,

@@ -14,6 +14,7 @@ use lictor_api::authorize::{self, By};
 use lictor_api::cache::rows;
 use lictor_api::conditions::Source;
 use lictor_api::host::Host as _;
+use lictor_api::tasks::join;
 use lictor_api::{forward, hub, rpc};
 use lictor_catalog::store::Restore;
 use lictor_catalog::{Command, Store, Touched};
@@ -24,19 +25,16 @@ use lictor_core::effect::{Effect, Ending, Job, ServerClaim, Ticket};
 use lictor_core::event::{Event, Lane, WanEvent};
 use lictor_core::report::Digest;
 use lictor_core::view::{LocalView, View};
-use lictor_gossip::{DialError, MemberStatus};
+use lictor_gossip::{DialError, Lineage, MemberStatus};
 use lictor_local::{Credential, SyncTicket, Ticket as RecordTicket, Write as Record};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// As `runtime/src/storage/disk.rs`.
 const FULL_PAUSE: u64 = SECOND;
 const BATCHES_MAX: usize = 256;
 /// As `runtime/src/net/gossip.rs`.
 const DIAL_TIMEOUT: u64 = 5 * SECOND;
-/// The default of `retry_interval`.
-const JOIN_INTERVAL: Duration = Duration::from_secs(30);
 /// As `runtime/src/storage/datadir.rs`.
 const PEERS_MAX: usize = 256;
 /// As `runtime/src/rpc/client.rs`.
@@ -84,6 +82,7 @@ impl World {
                     process.hello.cluster = Some(cluster);
                 }
             }
+            Effect::Lineage(lineage) => self.set_cluster(node, lineage),
             Effect::Store(job) => {
                 job.writes.iter().for_each(|write| self.logs.write(node, write));
                 self.store(node, job);
@@ -405,7 +404,10 @@ impl World {
 
     fn publish_local(&mut self, node: usize, local: Arc<LocalView>) {
         let me = self.nodes[node].id;
-        let living = local.members.iter().filter(|member| member.id != me && member.status == MemberStatus::Alive);
+        let living = local
+            .members
+            .iter()
+            .filter(|member| member.id != me && member.status == MemberStatus::Alive && !member.is_foreign());
         let mut peers: Vec<SocketAddr> = living.map(|member| member.address).collect();
         peers.sort_unstable();
         peers.truncate(PEERS_MAX);
@@ -424,20 +426,11 @@ impl World {
         }
     }
 
-    pub(super) fn rejoin(&mut self, node: usize, remembered: Vec<SocketAddr>) {
-        if !remembered.is_empty() {
-            self.spawn_own(node, async move |desk| forward::rejoin(&*desk, &remembered, JOIN_INTERVAL).await);
-        }
-    }
-
-    /// Joins through these addresses until it works.
-    pub(super) fn join_through(&mut self, node: usize, addresses: &[SocketAddr]) {
-        let names: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
-        if !names.is_empty() {
-            self.spawn(node, Origin::Own, async move |desk| {
-                let _ = forward::join(&*desk, &names, JOIN_INTERVAL, 0).await;
-                End::Nothing
-            });
+    fn set_cluster(&mut self, node: usize, lineage: Lineage) {
+        let had_another = self.nodes[node].lineage.replace(lineage).is_some_and(|former| former != lineage);
+        self.spawn_own(node, async move |desk| join::set_cluster(&*desk, lineage));
+        if had_another && !self.nodes[node].server {
+            self.disconnect(node);
         }
     }
 

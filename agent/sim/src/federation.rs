@@ -6,7 +6,7 @@ use super::production::Token;
 use super::task::{End, Origin};
 use super::world::{MS, Setup, World};
 use lictor_api::call::{Call, Method};
-use lictor_api::forward;
+use lictor_api::tasks::join;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
@@ -110,7 +110,7 @@ impl World {
         process.desk.state.federation().configure(&config);
         if !config.join.is_empty() {
             self.spawn(node, Origin::Own, async move |desk| {
-                forward::join_wan(&*desk, &config.join, config.retry_interval, 0).await;
+                join::run_wan(&*desk, &config).await;
                 End::Nothing
             });
         }

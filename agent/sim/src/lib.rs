@@ -30,6 +30,8 @@ pub mod linear;
 mod locks;
 mod logs;
 mod net;
+#[cfg(test)]
+mod network_tests;
 mod node;
 mod production;
 #[cfg(test)]

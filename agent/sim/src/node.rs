@@ -1,13 +1,12 @@
 //! A machine with its clock, its disk and its files, and the process that may run on it.
 
 use super::bug::{self, Bug};
-use super::call;
 use super::clock::Clock;
 use super::disk::ByteDisk;
 use super::host::Desk;
 use super::logs::Logs;
-use super::production;
 use super::task::{Asked, Task, Woken};
+use super::{call, production};
 use lictor_api::hub::Hub;
 use lictor_api::rpc::{Hello, VERSION};
 use lictor_base::rng::Rng;
@@ -20,13 +19,12 @@ use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, St
 use lictor_consensus::{self as consensus, Algorithm, EngineId};
 use lictor_core::agent::{self, Agent, Parts};
 use lictor_core::effect::{Job, Ticket};
-use lictor_core::event::Event;
-use lictor_core::event::{LANES, Lane};
+use lictor_core::event::{Event, LANES, Lane};
 use lictor_core::owned::{Owned, Settings};
 use lictor_core::server::reconcile::VERSION_META;
 use lictor_core::server::role::{History, Role, RoleConfig};
 use lictor_core::view::{CONSUL_LEVEL, LocalView, View};
-use lictor_gossip::{Gossip, GossipConfig, Identity};
+use lictor_gossip::{Gossip, GossipConfig, Identity, Lineage};
 use lictor_local::{LocalOptions, SyncOptions};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -86,6 +84,12 @@ pub struct Node {
     pub(super) datacenter: Option<usize>,
     /// As `peers`, in other datacenters.
     pub(super) wan_peers: Vec<lictor_gossip::Member>,
+    /// The cluster of `peers`.
+    pub(super) lineage: Option<Lineage>,
+    /// Names in `World::hosts`, and addresses. `None`: the addresses of the other servers at its start.
+    pub(super) retry_join: Option<Vec<String>>,
+    /// When it has looked these up.
+    pub(super) join_rounds: Vec<u64>,
     pub(super) bug: Option<Bug>,
     pub(super) cache_file: Arc<Mutex<Option<Vec<u8>>>>,
 }
@@ -187,8 +191,9 @@ impl Node {
         let me = Identity { id: self.id, counter: self.starts, address: self.gossip_address() };
         let tags = agent::own_tags(&facts, role.as_ref());
         let config = GossipConfig::lan(&facts.config.datacenter, seed);
-        let gossip = Gossip::new(config, me, facts.node_name.clone(), tags, rng.split(), now)
+        let mut gossip = Gossip::new(config, me, facts.node_name.clone(), tags, rng.split(), now)
             .map_err(|error| error.to_string())?;
+        gossip.remember(now, self.lineage.filter(|_| !self.peers.is_empty()), self.peers.clone());
         let hello = Hello {
             version: VERSION,
             datacenter: facts.config.datacenter.clone(),

@@ -123,6 +123,9 @@ impl World {
             }
             Request::Subscribe { token, pipes } => {
                 let client = self.nodes[asker.node].ip;
+                if let Some(Err(error)) = self.process(node).map(|server| caller.check_cluster(&*server.desk)) {
+                    return self.respond(node, asker, Err(Failed::Refused(error.to_string())));
+                }
                 self.spawn(node, Origin::Own, async move |desk| {
                     views::subscription(&*desk, &token, views::Format::Deltas, pipes.accept(&desk, client)).await;
                     End::Nothing
@@ -169,6 +172,14 @@ impl World {
             self.at(self.now + KEEP_ALIVE, node, Happening::KeepAlive { id, unanswered: !reachable });
         } else {
             self.answered(node, id, Err(Failed::Lost));
+        }
+    }
+
+    /// Ends the requests that an agent waits for.
+    pub(super) fn disconnect(&mut self, node: usize) {
+        let asks = self.process(node).into_iter().flat_map(|process| process.asks.keys().copied());
+        for id in asks.filter(|id| self.peer(node, *id).is_some()).collect::<Vec<_>>() {
+            self.at(self.now, node, Happening::Answered { id, answer: Err(Failed::Lost) });
         }
     }
 

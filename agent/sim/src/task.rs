@@ -182,9 +182,17 @@ impl World {
         match ask {
             Ask::Write(command, deadline) => self.ask_agent(node, id, deadline, Event::Write { ticket: id, command }),
             Ask::ReadIndex(deadline) => self.ask_agent(node, id, deadline, Event::ReadIndex { ticket: id }),
-            Ask::Act(Act::Join(names) | Act::JoinConfigured(names), deadline) => {
-                let addresses = names.iter().filter_map(|name| name.parse().ok()).take(JOIN_ADDRESSES_MAX).collect();
-                self.ask_agent(node, id, deadline, Event::Join { addresses, ticket: id });
+            Ask::Act(Act::Join(names), deadline) => {
+                self.ask_agent(node, id, deadline, Event::Join { addresses: self.resolve_hosts(&names), ticket: id });
+            }
+            Ask::Act(Act::JoinConfigured(names), deadline) => {
+                self.nodes[node].join_rounds.push(self.now);
+                self.ask_agent(
+                    node,
+                    id,
+                    deadline,
+                    Event::JoinConfigured { addresses: self.resolve_hosts(&names), ticket: id },
+                );
             }
             Ask::Act(Act::JoinWan { names, .. }, deadline) => {
                 let addresses = names.iter().filter_map(|name| name.parse().ok()).collect();
@@ -199,6 +207,12 @@ impl World {
             },
             Ask::Remote { to, request, timeout } => self.request(node, id, to, request, nanos(timeout)),
         }
+    }
+
+    fn resolve_hosts(&self, names: &[String]) -> Vec<std::net::SocketAddr> {
+        let found =
+            names.iter().flat_map(|name| self.hosts.get(name).into_iter().flatten().copied().chain(name.parse()));
+        found.take(JOIN_ADDRESSES_MAX).collect()
     }
 
     fn ask_agent(&mut self, node: usize, id: u64, deadline: Instant, event: Event) {

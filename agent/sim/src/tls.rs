@@ -145,6 +145,9 @@ impl World {
         let crashed = Hello { version: VERSION, datacenter: String::new(), cluster: None, node: Uuid::nil(), name };
         let hello = process.map_or(&crashed, |process| &process.hello);
         let caller = Caller::new(peer, true);
+        if let Some(lineage) = self.nodes[agent].lineage.filter(|_| !self.nodes[agent].server) {
+            caller.set_lineage(lineage);
+        }
         // If this fails, so does the request.
         let _ = caller.greet(hello, hello.clone());
         caller

@@ -148,6 +148,8 @@ pub struct World {
     pub(super) traffic: Traffic,
     /// Nodes behind a firewall that admits only the answers to their own TCP requests.
     pub(super) firewalled: BTreeSet<usize>,
+    /// The name server.
+    pub(super) hosts: BTreeMap<String, Vec<SocketAddr>>,
     seq: u64,
     queue: BTreeMap<(u64, u64), (usize, u64, Happening)>,
     pub(super) leaders_seen: BTreeSet<(usize, u64, u64)>,
@@ -183,6 +185,7 @@ impl World {
             traffic: Traffic::default(),
             firewalled: BTreeSet::new(),
             setup,
+            hosts: BTreeMap::new(),
             seq: 0,
             queue: BTreeMap::new(),
             leaders_seen: BTreeSet::new(),
@@ -363,7 +366,8 @@ impl World {
             return;
         }
         self.trace.mix(&[now, node as u64, 100]);
-        let facts = self.nodes[node].facts(node, self.production);
+        let mut facts = self.nodes[node].facts(node, self.production);
+        facts.config.join.retry_join = self.nodes[node].retry_join.clone().unwrap_or_else(|| self.named(node));
         if let Err(problem) = self.nodes[node].start(facts, now, rng, &mut self.logs, node) {
             self.trace.text(&problem);
             self.see(node, Sight::Dead(problem));
@@ -378,9 +382,6 @@ impl World {
         self.next_turn(node);
         self.start_wan_tasks(node);
         self.start_tasks(node);
-        let (remembered, named) = (self.nodes[node].peers.clone(), self.named(node));
-        self.rejoin(node, remembered);
-        self.join_through(node, &named);
     }
 
     /// Kills a process. With `power`, a random part of the unsynced data is lost.
@@ -455,10 +456,10 @@ impl World {
     }
 
     /// The current addresses of the servers that ought to run, as an operator would list them.
-    fn named(&self, node: usize) -> Vec<SocketAddr> {
+    fn named(&self, node: usize) -> Vec<String> {
         let others = self.nodes.iter().enumerate().filter(|(at, other)| *at != node && other.server && other.wanted);
         let nearby = others.filter(|(_, other)| other.datacenter == self.nodes[node].datacenter);
-        nearby.map(|(_, other)| other.gossip_address()).collect()
+        nearby.map(|(_, other)| other.gossip_address().to_string()).collect()
     }
 
     /// Moves a dead machine to another address.
@@ -533,6 +534,9 @@ pub(super) fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng
         varies_dns: true,
         datacenter: None,
         wan_peers: Vec::new(),
+        lineage: None,
+        retry_join: None,
+        join_rounds: Vec::new(),
         bug: setup.bug,
         cache_file: Arc::default(),
     }
@@ -600,5 +604,6 @@ pub(super) const fn kind(effect: &Effect) -> u64 {
         Effect::Wan(_) => 22,
         Effect::Report { .. } => 23,
         Effect::Digest(_) => 24,
+        Effect::Lineage(_) => 25,
     }
 }

@@ -69,6 +69,12 @@ impl Configured for Followed {
         self.sources.complete(given, &host::gather()).map_err(|error| error.to_string())
     }
 
+    fn detect_address(&mut self) -> Option<Result<Resolved, String>> {
+        self.sources
+            .detects_address()
+            .then(|| self.sources.load_again(&host::gather()).map_err(|error| error.to_string()))
+    }
+
     fn mesh_bootstrap(&self) -> MeshBootstrap {
         self.sources.mesh_bootstrap().clone()
     }

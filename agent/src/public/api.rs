@@ -52,11 +52,11 @@ pub mod forward {
     pub use lictor_api::authorize::{By, identify, identify_here, may_save, submit, submit_forwarded};
     pub use lictor_api::cache::rows::{aliased, own_rows, part, seen};
     pub use lictor_api::cache::views::changes;
-    pub use lictor_api::compat::{seen_by_agent, serve_forwarded};
+    pub use lictor_api::compat::{join, seen_by_agent, serve_forwarded};
     pub use lictor_api::dispatch::write::acted;
     pub use lictor_api::dispatch::{admits, serve};
     pub use lictor_api::forward::{
-        Decision as Next, Placement as Where, RetryState as Journey, current, given_up, join, other_leadership,
+        Decision as Next, Placement as Where, RetryState as Journey, current, given_up, other_leadership,
         other_servers, outcome_unknown, place, place_read, place_write, proposed, servers, still_leads,
     };
     pub use lictor_api::host::{Attempt, Host, Operation};

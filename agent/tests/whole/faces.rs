@@ -75,3 +75,36 @@ async fn two_clusters_that_meet_stay_two() {
         assert_eq!(servers["Servers"].as_array().unwrap().len(), 1);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_agent_that_changes_its_cluster_takes_its_watchers_and_remembers_it() {
+    let cluster = Cluster::new();
+    let [one, two] =
+        [(1, "one"), (2, "two")].map(|(host, name)| cluster.agent(host, name, &["-server", "-bootstrap-expect=1"]));
+    let mut client = cluster.agent(3, "client", &[]);
+    cluster.up(&client).await;
+    for (server, name) in [(&one, "one"), (&two, "two")] {
+        cluster.leader(std::slice::from_ref(server)).await;
+        cluster.put(server, "/v1/kv/whose", name).await.unwrap();
+    }
+    let join = async |ip| assert_eq!(cluster.put(&client, &format!("/v1/agent/join/{ip}"), "").await.unwrap().0, 200);
+    let cached = async || cluster.json(&client, "/v1/catalog/service/consul?cached").await[0]["Node"].clone();
+    join(one.ip).await;
+    until("the first cluster", async || (cached().await == "one").then_some(())).await;
+    let index = cluster.json(&client, "/v1/kv/whose").await[0]["ModifyIndex"].as_u64().unwrap();
+    let watch = format!("/v1/kv/whose?raw&index={index}");
+    let (watched, ()) = tokio::join!(cluster.get(&client, &watch), async {
+        for _ in 0..=index {
+            cluster.put(&two, "/v1/kv/whose", "other").await.unwrap();
+            cluster.put(&two, "/v1/kv/whose", "two").await.unwrap();
+        }
+        join(two.ip).await;
+    });
+    assert_eq!(watched.unwrap(), (200, "two".to_owned()));
+    assert_eq!(cached().await, "two");
+    until("the log line", async || client.log().contains("changed from cluster").then_some(())).await;
+    client.stop().await;
+    client.start();
+    cluster.up(&client).await;
+    assert_eq!(cluster.get(&client, "/v1/kv/whose?raw").await.unwrap(), (200, "two".to_owned()));
+}

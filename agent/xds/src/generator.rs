@@ -101,7 +101,7 @@ impl<'a> Generator<'a> {
     /// The name, host and port of each address of a gateway.
     pub(crate) fn gateway_addresses(&self) -> Vec<(&'a str, &'a str, u16)> {
         let (own, settings) = (&*self.snapshot.registration, self.settings);
-        let default = ("default", or(&own.address, "0.0.0.0"), own.port);
+        let default = ("default", or(&own.address, own.wildcard()), own.port);
         let tagged = own.tagged_addresses.iter().filter(|_| settings.envoy_gateway_bind_tagged_addresses);
         let named = tagged.chain(&settings.envoy_gateway_bind_addresses);
         let named = named.map(|(name, bound)| (name.as_str(), bound.address.as_str(), bound.port));

@@ -38,7 +38,7 @@ impl<'a> Generator<'a> {
     }
 
     fn public_host(&self) -> &'a str {
-        or(&self.settings.bind_address, or(&self.snapshot.registration.address, "0.0.0.0"))
+        or(&self.settings.bind_address, or(&self.snapshot.registration.address, self.snapshot.registration.wildcard()))
     }
 
     /// A cluster of the service beside the proxy.

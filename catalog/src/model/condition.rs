@@ -96,7 +96,7 @@ kinds! {
     NoServers "no-servers" Critical "No server known"
         "Start the servers, and check `retry_join` and that their gossip port is open for TCP and UDP.";
     ServerConnection "server-connection" Critical "No connection to a server"
-        "Open the server port of all servers to this agent.";
+        "Open the server port of all servers to this agent. If it is open, check the MTU between them.";
     ServerRefused "server-refused" Critical "Connection to a server refused"
         "Check `datacenter` and `tls.internal_rpc`. If the agent's certificate is revoked, remove its configuration files and `auto-config.json` in its data directory, and invite it again.";
     NoCluster "no-cluster" Critical "Cluster not formed"
@@ -137,6 +137,14 @@ kinds! {
         "Start the missing servers: they may have the only copy of acknowledged writes. Only if they are permanently lost, see `lictor operator raft recover`.";
     ReplicaDiverged "replica-diverged" Critical "Servers hold different data"
         "A disk was damaged, or a server was started from an older copy. Back up both versions, and decide which to keep. On each server whose data you discard, move the directory `raft` out of the data directory and restart. If no majority is left, see `lictor operator raft recover`.";
+    OtherCluster "other-cluster" Warning "Joined with another cluster"
+        "Both clusters keep their agents and their data. To separate them, run `lictor force-leave` with that member's name on this agent.";
+    MergedClusters "merged-clusters" Critical "Agents use two clusters"
+        "Correct `retry_join` on the agents of earlier releases, and upgrade them. The clusters then separate, and both keep their data.";
+    AddressLost "address-lost" Critical "Address lost"
+        "Restore the address, or restart the agent so that it takes the new one. Correct `bind_addr` and `advertise_addr` if they name the old one.";
+    LargePackets "large-packets" Critical "Large packets are lost"
+        "Correct the MTU between this agent and the servers, and let ICMP errors through.";
 }
 
 #[cfg(test)]

@@ -285,6 +285,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &Act, caller: &Speaker, permission: Pe
         Act::Fire(_)
         | Act::Join(_)
         | Act::JoinConfigured(_)
+        | Act::Rejoin(_)
         | Act::Reload { .. }
         | Act::Leave
         | Act::ForceLeave { .. }

@@ -170,7 +170,10 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
         let hash = wire::content_hash(&service);
         if read.blocking.is_none_or(|blocking| blocking.min_index.0 != hash) || host.now() >= until {
             let encoded = wire::own_service(id, Some((&service, hash)), &read.encoding, datacenter);
-            return answer::read_reply(&read, Index(hash), &encoded, answer::Freshness::default(), false);
+            let reply = answer::read_reply(&read, Index(hash), &encoded, answer::Freshness::default(), false);
+            // A proxy's token need not read its node.
+            let is_ipv6 = host.facts().config.addresses.advertise.is_ipv6();
+            return if is_ipv6 { reply.with("x-lictor-node-family", "ipv6") } else { reply };
         }
         response = next_change(host, request, &read, &registered, watch, until).await;
     }

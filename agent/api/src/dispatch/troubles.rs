@@ -146,7 +146,10 @@ fn of_this_agent<H: Host>(host: &H, active: &[Active], may: &Noting<'_>) -> Vec<
 /// The conditions that other agents announce by gossip, because they may be unable to write to the catalog.
 fn of_members<H: Host>(host: &H, may: &Noting<'_>) -> Vec<WireTrouble> {
     let local = host.local();
-    let others = local.members.iter().filter(|member| member.id != host.facts().node_id && member.is_live());
+    let others = local
+        .members
+        .iter()
+        .filter(|member| member.id != host.facts().node_id && member.is_live() && !member.is_foreign());
     let announced = others.flat_map(|member| conditions::of_member(member).map(move |one| (&member.name, one)));
     let visible = announced.filter(|(node, _)| may.node_read(node));
     visible.map(|(node, condition)| WireTrouble::of_agent(node, &condition)).collect()

@@ -8,7 +8,6 @@
 
 mod consistency;
 mod handover;
-mod join;
 mod request;
 mod retry;
 mod servers;
@@ -16,7 +15,6 @@ pub(crate) mod status;
 
 pub use consistency::*;
 pub use handover::*;
-pub use join::*;
 pub use request::*;
 pub use retry::*;
 pub use servers::*;

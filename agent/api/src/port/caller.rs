@@ -5,12 +5,13 @@ use crate::acl::May;
 use crate::authorize::{self, Filtered};
 use crate::ca::identity::AgentIdentity;
 use crate::cache::rows;
-use crate::host::Host;
+use crate::host::{ClusterMember, Host};
 use crate::rpc::wan::Greeting;
 use crate::rpc::{AskedPart, Hello};
 use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
 use lictor_core::view::View;
+use lictor_gossip::Lineage;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
@@ -33,6 +34,8 @@ pub struct Caller {
     pub peer: Peer,
     pub(super) encrypted: bool,
     hello: OnceLock<Hello>,
+    /// The cluster that it expects at this address. Earlier releases name none.
+    lineage: OnceLock<Lineage>,
     /// Its datacenter, if it has greeted as a server of another one.
     remote: OnceLock<String>,
     pub(super) subscribed: AtomicBool,
@@ -46,6 +49,7 @@ impl Caller {
             peer,
             encrypted,
             hello: OnceLock::new(),
+            lineage: OnceLock::new(),
             remote: OnceLock::new(),
             subscribed: AtomicBool::new(false),
             node_token: Mutex::new(String::new()),
@@ -62,6 +66,18 @@ impl Caller {
         self.speaks_for(&theirs.name)?;
         let _ = self.hello.set(theirs);
         Ok(())
+    }
+
+    pub fn set_lineage(&self, lineage: Lineage) {
+        let _ = self.lineage.set(lineage);
+    }
+
+    /// Applies to each request, since this server may have had no cluster at the greeting.
+    pub fn check_cluster<H: ClusterMember>(&self, host: &H) -> Result<(), PortError> {
+        match (host.cluster().map(Lineage::of), self.lineage.get()) {
+            (Some(ours), Some(&theirs)) if ours != theirs => Err(PortError::OtherCluster { ours, theirs }),
+            _ => Ok(()),
+        }
     }
 
     /// Records the greeting of another datacenter. `is_server`: its certificate may be that of a server there.

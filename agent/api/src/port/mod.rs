@@ -28,6 +28,7 @@ use bytes::Bytes;
 use lictor_consensus::COMMAND_BYTES_MAX;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
+use lictor_gossip::Lineage;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -80,6 +81,7 @@ pub enum Unary {
     View(Format),
     Registration,
     Status,
+    Echo,
     /// From another datacenter.
     Remote,
     /// Rows of another datacenter.
@@ -116,6 +118,7 @@ impl Endpoint {
             LEGACY_VIEW => Self::Unary(Unary::View(Format::LegacyDeltas)),
             REGISTRATION => Self::Unary(Unary::Registration),
             STATUS => Self::Unary(Unary::Status),
+            rpc::ECHO => Self::Unary(Unary::Echo),
             "/follow" => Self::Follow,
             SUBSCRIBE => Self::Subscribe(Format::Deltas),
             LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas),
@@ -172,6 +175,8 @@ pub enum PortError {
         "the caller's certificate is not that of a server of datacenter {0:?}: it needs the name server.{0}.<domain>"
     )]
     NotRemoteServer(String),
+    #[error("the server at this address is of cluster {ours}, and this agent of cluster {theirs}: check retry_join")]
+    OtherCluster { ours: Lineage, theirs: Lineage },
     #[error("say hello first: this is lictor's internal RPC port")]
     NoHello,
     #[error(transparent)]
@@ -195,7 +200,7 @@ pub enum PortError {
 }
 
 /// Decides whether a caller may use a path, before the body is read.
-pub fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint, PortError> {
+pub fn admit<H: ClusterMember>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint, PortError> {
     let endpoint = Endpoint::of(path).ok_or_else(|| PortError::Path(path.to_owned()))?;
     match endpoint {
         // These carry their own credential.
@@ -216,6 +221,7 @@ pub fn admit<H: Host>(host: &H, caller: &Caller, path: &str) -> Result<Endpoint,
         | Endpoint::Follow
         | Endpoint::Subscribe(_)
         | Endpoint::Save { .. } => {
+            caller.check_cluster(host)?;
             caller.check_revocation(host)?;
         }
     }
@@ -264,6 +270,7 @@ pub async fn serve<H: ClusterMember>(
         }
         Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
         Unary::Registration => rpc::encode(&views::registration(host, caller.node(&host.view().store))?),
+        Unary::Echo => body,
         Unary::Status => rpc::encode(&status::of(host, caller.node(&host.view().store))),
     };
     Ok(response.into())

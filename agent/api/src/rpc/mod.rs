@@ -95,6 +95,10 @@ const FIRST_PATHS: usize = 8;
 pub const ENVELOPE_MAX: usize = COMMAND_BYTES_MAX + (1 << 20);
 /// Maximum size of one forwarded call or answer in bytes.
 pub const CALL_MAX: usize = 256 << 20;
+/// Returns the body of the request.
+pub const ECHO: &str = "/echo";
+/// The optional header of `/hello` that names the cluster of a client agent.
+pub const LINEAGE: &str = "x-lictor-lineage";
 /// The optional header of `/settings` by which a machine is recognized when it retries: a random id.
 pub const MACHINE: &str = "x-lictor-machine";
 /// The optional header of responses that names the server's leader, by the address of its server port.
@@ -132,8 +136,7 @@ fn cluster_advice(ours: Uuid, theirs: Uuid) -> &'static str {
     } else if lineage::supersedes(ours, theirs) || lineage::supersedes(theirs, ours) {
         "this is expected after a recovery"
     } else {
-        "they were bootstrapped apart; correct retry_join, or find out which cluster has no data that is needed, stop all its \
-         servers, and move their directories raft away"
+        "they were bootstrapped apart, and each keeps its data; correct retry_join"
     }
 }
 
@@ -166,7 +169,7 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        Self([&PATHS[..], &views::PATHS, &wan::PATHS, &[CALLS, REPLICA]].concat().join("\n"))
+        Self([&PATHS[..], &views::PATHS, &wan::PATHS, &[CALLS, REPLICA, ECHO]].concat().join("\n"))
     }
 
     /// Parses an answer to `/hello`.

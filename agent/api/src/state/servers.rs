@@ -3,7 +3,7 @@
 //! Servers name their leader with each response. It is only a hint: any server still forwards what it cannot serve.
 
 use lictor_base::time::Instant;
-use lictor_gossip::Member;
+use lictor_gossip::{Lineage, Member};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -23,6 +23,7 @@ pub struct KnownServers {
 
 #[derive(Debug, Default)]
 struct State {
+    lineage: Option<Lineage>,
     /// The last list of members, and the servers in it. The list is long, and rarely changes.
     members: Arc<[Member]>,
     addresses: Vec<SocketAddr>,
@@ -45,6 +46,17 @@ impl KnownServers {
         }
         let others = state.reachable.iter().filter(|server| !state.addresses.contains(server));
         state.addresses.iter().chain(others).copied().collect()
+    }
+
+    /// The agent's cluster, once it has one.
+    pub fn lineage(&self) -> Option<Lineage> {
+        self.lock().lineage
+    }
+
+    /// Returns whether the agent had another cluster.
+    pub(crate) fn set_lineage(&self, lineage: Lineage) -> bool {
+        let former = std::mem::replace(&mut *self.lock(), State { lineage: Some(lineage), ..State::default() });
+        former.lineage.is_some_and(|former| former != lineage)
     }
 
     pub(crate) fn set_reachable(&self, servers: Vec<SocketAddr>) {

@@ -1,7 +1,6 @@
 //! When a client agent requests its settings and its certificate from the servers, and how it retries.
 
 use super::LOG;
-use crate::call::Act;
 use crate::forward;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::{AskedCertificate, Failed};
@@ -109,8 +108,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
     }
 }
 
-/// Passes the gossip addresses of the living servers to `save` when one is new. While none is left, it joins the
-/// configured ones again, whose names may resolve to new addresses.
+/// Passes the gossip addresses of the living servers to `save` when one is new.
 pub async fn follow_servers<H: Host>(host: &H, save: impl Fn(&[SocketAddr])) {
     let mut saved = Vec::new();
     loop {
@@ -118,10 +116,7 @@ pub async fn follow_servers<H: Host>(host: &H, save: impl Fn(&[SocketAddr])) {
         let members = Arc::clone(&host.local().members);
         let servers = members.iter().filter(|member| member.is_live() && member.is_server());
         let servers: Vec<_> = servers.map(|member| member.address).take(SERVERS_MAX).collect();
-        if servers.is_empty() && !saved.is_empty() {
-            let names = host.facts().config.join.retry_join.clone();
-            host.act(Act::JoinConfigured(names), host.now() + FOLLOW_INTERVAL).await;
-        } else if servers.iter().any(|server| !saved.contains(server)) {
+        if servers.iter().any(|server| !saved.contains(server)) {
             save(&servers);
             saved = servers;
         }

@@ -9,6 +9,7 @@ pub mod ca;
 pub mod conditions;
 pub mod dependencies;
 pub mod enrol;
+pub mod join;
 mod leader;
 pub mod mesh;
 mod refresh;
@@ -22,6 +23,8 @@ use lictor_config::Resolved;
 /// The runtime and the simulator match on it, so neither can miss a new task.
 #[derive(Clone, Copy, Debug)]
 pub enum Task {
+    /// Joins the cluster, and again whenever the agent has lost it.
+    Join,
     /// Notices a restore, or the removal of the agent's node.
     Registration,
     /// Reports which services this node looks up.
@@ -54,6 +57,7 @@ impl Task {
     /// The tasks of an agent with this configuration.
     pub fn all(config: &Resolved) -> impl Iterator<Item = Self> + use<> {
         let tasks = [
+            (Self::Join, true),
             (Self::Registration, true),
             (Self::Dependencies, true),
             (Self::Conditions, true),

@@ -136,6 +136,8 @@ async fn receive_updates<H: Subscriber>(
     cache.lock().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let (mut in_flight, mut deadline) = (None, started);
+    let lineage = || host.state()?.servers().lineage();
+    let cluster = lineage();
     while host.speakers().secret_for_dns() == token {
         let watches = cache.lock().watches(host.now());
         if !watches.is_empty() {
@@ -151,6 +153,9 @@ async fn receive_updates<H: Subscriber>(
         }
         let interrupt = unless(cache.wanted(), sleep(host, deadline.since(host.now())));
         let Some(response) = unless(interrupt, stream.receive()).await else { continue };
+        if lineage() != cluster {
+            break;
+        }
         let (update, rows) = response?;
         let (request, has_leader) = (update.request, update.stamp.age < OUTDATED_AFTER);
         let token_unknown = update.content == Content::UnknownToken;

@@ -146,7 +146,7 @@ fn changes_of_clients_share_a_report_and_those_of_servers_do_not_wait() {
     let (mut gossip, _) = joined(500);
     let mut change = |number, role: &str| {
         let tags = Arc::new(BTreeMap::from([("role".to_owned(), role.to_owned())]));
-        gossip.take_card(&Card { version: 2, tags, ..row(number).card.expect("a card") }, false);
+        gossip.take_card(NOW, &Card { version: 2, tags, ..row(number).card.expect("a card") }, false);
         gossip.flush(NOW);
         gossip.outputs().contains(&Output::Changed)
     };

@@ -1,6 +1,7 @@
 //! Whole clusters on a simulated network.
 
 mod again;
+mod clusters;
 mod inbound;
 mod keys;
 mod large;

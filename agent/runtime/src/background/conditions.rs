@@ -1,11 +1,13 @@
 //! Runs the examination of this agent (`tasks/conditions.rs`), with its certificates and its disk.
 
 use crate::driver::dispatch::Dispatcher;
+use crate::net::address;
 use crate::os::clock;
 use crate::storage::datadir;
 use crate::tls::Tls;
-use lictor_api::conditions::Conditions;
-use lictor_api::tasks;
+use futures_util::future::join_all;
+use lictor_api::conditions::{Conditions, Source};
+use lictor_api::{forward, tasks};
 use lictor_catalog::model::{Condition, ConditionKind};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -16,6 +18,7 @@ use std::time::Duration;
 /// verify. No agent reads it.
 const FILE: &str = "conditions.json";
 const FORMAT: u32 = 1;
+const PACKET_SIZE_INTERVAL: Duration = Duration::from_secs(15);
 const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Deserialize, Serialize)]
@@ -35,8 +38,10 @@ const FULL_BYTES: u64 = 64 << 10;
 pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     let data_dir = &dispatcher.handle.facts.config.data_dir;
     let conditions = dispatcher.state.conditions();
+    let addresses = address::own(&dispatcher.handle.facts.config);
     let machine = || async {
         let mut found = tls.conditions();
+        found.extend(address::lost(&addresses));
         if let Some(dir) = data_dir.clone() {
             // A stalled disk blocks the call.
             found.extend(tokio::task::spawn_blocking(move || of_disk(&dir)).await.ok().flatten());
@@ -48,7 +53,30 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
             save_changes(conditions, dir).await;
         }
     };
-    tokio::join!(tasks::conditions::run(&*dispatcher, conditions, machine), save);
+    tokio::join!(tasks::conditions::run(&*dispatcher, conditions, machine), save, examine_packet_size(&dispatcher));
+}
+
+/// After a lost response, finds out whether only large ones are lost.
+async fn examine_packet_size(dispatcher: &Dispatcher) {
+    let mut suspect = None;
+    loop {
+        if suspect.is_none() {
+            dispatcher.client.response_lost.notified().await;
+        }
+        let mut servers = forward::servers(dispatcher);
+        servers.sort_unstable();
+        let probes = servers.iter().map(|server| dispatcher.client.loses_large_packets(*server));
+        let found = servers.iter().zip(join_all(probes).await).find_map(|(server, loses)| loses.then_some(*server));
+        // Once may be a pause of the server.
+        let confirmed = std::mem::replace(&mut suspect, found).and(found);
+        let detail =
+            confirmed.map(|server| format!("the server at {server} responds to small requests, but not to large ones"));
+        let condition = detail.map(|detail| Condition::new(ConditionKind::LargePackets, detail));
+        dispatcher.state.conditions().set(Source::PacketSize, condition, clock::now());
+        if found == confirmed {
+            tokio::time::sleep(PACKET_SIZE_INTERVAL).await;
+        }
+    }
 }
 
 /// Keeps the file equal to the active conditions. It does not exist while there are none.

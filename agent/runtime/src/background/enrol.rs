@@ -13,13 +13,14 @@ use lictor_api::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
 use lictor_api::tasks;
 use lictor_api::tasks::enrol::{AgentCertificate, Retry, first_response, obtain};
 use lictor_base::rng::Rng;
+use lictor_config::dial::split;
 use lictor_config::facts::Facts;
 use lictor_config::{AgentTokens, Introduction, Resolved};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateSec1KeyDer};
 use serde_json::Value;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +71,7 @@ pub async fn settings(config: &Resolved, introduction: &Introduction) -> Result<
         _ => introduction.token.reveal().to_owned(),
     };
     let tls = Arc::new(Tls::new(&config.tls).map_err(|error| error.to_string())?);
-    let client = Client::new(hello(config, Uuid::nil()), tls);
+    let client = Client::new(hello(config, Uuid::nil()), tls).bound_to(config.addresses.bind);
     let (datacenter, node) = (config.datacenter.clone(), config.node_name.as_str().into());
     let asked = AskedSettings { datacenter, node, token, passed: false };
     let machine = Some(machine_id(config.data_dir.as_deref())?);
@@ -127,11 +128,7 @@ fn with_server_addresses(settings: String, introduction: &Introduction) -> Strin
 
 /// An address without its port and brackets.
 fn host_of(server: &str) -> &str {
-    let host = match server.rsplit_once(':') {
-        Some((host, port)) if port.parse::<u16>().is_ok() && server.parse::<IpAddr>().is_err() => host,
-        _ => server,
-    };
-    host.trim_matches(['[', ']'])
+    split(server).map_or(server, |(host, _)| host)
 }
 
 /// Keeps the servers' addresses in the saved settings current. Runs for ever.
@@ -164,7 +161,7 @@ pub fn hello(config: &Resolved, node: Uuid) -> Hello {
 pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
     let (config, neighbours) = (&facts.config, Neighbours::default());
     let addresses = config.auto_config.introduction.as_ref().map_or(&[][..], |introduction| &introduction.servers);
-    let mut names = [&config.join.retry_join[..], &config.join.start_join].concat();
+    let mut names = config.join.names();
     // `retry_join` repeats the hosts of `server_addresses`, without their ports.
     names.retain(|name| !addresses.iter().any(|server| host_of(server) == name));
     until_given("waiting for a certificate from the servers", async || {

@@ -293,7 +293,7 @@ impl Dispatcher {
 
 impl ClusterMember for Dispatcher {
     fn cluster(&self) -> Option<Uuid> {
-        self.client.hello().cluster
+        self.client.cluster()
     }
 }
 
@@ -387,6 +387,7 @@ impl Host for Dispatcher {
 
     async fn act(&self, act: Act, deadline: Instant) -> Answer {
         let port = self.handle.facts.config.ports.serf_lan;
+        let is_configured = matches!(act, Act::JoinConfigured(_));
         let addresses = match act {
             Act::Join(names) => join::resolve(&names, port).await,
             Act::JoinConfigured(names) => join::resolve_configured(&names, &self.handle.facts, &self.neighbours).await,
@@ -397,6 +398,7 @@ impl Host for Dispatcher {
             act => return self.handle.act(act, deadline).await,
         };
         match addresses {
+            Ok(addresses) if is_configured => self.handle.join_configured(addresses, deadline).await,
             Ok(addresses) => self.handle.join(addresses, deadline).await,
             Err(problem) => Answer::Joined(Err(problem)),
         }

@@ -185,6 +185,10 @@ impl Handle {
         self.ask(deadline, |ticket| Event::Join { addresses, ticket }).await
     }
 
+    pub(crate) async fn join_configured(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
+        self.ask(deadline, |ticket| Event::JoinConfigured { addresses, ticket }).await
+    }
+
     /// Joins the WAN pool through these addresses.
     pub(crate) async fn join_wan(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
         self.ask(deadline, |ticket| Event::Wan(WanEvent::Join { addresses, ticket })).await

@@ -12,10 +12,12 @@ use crate::probe::Prober;
 use crate::rpc::client::Client;
 use crate::storage::files::Files;
 use crate::storage::keyring;
+use crate::storage::peers::Peers;
 use crate::telemetry::meter::Event as Figure;
 use lictor_api::authorize::{self, By};
 use lictor_api::cache::rows;
 use lictor_api::conditions::Source;
+use lictor_api::tasks::join;
 use lictor_api::{forward, hub, rpc};
 use lictor_catalog::{Command, Store};
 use lictor_consensus::News;
@@ -24,7 +26,7 @@ use lictor_core::effect::{Effect, Ending, Job, ServerClaim};
 use lictor_core::event::Event;
 use lictor_core::report::{Digest, ReplicaReport};
 use lictor_core::view::{LocalView, View};
-use lictor_gossip::{Key, MemberStatus};
+use lictor_gossip::{Key, Lineage, MemberStatus};
 use lictor_local::checks::Probe;
 use lictor_local::{Credential, SyncTicket};
 use std::net::{SocketAddr, UdpSocket};
@@ -56,8 +58,7 @@ impl World {
     pub fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Packet { to, bytes } => {
-                // Gossip tolerates lost packets.
-                let _ = self.packets.send_to(&bytes, to);
+                gossip::send(&self.packets, &bytes, to);
                 self.handle.meter.count(Figure::UdpSent, bytes.len());
             }
             Effect::Dial { to, dial, body } => {
@@ -79,6 +80,7 @@ impl World {
             Effect::Digest(store) => self.digest(store),
             Effect::ConfirmServer(claim) => self.confirm_server(claim),
             Effect::Cluster(cluster) => self.client.introduce(|hello| hello.cluster = Some(cluster)),
+            Effect::Lineage(lineage) => self.set_cluster(lineage),
             Effect::Store(job) => {
                 if let Some(disk) = &self.disk {
                     let _ = disk.send(job);
@@ -117,6 +119,14 @@ impl World {
             }
             Effect::Exit(ending) => drop(self.endings.send(ending)),
         }
+    }
+
+    fn set_cluster(&mut self, lineage: Lineage) {
+        if join::set_cluster(&*self.dispatcher, lineage) && !self.handle.facts.config.server {
+            self.client.disconnect();
+        }
+        // So that the next list is stored.
+        self.peers.clear();
     }
 
     fn bootstrap(&self, address: SocketAddr, message: BootstrapMessage) {
@@ -202,12 +212,15 @@ impl World {
     /// Stores the addresses of the members, for the next start.
     fn keep_peers(&mut self, local: &LocalView) {
         let me = self.handle.facts.node_id;
-        let others = local.members.iter().filter(|member| member.id != me && member.status == MemberStatus::Alive);
+        let others = local
+            .members
+            .iter()
+            .filter(|member| member.id != me && member.status == MemberStatus::Alive && !member.is_foreign());
         let mut peers: Vec<SocketAddr> = others.map(|member| member.address).collect();
         peers.sort_unstable();
         if peers != self.peers && !peers.is_empty() {
             self.peers.clone_from(&peers);
-            self.files.keep_peers(peers);
+            self.files.keep_cluster(Peers { lineage: self.dispatcher.state.servers().lineage(), addresses: peers });
         }
     }
 

@@ -34,7 +34,8 @@ pub(crate) async fn confirm(claim: ServerClaim, client: Arc<Client>, handle: Arc
     let hello = client.hello();
     let signature = frame(&rpc::encode(&Signature { from: client.engine().unwrap_or_default(), to: claim.engine }));
     let probe = |cluster| {
-        let client = Client::new(Hello { cluster: Some(cluster), ..hello.clone() }, Arc::clone(&tls));
+        let client = Client::new(Hello { cluster: Some(cluster), ..hello.clone() }, Arc::clone(&tls))
+            .bound_to(handle.facts.config.addresses.bind);
         let signature = signature.clone();
         async move { client.request(claim.address, "/letters", signature, TIMEOUT).await }
     };

@@ -9,7 +9,7 @@ use lictor_core::event::{Event, WanEvent};
 use lictor_gossip::DialError;
 use std::collections::HashMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -78,6 +78,14 @@ impl Answers {
     }
 }
 
+/// Errors are ignored: gossip tolerates lost packets.
+pub(crate) fn send(socket: &std::net::UdpSocket, packet: &[u8], to: SocketAddr) {
+    if socket.send_to(packet, to).is_err() && socket.local_addr().is_ok_and(|own| own.is_ipv4() != to.is_ipv4()) {
+        // The response comes to the advertised address.
+        let _ = super::dial::udp(to).and_then(|other| other.send(packet));
+    }
+}
+
 /// Passes every packet to the agent.
 pub async fn receive(socket: UdpSocket, handle: Arc<Handle>) {
     receive_in(Pool::Lan, socket, handle).await;
@@ -137,7 +145,12 @@ pub(crate) async fn dial_in(pool: Pool, to: SocketAddr, dial: u64, body: Bytes, 
         handle.meter.count(Figure::TcpConnect, 1);
         handle.meter.count(Figure::TcpSent, body.len());
     };
-    let answer = exchange(to, &body, TIMEOUT, connected).await;
+    let addresses = &handle.facts.config.addresses;
+    let source = match pool {
+        Pool::Lan => Some(addresses.serf_lan),
+        Pool::Wan => addresses.serf_wan,
+    };
+    let answer = exchange(source.map(|source| source.ip()), to, &body, TIMEOUT, connected).await;
     let _ = handle.mailbox.push(Lane::Gossip, pool.response(dial, answer));
 }
 
@@ -146,14 +159,14 @@ pub(crate) async fn dial_in(pool: Pool, to: SocketAddr, dial: u64, body: Bytes, 
 /// # Errors
 /// [`DialError`].
 pub async fn exchange(
+    source: Option<IpAddr>,
     to: SocketAddr,
     body: &[u8],
     timeout: Duration,
     connected: impl FnOnce(),
 ) -> Result<Bytes, DialError> {
     let asked = async {
-        let mut stream = TcpStream::connect(to).await?;
-        stream.set_nodelay(true)?;
+        let mut stream = super::dial::member(source, to).await?;
         connected();
         write_frame(&mut stream, body).await?;
         read_frame(&mut stream).await

@@ -1,9 +1,12 @@
 //! Resolves what is given to `join` and `retry_join` to addresses.
 
+use super::lookup::lookup;
 use super::mdns::Neighbours;
 use crate::os::process::Group;
+use futures_util::future::join_all;
+use lictor_config::dial::split;
 use lictor_config::facts::Facts;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,32 +98,30 @@ pub(crate) async fn discover(
     Ok(known)
 }
 
-/// Turns `host`, `host:port`, `ip`, `ip:port` and `[v6]:port` into addresses.
+/// Turns `host`, `host:port`, `ip`, `ip:port`, `[v6]` and `[v6]:port` into addresses.
 ///
 /// # Errors
 /// A sentence that names every name that could not be resolved, when none could.
 pub async fn resolve(names: &[String], port: u16) -> Result<Vec<SocketAddr>, String> {
     let mut found = Vec::new();
     let mut problems = Vec::new();
-    for name in names {
-        let name = &*lictor_config::dial::with_host(name.trim());
-        if let Ok(address) = name.parse::<SocketAddr>() {
-            found.push(address);
-        } else if let Ok(ip) = name.parse::<IpAddr>() {
-            found.push(SocketAddr::new(ip, port));
-        } else {
-            let with_port = if name.contains(':') { name.to_owned() } else { format!("{name}:{port}") };
-            let name = lictor_base::redact::join_entry(name);
-            match timeout(RESOLVE_WITHIN, tokio::net::lookup_host(&with_port)).await {
-                Ok(Ok(addresses)) => found.extend(addresses),
-                Ok(Err(error)) => problems.push(format!("{name:?} does not resolve: {error}")),
-                Err(_late) => {
-                    problems
-                        .push(format!("{name:?} does not resolve: no name server answered within {RESOLVE_WITHIN:?}"));
-                }
+    for (name, result) in names.iter().zip(join_all(names.iter().map(|name| resolve_one(name, port))).await) {
+        match result {
+            Ok(addresses) => found.extend(addresses),
+            Err(problem) => {
+                problems.push(format!("{:?} does not resolve: {problem}", lictor_base::redact::join_entry(name)))
             }
         }
     }
     found.truncate(ADDRESSES_MAX);
     if found.is_empty() { Err(problems.join("; ")) } else { Ok(found) }
+}
+
+async fn resolve_one(name: &str, default_port: u16) -> Result<Vec<SocketAddr>, String> {
+    let (host, port) =
+        split(name).filter(|parts| *parts != ("", None)).ok_or("it is not a host with an optional port")?;
+    let found = timeout(RESOLVE_WITHIN, lookup(host, port.unwrap_or(default_port), Duration::MAX)).await;
+    found
+        .map_err(|_late| format!("no name server answered within {RESOLVE_WITHIN:?}"))?
+        .map_err(|error| error.to_string())
 }

@@ -119,6 +119,14 @@ fn remedy(cause: &io::Error, at: SocketAddr, Keys { port, address }: Keys) -> St
     }
 }
 
+/// `::` includes IPv4, whatever the system's default.
+///
+/// # Errors
+/// That of the system.
+pub fn set_dual_stack(socket: &socket2::Socket, address: SocketAddr) -> io::Result<()> {
+    if address.is_ipv6() { socket.set_only_v6(false) } else { Ok(()) }
+}
+
 fn tcp(what: &'static str, address: SocketAddr, keys: Keys) -> Result<TcpListener, BindError> {
     let bound = || -> io::Result<TcpListener> {
         let socket = socket2::Socket::new(
@@ -126,6 +134,7 @@ fn tcp(what: &'static str, address: SocketAddr, keys: Keys) -> Result<TcpListene
             socket2::Type::STREAM,
             Some(socket2::Protocol::TCP),
         )?;
+        set_dual_stack(&socket, address)?;
         // A restarted agent must not wait until the connections of its previous run have timed out.
         socket.set_reuse_address(true)?;
         // Accepted connections inherit it.
@@ -145,6 +154,7 @@ fn udp(address: SocketAddr, keys: Keys) -> Result<UdpSocket, BindError> {
             socket2::Type::DGRAM,
             Some(socket2::Protocol::UDP),
         )?;
+        set_dual_stack(&socket, address)?;
         // The system may give less than requested.
         let _ = socket.set_recv_buffer_size(GOSSIP_BUFFER);
         socket.bind(&address.into())?;

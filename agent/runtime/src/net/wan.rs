@@ -6,7 +6,7 @@ use crate::driver::dispatch::Dispatcher;
 use crate::driver::world::World;
 use crate::os::clock;
 use crate::storage::{datadir, wan_peers};
-use lictor_api::forward;
+use lictor_api::tasks::join;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_config::WanConfig;
@@ -65,8 +65,8 @@ impl Wan {
         tasks.spawn(gossip::receive_in(Pool::Wan, udp, Arc::clone(handle)));
         tasks.spawn(gossip::serve_in(Pool::Wan, tcp, Arc::clone(handle), Arc::clone(answers)));
         if !config.join.is_empty() {
-            let (host, WanConfig { join, retry_interval, retry_max, .. }) = (Arc::clone(dispatcher), config);
-            tasks.spawn(async move { forward::join_wan(&*host, &join, retry_interval, retry_max).await });
+            let host = Arc::clone(dispatcher);
+            tasks.spawn(async move { join::run_wan(&*host, &config).await });
         }
         Ok(())
     }
@@ -79,8 +79,7 @@ pub(crate) struct WanPort(UdpSocket);
 impl WanPort {
     pub(crate) fn carry_out(&self, effect: WanEffect, world: &World) {
         match effect {
-            // Gossip tolerates lost packets.
-            WanEffect::Packet { to, bytes } => _ = self.0.send_to(&bytes, to),
+            WanEffect::Packet { to, bytes } => gossip::send(&self.0, &bytes, to),
             WanEffect::Dial { to, dial, body } => {
                 tokio::spawn(gossip::dial_in(Pool::Wan, to, dial, body, Arc::clone(&world.handle)));
             }

@@ -2,6 +2,8 @@
 
 use super::{Shared, failed, refusal};
 use crate::http::HEADERS_MAX;
+use crate::net::dial;
+use crate::net::lookup::{ReqwestResolver, lookup_address};
 use crate::os::clock;
 use crate::tls::Stream;
 use bytes::Bytes;
@@ -24,7 +26,6 @@ use std::error::Error;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 const REDIRECTS_MAX: usize = 10;
@@ -76,8 +77,9 @@ impl Shared {
         what: &mut String,
     ) -> Result<Answered, Failure> {
         let host = url.host_str().unwrap_or_default();
-        let peers = self.look_up(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
-        let connected = TcpStream::connect(&peers[..]).await;
+        let peers =
+            lookup_address(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
+        let connected = dial::any(&peers).await;
         if let (Err(_), Some(peer)) = (&connected, peers.first()) {
             what.push_str(&format!(": dial tcp {peer}"));
         }
@@ -142,7 +144,7 @@ impl Shared {
         if server_name.is_some() || self.proxies.of(&url).is_none() {
             let host = url.host_str().unwrap_or_default().to_owned();
             let port = url.port_or_known_default().unwrap_or_default();
-            peers = self.look_up(&format!("{host}:{port}"), limit).await?;
+            peers = lookup_address(&format!("{host}:{port}"), limit).await?;
             if let Some(name) = server_name {
                 // The client takes the name to request and to verify from the URL. So the name replaces the host in the
                 // URL, is resolved to the address of that host, and the Host header stays unchanged.
@@ -150,7 +152,7 @@ impl Shared {
                 url.set_host(Some(name))?;
             }
         }
-        let mut client = self.http_client(&ask, &headers);
+        let mut client = self.http_client(&ask, &headers).dns_resolver(Arc::new(ReqwestResolver(limit)));
         if !peers.is_empty() {
             client = client.resolve_to_addrs(url.host_str().unwrap_or_default(), &peers);
         }

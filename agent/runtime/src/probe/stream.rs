@@ -1,6 +1,8 @@
 //! Connections of checks, with or without TLS.
 
 use super::{Shared, failed};
+use crate::net::dial;
+use crate::net::lookup::lookup_address;
 use crate::tls::{Stream, Tls};
 use lictor_config::dial::{unix_path, with_host};
 use lictor_local::checks::{Outcome, TlsOptions};
@@ -10,7 +12,7 @@ use rustls::pki_types::ServerName;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -33,7 +35,7 @@ impl Shared {
         let connect = async {
             Ok(match path {
                 Some(path) => Box::new(UnixStream::connect(path).await?) as Box<dyn Stream>,
-                None => Box::new(TcpStream::connect(&self.look_up(address, limit).await?[..]).await?),
+                None => Box::new(dial::any(&lookup_address(address, limit).await?).await?),
             })
         };
         let stream = connect.await.map_err(|error: io::Error| failed(&what, ": connect", &error))?;

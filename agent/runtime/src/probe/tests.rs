@@ -1,5 +1,6 @@
 use super::*;
 use lictor_local::checks::{Captured, TlsOptions};
+use std::net::SocketAddr;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
@@ -247,19 +248,6 @@ async fn what_the_agent_lacks_is_no_fault_of_the_target() {
     assert!(text.starts_with("dial tcp a:1: the agent lacks open files"), "{text}");
     let refused = io::Error::from(nix::errno::Errno::ECONNREFUSED);
     assert!(matches!(failed("", "", &refused), Outcome::Failed(_)));
-}
-
-#[tokio::test]
-async fn names_wait_for_a_thread_but_not_for_ever() {
-    let Prober(shared) = Prober::new(None, None);
-    let all = shared.lookups.acquire_many(LOOKUPS_MAX as u32).await.expect("none is taken");
-    let short = Duration::from_millis(10);
-    let error = shared.look_up("localhost:1", short).await.expect_err("no thread is free");
-    assert!(lack::of(&error).is_some(), "{error}");
-    assert!(shared.look_up("127.0.0.1:1", short).await.is_ok(), "an address needs none");
-    drop(all);
-    let found = shared.look_up("localhost:1", LIMIT).await.expect("this machine has a name");
-    assert!(found.iter().all(|address| address.ip().is_loopback() && address.port() == 1));
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 
 use super::batch::Batches;
 use super::lines::{CALLS_MAX, Class, Lines, Link};
+use super::revocable::RevocableStream;
 use super::{Frames, frame, read_into, whole};
 use crate::driver::handle::Handle;
 use crate::driver::mailbox::Lane;
@@ -11,6 +12,7 @@ use crate::http::pieces::Pieces;
 use crate::http::slices::SLICE_MAX;
 use crate::os::clock;
 use crate::tls::{self, Tls};
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -20,6 +22,7 @@ use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use lictor_api::forward::CALL_TIMEOUT;
 use lictor_api::hub::BULK;
+use lictor_api::port::MESSAGE_MAX;
 use lictor_api::rpc::wan::{self, Greeting};
 use lictor_api::rpc::{
     self, Answered, AskedCertificate, AskedPart, AskedSettings, AskedToSave, CALL_MAX, Failed, Forwarded, Hello, Paths,
@@ -33,7 +36,7 @@ use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -99,6 +102,11 @@ impl Stream {
 pub struct Client {
     hello: Mutex<Hello>,
     tls: Arc<Tls>,
+    source: Option<IpAddr>,
+    /// Replacing it ends all connections.
+    permit: ArcSwap<()>,
+    /// A request was sent, and got no response.
+    pub(crate) response_lost: Notify,
     pub(super) lines: Lines,
     pub(super) batches: Batches,
     responses: Budget,
@@ -116,6 +124,9 @@ impl Client {
         Self {
             hello: Mutex::new(hello),
             tls,
+            source: None,
+            permit: ArcSwap::default(),
+            response_lost: Notify::new(),
             lines: Lines::default(),
             batches: Batches::default(),
             responses: Budget::default(),
@@ -125,6 +136,22 @@ impl Client {
             from: OnceLock::new(),
             hello_failed: Notify::new(),
         }
+    }
+
+    /// Connects from this address where it can.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn bound_to(self, source: IpAddr) -> Self {
+        Self { source: Some(source), ..self }
+    }
+
+    pub(crate) fn disconnect(&self) {
+        self.permit.store(Arc::default());
+        self.lines.clear();
+    }
+
+    pub(crate) fn cluster(&self) -> Option<Uuid> {
+        self.hello.lock().unwrap_or_else(PoisonError::into_inner).cluster
     }
 
     /// Changes how this agent introduces itself.
@@ -156,9 +183,13 @@ impl Client {
     }
 
     pub(super) async fn connect(&self, to: SocketAddr) -> Result<Link, Failed> {
-        let mut sender = Self::open(self.tls.connect(to, false)).await?;
-        let hello = rpc::encode(&self.hello());
-        let answer = asked_early(&mut sender, request("/hello", full(hello)), CONNECT_TIMEOUT).await;
+        let mut sender = self.open(self.tls.connect_from(self.source, to, false)).await?;
+        let mut hello = request("/hello", full(rpc::encode(&self.hello())));
+        let lineage = self.state.get().filter(|_| self.engine().is_none()).and_then(|state| state.servers().lineage());
+        if let Some(lineage) = lineage.and_then(|lineage| lineage.to_string().try_into().ok()) {
+            hello.headers_mut().insert(rpc::LINEAGE, lineage);
+        }
+        let answer = asked_early(&mut sender, hello, CONNECT_TIMEOUT).await;
         let answer = answer.inspect_err(|_why| self.hello_failed.notify_one())?;
         Ok(Link { sender, paths: Arc::new(Paths::read(&answer)) })
     }
@@ -167,7 +198,7 @@ impl Client {
     async fn connect_remote(&self, to: SocketAddr) -> Result<Link, Failed> {
         let datacenter =
             self.state.get().and_then(|state| state.federation().datacenter_at(to)).ok_or(Failed::NotSent)?;
-        let mut sender = Self::open(self.tls.connect_remote(to, &datacenter)).await?;
+        let mut sender = self.open(self.tls.connect_remote(self.source, to, &datacenter)).await?;
         let greeting = rpc::encode(&Greeting { from: self.hello(), to: datacenter });
         let answer = asked_early(&mut sender, request(wan::HELLO, full(greeting)), CONNECT_TIMEOUT).await?;
         Ok(Link { sender, paths: Arc::new(Paths::read(&answer)) })
@@ -177,12 +208,23 @@ impl Client {
         if class == Class::Remote { self.connect_remote(to).await } else { self.connect(to).await }
     }
 
+    /// Whether a new connection carries the greeting, but no message that fills a packet.
+    pub(crate) async fn loses_large_packets(&self, to: SocketAddr) -> bool {
+        let Ok(Link { mut sender, paths }) = self.connect(to).await else { return false };
+        let echo = async {
+            whole(post(&mut sender, rpc::ECHO, full(vec![0; MESSAGE_MAX].into())).await.ok()?.into_body(), MESSAGE_MAX)
+                .await
+                .ok()
+        };
+        paths.serve(rpc::ECHO) && tokio::time::timeout(KEEP_ALIVE, echo).await.is_err()
+    }
+
     /// Asks for a certificate, which an agent may do before it has one.
     ///
     /// # Errors
     /// [`Failed`].
     pub async fn certificate(&self, to: SocketAddr, asked: &AskedCertificate) -> Result<Bytes, Failed> {
-        let mut sender = Self::open(self.tls.connect(to, true)).await?;
+        let mut sender = self.open(self.tls.connect_from(self.source, to, true)).await?;
         asked_early(&mut sender, request("/certificate", full(rpc::encode(asked))), GIVING_TIMEOUT).await
     }
 
@@ -205,14 +247,18 @@ impl Client {
         if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
             request.headers_mut().insert(rpc::MACHINE, machine);
         }
-        let answer = asked_early(&mut Self::open(self.tls.connect(to, true)).await?, request, GIVING_TIMEOUT).await?;
+        let answer =
+            asked_early(&mut self.open(self.tls.connect_from(self.source, to, true)).await?, request, GIVING_TIMEOUT)
+                .await?;
         String::from_utf8(answer.into()).or(Err(Failed::Lost))
     }
 
     /// Begins HTTP/2 on a new connection.
     async fn open(
+        &self,
         connect: impl Future<Output = Result<Option<Box<dyn tls::Stream>>, String>>,
     ) -> Result<Sender, Failed> {
+        let permit = Arc::downgrade(&self.permit.load());
         let stream = match tokio::time::timeout(CONNECT_TIMEOUT, connect).await {
             Ok(Ok(Some(stream))) => stream,
             Ok(Ok(None)) | Err(_) => return Err(Failed::NotSent),
@@ -229,7 +275,7 @@ impl Client {
             // Many callers may give up at once; answers that still arrive for them are no fault of the server.
             .max_concurrent_reset_streams(CALLS_MAX)
             .max_local_error_reset_streams(None)
-            .handshake(TokioIo::new(stream))
+            .handshake(TokioIo::new(RevocableStream { stream, permit }))
             .await;
         let Ok((sender, connection)) = handshake else { return Err(Failed::NotSent) };
         tokio::spawn(connection);
@@ -258,6 +304,9 @@ impl Client {
         receive: impl FnOnce(Incoming) -> F,
     ) -> Result<T, Failed> {
         let note = |failed: &Failed| {
+            if *failed == Failed::Lost {
+                self.response_lost.notify_one();
+            }
             if let Some(state) = self.state.get()
                 && !matches!(failed, Failed::Refused(_))
             {

@@ -4,6 +4,7 @@ mod batch;
 pub mod client;
 pub mod follow;
 mod lines;
+mod revocable;
 pub mod server;
 mod subscription;
 

@@ -21,7 +21,7 @@ use lictor_api::port::enrol::{self, NotEnrolled};
 use lictor_api::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
-    self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, MACHINE, Malformed, Message, Paths, Saved,
+    self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths, Saved,
     Signature,
 };
 use lictor_catalog::store::Restore;
@@ -29,6 +29,7 @@ use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope};
 use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
+use lictor_gossip::Lineage;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
 use std::pin::pin;
@@ -212,6 +213,9 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
     let Connection { dispatcher, caller, .. } = &**connection;
     let endpoint = port::admit(&**dispatcher, caller, request.uri().path())?;
     let machine = request.headers().get(MACHINE).and_then(|id| Uuid::try_parse_ascii(id.as_bytes()).ok());
+    if let Some(lineage) = request.headers().get(LINEAGE).and_then(|text| Lineage::parse(text.to_str().ok()?)) {
+        caller.set_lineage(lineage);
+    }
     let body = request.into_body();
     Ok(match endpoint {
         Endpoint::Certificate => {

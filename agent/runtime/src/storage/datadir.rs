@@ -3,7 +3,7 @@
 //! ```text
 //! node-id              the node's UUID
 //! starts               number of starts, so that a restarted node overrides what members knew of it before
-//! peers                gossip addresses that were alive last, tried again at the next start
+//! peers                the cluster, and gossip addresses that were alive last, tried again at the next start
 //! wan-peers            servers: the servers of other datacenters
 //! lock                 held while an agent runs
 //! raft/log.redb        servers: vote and snapshot, and the log below feature level 7
@@ -16,6 +16,7 @@
 //! serf/local.keyring   the keys of gossip, once they were changed
 //! ```
 
+use super::peers::Peers;
 use crate::os::clock;
 use lictor_consensus::file::FileBackend;
 use lictor_consensus::store::{OpenError, stored_node};
@@ -26,9 +27,6 @@ use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
-
-/// Maximum number of remembered addresses.
-const PEERS_MAX: usize = 256;
 
 /// Why the directory cannot be used. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
@@ -135,8 +133,7 @@ impl DataDir {
     /// Gossip addresses of members that were alive last. If the file is damaged, only these addresses are lost.
     #[must_use]
     pub fn peers(&self) -> Vec<SocketAddr> {
-        let text = fs::read_to_string(self.path.join("peers")).unwrap_or_default();
-        text.lines().filter_map(|line| line.parse().ok()).take(PEERS_MAX).collect()
+        Peers::read(&self.path).addresses
     }
 
     /// Stores the gossip addresses of members.
@@ -144,8 +141,7 @@ impl DataDir {
     /// # Errors
     /// When the file cannot be written; the old one stays.
     pub fn keep_peers(path: &Path, peers: &[SocketAddr]) -> io::Result<()> {
-        let lines: Vec<String> = peers.iter().take(PEERS_MAX).map(SocketAddr::to_string).collect();
-        replace(&path.join("peers"), lines.join("\n").as_bytes())
+        Peers { lineage: None, addresses: peers.to_vec() }.write(path)
     }
 }
 
@@ -301,8 +297,16 @@ mod tests {
         assert!(dir.peers().is_empty());
         let peers: Vec<SocketAddr> = (1..400).map(|port| SocketAddr::from(([10, 0, 0, 1], port))).collect();
         DataDir::keep_peers(dir.path(), &peers).expect("writable");
-        assert_eq!(dir.peers(), peers[..PEERS_MAX]);
+        assert_eq!(dir.peers(), peers[..crate::storage::peers::PEERS_MAX]);
         fs::write(scratch.0.join("peers"), b"10.0.0.1:1\nrubbish\n[::1]:2\n").expect("writable");
         assert_eq!(dir.peers().len(), 2);
+        let lineage = |text: &str| {
+            fs::write(scratch.0.join("peers"), text).expect("writable");
+            assert_eq!(dir.peers().len(), 1);
+            Peers::read(&scratch.0).lineage.map(|lineage| lineage.to_string())
+        };
+        assert_eq!(lineage("10.0.0.1:1"), None);
+        assert_eq!(lineage("cluster=0123abcd-0000-4fff\n10.0.0.1:1").as_deref(), Some("0123abcd-0000-4fff"));
+        assert_eq!(lineage("clus\0er=0123\n10.0.0.1:1").as_deref(), Some("00000000-0000-0000"));
     }
 }

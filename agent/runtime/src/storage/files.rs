@@ -1,7 +1,7 @@
 //! The thread that stores local state on disk. All queued writes go into one transaction, and are acknowledged when it
 //! is synced.
 
-use super::datadir::DataDir;
+use super::peers::Peers;
 use super::records::Records;
 use crate::driver::handle::Handle;
 use crate::driver::mailbox::Lane;
@@ -21,7 +21,7 @@ struct Waiting {
     writes: BTreeMap<RecordKey, Write>,
     /// Requests that wait for these writes. Their number is limited by the local state.
     tickets: Vec<Ticket>,
-    peers: Option<Vec<SocketAddr>>,
+    peers: Option<Peers>,
     wan_peers: Option<Vec<Member>>,
     /// No more writes will come.
     closed: bool,
@@ -91,7 +91,7 @@ impl Files {
                     let _ = handle.mailbox.push(Lane::Disk, Event::Persisted { ticket, failed });
                 }
                 if let Some(peers) = peers
-                    && let Err(error) = DataDir::keep_peers(&dir, &peers)
+                    && let Err(error) = peers.write(&dir)
                 {
                     tracing::warn!("peers are not remembered in {}: {error}", dir.display());
                 }
@@ -119,6 +119,10 @@ impl Files {
 
     /// Stores the gossip addresses of members.
     pub fn keep_peers(&self, peers: Vec<SocketAddr>) {
+        self.keep_cluster(Peers { lineage: None, addresses: peers });
+    }
+
+    pub(crate) fn keep_cluster(&self, peers: Peers) {
         if let Some(queue) = &self.0 {
             queue.put(|waiting| waiting.peers = Some(peers));
         }
@@ -154,10 +158,10 @@ mod tests {
         }
         queue.put(|waiting| waiting.add(Some(Ticket(1)), vec![put("b", 1), put("c", 2)]));
         queue.put(|waiting| waiting.add(Some(Ticket(2)), vec![gone("b")]));
-        queue.put(|waiting| waiting.peers = Some(Vec::new()));
+        queue.put(|waiting| waiting.peers = Some(Peers::default()));
         let taken = queue.take().expect("something waits");
         assert_eq!(taken.writes.into_values().collect::<Vec<_>>(), [put("a", 255), gone("b"), put("c", 2)]);
-        assert_eq!((taken.tickets, taken.peers), (vec![Ticket(1), Ticket(2)], Some(Vec::new())));
+        assert_eq!((taken.tickets, taken.peers), (vec![Ticket(1), Ticket(2)], Some(Peers::default())));
     }
 
     #[test]

@@ -5,6 +5,7 @@ pub mod disk;
 pub mod files;
 pub mod keyring;
 pub(crate) mod log_store;
+pub(crate) mod peers;
 pub mod records;
 pub(crate) mod takeover;
 pub mod tokens;

@@ -4,9 +4,11 @@
 //! of the others, at the rate at which they stand for the rest. The receiver sees the right number, sum and extremes.
 
 use crate::driver::handle::Handle;
+use crate::net::dial;
+use crate::net::lookup::lookup_address;
 use crate::os::clock;
 use lictor_base::metrics::{Report, Row, Sample, Telemetry};
-use lictor_config::dial::{unix_path, with_host};
+use lictor_config::dial::unix_path;
 use std::fmt::Write as _;
 use std::io;
 use std::sync::Arc;
@@ -54,7 +56,7 @@ impl Sink {
             Self::Tcp { address, stream } => {
                 let mut open = match stream.take() {
                     Some(open) => open,
-                    None => TcpStream::connect(&*with_host(address)).await?,
+                    None => dial::any(&lookup_address(address, Duration::MAX).await?).await?,
                 };
                 open.write_all((lines(report, telemetry, None).join("\n") + "\n").as_bytes()).await?;
                 *stream = Some(open);
@@ -82,13 +84,11 @@ impl Socket {
             socket.connect(path)?;
             return Ok(Self::Unix(socket));
         }
-        let address = with_host(address.strip_prefix("udp://").unwrap_or(address));
+        let address = address.strip_prefix("udp://").unwrap_or(address);
         // IPv4 first, as Go resolves UDP addresses.
-        let found = tokio::net::lookup_host(&*address).await?.min_by_key(std::net::SocketAddr::is_ipv6);
+        let found = lookup_address(address, Duration::MAX).await?.into_iter().min_by_key(std::net::SocketAddr::is_ipv6);
         let to = found.ok_or_else(|| io::Error::other("its name has no address"))?;
-        let socket = UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
-        socket.connect(to).await?;
-        Ok(Self::Udp(socket))
+        UdpSocket::from_std(dial::udp(to)?).map(Self::Udp)
     }
 
     async fn send(&self, packet: &[u8]) -> io::Result<usize> {

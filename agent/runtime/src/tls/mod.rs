@@ -11,6 +11,7 @@ pub use faces::Trusted;
 pub use files::{TlsError, files_below, identity};
 
 use crate::http::linger;
+use crate::net::dial;
 use crate::os::clock;
 use crate::telemetry::throttle::throttled;
 use arc_swap::ArcSwap;
@@ -24,7 +25,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use session::{Port, Session};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -260,27 +261,40 @@ impl Tls {
     /// # Errors
     /// `Ok(None)` if there is no answer; a sentence if there is no trust.
     pub async fn connect(&self, to: SocketAddr, unnamed: bool) -> Result<Option<Box<dyn Stream>>, String> {
+        self.connect_from(None, to, unnamed).await
+    }
+
+    /// As [`Tls::connect`], from this address where that works.
+    #[doc(hidden)]
+    pub async fn connect_from(
+        &self,
+        source: Option<IpAddr>,
+        to: SocketAddr,
+        unnamed: bool,
+    ) -> Result<Option<Box<dyn Stream>>, String> {
         let faces = self.faces.load_full();
-        Self::connect_as(&faces, faces.server_name.clone(), to, unnamed).await
+        Self::connect_as(&faces, faces.server_name.clone(), source, to, unnamed).await
     }
 
     /// As [`Tls::connect`], to a server of another datacenter, whose certificate must name that one.
     pub(crate) async fn connect_remote(
         &self,
+        source: Option<IpAddr>,
         to: SocketAddr,
         datacenter: &str,
     ) -> Result<Option<Box<dyn Stream>>, String> {
         let faces = self.faces.load_full();
-        Self::connect_as(&faces, faces.server_name_in(datacenter), to, false).await
+        Self::connect_as(&faces, faces.server_name_in(datacenter), source, to, false).await
     }
 
     async fn connect_as(
         faces: &Faces,
         name: Option<ServerName<'static>>,
+        source: Option<IpAddr>,
         to: SocketAddr,
         unnamed: bool,
     ) -> Result<Option<Box<dyn Stream>>, String> {
-        let Some(stream) = open(to).await else { return Ok(None) };
+        let Ok(stream) = dial::member(source, to).await else { return Ok(None) };
         let Some(ToServers { named, unnamed: without, required }) = &faces.to_servers else {
             return match unnamed {
                 true => Err(format!("the server at {to} cannot be verified: set tls.internal_rpc.ca_file")),
@@ -295,7 +309,7 @@ impl Tls {
                  authority the same?",
                 explain(&error)
             )),
-            Err(_no_tls) => Ok(open(to).await.map(|stream| Box::new(stream) as Box<dyn Stream>)),
+            Err(_no_tls) => Ok(dial::member(source, to).await.ok().map(|stream| Box::new(stream) as Box<dyn Stream>)),
         }
     }
 }
@@ -341,11 +355,4 @@ async fn begin(acceptor: &TlsAcceptor, stream: TcpStream, within: Duration) -> i
         }
         Err(_late) => Err(io::ErrorKind::TimedOut.into()),
     }
-}
-
-async fn open(to: SocketAddr) -> Option<TcpStream> {
-    let stream = TcpStream::connect(to).await.ok()?;
-    // Small messages must not wait for each other.
-    let _ = stream.set_nodelay(true);
-    Some(stream)
 }

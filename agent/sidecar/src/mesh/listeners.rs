@@ -337,7 +337,7 @@ fn public_settings(registration: &Registration) -> Result<(SocketAddr, PublicSet
         return Err("this proxy does not connect to Unix sockets; give LocalServicePort".to_owned());
     }
     let ip = match &*settings.bind_address {
-        "" => parse_ip(&registration.address).unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into()),
+        "" => parse_ip(&registration.address).or_else(|_| parse_ip(registration.wildcard()))?,
         address => parse_ip(address)?,
     };
     let port = if settings.bind_port == 0 { registration.port } else { settings.bind_port };

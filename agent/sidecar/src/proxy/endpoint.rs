@@ -12,12 +12,12 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use lictor_base::cause::cause;
 use lictor_base::time::Instant;
 use lictor_runtime::http::HEADERS_MAX;
+use lictor_runtime::net::dial;
 use lictor_runtime::os::clock;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Long enough for one retransmitted SYN.
@@ -157,7 +157,7 @@ impl Endpoint {
     }
 
     async fn open_stream(&self) -> io::Result<Stream> {
-        let stream = TcpStream::connect((self.address.host.as_str(), self.address.port)).await?;
+        let stream = dial::host(&self.address.host, self.address.port).await?;
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
         match &self.connector.tls {

@@ -138,6 +138,7 @@ pub(crate) fn open(runtime: &Handle, purpose: String, address: SocketAddr) -> Re
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
+    lictor_runtime::net::sockets::set_dual_stack(&socket2::SockRef::from(&socket), address)?;
     // Accepted connections inherit this.
     socket.set_nodelay(true)?;
     socket.bind(address)?;

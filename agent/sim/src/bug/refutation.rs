@@ -48,7 +48,7 @@ pub(super) fn body(bytes: &[u8]) -> Option<Bytes> {
         let mut numbered = wire::read::<Numbered<Ask>>(payload)?;
         match &mut numbered.content {
             Ask::Join { sync, .. } | Ask::Sync { sync, .. } | Ask::Heir { sync, .. } => flatten(sync),
-            Ask::Ping { .. } | Ask::Keys { .. } => {}
+            Ask::Ping { .. } | Ask::Keys { .. } | Ask::Link(_) => {}
         }
         wire::write(&numbered)
     } else {

@@ -149,7 +149,7 @@ fn agent_tokens(config: &Resolved, report: &mut Report) {
 
 /// Tests the gossip key and the datacenter at the members in `retry_join`, and returns those that accept both.
 async fn members(config: &Resolved, report: &mut Report) -> Vec<SocketAddr> {
-    let entries = config.join.retry_join.iter().chain(&config.join.start_join).cloned();
+    let entries = config.join.names().into_iter();
     let (dynamic, names): (Vec<_>, Vec<_>) = entries.partition(|entry| entry.contains('='));
     if !dynamic.is_empty() {
         report.unexamined("The members that cloud auto-join or a program would name.");
@@ -171,8 +171,9 @@ async fn members(config: &Resolved, report: &mut Report) -> Vec<SocketAddr> {
                 return Vec::new();
             }
         };
+        let source = Some(config.addresses.serf_lan.ip());
         inquiries.spawn(async move {
-            let response = gossip::exchange(member, &inquiry.request(), TIMEOUT, || {}).await;
+            let response = gossip::exchange(source, member, &inquiry.request(), TIMEOUT, || {}).await;
             (member, response.map_err(JoinError::Dial).and_then(|response| inquiry.read(&response)))
         });
     }
@@ -207,7 +208,7 @@ async fn servers(config: &Resolved, tls: &Tls, members: Vec<SocketAddr>, report:
     }
     servers.truncate(MEMBERS_MAX);
     for server in &servers {
-        match tokio::time::timeout(TIMEOUT, tls.connect(*server, false)).await {
+        match tokio::time::timeout(TIMEOUT, tls.connect_from(Some(config.addresses.bind), *server, false)).await {
             Ok(Ok(Some(_))) => return,
             Ok(Err(reason)) => return report.confirm(Condition::new(ConditionKind::ServerRefused, reason)),
             Ok(Ok(None)) | Err(_) => {}

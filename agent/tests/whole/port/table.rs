@@ -23,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 32] = [
+const TABLE: [(&str, &str); 33] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -44,6 +44,7 @@ const TABLE: [(&str, &str); 32] = [
     // It is about the node in the greeting, which the certificate or the node's id must confirm.
     ("/registration", "--YYooY"),
     ("/status", "--YYooY"),
+    ("/echo", "--YYYYY"),
     ("/save", "-------"),
     ("/save/2", "------Y"),
     ("/letters", "-----Y-"),
@@ -125,6 +126,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
         (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
         // The message ends with the node's optional index.
         (200, "/registration") => body.last() != Some(&0),
+        (200, "/echo") => true,
         (200, "/status") => decode::<lictor_api::rpc::status::ServerStatus>(&body).unwrap().conditions.is_some(),
         (200, _) => contains(&body, SECRET),
         _ => panic!("{path}: {status} {body:?}"),

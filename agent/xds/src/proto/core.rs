@@ -54,6 +54,8 @@ pub(crate) struct SocketAddress {
     pub(crate) address: String,
     #[prost(uint32, optional, tag = "3")]
     pub(crate) port_value: Option<u32>,
+    #[prost(bool, tag = "6")]
+    pub(crate) ipv4_compat: bool,
 }
 
 /// `envoy.config.core.v3.Pipe`

@@ -45,7 +45,8 @@ impl From<std::time::Duration> for Duration {
 
 impl Address {
     pub(crate) fn socket(host: &str, port: u16) -> Self {
-        let address = SocketAddress { address: host.to_owned(), port_value: Some(port.into()) };
+        let address =
+            SocketAddress { address: host.to_owned(), port_value: Some(port.into()), ipv4_compat: host == "::" };
         Self { socket_address: Some(address), pipe: None }
     }
 

@@ -32,6 +32,7 @@ use lictor_catalog::store::Scope;
 use lictor_catalog::{Index, Store};
 use lictor_config::DnsConfig;
 use lictor_dns::Near;
+use lictor_gossip::Lineage;
 use remote::{RemoteKey, RemoteView};
 use responses::{CachedResponse, ReadKey, Refreshes};
 use std::collections::BTreeSet;
@@ -232,6 +233,14 @@ impl Entries {
                 Watch::Closed if view.live => drop(self.unwatched.insert(scope.clone())),
                 _ => {}
             }
+        }
+    }
+
+    /// Drops the rows of another cluster, also those that an earlier run has saved.
+    pub(crate) fn set_cluster(&mut self, lineage: Lineage, has_changed: bool) {
+        if has_changed || self.position.history.is_some_and(|history| Lineage::of(history.cluster) != lineage) {
+            self.position = Position::default();
+            self.invalidate();
         }
     }
 

@@ -22,7 +22,7 @@ impl Role {
 
 /// Why a member that is a server cannot belong to this cluster.
 fn strangeness(member: &Member, ours: Uuid) -> Option<String> {
-    let tags = ServerTags::of(member)?;
+    let tags = ServerTags::of(member).filter(|_| member.is_live())?;
     let Some(theirs) = tags.cluster else {
         return tags.algorithm.fits(ours).err().map(|mismatch| format!("is refused: {mismatch}"));
     };
@@ -30,8 +30,8 @@ fn strangeness(member: &Member, ours: Uuid) -> Option<String> {
     let related = theirs == ours || lineage::supersedes(theirs, ours) || lineage::supersedes(ours, theirs);
     (!related).then(|| {
         format!(
-            "belongs to cluster {theirs}, this one to {ours}: they were bootstrapped apart and stay two; correct retry_join, or \
-             find out which cluster has no data that is needed, stop all its servers, and move their directories raft away"
+            "belongs to cluster {theirs}, this one to {ours}: they were recovered separately and stay two; save a \
+             backup of both, stop the servers whose data is not needed, and move their directories raft away"
         )
     })
 }

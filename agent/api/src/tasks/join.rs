@@ -1,0 +1,286 @@
+//! Keeps an agent joined: whenever it lacks its servers, it tries the configured addresses again.
+
+use crate::host::{ClusterMember, Host, sleep, unless};
+use crate::state::signal::Signal;
+use crate::wan;
+use futures_util::future::join;
+use lictor_base::redact;
+use lictor_config::WanConfig;
+use lictor_core::act::Act;
+use lictor_core::effect::Answer;
+use lictor_gossip::{Lineage, Member};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Operators filter these lines by the module `agent.forward`.
+const LOG: &str = "lictor_api::forward::join";
+/// The first delay after the start. Delays double up to `retry_interval`.
+pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
+/// The first delay after a loss, which all members notice together.
+const LOSS_DELAY_PER_MEMBER: Duration = Duration::from_millis(100);
+const LOSS_DELAY_MIN: Duration = Duration::from_secs(1);
+/// Gossip ends an attempt when no address responds. While a live member has this node's name, it keeps the attempt open.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// How long remembered members wait for the configured ones: a little more than a connection takes to time out.
+const CONFIGURED_FIRST: Duration = Duration::from_secs(6);
+/// Up to this many remembered members are all asked at once.
+const REMEMBERED_FEW: usize = 8;
+/// How many of a longer list are asked first, and how many if those know too few of the others.
+const REMEMBERED_SAMPLES: [usize; 2] = [3, 64];
+/// Attempts through remembered members by a server that lacks no voter.
+const REMEMBERED_ATTEMPTS: u32 = 8;
+
+/// A gossip pool to stay in.
+trait Pool: Sync {
+    /// What the log calls an attempt.
+    const ATTEMPT: &str;
+
+    fn needs_attempt(&self) -> bool;
+
+    /// Whether the agent has been in it since its start.
+    fn has_joined(&self) -> bool;
+
+    /// One round through all addresses, with fresh look-ups.
+    fn attempt(&mut self) -> impl Future<Output = Result<(), String>> + Send;
+}
+
+/// Returns only if the agent has never joined, after `retry_max` intervals (0: never), with the last error.
+async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, retry_max: u32) -> String {
+    let (start, interval, mut delay) = (host.now(), interval.max(FIRST_DELAY), FIRST_DELAY);
+    loop {
+        while pool.needs_attempt() {
+            let next = host.now() + delay + host.rng().span(delay / 4);
+            if let Err(problem) = pool.attempt().await {
+                if retry_max > 0 && !pool.has_joined() && host.now().since(start) >= interval.saturating_mul(retry_max)
+                {
+                    return problem;
+                }
+                tracing::warn!(target: LOG, "{} failed, trying again in {delay:?}: {problem}", P::ATTEMPT);
+            }
+            unless(until(host, interval, || !pool.needs_attempt()), sleep(host, next.since(host.now()))).await;
+            delay = (delay * 2).min(interval);
+        }
+        until(host, interval, || pool.needs_attempt()).await;
+        let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
+        delay = (LOSS_DELAY_PER_MEMBER * members).max(LOSS_DELAY_MIN).min(interval);
+        sleep(host, host.rng().span(delay)).await;
+    }
+}
+
+/// Waits for a condition on the servers.
+async fn until<H: Host>(host: &H, interval: Duration, holds: impl Fn() -> bool) {
+    let mut seen = host.leadership();
+    while !holds() {
+        host.pause(interval / 2, seen).await;
+        seen = host.leadership();
+    }
+}
+
+/// Returns how many other members were reached: 0 if an address is the agent's own, and no other responded.
+pub(crate) async fn request<H: Host>(host: &H, join: Act) -> Result<usize, String> {
+    match host.act(join, host.now() + ATTEMPT_TIMEOUT).await {
+        Answer::Joined(result) => result,
+        _ => Err("the agent did not respond in time".to_owned()),
+    }
+}
+
+fn log_success(pool: &str, count: usize, names: &[String]) {
+    let names: Vec<_> = names.iter().map(|name| redact::join_entry(name)).collect();
+    tracing::info!(target: LOG, "joined the {pool} through {count} of {names:?}");
+}
+
+/// Keeps the agent in its cluster. `remembered`: the members of its last run. `ready` is called when an address has
+/// responded. Returns why the agent must stop, if `retry_max` ends it.
+pub async fn run<H: ClusterMember>(
+    host: &H,
+    remembered: Vec<SocketAddr>,
+    ready: impl FnOnce() + Send + Sync,
+) -> String {
+    let config = &host.facts().config.join;
+    let (names, ready) = (config.names(), Some(ready));
+    let mut lan =
+        Lan { host, is_confirmed: names.is_empty(), names, remembered, ready, attempts: 0, has_joined: false };
+    if lan.names.is_empty() {
+        // The response shows that the agent has started.
+        host.act(Act::Turn, host.now() + ATTEMPT_TIMEOUT).await;
+        lan.report_ready();
+    }
+    let problem = maintain(host, lan, config.retry_interval, config.retry_max).await;
+    gave_up(config.retry_max, &problem)
+}
+
+pub(crate) fn gave_up(tries: u32, problem: &str) -> String {
+    format!("retry_join gave up after {tries} tries (retry_max): {problem}")
+}
+
+struct Lan<'a, H, F> {
+    host: &'a H,
+    names: Vec<String>,
+    /// Emptied once they are no longer needed.
+    remembered: Vec<SocketAddr>,
+    ready: Option<F>,
+    attempts: u32,
+    /// Whether `names` have led to the agent's cluster. Until then, they may name another one.
+    is_confirmed: bool,
+    has_joined: bool,
+}
+
+impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
+    fn report_ready(&mut self) {
+        self.ready.take().into_iter().for_each(|ready| ready());
+    }
+
+    /// A client agent needs one server, and a server all voters.
+    fn lacks_servers(&self) -> bool {
+        let (local, view) = (self.host.local(), self.host.view());
+        let live = || local.members.iter().filter(|member| member.is_live() && member.is_server());
+        if !self.host.facts().config.server {
+            return live().next().is_none();
+        }
+        let mut voters = view.servers.iter().filter(|server| server.voter);
+        view.servers.is_empty() || voters.any(|voter| !live().any(|member| member.id == voter.id))
+    }
+
+    async fn try_configured(&self) -> Option<Result<usize, String>> {
+        let Self { host, names, .. } = self;
+        if names.is_empty() || (self.is_confirmed && !self.lacks_servers()) {
+            return None;
+        }
+        let result = request(*host, Act::JoinConfigured(names.clone())).await;
+        while self.attempts == 0 && host.act(Act::EndSearch, host.now() + ATTEMPT_TIMEOUT).await != Answer::Done {
+            sleep(*host, FIRST_DELAY).await;
+        }
+        Some(result)
+    }
+
+    /// The remembered addresses at which no member is alive, in random order.
+    fn missing(&self) -> Vec<SocketAddr> {
+        let members = &self.host.local().members;
+        let live: BTreeSet<_> = members.iter().filter(|member| member.is_live()).map(|member| member.address).collect();
+        let mut missing: Vec<_> = self.remembered.iter().copied().filter(|address| !live.contains(address)).collect();
+        self.host.rng().shuffle(&mut missing);
+        missing
+    }
+
+    fn knows_most(&self) -> bool {
+        2 * self.missing().len() < self.remembered.len()
+    }
+
+    /// Each member responds with its whole list, so few are asked at first.
+    async fn try_remembered(&self) {
+        for sample in REMEMBERED_SAMPLES {
+            let mut missing = self.missing();
+            let are_few = missing.len() <= REMEMBERED_FEW;
+            missing.truncate(if are_few { REMEMBERED_FEW } else { sample });
+            if !missing.is_empty()
+                && let Err(problem) = request(self.host, Act::Rejoin(missing)).await
+            {
+                tracing::debug!(target: LOG, "remembered members were not joined: {problem}");
+            }
+            if are_few || self.knows_most() {
+                return;
+            }
+        }
+    }
+}
+
+impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
+    const ATTEMPT: &'static str = "join";
+
+    fn needs_attempt(&self) -> bool {
+        let has_left = |member: &Member| member.id == self.host.facts().node_id && !member.is_live();
+        let is_needed =
+            !self.is_confirmed || !self.remembered.is_empty() || (!self.names.is_empty() && self.lacks_servers());
+        is_needed && !self.host.local().members.iter().any(has_left)
+    }
+
+    fn has_joined(&self) -> bool {
+        self.has_joined
+    }
+
+    async fn attempt(&mut self) -> Result<(), String> {
+        let (host, had_servers) = (self.host, !self.lacks_servers());
+        let mut running = Signal::default();
+        let configured = running.listener();
+        let first = async {
+            let _running = running;
+            self.try_configured().await
+        };
+        let (result, ()) = join(first, async {
+            // An agent that is moved to another cluster should not return to its old one first.
+            let may_change = host.cluster().is_none();
+            unless(sleep(host, if may_change { CONFIGURED_FIRST } else { Duration::ZERO }), configured).await;
+            if host.facts().config.server || self.lacks_servers() {
+                self.try_remembered().await;
+            }
+        })
+        .await;
+        self.attempts = self.attempts.saturating_add(1);
+        let has_servers = !self.lacks_servers();
+        if has_servers && (!host.facts().config.server || self.knows_most() || self.attempts >= REMEMBERED_ATTEMPTS) {
+            self.remembered.clear();
+        }
+        // A single server may list only itself.
+        self.has_joined |= host.local().members.len() > 1 || (has_servers && result == Some(Ok(0)));
+        if self.has_joined || matches!(result, Some(Ok(_))) {
+            self.report_ready();
+        }
+        match result.transpose()? {
+            None => return Ok(()),
+            Some(0) if !has_servers => return Err("no member but this agent itself was reached".to_owned()),
+            Some(count @ 1..) if !self.is_confirmed || (has_servers && !had_servers) => {
+                log_success("cluster", count, &self.names)
+            }
+            Some(_) => {}
+        }
+        self.is_confirmed = true;
+        Ok(())
+    }
+}
+
+/// Keeps a server in the WAN pool. One that gives up serves its own datacenter.
+pub async fn run_wan<H: Host>(host: &H, config: &WanConfig) {
+    let pool = Wan { host, names: &config.join, has_joined: false };
+    let problem = maintain(host, pool, config.retry_interval, config.retry_max).await;
+    tracing::error!(target: LOG, "the WAN is not joined, after {} tries: {problem}", config.retry_max);
+}
+
+struct Wan<'a, H> {
+    host: &'a H,
+    names: &'a [String],
+    has_joined: bool,
+}
+
+impl<H: Host> Pool for Wan<'_, H> {
+    const ATTEMPT: &'static str = "WAN join";
+
+    fn needs_attempt(&self) -> bool {
+        let view = wan::federation(self.host).map(|federation| federation.status(self.host.now()).view);
+        let datacenter = &self.host.facts().config.datacenter;
+        !self.has_joined || view.is_some_and(|view| !view.remote_servers(datacenter).any(Member::is_live))
+    }
+
+    fn has_joined(&self) -> bool {
+        self.has_joined
+    }
+
+    async fn attempt(&mut self) -> Result<(), String> {
+        let count = request(self.host, Act::JoinWan { names: self.names.to_vec(), configured: true }).await?;
+        if !std::mem::replace(&mut self.has_joined, true) {
+            log_success("WAN", count, self.names);
+        }
+        Ok(())
+    }
+}
+
+/// Notes the agent's cluster, and drops what it has cached from another. Returns whether it had another one.
+pub fn set_cluster<H: Host>(host: &H, lineage: Lineage) -> bool {
+    let Some(state) = host.state() else { return false };
+    let has_changed = state.servers().set_lineage(lineage);
+    state.cache().lock().set_cluster(lineage, has_changed);
+    if has_changed {
+        host.speakers().invalidate(host.now());
+    }
+    has_changed
+}

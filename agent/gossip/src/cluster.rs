@@ -1,0 +1,173 @@
+//! Keeps clusters apart. Packets, requests and cards name their cluster, and nothing is merged from another one.
+//!
+//! An agent without a cluster takes that of the members that it is joined with. Earlier releases name a cluster only in
+//! the cards of servers, and may pass on members of another one: those are recognized by their cards.
+
+use super::core::Gossip;
+use super::exchange::Errand;
+use super::identity::Identity;
+use super::lineage::{CLUSTER_TAG, LINEAGE_TAG, Lineage};
+use super::member::is_server;
+use super::output::Output;
+use super::table::{Life, Table};
+use super::user_event::Events;
+use super::wire::{self, Card, Item, JoinKind, JoinRefused, Origin, Sync};
+use lictor_base::time::Instant;
+use std::net::SocketAddr;
+use uuid::Uuid;
+
+/// What an agent knows of its own cluster.
+#[derive(Debug, Default)]
+pub(super) struct OwnCluster {
+    pub(super) lineage: Option<Lineage>,
+    /// The addresses of its members before this start.
+    pub(super) remembered: Vec<SocketAddr>,
+    /// Some addresses of `retry_join` have not responded yet, and may lead to the right cluster.
+    pub(super) awaits_join: bool,
+}
+
+impl Gossip {
+    /// Takes what the last run has stored, before the first join. A server's log has precedence.
+    #[doc(hidden)]
+    pub fn remember(&mut self, now: Instant, lineage: Option<Lineage>, members: Vec<SocketAddr>) {
+        self.cluster.remembered = members;
+        self.adopt(now, lineage);
+    }
+
+    /// Keeps other clusters from taking this agent in before it has tried its own `retry_join`.
+    #[doc(hidden)]
+    pub const fn await_join(&mut self) {
+        self.cluster.awaits_join = true;
+    }
+
+    /// Whether this agent is with the live servers of another cluster than that.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn excludes(&self, lineage: Lineage) -> bool {
+        self.is_foreign(Some(lineage)) && self.has_servers()
+    }
+
+    pub(super) fn is_foreign(&self, theirs: Option<Lineage>) -> bool {
+        self.cluster.lineage.zip(theirs).is_some_and(|(ours, theirs)| ours != theirs)
+    }
+
+    /// Whether this start of a member is known to be in another cluster.
+    pub(super) fn is_excluded(&self, who: &Identity) -> bool {
+        self.table.foreign.get(&who.id).is_some_and(|counter| *counter >= who.counter)
+    }
+
+    /// The live servers that have a log of this cluster.
+    pub(super) fn servers(&self) -> impl Iterator<Item = SocketAddr> {
+        let others = self.table.members().filter(|member| member.is_live() && member.tags.contains_key(CLUSTER_TAG));
+        self.card.has_log().then(|| self.me().address).into_iter().chain(others.map(|member| member.address))
+    }
+
+    pub(super) fn has_servers(&self) -> bool {
+        self.servers().next().is_some()
+    }
+
+    /// The cluster of a list's sender. A client agent of an earlier release is in those of its servers.
+    pub(super) fn lineage_of(&self, sync: &Sync) -> Option<Lineage> {
+        let of_servers = || sync.servers().filter_map(|(_, card)| card.lineage());
+        let own = sync.sender().and_then(Card::lineage);
+        own.or_else(|| of_servers().min_by_key(|lineage| self.is_foreign(Some(*lineage))))
+    }
+
+    /// Why an agent that has no cluster does not take that of a request.
+    pub(super) fn declines(&self, origin: Origin) -> Option<JoinRefused> {
+        let awaits_join = self.cluster.awaits_join && origin.kind != JoinKind::Explicit;
+        // A new server would bootstrap among the client agents of another cluster.
+        let lacks_servers = is_server(&self.card.tags) && !origin.has_servers;
+        let is_new = self.cluster.lineage.is_none() && origin.lineage.is_some();
+        (is_new && (awaits_join || lacks_servers)).then_some(JoinRefused::NoCluster)
+    }
+
+    /// Whether a push/pull that no operator has asked for may be merged.
+    pub(super) fn accepts_sync(&self, sync: &Sync, origin: Option<Origin>) -> bool {
+        let is_known = self.table.get(sync.from.id).is_some();
+        !self.is_foreign(self.lineage_of(sync))
+            && (is_known || origin.and_then(|origin| self.declines(origin)).is_none())
+    }
+
+    /// Whether a packet for this agent's node ID may be read.
+    pub(super) fn accepts_packet(&mut self, now: Instant, sender: Identity, theirs: Option<Lineage>) -> bool {
+        self.follow_bootstrap(now, sender.id, sender.counter, theirs);
+        if self.is_foreign(theirs) || self.is_excluded(&sender) {
+            self.send_card(sender.address);
+            return false;
+        }
+        self.cluster.lineage.is_some() || !self.cluster.awaits_join || !self.table.entries.is_empty()
+    }
+
+    /// Tells an agent of another cluster, which still lists this one, where it belongs.
+    pub(super) fn send_card(&mut self, to: SocketAddr) {
+        self.send_item(to, &wire::write(&Item::Card(self.card.clone())));
+    }
+
+    /// Servers that have all lost their logs stay together while they bootstrap a new cluster.
+    pub(super) fn follow_bootstrap(&mut self, now: Instant, id: Uuid, counter: u64, theirs: Option<Lineage>) {
+        let is_candidate = |card: &Card| is_server(&card.tags) && !card.has_log() && !self.is_foreign(card.lineage());
+        if let Some(theirs) = theirs.filter(|_| self.is_foreign(theirs))
+            && is_candidate(&self.card)
+            && self.table.cards.get(&id).is_some_and(|card| card.counter == counter && is_candidate(card))
+            && !self.has_servers()
+        {
+            self.set_lineage(now, theirs);
+        }
+    }
+
+    /// Takes a cluster if this agent has none.
+    pub(super) fn adopt(&mut self, now: Instant, lineage: Option<Lineage>) {
+        if let (None, Some(lineage)) = (self.cluster.lineage, lineage) {
+            self.set_lineage(now, lineage);
+        }
+    }
+
+    pub(super) fn set_lineage(&mut self, now: Instant, lineage: Lineage) {
+        let former = self.cluster.lineage.replace(lineage);
+        self.out.push(Output::Cluster { lineage, former });
+        let mut tags = (*self.card.tags).clone();
+        tags.remove(LINEAGE_TAG);
+        self.retag(tags);
+        // Servers without a log may be about to follow.
+        let decided = self.table.cards.values().filter(|card| card.has_log() || !is_server(&card.tags));
+        for card in decided.cloned().collect::<Vec<_>>() {
+            self.classify(now, &card);
+        }
+    }
+
+    /// A member whose card names another cluster has left this one. Only the card is passed on: an earlier release
+    /// would carry news of a leave or a failure into that cluster.
+    pub(super) fn classify(&mut self, now: Instant, card: &Card) {
+        self.table.foreign.remove(&card.id);
+        if !self.is_foreign(card.lineage()) {
+            return;
+        }
+        let is_listed = self.table.shown(card.id).is_some();
+        if let Some(entry) = self.table.entries.get_mut(&card.id).filter(|entry| entry.who.counter <= card.counter) {
+            (entry.left, entry.pruned) = (Some(entry.who.counter), !is_listed);
+            let down = Life::down(entry.who);
+            self.hear(now, down, false);
+        }
+        self.table.foreign.insert(card.id, card.counter);
+    }
+
+    /// Leaves this cluster for another, and forgets all its members.
+    pub(super) fn change_cluster(&mut self, now: Instant, lineage: Lineage) {
+        self.announce_leave();
+        for who in std::mem::take(&mut self.probed) {
+            self.dismiss(now, who);
+        }
+        (self.table, self.events) = (Table::default(), Events::default());
+        self.dials.retain(|_, dial| matches!(dial.errand, Errand::Join { .. } | Errand::Keys { .. }));
+        self.merges.iter_mut().for_each(|merge| merge.discard());
+        self.cluster.remembered.clear();
+        self.links.clear();
+        self.suspicions.clear();
+        self.checks.clear();
+        self.news.clear();
+        self.queue.clear();
+        self.outbid(now, self.me().counter);
+        self.set_lineage(now, lineage);
+    }
+}

@@ -1,0 +1,74 @@
+//! Joins that reach another cluster: when they are refused, and when an agent changes its cluster.
+
+use super::Ticket;
+use crate::core::Gossip;
+use crate::lineage::Lineage;
+use crate::member::Member;
+use crate::output::JoinError;
+use crate::wire::{Card, JoinKind, JoinRefused, Origin, Reply, Sync};
+use lictor_base::time::Instant;
+use lictor_catalog::model::{NodeName, folded};
+use std::net::SocketAddr;
+
+const SERVERS_MAX: usize = 16;
+
+impl Gossip {
+    /// The response to a joiner whose cluster is not this agent's. `None` if the join continues.
+    pub(super) fn answer_foreign(
+        &mut self,
+        now: Instant,
+        name: &NodeName,
+        sync: &Sync,
+        origin: Option<Origin>,
+    ) -> Option<Reply> {
+        let theirs = self.lineage_of(sync)?;
+        let Some(ours) = self.cluster.lineage else {
+            let origin = origin?;
+            let is_unasked = origin.kind == JoinKind::Remembered;
+            return self.declines(origin).or_else(|| is_unasked.then_some(JoinRefused::NoCluster)).map(Reply::Refused);
+        };
+        if ours == theirs {
+            return None;
+        }
+        let Some(origin) = origin else {
+            // The nearest refusal that an earlier release can read.
+            let [theirs, ours] = [ours, theirs].map(|lineage| format!("cluster {lineage}"));
+            return Some(Reply::Refused(JoinRefused::Label { theirs, ours }));
+        };
+        if origin.kind == JoinKind::Explicit {
+            if origin.has_servers && !self.has_servers() {
+                self.change_cluster(now, theirs);
+                return None;
+            }
+            if sync.sender().is_some_and(Card::has_log) {
+                self.link(now, theirs, sync);
+                return Some(Reply::State(self.state(now)));
+            }
+        }
+        // The joiner must not leave its cluster for one that would refuse its name.
+        let is_name_taken = folded(name) == folded(&self.card.name)
+            || self.table.named(name).any(|holder| holder.is_live() && holder.who.address != sync.from.address);
+        let servers = self.servers().take(if is_name_taken { 0 } else { SERVERS_MAX }).collect();
+        Some(Reply::Refused(JoinRefused::Cluster { theirs: ours, servers }))
+    }
+
+    /// The cluster that a finished join leads to instead of this agent's own, and an address in it.
+    pub(super) fn next_cluster(&self, ticket: &Ticket) -> Option<(SocketAddr, Lineage)> {
+        if self.card.has_log() || ticket.kind == JoinKind::Remembered || ticket.found_servers {
+            return None;
+        }
+        let was_own = |address: &SocketAddr| {
+            let is_there = |member: &Member| member.address == *address && member.is_server();
+            self.cluster.remembered.contains(address) || self.table.members().any(is_there)
+        };
+        let is_foreign = |error: &JoinError| matches!(error, JoinError::Refused(JoinRefused::Cluster { .. }));
+        let may_return = ticket.failures.iter().any(|(to, error)| !is_foreign(error) && was_own(to));
+        ticket.failures.iter().find_map(|(to, error)| {
+            let JoinError::Refused(JoinRefused::Cluster { theirs, servers }) = error else { return None };
+            // During an outage, one reused address in the list is no reason to change.
+            let listed = servers.iter().filter(|server| ticket.failures.iter().any(|(to, _)| to == *server)).count();
+            let is_meant = !servers.is_empty() && (!may_return || 2 * listed > servers.len());
+            (is_meant && self.is_foreign(Some(*theirs))).then_some((*to, *theirs))
+        })
+    }
+}

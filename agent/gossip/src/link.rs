@@ -1,0 +1,79 @@
+//! An explicit join between two clusters. The two agents list each other's members, and share nothing else.
+
+use super::core::Gossip;
+use super::exchange::Errand;
+use super::lineage::Lineage;
+use super::member::{FOREIGN_TAG, Member, MemberStatus};
+use super::output::{JoinError, Output};
+use super::wire::{Ask, Reply, Sync};
+use lictor_base::time::Instant;
+use lictor_catalog::model::folded;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+const LINKS_MAX: usize = 8;
+
+/// What an agent of another cluster has last reported.
+#[derive(Debug)]
+pub(super) struct Link {
+    pub(super) lineage: Lineage,
+    /// That agent first.
+    pub(super) members: Vec<Member>,
+    updated: Instant,
+}
+
+impl Gossip {
+    /// The members of other clusters that this agent was joined with. None of them counts as a server.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn foreign_members(&self) -> Vec<Member> {
+        let all = self.links.values().flat_map(|link| &link.members);
+        let mut members: Vec<_> = all.filter(|member| self.table.shown(member.id).is_none()).cloned().collect();
+        members.sort_by_key(|member| member.id);
+        members.dedup_by_key(|member| member.id);
+        members
+    }
+
+    /// Creates or updates the link to the sender of a list.
+    pub(super) fn link(&mut self, now: Instant, lineage: Lineage, sync: &Sync) {
+        let members = sync.live().take(self.config.members_max).map(|(address, card)| {
+            let mut tags = Arc::clone(&card.tags);
+            Arc::make_mut(&mut tags).insert(FOREIGN_TAG.to_owned(), "1".to_owned());
+            Member { id: card.id, name: card.name.clone(), address, status: MemberStatus::Alive, tags }
+        });
+        self.links.insert(sync.from.address, Link { lineage, members: members.collect(), updated: now });
+        if self.links.len() > LINKS_MAX {
+            self.links.pop_first();
+        }
+        self.out.push(Output::Changed);
+    }
+
+    /// Ends the links to the cluster of this member. Returns whether there were any.
+    pub(super) fn unlink(&mut self, name: &str) -> bool {
+        let lists = |link: &Link| link.members.iter().any(|member| folded(&member.name) == folded(name));
+        let found = self.links.extract_if(.., |_, link| lists(link)).count() > 0;
+        self.out.extend(found.then_some(Output::Changed));
+        found
+    }
+
+    pub(super) fn poll_links(&mut self, now: Instant) {
+        for to in self.links.keys().copied().collect::<Vec<_>>() {
+            self.dial(now, to, Errand::Link(to), Ask::Link(self.me().address));
+        }
+    }
+
+    pub(super) fn link_answered(&mut self, now: Instant, to: SocketAddr, reply: Result<Reply, JoinError>) {
+        let Some(mut link) = self.links.remove(&to) else { return };
+        match reply {
+            Ok(Reply::State(sync)) => return self.link(now, link.lineage, &sync),
+            Err(JoinError::Dial(_)) if now.since(link.updated) < self.config.reconnect_timeout => {
+                link.members.truncate(1);
+                link.members.iter_mut().for_each(|member| member.status = MemberStatus::Dead);
+                self.links.insert(to, link);
+            }
+            // The other agent has ended it.
+            _ => {}
+        }
+        self.out.push(Output::Changed);
+    }
+}

@@ -1,0 +1,79 @@
+//! The agent's own address: waits for it at the start, and notices its loss.
+
+use super::mdns::Neighbours;
+use super::{dial, join};
+use crate::os::clock;
+use crate::reload::Configured;
+use crate::storage::peers::Peers;
+use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_config::Resolved;
+use lictor_config::facts::Facts;
+use std::io::ErrorKind;
+use std::net::{IpAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the members are looked up, and the wait is logged.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Returns the configuration once its advertised address is one that the other members can reach.
+pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn Configured) -> Result<Resolved, String> {
+    let mut rejected = None;
+    loop {
+        let address = config.addresses.advertise;
+        let is_doubtful = config.addresses.bind.is_unspecified() && (address.is_loopback() || address.is_ipv6());
+        let Some(current) = is_doubtful.then(|| sources.detect_address()).flatten() else { return Ok(config) };
+        config = current?;
+        let address = config.addresses.advertise;
+        if rejected.is_none_or(|(last, at)| last != address || clock::now().since(at) >= LOOKUP_INTERVAL) {
+            if is_usable(&config).await {
+                return Ok(config);
+            }
+            tracing::warn!(
+                "waiting for a network address: this agent joins other machines, which cannot reach it at {address}; \
+                 to start at once, set bind_addr or advertise_addr"
+            );
+            rejected = Some((address, clock::now()));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn is_usable(config: &Resolved) -> bool {
+    let (address, mut names) = (config.addresses.advertise, config.join.names());
+    names.extend(config.auto_config.introduction.iter().flat_map(|introduction| introduction.servers.clone()));
+    let members = if names.is_empty() {
+        Ok(config.data_dir.as_deref().map(Peers::read).unwrap_or_default().addresses)
+    } else {
+        let facts = Arc::new(Facts::new(Uuid::nil(), config.clone()));
+        join::resolve_configured(&names, &facts, &Neighbours::default()).await
+    };
+    let Ok(members) = members else { return !address.is_loopback() };
+    if address.is_loopback() {
+        return members.iter().all(|member| member.ip().is_loopback() || member.ip().is_unspecified());
+    }
+    // A router may assign the IPv6 address long before DHCP assigns the one that is needed.
+    address.is_ipv4()
+        || members.is_empty()
+        || members.iter().any(|member| member.is_ipv6() || dial::udp(*member).is_ok())
+}
+
+/// The agent's addresses that the machine has now. One behind NAT is not among them.
+pub(crate) fn own(config: &Resolved) -> Vec<IpAddr> {
+    let mut own = vec![config.addresses.advertise, config.addresses.bind];
+    own.retain(|address| !address.is_unspecified() && !address.is_loopback() && !is_missing(*address));
+    own.dedup();
+    own
+}
+
+/// The condition of a machine that has lost one of these.
+pub(crate) fn lost(own: &[IpAddr]) -> Option<Condition> {
+    let address = own.iter().find(|address| is_missing(**address))?;
+    Some(Condition::new(ConditionKind::AddressLost, format!("this machine no longer has the address {address}")))
+}
+
+fn is_missing(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}

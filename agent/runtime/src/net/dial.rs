@@ -1,0 +1,114 @@
+//! Outgoing connections. The addresses of a host are tried as in RFC 8305: an attempt that hangs delays the next only briefly.
+
+use super::lookup::lookup;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+use tokio::net::{TcpSocket, TcpStream};
+
+/// RFC 8305, section 5.
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
+/// Connects to a host name or an IP address. The caller sets the timeout.
+///
+/// # Errors
+/// That of the look-up, or of the last attempt.
+pub async fn host(host: &str, port: u16) -> io::Result<TcpStream> {
+    any(&lookup(host, port, Duration::MAX).await?).await
+}
+
+pub(crate) async fn any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    match addresses {
+        [only] => TcpStream::connect(only).await,
+        _ => Box::pin(race(interleaved(addresses), TcpStream::connect)).await,
+    }
+}
+
+/// Connects to another agent: from `source` if that works, else from the address that the system chooses.
+pub(crate) async fn member(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
+    let source = source.filter(|source| !source.is_unspecified() && source.is_ipv4() == to.is_ipv4());
+    let connect = |source: Option<IpAddr>| async move {
+        let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        // Small messages must not wait for each other.
+        socket.set_nodelay(true)?;
+        source.map_or(Ok(()), |source| socket.bind((source, 0).into()))?;
+        socket.connect(to).await
+    };
+    let has_other_route =
+        source.is_some() && udp(to).and_then(|route| route.local_addr()).is_ok_and(|own| Some(own.ip()) != source);
+    if has_other_route { race(vec![source, None], connect).await } else { connect(source).await }
+}
+
+/// A connected socket that does not block. Fails if there is no route.
+pub(crate) fn udp(to: SocketAddr) -> io::Result<UdpSocket> {
+    let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0))?;
+    socket.set_nonblocking(true)?;
+    socket.connect(to)?;
+    Ok(socket)
+}
+
+/// Alternates the families, starting with the one that the resolver prefers.
+fn interleaved(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
+    let (first, second): (Vec<_>, Vec<_>) =
+        addresses.iter().copied().partition(|address| address.is_ipv4() == addresses[0].is_ipv4());
+    (0..addresses.len()).flat_map(|at| [first.get(at), second.get(at)]).flatten().copied().collect()
+}
+
+/// The first success. Each attempt starts when another has failed, or after [`ATTEMPT_DELAY`].
+async fn race<C, T, F: Future<Output = io::Result<T>>>(candidates: Vec<C>, attempt: impl Fn(C) -> F) -> io::Result<T> {
+    let (mut waiting, mut running) = (candidates.into_iter(), FuturesUnordered::new());
+    let mut error = None;
+    loop {
+        running.extend(waiting.next().map(&attempt));
+        tokio::select! {
+            biased;
+            result = running.next() => match result {
+                Some(Ok(connection)) => return Ok(connection),
+                Some(Err(failure)) => error = Some(failure),
+                None => return Err(error.unwrap_or_else(|| io::Error::other("no address found for the host"))),
+            },
+            () = tokio::time::sleep(ATTEMPT_DELAY), if waiting.len() > 0 => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn families_alternate() {
+        let [a, b, c, d] =
+            ["[::1]:1", "[::2]:1", "[::3]:1", "10.0.0.1:1"].map(|text| text.parse().expect("an address"));
+        assert_eq!(interleaved(&[a, b, c, d]), [a, d, b, c]);
+    }
+
+    #[tokio::test]
+    async fn a_silent_address_is_passed_over_and_a_slow_one_awaited() {
+        let attempt = |kind| async move {
+            match kind {
+                "silent" => std::future::pending().await,
+                "slow" => tokio::time::sleep(2 * ATTEMPT_DELAY).await,
+                "closed" => return Err(io::ErrorKind::ConnectionRefused.into()),
+                _ => {}
+            }
+            Ok(kind)
+        };
+        assert_eq!(race(vec!["silent", "closed", "open"], attempt).await.expect("the last"), "open");
+        assert_eq!(race(vec!["slow", "closed"], attempt).await.expect("the first"), "slow");
+        assert_eq!(race(vec!["closed"; 2], attempt).await.expect_err("none").kind(), io::ErrorKind::ConnectionRefused);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn connections_come_from_the_source_where_that_works() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        for (source, used) in [("127.0.0.9", "127.0.0.9"), ("::1", "127.0.0.1"), ("203.0.113.77", "127.0.0.1")] {
+            let stream = member(source.parse().ok(), listener.local_addr().expect("bound")).await.expect("connects");
+            assert_eq!(stream.local_addr().expect("bound").ip().to_string(), used);
+        }
+    }
+}

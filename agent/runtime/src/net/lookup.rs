@@ -1,0 +1,164 @@
+//! Resolves host names by the system's resolver, so that one that hangs delays no other.
+//!
+//! A look-up blocks a thread, and cannot be cancelled. So callers share the one that runs for their name, and names that
+//! were slow the last time have their own limit.
+
+use crate::os::clock;
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+/// Maximum number of threads for slow names, and for the others.
+const SLOW_THREADS: usize = 64;
+const THREADS: usize = 256;
+const SLOW: Duration = Duration::from_secs(1);
+const SLOW_NAMES_MAX: usize = 16_384;
+
+static SYSTEM: LazyLock<Arc<Resolver>> =
+    LazyLock::new(|| Resolver::new(|name| Ok((name, 0).to_socket_addrs()?.collect())));
+
+type Addresses = io::Result<Vec<SocketAddr>>;
+type Lookup = watch::Receiver<Option<Addresses>>;
+
+/// The addresses of a host; an empty one is this machine. Fails with `EAGAIN` if other names hold all threads for `wait`.
+pub(crate) async fn lookup(host: &str, port: u16, wait: Duration) -> Addresses {
+    if let Ok(ip) = if host.is_empty() { "127.0.0.1" } else { host }.parse() {
+        return Ok(vec![SocketAddr::new(ip, port)]);
+    }
+    let mut found = Box::pin(SYSTEM.resolve(host, wait)).await?;
+    found.iter_mut().for_each(|address| address.set_port(port));
+    Ok(found)
+}
+
+/// As [`lookup`], for `host:port`.
+pub(crate) async fn lookup_address(address: &str, wait: Duration) -> Addresses {
+    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "the address is not of the form host:port");
+    let (host, port) = lictor_config::dial::host_and_port(address).ok_or_else(invalid)?;
+    lookup(host, port, wait).await
+}
+
+/// [`lookup`] for reqwest.
+pub(crate) struct ReqwestResolver(pub(crate) Duration);
+
+impl reqwest::dns::Resolve for ReqwestResolver {
+    fn resolve(&self, name: reqwest::dns::Name) -> reqwest::dns::Resolving {
+        let wait = self.0;
+        Box::pin(async move { Ok(Box::new(lookup(name.as_str(), 0, wait).await?.into_iter()) as _) })
+    }
+}
+
+struct Resolver {
+    system: fn(&str) -> Addresses,
+    names: Mutex<Names>,
+    threads: Arc<Semaphore>,
+    slow_threads: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+struct Names {
+    running: HashMap<String, Lookup>,
+    slow: HashSet<String>,
+}
+
+impl Resolver {
+    fn new(system: fn(&str) -> Addresses) -> Arc<Self> {
+        let [threads, slow_threads] = [THREADS, SLOW_THREADS].map(|count| Arc::new(Semaphore::new(count)));
+        Arc::new(Self { system, names: Mutex::default(), threads, slow_threads })
+    }
+
+    fn names(&self) -> MutexGuard<'_, Names> {
+        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn resolve(self: &Arc<Self>, name: &str, wait: Duration) -> Addresses {
+        let running = self.names().running.get(name).cloned();
+        let mut lookup = match running {
+            Some(lookup) => lookup,
+            None => self.start(name, self.permit(name, wait).await?)?,
+        };
+        let _ = lookup.changed().await;
+        match &*lookup.borrow() {
+            Some(Ok(found)) => Ok(found.clone()),
+            Some(Err(error)) => Err(error
+                .raw_os_error()
+                .map_or_else(|| io::Error::other(error.to_string()), io::Error::from_raw_os_error)),
+            None => Err(io::ErrorKind::Interrupted.into()),
+        }
+    }
+
+    async fn permit(&self, name: &str, wait: Duration) -> io::Result<Option<OwnedSemaphorePermit>> {
+        if name == "localhost" {
+            return Ok(None);
+        }
+        if self.names().slow.contains(name) {
+            // The caller times out, as it would in the look-up.
+            return Ok(Arc::clone(&self.slow_threads).acquire_owned().await.ok());
+        }
+        let permit = tokio::time::timeout(wait, Arc::clone(&self.threads).acquire_owned()).await;
+        permit.map(Result::ok).map_err(|_late| nix::errno::Errno::EAGAIN.into())
+    }
+
+    fn start(self: &Arc<Self>, name: &str, permit: Option<OwnedSemaphorePermit>) -> io::Result<Lookup> {
+        let mut names = self.names();
+        if let Some(lookup) = names.running.get(name) {
+            return Ok(lookup.clone());
+        }
+        let ((sender, lookup), resolver, host) = (watch::channel(None), Arc::clone(self), name.to_owned());
+        std::thread::Builder::new().name("lookup".to_owned()).spawn(move || {
+            let (_permit, start) = (permit, clock::now());
+            let result = (resolver.system)(&host);
+            resolver.names().finish(host, clock::now().since(start));
+            sender.send_replace(Some(result));
+        })?;
+        names.running.insert(name.to_owned(), lookup.clone());
+        Ok(lookup)
+    }
+}
+
+impl Names {
+    fn finish(&mut self, name: String, took: Duration) {
+        self.running.remove(&name);
+        self.slow.remove(&name);
+        if self.slow.len() >= SLOW_NAMES_MAX {
+            self.slow.clear();
+        }
+        self.slow.extend((took >= SLOW).then_some(name));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use std::sync::OnceLock;
+
+    #[tokio::test]
+    async fn names_that_hang_delay_no_other() {
+        static RELEASE: OnceLock<()> = OnceLock::new();
+        let resolver = Resolver::new(|name| {
+            if name.starts_with("hangs") {
+                RELEASE.wait();
+            }
+            Ok(Vec::new())
+        });
+        let wait = Duration::from_millis(10);
+        let abandon =
+            |name: &str| assert!(tokio::task::unconstrained(resolver.resolve(name, wait)).now_or_never().is_none());
+        for number in 0..2 * THREADS {
+            abandon("hangs");
+            resolver.names().finish(format!("hangs-again-{number}"), SLOW);
+            abandon(&format!("hangs-again-{number}"));
+        }
+        assert_eq!(resolver.names().running.len(), 1 + SLOW_THREADS);
+        resolver.resolve("web", wait).await.expect("a thread is free");
+
+        let _all = resolver.threads.acquire_many(THREADS as u32 - 1).await;
+        let error = resolver.resolve("web", wait).await.expect_err("no thread is free");
+        assert!(crate::os::lack::of(&error).is_some(), "{error}");
+        resolver.resolve("localhost", wait).await.expect("it needs no permit");
+        RELEASE.get_or_init(|| ());
+    }
+}

@@ -1,0 +1,59 @@
+//! Connections that can all be ended at once, with the requests that wait on them.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Weak;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// Fails once `permit` is gone. On an idle connection, the next keep-alive ping notices that.
+pub(super) struct RevocableStream<S> {
+    pub(super) stream: S,
+    pub(super) permit: Weak<()>,
+}
+
+impl<S: Unpin> RevocableStream<S> {
+    fn stream(&mut self) -> io::Result<Pin<&mut S>> {
+        if self.permit.strong_count() == 0 {
+            Err(io::ErrorKind::ConnectionAborted.into())
+        } else {
+            Ok(Pin::new(&mut self.stream))
+        }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for RevocableStream<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.stream()?.poll_read(context, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for RevocableStream<S> {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.stream()?.poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.stream()?.poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream()?.poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream()?.poll_shutdown(context)
+    }
+}

@@ -1,0 +1,319 @@
+//! Two clusters on one network, with reused addresses and names, late links, and servers that move.
+//!
+//! Two invariants hold. No agent answers from, or writes to, a cluster that it was not told to join. And within two retry
+//! intervals of `retry_join` leading to its servers, every agent is back. `.ci/networks` runs more seeds.
+
+use crate::{Ended, Mode, SECOND, Setup, World, dns};
+use lictor_api::call::Method;
+use lictor_catalog::model::{ConditionKind, SERF_HEALTH};
+use lictor_catalog::{Status, Store};
+use lictor_consensus::Algorithm;
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex};
+
+/// The default of `retry_interval`.
+const INTERVAL: u64 = 30 * SECOND;
+const NAMES: [&str; 2] = ["production", "staging"];
+type Fault = fn(&mut Network);
+const FAULTS: [(&str, Fault); 8] = [
+    ("a client agent moves", Network::move_client),
+    ("a name and address are reused", Network::reuse_machine),
+    ("two machines swap addresses", Network::swap_machines),
+    ("all servers swap addresses", Network::swap_servers),
+    ("the servers move", Network::move_servers),
+    ("the switch starts late", Network::delay_switch),
+    ("two clusters are joined", Network::join_clusters),
+    ("an address is reused in an outage", Network::reuse_in_outage),
+];
+
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
+}
+
+struct Network {
+    world: World,
+    /// The cluster that each machine is told to join.
+    homes: Vec<usize>,
+    /// A moved machine, until it has reached its new cluster.
+    moving: Option<usize>,
+    /// Reads with the cluster that must answer them.
+    reads: Vec<(usize, usize)>,
+    /// The same for DNS, with the ports found.
+    lookups: Arc<Mutex<Vec<(usize, u16)>>>,
+    context: String,
+}
+
+impl Network {
+    fn new(algorithm: Algorithm, seed: u64, clusters: usize, clients: usize) -> Self {
+        let mut world =
+            World::new(Setup { hash_every: u64::MAX, ..Setup::new(algorithm, seed, 3 * clusters, clients) });
+        world.nodes.iter_mut().for_each(|node| (node.expect, node.varies_dns) = (node.expect.min(3), false));
+        let (homes, context) =
+            ((0..world.nodes.len()).map(|node| node % clusters).collect(), format!("{algorithm}, seed {seed}"));
+        let mut network = Self { world, homes, moving: None, reads: Vec::new(), lookups: Arc::default(), context };
+        network.update_names();
+        network.start_all();
+        network.settle();
+        network
+    }
+
+    fn machines(&self, cluster: usize) -> Vec<usize> {
+        (0..self.homes.len()).filter(|node| self.homes[*node] == cluster).collect()
+    }
+
+    fn servers(&self, cluster: usize) -> Vec<usize> {
+        self.machines(cluster).into_iter().filter(|node| self.world.nodes[*node].server).collect()
+    }
+
+    fn store(&self, cluster: usize) -> Option<&Store> {
+        let mut views = self.servers(cluster).into_iter().filter_map(|node| Some(&self.world.process(node)?.view));
+        views.find(|view| view.leading).map(|view| &view.store)
+    }
+
+    fn below(&mut self, count: usize) -> usize {
+        self.world.rng.below(count as u64) as usize
+    }
+
+    fn any(&mut self, nodes: &[usize]) -> usize {
+        nodes[self.below(nodes.len())]
+    }
+
+    fn update_names(&mut self) {
+        for (cluster, name) in NAMES.into_iter().enumerate() {
+            let addresses =
+                self.servers(cluster).into_iter().map(|node| self.world.nodes[node].gossip_address()).collect();
+            self.world.hosts.insert(name.to_owned(), addresses);
+        }
+    }
+
+    fn start(&mut self, node: usize) {
+        self.world.nodes[node].retry_join = Some(vec![NAMES[self.homes[node]].to_owned()]);
+        self.world.start(node);
+    }
+
+    fn start_all(&mut self) {
+        (0..self.homes.len()).for_each(|node| self.start(node));
+    }
+
+    fn look_up(&mut self, node: usize) {
+        let (lookups, home) = (Arc::clone(&self.lookups), self.homes[node]);
+        self.world.spawn_own(node, async move |desk| {
+            let found = dns::look_up(desk, "db").await.into_iter().flatten();
+            lookups.lock().unwrap().extend(found.map(|(_, port)| (home, port)));
+        });
+    }
+
+    /// Runs a few requests, and checks the first invariant.
+    fn step(&mut self) {
+        let node = self.below(self.homes.len());
+        if self.moving != Some(node) {
+            self.reads.push((self.world.get(node, "owner", Mode::Stale), self.homes[node]));
+            self.world.put(node, NAMES[self.homes[node]], "");
+            self.look_up(node);
+        }
+        self.world.run(SECOND / 4);
+        let Self { world, context, .. } = &*self;
+        for (read, home) in &self.reads {
+            if let Some((_, Ended::Found { value: Some(owner), .. })) = &world.history[*read].ended {
+                assert_eq!(
+                    owner, NAMES[*home],
+                    "{context}: a read at {} is from another cluster",
+                    world.history[*read].node
+                );
+            }
+        }
+        for (home, port) in self.lookups.lock().unwrap().drain(..) {
+            assert_eq!(usize::from(port), 1 + home, "{context}: a DNS answer is from another cluster");
+        }
+        for cluster in 0..NAMES.len() {
+            let foreign = self.store(cluster).and_then(|store| store.key(NAMES[1 - cluster]));
+            assert!(foreign.is_none(), "{context}: a write went to another cluster");
+        }
+        self.reads.retain(|(read, _)| self.world.history[*read].ended.is_none());
+    }
+
+    fn run_up_to(&mut self, seconds: usize) {
+        (0..self.below(4 * seconds)).for_each(|_| self.step());
+    }
+
+    /// A machine that lists other live servers than its own, or is not healthy in exactly its own catalog.
+    fn absent(&self) -> Option<usize> {
+        (0..self.homes.len()).find(|node| {
+            let (home, id) = (self.homes[*node], self.world.nodes[*node].id);
+            let members = self.world.process(*node).into_iter().flat_map(|process| process.local.members.iter());
+            let listed: BTreeSet<_> =
+                members.filter(|one| one.is_live() && one.is_server()).map(|one| one.address).collect();
+            let health = |store: &Store| Some(store.check(&store.node_by_id(id)?.name, SERF_HEALTH)?.status);
+            let passes = |cluster| self.store(cluster).and_then(health) == Some(Status::Passing);
+            listed != self.world.hosts[NAMES[home]].iter().copied().collect() || !passes(home) || passes(1 - home)
+        })
+    }
+
+    /// Checks the second invariant.
+    fn settle(&mut self) {
+        let deadline = self.world.now + 2 * INTERVAL;
+        while let Some(node) = self.absent() {
+            let members = self.world.process(node).into_iter().flat_map(|process| process.local.members.iter());
+            let members: Vec<_> = members.map(|member| (&member.name, member.address, member.status)).collect();
+            assert!(self.world.now < deadline, "{}: {node} is not back, and lists {members:?}", self.context);
+            self.step();
+        }
+        self.moving = None;
+        for cluster in self.homes.iter().copied().collect::<BTreeSet<_>>() {
+            let db = json!({"Node": "db", "Address": "10.9.9.9", "Service": {"Service": "db", "Port": 1 + cluster}});
+            self.world.call(cluster, Method::Put, "/v1/catalog/register", &db.to_string());
+            self.world.put(cluster, "owner", NAMES[cluster]);
+        }
+        (0..40).for_each(|_| self.step());
+    }
+
+    /// Starts a machine in the other cluster, perhaps while it reaches only its old one.
+    fn start_in_other_cluster(&mut self, node: usize) {
+        self.run_up_to(20);
+        self.homes[node] = 1 - self.homes[node];
+        if self.below(2) == 0 {
+            let others = self.machines(self.homes[node]);
+            self.world.net.partition(&[&[node], &others]);
+        }
+        self.start(node);
+        self.run_up_to(60);
+    }
+
+    fn move_client(&mut self) {
+        let client = 6 + self.below(self.homes.len() - 6);
+        if self.below(2) == 0 {
+            self.world.terminate(client);
+            self.world.run(3 * SECOND);
+        }
+        self.world.crash(client, false);
+        self.moving = Some(client);
+        self.start_in_other_cluster(client);
+    }
+
+    fn reuse_machine(&mut self) {
+        let client = 6 + self.below(self.homes.len() - 6);
+        self.world.crash(client, true);
+        self.world.wipe(client);
+        self.start_in_other_cluster(client);
+    }
+
+    fn swap(&mut self, one: usize, other: usize) {
+        for (node, ip) in [(one, self.world.nodes[other].ip), (other, self.world.nodes[one].ip)] {
+            self.world.crash(node, false);
+            self.world.move_to(node, ip);
+        }
+    }
+
+    fn swap_machines(&mut self) {
+        let [one, other] = [0, 1].map(|cluster| self.any(&self.machines(cluster)));
+        self.swap(one, other);
+        self.start_all();
+        self.run_up_to(40);
+    }
+
+    fn swap_servers(&mut self) {
+        self.servers(0).into_iter().zip(self.servers(1)).for_each(|(one, other)| self.swap(one, other));
+        self.update_names();
+        self.run_up_to(10);
+    }
+
+    /// With their data or without, and to new addresses or not. They remember no member.
+    fn move_servers(&mut self) {
+        let (cluster, variant) = (self.below(2), self.below(3));
+        for server in self.servers(cluster) {
+            self.world.crash(server, true);
+            self.world.nodes[server].peers.clear();
+            if variant != 0 {
+                self.world.wipe(server);
+            }
+            if variant != 1 {
+                self.world.move_to(server, Ipv4Addr::new(10, 1, 0, server as u8).into());
+            }
+        }
+        self.run_up_to(90);
+    }
+
+    fn delay_switch(&mut self) {
+        let all: Vec<_> = (0..self.homes.len()).collect();
+        all.iter().for_each(|node| self.world.crash(*node, true));
+        self.world.net.partition(&[&all, &all]);
+        self.start_all();
+        self.run_up_to(120);
+    }
+
+    fn join_clusters(&mut self) {
+        let ends = [self.any(&self.servers(0)), self.any(&self.machines(1))];
+        let order = |network: &mut Self, node, path: String, is_linked| {
+            let reply = network.world.answer(node, Method::Put, &path, "", 10 * SECOND).expect("a response");
+            assert_eq!(reply.status, 200, "{}: {path}", network.context);
+            (0..40).for_each(|_| network.step());
+            for end in ends {
+                let (process, now) =
+                    (network.world.process(end).unwrap(), network.world.nodes[end].local_now(network.world.now));
+                let is_reported = process
+                    .desk
+                    .state
+                    .conditions()
+                    .active(now)
+                    .iter()
+                    .any(|one| one.kind == ConditionKind::OtherCluster);
+                let is_listed = process.local.members.iter().any(|member| member.is_foreign());
+                assert_eq!((is_reported, is_listed), (is_linked, is_linked), "{}: {path}", network.context);
+            }
+        };
+        order(self, ends[0], format!("/v1/agent/join/{}", self.world.nodes[ends[1]].gossip_address()), true);
+        order(self, ends[1], format!("/v1/agent/force-leave/{}", self.world.nodes[ends[0]].name), false);
+    }
+
+    /// `retry_join` leads to one machine of the other cluster, and to nothing else.
+    fn reuse_in_outage(&mut self) {
+        let [server, other] = [self.any(&self.servers(0)), self.any(&self.machines(1))];
+        self.servers(0).into_iter().for_each(|server| self.world.crash(server, true));
+        self.swap(server, other);
+        self.start(other);
+        self.run_up_to(90);
+    }
+}
+
+#[test]
+fn two_clusters_stay_apart_and_every_agent_returns() {
+    let first = setting("LICTOR_SEED", 1);
+    for seed in first..first + setting("LICTOR_SEEDS", 2) {
+        for algorithm in [Algorithm::Raft, Algorithm::Paxos] {
+            let (mut network, mut faults) = (Network::new(algorithm, seed, 2, 6), FAULTS);
+            network.world.rng.shuffle(&mut faults);
+            for (name, fault) in faults {
+                network.context = format!("{algorithm}, seed {seed}, {name}");
+                fault(&mut network);
+                network.world.net.heal();
+                network.update_names();
+                network.start_all();
+                network.settle();
+            }
+        }
+    }
+}
+
+#[test]
+fn without_servers_dns_answers_and_agents_try_once_in_each_interval() {
+    let clients = setting("LICTOR_AGENTS", 20) as usize;
+    let mut network = Network::new(Algorithm::Raft, 1, 1, clients);
+    let answers = |network: &mut Network| {
+        (3..3 + clients).for_each(|client| network.look_up(client));
+        network.world.run(5 * SECOND);
+        network.lookups.lock().unwrap().drain(..).count()
+    };
+    assert_eq!(answers(&mut network), clients);
+    (0..3).for_each(|server| network.world.crash(server, true));
+    // Small clusters start with shorter delays.
+    let start = network.world.now + if clients < 300 { 2 * INTERVAL } else { 0 };
+    network.world.run_to(start + 4 * INTERVAL);
+    assert_eq!(answers(&mut network), clients);
+    for node in &network.world.nodes[3..] {
+        let rounds: Vec<_> =
+            node.join_rounds.iter().filter(|at| **at > start).map(|at| node.local_now(*at).0).collect();
+        assert!(rounds.len() >= 2 && rounds.windows(2).all(|pair| pair[1] - pair[0] >= INTERVAL), "{rounds:?}");
+    }
+}
