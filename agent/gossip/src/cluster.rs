@@ -74,10 +74,12 @@ impl Gossip {
     }
 
     /// Why an agent that has no cluster does not take that of a request.
-    pub(super) fn declines(&self, origin: Origin) -> Option<JoinRefused> {
+    pub(super) fn declines(&self, sync: &Sync, origin: Origin) -> Option<JoinRefused> {
         let awaits_join = self.cluster.awaits_join && origin.kind != JoinKind::Explicit;
         // A new server would bootstrap among the client agents of another cluster.
-        let lacks_servers = is_server(&self.card.tags) && !origin.has_servers;
+        let lacks_servers = is_server(&self.card.tags)
+            && !origin.has_servers
+            && !sync.sender().is_some_and(|card| is_server(&card.tags));
         let is_new = self.cluster.lineage.is_none() && origin.lineage.is_some();
         (is_new && (awaits_join || lacks_servers)).then_some(JoinRefused::NoCluster)
     }
@@ -86,7 +88,7 @@ impl Gossip {
     pub(super) fn accepts_sync(&self, sync: &Sync, origin: Option<Origin>) -> bool {
         let is_known = self.table.get(sync.from.id).is_some();
         !self.is_foreign(self.lineage_of(sync))
-            && (is_known || origin.and_then(|origin| self.declines(origin)).is_none())
+            && (is_known || origin.and_then(|origin| self.declines(sync, origin)).is_none())
     }
 
     /// Whether a packet for this agent's node ID may be read.
@@ -96,7 +98,11 @@ impl Gossip {
             self.send_card(sender.address);
             return false;
         }
-        self.cluster.lineage.is_some() || !self.cluster.awaits_join || !self.table.entries.is_empty()
+        match self.cluster.lineage {
+            // An earlier release names no cluster, so a member must have introduced it.
+            Some(_) => theirs.is_some() || self.table.get(sender.id).is_some() || sender.id == self.card.id,
+            None => !self.cluster.awaits_join || !self.table.entries.is_empty(),
+        }
     }
 
     /// Tells an agent of another cluster, which still lists this one, where it belongs.

@@ -300,8 +300,11 @@ impl Gossip {
     }
 
     fn synced(&mut self, now: Instant, with: SocketAddr, again: bool, sync: Sync) {
-        if self.foreign(&sync).is_some() || self.is_foreign(self.lineage_of(&sync)) {
+        if self.foreign(&sync).is_some() {
             return;
+        }
+        if self.is_foreign(self.lineage_of(&sync)) {
+            return sync.sender().into_iter().for_each(|card| self.take_card(now, card, true));
         }
         let before = self.me();
         let target = sync.from.id;

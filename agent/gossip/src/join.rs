@@ -113,7 +113,7 @@ impl Gossip {
                 self.out.push(Output::Clone { id, holder, joiner });
                 JoinError::Refused(JoinRefused::Clone { id, holder, joiner })
             }
-            Ok(Reply::Refused(reason @ JoinRefused::Name { .. })) => {
+            Ok(Reply::Refused(reason @ JoinRefused::Name { .. })) if self.kind_of(ticket) != JoinKind::Remembered => {
                 self.symptoms.join_failed(to, reason.clone().into());
                 let Some(open) = self.tickets.get_mut(&ticket) else { return };
                 if !open.told.contains(&to) {

@@ -403,13 +403,7 @@ impl World {
     }
 
     fn publish_local(&mut self, node: usize, local: Arc<LocalView>) {
-        let me = self.nodes[node].id;
-        let living = local
-            .members
-            .iter()
-            .filter(|member| member.id != me && member.status == MemberStatus::Alive && !member.is_foreign());
-        let mut peers: Vec<SocketAddr> = living.map(|member| member.address).collect();
-        peers.sort_unstable();
+        let mut peers = join::peers(&local.members, self.nodes[node].id);
         peers.truncate(PEERS_MAX);
         if !peers.is_empty() {
             self.nodes[node].peers = peers;

@@ -273,6 +273,12 @@ impl Network {
         self.servers(0).into_iter().for_each(|server| self.world.crash(server, true));
         self.swap(server, other);
         self.start(other);
+        self.run_up_to(40);
+        let restarted = self.any(&self.machines(0));
+        if !self.world.nodes[restarted].server {
+            self.world.crash(restarted, false);
+            self.start(restarted);
+        }
         self.run_up_to(90);
     }
 }

@@ -8,7 +8,7 @@ use lictor_base::redact;
 use lictor_config::WanConfig;
 use lictor_core::act::Act;
 use lictor_core::effect::Answer;
-use lictor_gossip::{Lineage, Member};
+use lictor_gossip::{Lineage, Member, MemberStatus};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -33,8 +33,8 @@ const REMEMBERED_ATTEMPTS: u32 = 8;
 
 /// A gossip pool to stay in.
 trait Pool: Sync {
-    /// What the log calls an attempt.
-    const ATTEMPT: &str;
+    /// Of its log lines.
+    const PREFIX: &str;
 
     fn needs_attempt(&self) -> bool;
 
@@ -56,7 +56,7 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
                 {
                     return problem;
                 }
-                tracing::warn!(target: LOG, "{} failed, trying again in {delay:?}: {problem}", P::ATTEMPT);
+                tracing::warn!(target: LOG, "{}join failed, trying again in {delay:?}: {problem}", P::PREFIX);
             }
             unless(until(host, interval, || !pool.needs_attempt()), sleep(host, next.since(host.now()))).await;
             delay = (delay * 2).min(interval);
@@ -186,7 +186,7 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
 }
 
 impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
-    const ATTEMPT: &'static str = "join";
+    const PREFIX: &'static str = "";
 
     fn needs_attempt(&self) -> bool {
         let has_left = |member: &Member| member.id == self.host.facts().node_id && !member.is_live();
@@ -228,7 +228,9 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
         }
         match result.transpose()? {
             None => return Ok(()),
-            Some(0) if !has_servers => return Err("no member but this agent itself was reached".to_owned()),
+            Some(0) if !has_servers || host.cluster().is_none() => {
+                return Err("no member but this agent itself was reached".to_owned());
+            }
             Some(count @ 1..) if !self.is_confirmed || (has_servers && !had_servers) => {
                 log_success("cluster", count, &self.names)
             }
@@ -253,7 +255,7 @@ struct Wan<'a, H> {
 }
 
 impl<H: Host> Pool for Wan<'_, H> {
-    const ATTEMPT: &'static str = "WAN join";
+    const PREFIX: &'static str = "WAN ";
 
     fn needs_attempt(&self) -> bool {
         let view = wan::federation(self.host).map(|federation| federation.status(self.host.now()).view);
@@ -272,6 +274,18 @@ impl<H: Host> Pool for Wan<'_, H> {
         }
         Ok(())
     }
+}
+
+/// The addresses to remember for the next start: the servers, also failed ones, and then the other live members.
+pub fn peers(members: &[Member], me: uuid::Uuid) -> Vec<SocketAddr> {
+    let is_peer = |member: &&Member| member.is_live() || (member.status == MemberStatus::Dead && member.is_server());
+    let mut peers: Vec<_> =
+        members.iter().filter(|member| member.id != me && !member.is_foreign()).filter(is_peer).collect();
+    if !peers.iter().any(|member| member.is_live()) {
+        return Vec::new();
+    }
+    peers.sort_by_cached_key(|member| (!member.is_server(), member.address));
+    peers.iter().map(|member| member.address).collect()
 }
 
 /// Notes the agent's cluster, and drops what it has cached from another. Returns whether it had another one.

@@ -25,7 +25,10 @@ impl Gossip {
         let Some(ours) = self.cluster.lineage else {
             let origin = origin?;
             let is_unasked = origin.kind == JoinKind::Remembered;
-            return self.declines(origin).or_else(|| is_unasked.then_some(JoinRefused::NoCluster)).map(Reply::Refused);
+            return self
+                .declines(sync, origin)
+                .or_else(|| is_unasked.then_some(JoinRefused::NoCluster))
+                .map(Reply::Refused);
         };
         if ours == theirs {
             return None;
@@ -62,12 +65,13 @@ impl Gossip {
             self.cluster.remembered.contains(address) || self.table.members().any(is_there)
         };
         let is_foreign = |error: &JoinError| matches!(error, JoinError::Refused(JoinRefused::Cluster { .. }));
-        let may_return = ticket.failures.iter().any(|(to, error)| !is_foreign(error) && was_own(to));
+        let may_return = ticket.failures.iter().filter(|(to, error)| !is_foreign(error) && was_own(to)).count();
         ticket.failures.iter().find_map(|(to, error)| {
             let JoinError::Refused(JoinRefused::Cluster { theirs, servers }) = error else { return None };
             // During an outage, one reused address in the list is no reason to change.
             let listed = servers.iter().filter(|server| ticket.failures.iter().any(|(to, _)| to == *server)).count();
-            let is_meant = !servers.is_empty() && (!may_return || 2 * listed > servers.len());
+            let is_meant =
+                !servers.is_empty() && (may_return == 0 || (listed >= may_return && 2 * listed > servers.len()));
             (is_meant && self.is_foreign(Some(*theirs))).then_some((*to, *theirs))
         })
     }

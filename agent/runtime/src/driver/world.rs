@@ -211,13 +211,7 @@ impl World {
 
     /// Stores the addresses of the members, for the next start.
     fn keep_peers(&mut self, local: &LocalView) {
-        let me = self.handle.facts.node_id;
-        let others = local
-            .members
-            .iter()
-            .filter(|member| member.id != me && member.status == MemberStatus::Alive && !member.is_foreign());
-        let mut peers: Vec<SocketAddr> = others.map(|member| member.address).collect();
-        peers.sort_unstable();
+        let peers = join::peers(&local.members, self.handle.facts.node_id);
         if peers != self.peers && !peers.is_empty() {
             self.peers.clone_from(&peers);
             self.files.keep_cluster(Peers { lineage: self.dispatcher.state.servers().lineage(), addresses: peers });

@@ -20,7 +20,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Returns the configuration once its advertised address is one that the other members can reach.
 pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn Configured) -> Result<Resolved, String> {
-    let mut rejected = None;
+    let (start, mut rejected) = (clock::now(), None);
     loop {
         let address = config.addresses.advertise;
         let is_doubtful = config.addresses.bind.is_unspecified() && (address.is_loopback() || address.is_ipv6());
@@ -28,7 +28,9 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn Configured) -> 
         config = current?;
         let address = config.addresses.advertise;
         if rejected.is_none_or(|(last, at)| last != address || clock::now().since(at) >= LOOKUP_INTERVAL) {
-            if is_usable(&config).await {
+            // The name server may come with DHCP too.
+            let is_overdue = || address.is_ipv4() || clock::now().since(start) >= LOOKUP_INTERVAL;
+            if is_usable(&config).await.unwrap_or_else(|| !address.is_loopback() && is_overdue()) {
                 return Ok(config);
             }
             tracing::warn!(
@@ -41,23 +43,25 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn Configured) -> 
     }
 }
 
-async fn is_usable(config: &Resolved) -> bool {
+/// `None` if the members cannot be looked up.
+async fn is_usable(config: &Resolved) -> Option<bool> {
     let (address, mut names) = (config.addresses.advertise, config.join.names());
     names.extend(config.auto_config.introduction.iter().flat_map(|introduction| introduction.servers.clone()));
     let members = if names.is_empty() {
-        Ok(config.data_dir.as_deref().map(Peers::read).unwrap_or_default().addresses)
+        config.data_dir.as_deref().map(crate::storage::peers::addresses).unwrap_or_default()
     } else {
         let facts = Arc::new(Facts::new(Uuid::nil(), config.clone()));
-        join::resolve_configured(&names, &facts, &Neighbours::default()).await
+        join::resolve_configured(&names, &facts, &Neighbours::default()).await.ok()?
     };
-    let Ok(members) = members else { return !address.is_loopback() };
     if address.is_loopback() {
-        return members.iter().all(|member| member.ip().is_loopback() || member.ip().is_unspecified());
+        return Some(members.iter().all(|member| member.ip().is_loopback() || member.ip().is_unspecified()));
     }
     // A router may assign the IPv6 address long before DHCP assigns the one that is needed.
-    address.is_ipv4()
-        || members.is_empty()
-        || members.iter().any(|member| member.is_ipv6() || dial::udp(*member).is_ok())
+    Some(
+        address.is_ipv4()
+            || members.is_empty()
+            || members.iter().any(|member| member.is_ipv6() || dial::udp(*member).is_ok()),
+    )
 }
 
 /// The agent's addresses that the machine has now. One behind NAT is not among them.

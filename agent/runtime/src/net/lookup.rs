@@ -1,7 +1,7 @@
 //! Resolves host names by the system's resolver, so that one that hangs delays no other.
 //!
 //! A look-up blocks a thread, and cannot be cancelled. So callers share the one that runs for their name, and names that
-//! were slow the last time have their own limit.
+//! failed slowly the last time leave half of the threads to the others.
 
 use crate::os::clock;
 use std::collections::{HashMap, HashSet};
@@ -93,7 +93,7 @@ impl Resolver {
         if name == "localhost" {
             return Ok(None);
         }
-        if self.names().slow.contains(name) {
+        if self.threads.available_permits() <= THREADS / 2 && self.names().slow.contains(name) {
             // The caller times out, as it would in the look-up.
             return Ok(Arc::clone(&self.slow_threads).acquire_owned().await.ok());
         }
@@ -110,7 +110,7 @@ impl Resolver {
         std::thread::Builder::new().name("lookup".to_owned()).spawn(move || {
             let (_permit, start) = (permit, clock::now());
             let result = (resolver.system)(&host);
-            resolver.names().finish(host, clock::now().since(start));
+            resolver.names().finish(host, result.is_err() && clock::now().since(start) >= SLOW);
             sender.send_replace(Some(result));
         })?;
         names.running.insert(name.to_owned(), lookup.clone());
@@ -119,13 +119,13 @@ impl Resolver {
 }
 
 impl Names {
-    fn finish(&mut self, name: String, took: Duration) {
+    fn finish(&mut self, name: String, is_slow: bool) {
         self.running.remove(&name);
         self.slow.remove(&name);
         if self.slow.len() >= SLOW_NAMES_MAX {
             self.slow.clear();
         }
-        self.slow.extend((took >= SLOW).then_some(name));
+        self.slow.extend(is_slow.then_some(name));
     }
 }
 
@@ -149,13 +149,13 @@ mod tests {
             |name: &str| assert!(tokio::task::unconstrained(resolver.resolve(name, wait)).now_or_never().is_none());
         for number in 0..2 * THREADS {
             abandon("hangs");
-            resolver.names().finish(format!("hangs-again-{number}"), SLOW);
+            resolver.names().finish(format!("hangs-again-{number}"), true);
             abandon(&format!("hangs-again-{number}"));
         }
-        assert_eq!(resolver.names().running.len(), 1 + SLOW_THREADS);
+        assert_eq!(resolver.names().running.len(), THREADS / 2 + SLOW_THREADS);
         resolver.resolve("web", wait).await.expect("a thread is free");
 
-        let _all = resolver.threads.acquire_many(THREADS as u32 - 1).await;
+        let _all = resolver.threads.acquire_many(THREADS as u32 / 2).await;
         let error = resolver.resolve("web", wait).await.expect_err("no thread is free");
         assert!(crate::os::lack::of(&error).is_some(), "{error}");
         resolver.resolve("localhost", wait).await.expect("it needs no permit");

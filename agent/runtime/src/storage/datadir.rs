@@ -133,7 +133,7 @@ impl DataDir {
     /// Gossip addresses of members that were alive last. If the file is damaged, only these addresses are lost.
     #[must_use]
     pub fn peers(&self) -> Vec<SocketAddr> {
-        Peers::read(&self.path).addresses
+        super::peers::addresses(&self.path)
     }
 
     /// Stores the gossip addresses of members.
@@ -307,6 +307,7 @@ mod tests {
         };
         assert_eq!(lineage("10.0.0.1:1"), None);
         assert_eq!(lineage("cluster=0123abcd-0000-4fff\n10.0.0.1:1").as_deref(), Some("0123abcd-0000-4fff"));
-        assert_eq!(lineage("clus\0er=0123\n10.0.0.1:1").as_deref(), Some("00000000-0000-0000"));
+        assert_eq!(lineage("clus\0er=0123\n10.0.0.1:1"), None);
+        assert_eq!(Peers::read(&scratch.0), Peers::default());
     }
 }

@@ -18,16 +18,19 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// If a damaged line may have named the cluster, the addresses lead into no cluster at all.
+    /// If a damaged line may have named the cluster, the addresses could lead into any, and are left out.
     pub(crate) fn read(dir: &Path) -> Self {
-        let bytes = fs::read(dir.join(FILE)).unwrap_or_default();
-        let text = String::from_utf8_lossy(&bytes);
+        let text = text(dir);
         let header = text.lines().next().filter(|line| line.parse::<SocketAddr>().is_err());
-        let named = |line: &str| line.strip_prefix(CLUSTER).and_then(Lineage::parse);
-        let addresses: Vec<_> = text.lines().filter_map(|line| line.parse().ok()).take(PEERS_MAX).collect();
-        let lineage =
-            header.filter(|_| !addresses.is_empty()).map(|line| named(line).unwrap_or(Lineage::of(uuid::Uuid::nil())));
-        Self { lineage, addresses }
+        let lineage = header.and_then(|line| Lineage::parse(line.strip_prefix(CLUSTER)?));
+        if header.is_some() && lineage.is_none() {
+            tracing::warn!(
+                "{} is damaged, and is ignored: without retry_join, run `lictor join`",
+                dir.join(FILE).display()
+            );
+            return Self::default();
+        }
+        Self { lineage, addresses: addresses(dir) }
     }
 
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
@@ -36,4 +39,12 @@ impl Peers {
             header.into_iter().chain(self.addresses.iter().take(PEERS_MAX).map(SocketAddr::to_string)).collect();
         replace(&dir.join(FILE), lines.join("\n").as_bytes())
     }
+}
+
+pub(crate) fn addresses(dir: &Path) -> Vec<SocketAddr> {
+    text(dir).lines().filter_map(|line| line.parse().ok()).take(PEERS_MAX).collect()
+}
+
+fn text(dir: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(dir.join(FILE)).unwrap_or_default()).into_owned()
 }
