@@ -23,8 +23,8 @@ use uuid::Uuid;
 /// the journal, and which services are asked for from where; level 5 drains that keep a minimum of instances;
 /// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments; level 8 the conditions of
 /// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter;
-/// level 11 the index of a restore.
-pub const FEATURE_LEVEL: u32 = 11;
+/// level 11 the index of a restore; level 12 old dependencies that make room for new ones.
+pub const FEATURE_LEVEL: u32 = 12;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
@@ -49,6 +49,9 @@ pub const REPLICATION_LEVEL: u32 = 10;
 
 /// The feature level from which on a restore raises the indexes of queries. It adds no command.
 pub(crate) const RESTORE_INDEX_LEVEL: u32 = 11;
+
+/// The feature level from which on old dependencies make room for new ones.
+pub(crate) const EVICTION_LEVEL: u32 = 12;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -552,7 +555,9 @@ impl Entry {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let start = vec![FORMAT];
-        postcard::to_extend(self, start).expect("a command is a plain value and memory is the only sink").into()
+        let encoded = postcard::to_extend(self, start).expect("a command is a plain value and memory is the only sink");
+        // The log would hold the vector's spare capacity too, which is up to its length.
+        Bytes::copy_from_slice(&encoded)
     }
 
     /// The entry back from the log.

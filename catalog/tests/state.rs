@@ -377,3 +377,30 @@ fn a_list_counts_as_filtered_only_if_a_trouble_is_hidden() {
         assert!(!is_filtered && matches!(&troubles[0].cause, Cause::Agent(_, shown) if shown.detail == detail));
     }
 }
+
+#[test]
+fn dead_dependencies_make_room_from_level_12_on_and_a_lack_of_room_is_a_trouble() {
+    for level in [11, 12] {
+        let mut scene = Scene::new(level);
+        let ask = |scene: &mut Scene, rows: Vec<(String, String)>| {
+            let on =
+                rows.into_iter().map(|(by, service)| Dependency { by: by.into(), service: service.into() }).collect();
+            assert_eq!(scene.apply(Command::Depend { node: "n1".into(), on }), Outcome::Done);
+        };
+        let is_full = |scene: &Scene| scene.wrong().iter().any(|line| line.contains("dependency-limit of n1"));
+        for on in ["old on n1: up passes", "new on n1: up passes", "db on n2: up fails"] {
+            scene.checked(on);
+        }
+        ask(&mut scene, vec![("old".into(), "db".into())]);
+        ask(&mut scene, (0..400).map(|n| (format!("gone-{n}"), "db".into())).collect());
+        ask(&mut scene, (0..512).map(|n| ("old".into(), format!("gone-{n}"))).collect());
+        ask(&mut scene, vec![("new".into(), "db".into())]);
+        assert_eq!(
+            (scene.troubles()[0].asked_by.len(), is_full(&scene)),
+            if level == 12 { (2, false) } else { (1, true) }
+        );
+        (0..512).for_each(|n| scene.checked(&format!("live-{n} on n2: up passes")));
+        ask(&mut scene, (0..512).map(|n| ("new".into(), format!("live-{n}"))).collect());
+        assert!(is_full(&scene));
+    }
+}

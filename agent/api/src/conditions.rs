@@ -32,6 +32,7 @@ pub enum Source {
     MeshRoot,
     Wan,
     PacketSize,
+    Leaves,
 }
 
 /// An active condition.
@@ -115,7 +116,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 const fn delay(kind: ConditionKind) -> Duration {
     use ConditionKind as Kind;
     Duration::from_secs(match kind {
-        Kind::DiskLow | Kind::ClockSkew => 15,
+        Kind::ServiceCertificate | Kind::DiskLow | Kind::ClockSkew => 15,
         Kind::NoServers | Kind::ServerConnection | Kind::ServerRefused | Kind::NoCluster | Kind::NoLeader => 8,
         Kind::AgentToken | Kind::UnknownToken | Kind::RegistrationRefused | Kind::AddressLost => 5,
         Kind::NameConflict | Kind::JoinerRefused | Kind::DatacenterLost | Kind::LogUnconfirmed => 3,

@@ -11,6 +11,24 @@ use std::time::Duration;
 pub struct Instant(pub u64);
 
 impl Instant {
+    /// What a machine's clock shows at its boot: 20 years, so that it can express what happened before.
+    #[doc(hidden)]
+    pub const BOOT: Self = Self(20 * 365 * 86_400 * 1_000_000_000);
+
+    /// The Unix time of `Instant(0)` in ms, if this is at `unix_ms`. It wraps around for dates before 1970.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn unix_ms_at_zero(self, unix_ms: u64) -> u64 {
+        unix_ms.wrapping_sub(self.0 / 1_000_000)
+    }
+
+    /// The inverse of [`Self::unix_ms_at_zero`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn unix_ms(self, at_zero: u64) -> u64 {
+        (self.0 / 1_000_000).saturating_add_signed(at_zero.cast_signed())
+    }
+
     /// Zero when `earlier` is later.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
@@ -32,6 +50,13 @@ impl Sub<Duration> for Instant {
     }
 }
 
+/// For a table that drops its older half.
+pub fn median(times: impl Iterator<Item = Instant>) -> Instant {
+    let mut times: Vec<_> = times.collect();
+    times.sort_unstable();
+    times.get(times.len() / 2).copied().unwrap_or_default()
+}
+
 /// How durations are written, for the errors of files and arguments.
 pub const NOTATION: &str = "write a number and a unit, such as \"10s\" or \"1h30m\"";
 
@@ -48,5 +73,19 @@ pub mod malformed {
         let span = read(bytes).map_err(|bad| bad.to_string())?;
         survives(&span, |span| format_duration(*span), read);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_that_has_just_booted_in_1970_knows_ages_and_dates() {
+        let (now, year) = (Instant::BOOT, Duration::from_secs(365 * 86_400));
+        assert_eq!(now.since(now - year), year);
+        for date in [5, 1_800_000_000_000] {
+            assert_eq!((now + Duration::from_millis(7)).unix_ms(now.unix_ms_at_zero(date)), date + 7);
+        }
     }
 }

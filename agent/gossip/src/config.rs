@@ -27,7 +27,7 @@ pub struct GossipConfig {
     pub reconnect_period: Duration,
     /// A dead member is forgotten after this long (`reconnect_timeout`).
     pub reconnect_timeout: Duration,
-    /// A member that left is forgotten after this long.
+    /// A member that left is forgotten after this long, or as a dead one if that is sooner.
     pub left_timeout: Duration,
     /// How soon a join that was refused for a name in use is tried again.
     pub join_retry: Duration,
@@ -41,12 +41,20 @@ pub struct GossipConfig {
     pub body_size_max: usize,
     /// Maximum number of members that this agent probes; in a larger cluster, a random sample of them.
     pub probed_max: usize,
-    /// Maximum number of members that are remembered.
+    /// Maximum number of members that are remembered. Dead ones make room for live ones.
     pub members_max: usize,
     pub dials_max: usize,
 }
 
 impl GossipConfig {
+    pub(crate) fn left_retention(&self) -> Duration {
+        self.left_timeout.min(self.reconnect_timeout)
+    }
+
+    pub(crate) fn reap_period(&self) -> Duration {
+        (self.reconnect_timeout / 8).clamp(Duration::from_secs(1), Duration::from_secs(60))
+    }
+
     #[must_use]
     pub fn lan(datacenter: &str, nonce_seed: [u8; 12]) -> Self {
         Self {

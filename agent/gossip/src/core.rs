@@ -38,7 +38,6 @@ use uuid::Uuid;
 
 /// Delay before urgent news is gossiped, instead of in the next round.
 const URGENT: Duration = Duration::from_millis(10);
-const REAP_PERIOD: Duration = Duration::from_secs(60);
 /// Reconnects per period of an agent that knows no live member: it has no probes by which to notice the end of a cut.
 const RECONNECTS_ALONE: u32 = 6;
 /// Size of [`Item::Cluster`] with its length.
@@ -186,7 +185,7 @@ impl Gossip {
         for (period, task) in [
             (gossip.config.push_pull_period, Task::PushPull),
             (gossip.config.reconnect_period, Task::Reconnect(0)),
-            (REAP_PERIOD, Task::Reap),
+            (gossip.config.reap_period(), Task::Reap),
         ] {
             let first = gossip.rng.span(period);
             gossip.timers.set(now + first, task);
@@ -309,7 +308,7 @@ impl Gossip {
             }
             Task::Reap => {
                 self.reap(now);
-                self.timers.set(now + REAP_PERIOD, Task::Reap);
+                self.timers.set(now + self.config.reap_period(), Task::Reap);
             }
             Task::Suspicion(id) => self.suspicion_due(now, id),
             Task::Fetch(id) => self.fetch(now, id),
@@ -436,8 +435,8 @@ impl Gossip {
         4 * ((self.table.living() + 2) as f64).log10().ceil() as u32
     }
 
-    fn reap(&mut self, now: Instant) {
-        for id in self.table.expired(now, self.config.reconnect_timeout, self.config.left_timeout) {
+    pub(super) fn forget(&mut self, members: Vec<Uuid>) {
+        for id in members {
             self.vivaldi.forget(id);
             self.coordinates.as_mut().and_then(|coordinates| coordinates.remove(&id));
             if let Some(member) = self.table.remove(id) {
@@ -445,6 +444,10 @@ impl Gossip {
                 self.out.push(Output::Event(MemberEvent::Reaped(member)));
             }
         }
+    }
+
+    fn reap(&mut self, now: Instant) {
+        self.forget(self.table.expired(now, self.config.reconnect_timeout, self.config.left_retention()));
         let verdict_max = Duration::from_secs(10);
         self.verdicts.retain(|_, (at, _)| now.since(*at) < verdict_max);
     }

@@ -145,8 +145,8 @@ impl Gossip {
 
     /// Members that have been down for too long are not added again.
     fn is_worth_keeping(&self, row: &Row) -> bool {
-        let term = if row.left { self.config.left_timeout } else { self.config.reconnect_timeout };
-        Duration::from_millis(row.down_ms) < term
+        let term = if row.left { self.config.left_retention() } else { self.config.reconnect_timeout };
+        Duration::from_millis(row.down_ms) < term && !self.is_full()
     }
 
     /// Keeps what SWIM does not record: since when the member is down, and whether it left.

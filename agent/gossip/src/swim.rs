@@ -313,6 +313,13 @@ impl Gossip {
         if !self.admits(news.id()) {
             return;
         }
+        if self.is_full() && self.table.get(id).is_none() {
+            if news.state() == State::Down {
+                return;
+            }
+            // Several at once, since this takes a pass over all members.
+            self.forget(self.table.longest_down(1 + self.config.members_max / 256));
+        }
         let Some(step) = self.table.hear(now, &news) else { return };
         self.touched.insert(id);
         if pass_on {
@@ -330,7 +337,9 @@ impl Gossip {
 
     /// Whether a member may be known: it comes from an allowed network and no other cluster, and there is room for it.
     pub(super) fn admits(&self, who: &Identity) -> bool {
-        self.is_allowed(who.address) && !self.is_excluded(who) && (!self.is_full() || self.table.get(who.id).is_some())
+        self.is_allowed(who.address)
+            && !self.is_excluded(who)
+            && (self.table.living() < self.config.members_max || self.table.get(who.id).is_some())
     }
 
     pub(super) fn is_allowed(&self, address: SocketAddr) -> bool {
@@ -375,7 +384,8 @@ impl Gossip {
 
     pub(super) fn take_card(&mut self, now: Instant, card: &Card, pass_on: bool) {
         self.follow_bootstrap(now, card.id, card.counter, card.lineage());
-        if card.id != self.card.id && self.table.learn(card, self.config.members_max) {
+        // A card arrives before its member makes room.
+        if card.id != self.card.id && self.table.learn(card, self.config.members_max.saturating_mul(2)) {
             self.touched.insert(card.id);
             self.classify(now, card);
             if pass_on {

@@ -208,12 +208,19 @@ impl Table {
         self.shown.remove(&(entry.shown?, id))
     }
 
-    /// Members that have been down for long enough to be forgotten, and the cards of agents that were never members.
+    /// The members that have been down longest. Servers come last: a forgotten one loses its vote.
+    pub(super) fn longest_down(&self, count: usize) -> Vec<Uuid> {
+        let mut down: Vec<_> = self.entries.values().filter(|entry| !entry.is_live()).collect();
+        down.sort_by_cached_key(|entry| (self.cards.get(&entry.who.id).is_some_and(Card::has_log), entry.since));
+        down.iter().take(count).map(|entry| entry.who.id).collect()
+    }
+
+    /// Members that have been down for long enough to be forgotten, and cards without a member.
     pub(super) fn expired(&self, now: Instant, dead: Duration, left: Duration) -> Vec<Uuid> {
         let over =
             |entry: &&Entry| !entry.is_live() && now.since(entry.since) >= if entry.has_left() { left } else { dead };
-        let foreign = self.foreign.keys().copied().filter(|id| !self.entries.contains_key(id));
-        self.entries.values().filter(over).map(|entry| entry.who.id).chain(foreign).collect()
+        let orphans = self.cards.keys().copied().filter(|id| !self.entries.contains_key(id));
+        self.entries.values().filter(over).map(|entry| entry.who.id).chain(orphans).collect()
     }
 }
 

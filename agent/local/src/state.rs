@@ -496,7 +496,7 @@ impl Local {
     }
 
     pub(super) fn unix_ms(&self, at: Instant) -> u64 {
-        self.options.unix_ms_at_zero.saturating_add(at.0 / 1_000_000)
+        at.unix_ms(self.options.unix_ms_at_zero)
     }
 
     /// Deregisters services with a check that has been critical for longer than its definition allows.

@@ -15,10 +15,17 @@ pub struct Clock {
 }
 
 impl Clock {
+    /// Sets it, as a boot or the pause of a virtual machine does.
+    #[cfg(test)]
+    pub(super) fn set(&mut self, global: u64, shown: Instant) {
+        self.start = self.start.wrapping_add(shown.0).wrapping_sub(self.at(global).0);
+    }
+
     /// What it shows when the world's time is `global`.
     #[must_use]
     pub fn at(&self, global: u64) -> Instant {
-        let shown = i128::from(self.start) + i128::from(global) * (WHOLE + i128::from(self.drift)) / WHOLE;
+        let shown =
+            i128::from(self.start.cast_signed()) + i128::from(global) * (WHOLE + i128::from(self.drift)) / WHOLE;
         Instant(u64::try_from(shown).unwrap_or(u64::MAX))
     }
 
@@ -26,7 +33,7 @@ impl Clock {
     #[must_use]
     pub fn when(&self, local: Instant) -> u64 {
         let rate = WHOLE + i128::from(self.drift);
-        let since = (i128::from(local.0) - i128::from(self.start)).max(0);
+        let since = (i128::from(local.0) - i128::from(self.start.cast_signed())).max(0);
         u64::try_from((since * WHOLE + rate - 1) / rate + 1).unwrap_or(u64::MAX)
     }
 }

@@ -25,7 +25,7 @@ use lictor_core::effect::{Effect, Ending, Job, ServerClaim, Ticket};
 use lictor_core::event::{Event, Lane, WanEvent};
 use lictor_core::report::Digest;
 use lictor_core::view::{LocalView, View};
-use lictor_gossip::{DialError, Lineage, MemberStatus};
+use lictor_gossip::{DialError, Lineage};
 use lictor_local::{Credential, SyncTicket, Ticket as RecordTicket, Write as Record};
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -308,7 +308,7 @@ impl Host for Desk {
     }
 
     fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply> {
-        tls::leaf(request, view).map_or(Attempt::Unserved(Unserved::NotCaughtUp), Attempt::Done)
+        tls::leaf(request, view, self.unix_ms()).map_or(Attempt::Unserved(Unserved::NotCaughtUp), Attempt::Done)
     }
 
     fn state(&self) -> Option<&State> {

@@ -11,6 +11,8 @@
 //! A [`World`] is the cluster, which a test can drive by hand. A [`Storm`] runs one through the faults of a seed, and
 //! [`broken`] then names the invariants that it violated. [`large`] measures the servers' work in clusters of many agents.
 
+#[cfg(test)]
+mod ageing_tests;
 mod background;
 mod bug;
 mod call;

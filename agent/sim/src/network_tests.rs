@@ -1,7 +1,7 @@
 //! Two clusters on one network, with reused addresses and names, late links, and servers that move.
 //!
 //! Two invariants hold. No agent answers from, or writes to, a cluster that it was not told to join. And within two retry
-//! intervals of `retry_join` leading to its servers, every agent is back. `.ci/networks` runs more seeds.
+//! intervals of `retry_join` leading to its servers, every agent is back. `.ci/seeds` runs more seeds.
 
 use crate::{Ended, Mode, SECOND, Setup, World, dns};
 use lictor_api::call::Method;
@@ -28,7 +28,7 @@ const FAULTS: [(&str, Fault); 8] = [
     ("an address is reused in an outage", Network::reuse_in_outage),
 ];
 
-fn setting(name: &str, default: u64) -> u64 {
+pub(super) fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 

@@ -41,13 +41,12 @@ pub(super) const WAN_PORT: u16 = 8302;
 const EPOCH_MS: u64 = 1_700_000_000_000;
 /// As `runtime/src/assemble.rs`.
 const STORE_CACHE: usize = 1 << 20;
-const REAP_AFTER: Duration = Duration::from_secs(72 * 3600);
 
 /// What all nodes have in common; reading it takes longer than starting a node.
 static CONFIG: LazyLock<Resolved> =
     LazyLock::new(|| config::of("data_dir = \"/\" bind_addr = \"127.0.0.1\" connect { enabled = false }"));
 
-/// The wall clock of all machines at this time of the world.
+/// The true date at this time of the world.
 pub(super) const fn unix_ms(global: u64) -> u64 {
     EPOCH_MS + global / 1_000_000
 }
@@ -84,6 +83,9 @@ pub struct Node {
     pub(super) datacenter: Option<usize>,
     /// As `peers`, in other datacenters.
     pub(super) wan_peers: Vec<lictor_gossip::Member>,
+    /// How far its date is ahead.
+    pub(super) date_error_ms: i64,
+    pub(super) reconnect_timeout: Duration,
     /// The cluster of `peers`.
     pub(super) lineage: Option<Lineage>,
     /// Names in `World::hosts`, and addresses. `None`: the addresses of the other servers at its start.
@@ -168,12 +170,13 @@ impl Node {
         at: usize,
     ) -> Result<(), String> {
         let now = self.clock.at(global);
-        self.starts = (self.starts + 1).max(unix_ms(global));
+        self.starts = (self.starts + 1).max(self.unix_ms(global));
+        let at_zero = now.unix_ms_at_zero(self.unix_ms(global));
         let facts = Arc::new(facts);
         let (role, storage) = if self.server {
             let (found, store, log) = self.recover(rng.number())?;
             logs.recovered(at, found.snapshot.as_ref().map(|snapshot| snapshot.index.0), &found.log);
-            let role = Role::start(self.role_config(&facts), &found, store, rng.split(), now);
+            let role = Role::start(self.role_config(&facts, at_zero), &found, store, rng.split(), now);
             let mut role = role.map_err(|error| error.to_string())?;
             if self.bug != Some(Bug::LossIgnored) {
                 role.set_integrity(log.integrity(), now);
@@ -185,12 +188,15 @@ impl Node {
         };
         let node = self.catalog_node();
         let records = self.records.iter().map(|(name, content)| (name.clone(), content.clone())).collect();
-        let owned = Owned::start(self.owned_settings(node.clone(), &facts.config), records, rng.split(), now);
+        let owned = Owned::start(self.owned_settings(node.clone(), &facts.config, at_zero), records, rng.split(), now);
         let mut seed = [0; 12];
         seed[..8].copy_from_slice(&rng.number().to_le_bytes());
         let me = Identity { id: self.id, counter: self.starts, address: self.gossip_address() };
         let tags = agent::own_tags(&facts, role.as_ref());
-        let config = GossipConfig::lan(&facts.config.datacenter, seed);
+        let config = GossipConfig {
+            reconnect_timeout: self.reconnect_timeout,
+            ..GossipConfig::lan(&facts.config.datacenter, seed)
+        };
         let mut gossip = Gossip::new(config, me, facts.node_name.clone(), tags, rng.split(), now)
             .map_err(|error| error.to_string())?;
         gossip.remember(now, self.lineage.filter(|_| !self.peers.is_empty()), self.peers.clone());
@@ -263,7 +269,7 @@ impl Node {
         Facts::new(self.id, config)
     }
 
-    fn role_config(&self, facts: &Facts) -> RoleConfig {
+    fn role_config(&self, facts: &Facts, unix_ms_at_zero: u64) -> RoleConfig {
         RoleConfig {
             me: self.id,
             datacenter: facts.config.datacenter.clone(),
@@ -272,9 +278,9 @@ impl Node {
             algorithm: self.algorithm,
             engine: bug::engine(self.bug),
             consensus: self.consensus.clone(),
-            reap_after: REAP_AFTER,
+            reap_after: self.reconnect_timeout,
             autopilot: Autopilot::default(),
-            unix_ms_at_zero: 0,
+            unix_ms_at_zero,
         }
     }
 
@@ -290,14 +296,13 @@ impl Node {
         }
     }
 
-    fn owned_settings(&self, node: CatalogNode, config: &Resolved) -> Settings {
-        let local = LocalOptions {
-            persist: true,
-            unix_ms_at_zero: EPOCH_MS.saturating_sub(self.clock.start / 1_000_000),
-            boot: "one".to_owned(),
-            ..LocalOptions::default()
-        };
+    fn owned_settings(&self, node: CatalogNode, config: &Resolved, unix_ms_at_zero: u64) -> Settings {
+        let local = LocalOptions { persist: true, unix_ms_at_zero, boot: "one".to_owned(), ..LocalOptions::default() };
         Settings { node, local, sync: SyncOptions::default(), services: config.services.clone(), checks: Vec::new() }
+    }
+
+    pub(super) const fn unix_ms(&self, global: u64) -> u64 {
+        unix_ms(global).saturating_add_signed(self.date_error_ms)
     }
 
     /// The time on this node's clock.

@@ -4,7 +4,6 @@ use super::bug;
 use super::call::Message;
 use super::discovery::ProbeResult;
 use super::host::{Ask, Desk, Given, lock};
-use super::node::unix_ms;
 use super::rpc::Asker;
 use super::world::{Happening, MS, World};
 use bytes::Bytes;
@@ -126,7 +125,7 @@ impl World {
 
     fn poll(&mut self, node: usize, number: u64) {
         let now = self.nodes[node].local_now(self.now);
-        let unix_ms = unix_ms(self.now);
+        let unix_ms = self.nodes[node].unix_ms(self.now);
         let Some(process) = self.running(node) else { return };
         let Some(mut task) = process.tasks.remove(&number) else { return };
         process.desk.show(now, unix_ms, process);

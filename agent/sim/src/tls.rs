@@ -2,7 +2,6 @@
 
 use super::federation;
 use super::host::{Desk, decoded, lock};
-use super::node::unix_ms;
 use super::rpc::{CONNECT_TIMEOUT, Request};
 use super::world::World;
 use bytes::Bytes;
@@ -55,19 +54,19 @@ pub(super) const KEY: &[u8] = b"key";
 
 /// Short-lived, so that every run renews it.
 pub(super) fn intermediate(parent: &Authority, id: Uuid, unix_ms: u64) -> Authority {
-    let (not_before, not_after) = (unix_ms / 1000, (unix_ms + 3 * LIFE_MS) / 1000);
+    let (not_before, not_after) = (unix_ms / 1000 - 1, (unix_ms + 3 * LIFE_MS) / 1000);
     Authority { trust_domain: parent.trust_domain, not_before, not_after, ..root(id) }
 }
 
 /// A service's certificate, whose serial number is the ID of the CA that signed it. It outlasts every run.
-pub(super) fn leaf(request: &Certify, view: &View) -> Option<Reply> {
+pub(super) fn leaf(request: &Certify, view: &View, unix_ms: u64) -> Option<Reply> {
     let certificate = authority::Certificate {
         service: request.service.clone(),
         uri: String::new(),
         serial: view.store.signer()?.id.to_vec(),
         der: Vec::new(),
-        not_before: 0,
-        not_after: 0,
+        not_before: unix_ms / 1000 - 60,
+        not_after: unix_ms / 1000 + 72 * 3600,
     };
     Some(connect::signed(&certificate, view.applied, Duration::from_secs(72 * 3600)))
 }
@@ -156,13 +155,14 @@ impl World {
     /// Whether a server would accept the certificate of an agent.
     #[doc(hidden)]
     pub fn trusts(&self, server: usize, agent: usize) -> bool {
+        let now_ms = self.nodes[server].unix_ms(self.now);
         let (Some(server), Some(agent)) = (self.process(server), self.process(agent)) else { return true };
         if !agent.facts.config.tls.auto_encrypt.take {
             return true;
         }
         let trusted = lock(&server.desk.tls).trusted.clone();
         let Certificate { root, expires_ms, .. } = &lock(&agent.desk.tls).certificate;
-        trusted.contains(root) && unix_ms(self.now) < *expires_ms
+        trusted.contains(root) && now_ms < *expires_ms
     }
 
     /// Checks an agent's certificate, and tells it of a rejection. Each request counts as a new connection.

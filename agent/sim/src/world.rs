@@ -18,11 +18,11 @@ use bytes::Bytes;
 use lictor_api::call::Method;
 use lictor_api::rpc::Failed;
 use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
 use lictor_consensus::{self as consensus, Algorithm};
 use lictor_core::agent::TURN_INTERVAL_MAX;
 use lictor_core::effect::Effect;
-use lictor_core::event::Event;
-use lictor_core::event::Lane;
+use lictor_core::event::{Event, Lane};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -526,7 +526,10 @@ pub(super) fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng
         records: BTreeMap::new(),
         starts: 0,
         peers: Vec::new(),
-        clock: Clock { start: SECOND + rng.below(3_600 * SECOND), drift: bug::drift(setup.bug, drift) },
+        clock: Clock {
+            start: Instant::BOOT.0 + SECOND + rng.below(3_600 * SECOND),
+            drift: bug::drift(setup.bug, drift),
+        },
         life: 0,
         paused_until: 0,
         wanted: true,
@@ -535,6 +538,8 @@ pub(super) fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng
         datacenter: None,
         wan_peers: Vec::new(),
         lineage: None,
+        date_error_ms: drift % 200,
+        reconnect_timeout: std::time::Duration::from_secs(72 * 3600),
         retry_join: None,
         join_rounds: Vec::new(),
         bug: setup.bug,

@@ -91,3 +91,11 @@ impl fmt::Debug for Authority {
             .finish_non_exhaustive()
     }
 }
+
+impl Authority {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_valid_at(&self, unix_ms: u64) -> bool {
+        self.not_before <= unix_ms / 1000 && unix_ms / 1000 < self.not_after
+    }
+}

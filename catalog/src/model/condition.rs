@@ -108,7 +108,7 @@ kinds! {
     DiskLow "disk-low" Warning "Disk almost full"
         "Free some space, or enlarge the file system.";
     CertificateInvalid "certificate-invalid" Critical "Certificate not valid"
-        "Replace the certificate, for example with `lictor secure renew`, and run `lictor reload`.";
+        "Check the clocks here and on the servers: a certificate from the cluster is renewed automatically. Replace one in a file, for example with `lictor secure renew`, and run `lictor reload`.";
     CertificateExpiring "certificate-expiring" Warning "Certificate expires soon"
         "Replace the certificate, for example with `lictor secure renew`, and run `lictor reload`.";
     AgentToken "agent-token" Critical "No usable agent token"
@@ -145,6 +145,10 @@ kinds! {
         "Restore the address, or restart the agent so that it takes the new one. Correct `bind_addr` and `advertise_addr` if they name the old one.";
     LargePackets "large-packets" Critical "Large packets are lost"
         "Correct the MTU between this agent and the servers, and let ICMP errors through.";
+    DependencyLimit "dependency-limit" Warning "Too many dependencies"
+        "Look-ups still work, but the topology and `lictor intention suggest` are incomplete. Write the intentions of this node's services by hand.";
+    ServiceCertificate "service-certificate" Critical "Certificate of a service not valid"
+        "Check the clocks of this machine and of the servers, and that the cluster has a leader. The agent retries automatically.";
 }
 
 #[cfg(test)]

@@ -83,5 +83,5 @@ fn standing(store: &Store, instance: Instance) -> Standing {
 
 /// Since when a check has its status, in ms since 1970; `None`: that is not known.
 pub(super) fn since_ms(store: &Store, check: &Check) -> Option<u64> {
-    store.history.of(&folded(&check.node), &folded(&check.id)).last().map(|last| last.unix_ms)
+    store.status_since_ms(&check.node, &check.id)
 }

@@ -217,7 +217,18 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], may: &dyn Authorizer) -
 
 /// The conditions of agents. Those of a lost node are outdated, unless they explain why it is lost.
 fn of_agents(store: &Store, lost: &BTreeSet<Arc<str>>, may: &dyn Authorizer) -> Vec<Trouble> {
-    let mut troubles = Vec::new();
+    let full = store.nodes_at_dependency_limit().into_iter().filter_map(|node| store.node(node));
+    let trouble = |name: &NodeName| {
+        let condition = Condition::new(ConditionKind::DependencyLimit, "not all look-ups from this node are recorded");
+        Trouble {
+            status: condition.status,
+            cause: Cause::Agent(name.clone(), condition),
+            since_ms: None,
+            touches: BTreeSet::new(),
+            asked_by: BTreeSet::new(),
+        }
+    };
+    let mut troubles: Vec<_> = full.filter(|node| may.node_read(&node.name)).map(|node| trouble(&node.name)).collect();
     for (key, reported) in &store.conditions.rows {
         let Some(node) = store.node(key).filter(|node| may.node_read(&node.name)) else { continue };
         // Details name files, addresses and services.

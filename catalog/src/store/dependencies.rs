@@ -3,6 +3,7 @@
 use super::apply::Change;
 use super::key::{Key, Parts, at};
 use super::{Refusal, Store, Watch};
+use crate::command::EVICTION_LEVEL;
 use crate::model::{Dependency, Index, NodeName};
 use imbl::OrdMap;
 use std::ops::Bound;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 /// Log time in ms for which a dependency counts after an agent has told of it. Agents repeat what is still asked for twice as
 /// often.
 const KEPT_MS: u64 = 24 * 3600 * 1000;
-/// Maximum number of dependencies of one node; further ones are ignored.
+/// Maximum number of dependencies of one node. Before [`EVICTION_LEVEL`], further ones are ignored.
 const OF_NODE_MAX: usize = 512;
 
 /// When each dependency was told last, in log time: by node, the id of the instance that asks, or an empty text if only the
@@ -75,7 +76,11 @@ impl Store {
             return Err(Refusal::MissingNode { node: node.clone() });
         }
         let mut changed = self.dependencies.forget(&key, now_ms.saturating_sub(KEPT_MS - 1));
-        let mut room = OF_NODE_MAX.saturating_sub(self.dependencies.under(&key).count());
+        let mut room = if self.feature_level >= EVICTION_LEVEL {
+            OF_NODE_MAX
+        } else {
+            OF_NODE_MAX.saturating_sub(self.dependencies.under(&key).count())
+        };
         for Dependency { by, service } in on {
             let names = [Arc::clone(&key), by.folded(), service.folded()];
             if at(&self.dependencies.rows, &names.each_ref().map(|name| &**name)).is_none() {
@@ -84,8 +89,40 @@ impl Store {
             }
             self.dependencies.insert(names, now_ms);
         }
+        self.evict_dependencies(&key);
         self.dependencies_changed(changed, change);
         Ok(())
+    }
+
+    /// Keeps a node within its limit. Rows whose instance or service is gone go first, then the oldest.
+    fn evict_dependencies(&mut self, node: &str) {
+        let excess = self.dependencies.under(node).count().saturating_sub(OF_NODE_MAX);
+        if excess == 0 {
+            return;
+        }
+        let mut rows: Vec<_> = self
+            .dependencies
+            .under(node)
+            .map(|(key, told_ms)| (self.is_live_dependency(&key.0), *told_ms, key.clone()))
+            .collect();
+        rows.sort_unstable();
+        for (.., key) in &rows[..excess] {
+            self.dependencies.rows.remove(key as &dyn Parts<3>);
+        }
+    }
+
+    fn is_live_dependency(&self, [node, by, service]: &[Arc<str>; 3]) -> bool {
+        (by.is_empty() || self.services.get(node, by).is_some()) && self.services.of_name(service).next().is_some()
+    }
+
+    /// The folded names of the nodes that have no room for all their live dependencies.
+    pub(crate) fn nodes_at_dependency_limit(&self) -> Vec<&Arc<str>> {
+        let rows: Vec<_> = self.dependencies.iter(self.time_ms).collect();
+        let full = rows.chunk_by(|a, b| a[0] == b[0]).filter(|rows| rows.len() >= OF_NODE_MAX);
+        let drops_live = |rows: &&[&[Arc<str>; 3]]| {
+            self.feature_level < EVICTION_LEVEL || rows.iter().all(|row| self.is_live_dependency(row))
+        };
+        full.filter(drops_live).map(|rows| &rows[0][0]).collect()
     }
 
     /// The node is gone.

@@ -207,6 +207,13 @@ impl Store {
         self.checks.of_node(&folded(node))
     }
 
+    /// Since when a check has its status, in ms since 1970; `None`: that is not known.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn status_since_ms(&self, node: &str, check: &str) -> Option<u64> {
+        self.history.of(&folded(node), &folded(check)).last().map(|last| last.unix_ms)
+    }
+
     /// Unix time in ms at log time 0, as the last leader saw it; 0 while it is unknown.
     #[must_use]
     pub const fn clock(&self) -> u64 {

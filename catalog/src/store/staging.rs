@@ -11,7 +11,8 @@ use super::snapshot::INDEX_MAX;
 use super::tables::TABLES;
 use super::{Damaged, Refusal, Store};
 use crate::command::{
-    CONDITIONS_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, REPLICATION_LEVEL, RESTORE_INDEX_LEVEL, RestoreCommand, SEGMENTS_LEVEL,
+    CONDITIONS_LEVEL, EVICTION_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, REPLICATION_LEVEL, RESTORE_INDEX_LEVEL,
+    RestoreCommand, SEGMENTS_LEVEL,
 };
 use crate::model::Index;
 use bytes::Bytes;
@@ -68,10 +69,10 @@ pub(crate) fn level_of(tables: &[Bytes]) -> u32 {
 /// Segments change nothing in the catalog, so a backup does not need their level, nor that of a table it never used.
 const fn needed_level(store: &Store) -> u32 {
     match store.feature_level {
-        REPLICATION_LEVEL..=RESTORE_INDEX_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
-        MESH_LEVEL..=RESTORE_INDEX_LEVEL if store.mesh.is_used() => MESH_LEVEL,
-        SEGMENTS_LEVEL..=RESTORE_INDEX_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
-        MESH_LEVEL..=RESTORE_INDEX_LEVEL => CONDITIONS_LEVEL,
+        REPLICATION_LEVEL..=EVICTION_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
+        MESH_LEVEL..=EVICTION_LEVEL if store.mesh.is_used() => MESH_LEVEL,
+        SEGMENTS_LEVEL..=EVICTION_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
+        MESH_LEVEL..=EVICTION_LEVEL => CONDITIONS_LEVEL,
         level => level,
     }
 }

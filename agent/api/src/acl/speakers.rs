@@ -1,7 +1,7 @@
 //! Finds out who speaks: by the tokens in the catalog, by what a server told, or by the agent's own recovery token.
 
 use super::speaker::{ANYONE, May, Speaker, Stranger, Who};
-use lictor_base::time::Instant;
+use lictor_base::time::{Instant, median};
 use lictor_catalog::Index;
 use lictor_catalog::acl::{Level, Resource, Rights, Rule};
 use lictor_catalog::model::{Grants, NodeName, Secret, Token};
@@ -14,7 +14,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Maximum number of tokens whose rights are remembered. When there are more, all are forgotten.
+/// Maximum number of tokens whose rights are remembered. A client agent then forgets the older half, and a server all.
 const KNOWN_MAX: usize = 16_384;
 /// Maximum length of a secret in bytes. A longer one is unknown, without asking anyone.
 const SECRET_MAX: usize = 1024;
@@ -59,7 +59,9 @@ impl Known {
         match response {
             Ok(identified) => {
                 if self.speakers.len() >= KNOWN_MAX {
-                    self.speakers.clear();
+                    // Those in use are needed during an outage.
+                    let middle = median(self.speakers.values().map(|(_, at)| *at));
+                    self.speakers.retain(|_, (_, at)| *at > middle);
                 }
                 let speaker = Arc::new(Speaker::from(identified));
                 self.speakers.insert(secret.to_owned(), (Arc::clone(&speaker), confirmed));

@@ -85,6 +85,12 @@ fn describes(settings: &CaSettings, root: &Authority) -> Result<bool, RootError>
     })
 }
 
+/// A new root like one that is not valid, and so cannot sign it.
+pub(crate) fn renewal(active: &Authority, unix_ms: u64) -> Result<Successor, RootError> {
+    let (signing, key_kind) = (active.signing.clone(), lictor_pki::key_kind(&active.certificate));
+    successor(active, &CaSettings { signing, key_kind, ..CaSettings::default() }, true, unix_ms)
+}
+
 fn successor(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u64) -> Result<Successor, RootError> {
     let root = root(
         active.trust_domain,

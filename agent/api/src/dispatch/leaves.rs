@@ -1,6 +1,6 @@
 //! Reads of a service's certificate. Its private key is generated here, and leaves the agent only in the response.
 //!
-//! A certificate is cached until two thirds of its lifetime have passed, or until shortly after a write to the CA. One
+//! A certificate is cached until two thirds of its lifetime have passed, its dates say that it is due, or the CA is written. One
 //! watch of the roots serves all of them: any token may read the roots.
 
 use super::serve;
@@ -19,6 +19,7 @@ use lictor_catalog::mesh::IngressGateway;
 use lictor_catalog::model::ServiceKind;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
 const ROOTS: &str = "/v1/connect/ca/roots";
@@ -26,6 +27,8 @@ const WAIT: &str = "50s";
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(2));
 /// The renewals after a write to the CA are spread over this time, so that they do not all reach the leader at once.
 const RENEWAL_SPREAD: Duration = Duration::from_secs(5);
+/// How often a waiting read looks at the date, which can jump.
+const DATE_INTERVAL: Duration = Duration::from_secs(3);
 /// Short, as a gateway's cached certificate also serves without servers.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -42,7 +45,7 @@ pub async fn read<H: KeyGenerator>(host: &H, state: &State, read: &LeafRead) -> 
     let mut gateway = GatewayWatch::start(host, read).await;
     loop {
         let (roots, new_roots) = state.leaves.roots();
-        let cached = state.leaves.current(&read.service, roots, host.now());
+        let cached = state.leaves.current(&read.service, roots, host.now(), host.unix_ms());
         let cached = cached.filter(|cached| gateway.hosts.is_none() || cached.hosts == gateway.hosts);
         is_hit &= cached.is_some();
         let current = match cached {
@@ -50,10 +53,15 @@ pub async fn read<H: KeyGenerator>(host: &H, state: &State, read: &LeafRead) -> 
             None => match issue(host, read, gateway.hosts.clone()).await {
                 Ok(issued) => {
                     state.leaves.set_roots(issued.roots);
-                    state.leaves.insert(issued)
+                    state.leaves.insert(issued, host.unix_ms(), &mut host.rng())
                 }
                 // Without servers, a certificate that is due for renewal still serves.
-                Err(refusal) => match state.leaves.valid(&read.service, host.now()) {
+                Err(refusal) => match state.leaves.failed(
+                    &read.service,
+                    String::from_utf8_lossy(&refusal.body).into(),
+                    host.now(),
+                    host.unix_ms(),
+                ) {
                     Some(cached) if refusal.status >= 500 && min_index == 0 => cached,
                     _ => return refusal,
                 },
@@ -63,7 +71,17 @@ pub async fn read<H: KeyGenerator>(host: &H, state: &State, read: &LeafRead) -> 
         if current.leaf.modify_index > min_index || now >= until {
             return response(&current, is_hit, now, read.pretty);
         }
-        let due = sleep(host, current.due(roots).min(until).since(now));
+        let is_current = || {
+            state
+                .leaves
+                .current(&read.service, roots, host.now(), host.unix_ms())
+                .is_some_and(|cached| Arc::ptr_eq(&cached, &current))
+        };
+        let due = async {
+            while host.now() < until && is_current() {
+                sleep(host, current.due(roots).min(until).since(host.now()).min(DATE_INTERVAL)).await;
+            }
+        };
         unless(due, unless(new_roots, gateway.next(host, read))).await;
     }
 }
@@ -80,7 +98,18 @@ async fn issue<H: KeyGenerator>(host: &H, read: &LeafRead, hosts: Option<Hosts>)
     // Renewal is up to an eighth earlier, at random, so that agents that started together do not all renew at once.
     let renew_at = issued + life / 3 * 2 - host.rng().span(life / 12);
     let delay = host.rng().span(RENEWAL_SPREAD);
-    Ok(CachedLeaf { leaf: leaf.with_key(&key.private), roots, hosts, issued, renew_at, expires: issued + life, delay })
+    let date = |text| wire::read_rfc3339(text).ok_or_else(|| Reply::text(500, "the leader's certificate has no dates"));
+    let dates = date(&leaf.valid_after)?..date(&leaf.valid_before)?;
+    Ok(CachedLeaf {
+        leaf: leaf.with_key(&key.private),
+        dates,
+        roots,
+        hosts,
+        issued,
+        renew_at,
+        expires: issued + life,
+        delay,
+    })
 }
 
 /// Watches the roots from the first certificate on. Never returns.

@@ -187,6 +187,6 @@ fn blind_spots(response: Option<ResponseMeta>, who: &Who, may: &May, is_filtered
 
 fn since<H: Host>(host: &H, active: &Active) -> String {
     // From the offset between the clocks, which unlike each of them is the same in every request.
-    let zero_ms = host.unix_ms().saturating_sub(host.now().0 / 1_000_000);
-    wire::rfc3339(zero_ms + active.since.0 / 1_000_000)
+    let zero_ms = host.now().unix_ms_at_zero(host.unix_ms());
+    wire::rfc3339(active.since.unix_ms(zero_ms))
 }

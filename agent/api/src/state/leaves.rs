@@ -2,8 +2,12 @@
 
 use super::signal::{Listener, Signal};
 use crate::http::wire::Leaf;
+use lictor_base::backoff::Backoff;
+use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_catalog::model::{Condition, ConditionKind};
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,6 +16,11 @@ pub(crate) type Hosts = Option<BTreeSet<String>>;
 
 /// Maximum number of services whose certificates one agent caches.
 const LEAVES_MAX: usize = 1024;
+/// The delays between renewals that bring no valid certificate, as with a wrong clock.
+pub(crate) const RENEWAL_BACKOFF: Backoff = Backoff::new(Duration::from_secs(4), RENEWAL_DELAY_MAX);
+const RENEWAL_DELAY_MAX: Duration = Duration::from_secs(300);
+/// How long after its last request a certificate counts as in use.
+const IN_USE: Duration = Duration::from_secs(120);
 /// The index of the roots, and when this agent learned it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RootsVersion {
@@ -30,11 +39,19 @@ pub(crate) struct CachedLeaf {
     pub(crate) issued: Instant,
     pub(crate) renew_at: Instant,
     pub(crate) expires: Instant,
+    /// When it is valid, in Unix ms.
+    pub(crate) dates: Range<u64>,
     /// How long it stays after a write to the CA.
     pub(crate) delay: Duration,
 }
 
 impl CachedLeaf {
+    /// Whether it is valid at this date, and not yet due. The boot clock stands still in a paused machine.
+    fn suits(&self, unix_ms: u64) -> bool {
+        let Range { start, end } = self.dates;
+        (start..end - end.saturating_sub(start) / 4).contains(&unix_ms)
+    }
+
     /// When it must be replaced. The watch may lag behind the read that preceded the signature.
     pub(crate) fn due(&self, watched: RootsVersion) -> Instant {
         let is_outdated = watched.index != self.roots.index && watched.seen > self.roots.seen;
@@ -42,9 +59,19 @@ impl CachedLeaf {
     }
 }
 
+#[derive(Debug)]
+struct Entry {
+    cached: Arc<CachedLeaf>,
+    used: Instant,
+    /// After a renewal whose result did not suit this machine's date: when the next may follow.
+    retry: Option<(Instant, Backoff)>,
+    /// Why the last renewal has not helped.
+    problem: Option<String>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct LeafCache {
-    cached: Mutex<HashMap<String, Arc<CachedLeaf>>>,
+    cached: Mutex<HashMap<String, Entry>>,
     roots: Mutex<(RootsVersion, Signal)>,
 }
 
@@ -62,38 +89,79 @@ impl LeafCache {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<CachedLeaf>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Entry>> {
         self.cached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The cached certificate, if it need not be replaced yet.
-    pub(crate) fn current(&self, service: &str, roots: RootsVersion, now: Instant) -> Option<Arc<CachedLeaf>> {
-        self.lock().get(service).filter(|cached| now < cached.due(roots)).cloned()
+    pub(crate) fn current(
+        &self,
+        service: &str,
+        roots: RootsVersion,
+        now: Instant,
+        unix_ms: u64,
+    ) -> Option<Arc<CachedLeaf>> {
+        let mut leaves = self.lock();
+        let Entry { cached, used, retry, .. } = leaves.get_mut(service)?;
+        *used = now;
+        let waits = retry.is_some_and(|(at, _)| now < at);
+        (now < cached.due(roots) && (waits || cached.suits(unix_ms))).then(|| Arc::clone(cached))
     }
 
-    /// The cached certificate, if it has not expired.
-    pub(crate) fn valid(&self, service: &str, now: Instant) -> Option<Arc<CachedLeaf>> {
-        self.lock().get(service).filter(|cached| now < cached.expires).cloned()
+    /// Notes why a renewal has failed. Returns the cached certificate if it is still valid, or if the date is in doubt.
+    pub(crate) fn failed(&self, service: &str, problem: String, now: Instant, unix_ms: u64) -> Option<Arc<CachedLeaf>> {
+        let mut leaves = self.lock();
+        let entry = leaves.get_mut(service)?;
+        entry.problem = Some(problem);
+        let is_valid = now < entry.cached.expires && (entry.retry.is_some() || entry.cached.dates.contains(&unix_ms));
+        is_valid.then(|| Arc::clone(&entry.cached))
     }
 
     /// Caches a new certificate, with an index above that of the one it replaces. Of two that were requested at the
-    /// same time, the first stays.
-    pub(crate) fn insert(&self, mut new: CachedLeaf) -> Arc<CachedLeaf> {
+    /// same time, the first stays. So does a valid one, if the new one is not.
+    pub(crate) fn insert(&self, mut new: CachedLeaf, unix_ms: u64, rng: &mut Rng) -> Arc<CachedLeaf> {
         let mut leaves = self.lock();
-        let name = new.leaf.service.clone();
-        if let Some(old) = leaves.get(&name) {
-            if old.roots.index == new.roots.index && old.hosts == new.hosts && new.roots.seen < old.issued {
+        let (name, now) = (new.leaf.service.clone(), new.issued);
+        let mut backoff = leaves.get(&name).and_then(|old| old.retry).map_or(RENEWAL_BACKOFF, |(_, backoff)| backoff);
+        let retry = (!new.suits(unix_ms)).then(|| (now + backoff.delay(rng), backoff));
+        if let Some(Entry { cached: old, .. }) = leaves.get(&name) {
+            let is_alike = old.roots.index == new.roots.index && old.hosts == new.hosts;
+            if is_alike && new.roots.seen < old.issued {
                 return Arc::clone(old);
             }
             let index = new.leaf.modify_index.max(old.leaf.modify_index + 1);
             (new.leaf.create_index, new.leaf.modify_index) = (index, index);
+            let is_better =
+                old.dates.contains(&unix_ms) && !new.dates.contains(&unix_ms) && now + RENEWAL_DELAY_MAX < old.expires;
+            if let Some((renew_at, _)) = retry.filter(|_| is_alike && is_better) {
+                new = CachedLeaf {
+                    leaf: old.leaf.clone(),
+                    dates: old.dates.clone(),
+                    expires: old.expires,
+                    renew_at,
+                    ..new
+                };
+            }
         } else if leaves.len() >= LEAVES_MAX {
-            let oldest = leaves.iter().min_by_key(|(_, cached)| cached.issued).map(|(name, _)| name.clone());
+            let oldest = leaves.iter().min_by_key(|(_, entry)| entry.used).map(|(name, _)| name.clone());
             oldest.map(|name| leaves.remove(&name));
         }
-        let cached = Arc::new(new);
-        leaves.insert(name, Arc::clone(&cached));
+        let (cached, problem) = (Arc::new(new), retry.map(|_| "the leader signs with another date".to_owned()));
+        leaves.insert(name, Entry { cached: Arc::clone(&cached), used: now, retry, problem });
         cached
+    }
+
+    /// Names one certificate in use that is not valid and could not be replaced.
+    pub(crate) fn condition(&self, now: Instant, unix_ms: u64) -> Option<Condition> {
+        let leaves = self.lock();
+        let invalid =
+            leaves.iter().filter(|(_, entry)| now.since(entry.used) < IN_USE && !entry.cached.dates.contains(&unix_ms));
+        let (service, problem) =
+            invalid.filter_map(|(service, entry)| Some((service, entry.problem.as_ref()?))).min()?;
+        let detail = format!(
+            "the certificate of {service:?} is not valid at this machine's date, and its renewal failed: {problem}"
+        );
+        Some(Condition::new(ConditionKind::ServiceCertificate, detail))
     }
 }
 
@@ -116,6 +184,7 @@ mod tests {
             issued,
             renew_at,
             expires,
+            dates: 0..100,
             delay: Duration::from_nanos(7),
         }
     }
@@ -124,13 +193,21 @@ mod tests {
     fn a_certificate_is_replaced_when_it_is_due_or_the_root_is_another() {
         let leaves = LeafCache::default();
         let shown = |cached: &CachedLeaf| (cached.roots.seen.0, cached.leaf.modify_index);
-        assert!(leaves.current("web", roots(3, 0), Instant(0)).is_none());
-        assert_eq!(shown(&leaves.insert(cached("web", 3, 0))), (0, 5));
-        assert_eq!(shown(&leaves.insert(cached("web", 3, 1))), (0, 5), "asked for at the same time");
-        assert!(leaves.current("web", roots(3, 0), Instant(99)).is_some());
-        assert!(leaves.current("web", roots(3, 0), Instant(100)).is_none(), "due");
-        assert_eq!(shown(&leaves.insert(cached("web", 3, 100))), (100, 6), "waiters see a higher index");
-        assert_eq!(shown(&leaves.insert(cached("web", 4, 101))), (101, 7), "another root");
+        assert!(leaves.current("web", roots(3, 0), Instant(0), 0).is_none());
+        assert_eq!(shown(&leaves.insert(cached("web", 3, 0), 0, &mut Rng::new(1))), (0, 5));
+        assert_eq!(
+            shown(&leaves.insert(cached("web", 3, 1), 0, &mut Rng::new(1))),
+            (0, 5),
+            "asked for at the same time"
+        );
+        assert!(leaves.current("web", roots(3, 0), Instant(99), 0).is_some());
+        assert!(leaves.current("web", roots(3, 0), Instant(100), 0).is_none(), "due");
+        assert_eq!(
+            shown(&leaves.insert(cached("web", 3, 100), 0, &mut Rng::new(1))),
+            (100, 6),
+            "waiters see a higher index"
+        );
+        assert_eq!(shown(&leaves.insert(cached("web", 4, 101), 0, &mut Rng::new(1))), (101, 7), "another root");
     }
 
     #[test]
@@ -142,12 +219,37 @@ mod tests {
     }
 
     #[test]
+    fn dates_count_too_and_a_wrong_clock_causes_few_renewals() {
+        let (leaves, rng) = (LeafCache::default(), &mut Rng::new(1));
+        let lasting = |now: Instant, dates| CachedLeaf {
+            renew_at: Instant(u64::MAX),
+            expires: Instant(u64::MAX),
+            dates,
+            ..cached("web", 3, now.0)
+        };
+        let (mut now, mut renewals) = (Instant(0), 0);
+        leaves.insert(lasting(now, 0..100), 0, rng);
+        assert!(leaves.failed("web", "no leader".to_owned(), now, 100).is_none(), "expired during a pause");
+        assert!(leaves.condition(now, 100).expect("reported").detail.ends_with("no leader"));
+        for _ in 0..3600 {
+            now = now + Duration::from_secs(1);
+            if leaves.current("web", roots(3, 0), now, 100).is_none() {
+                renewals += 1;
+                leaves.insert(lasting(now, 0..100), 100, rng);
+            }
+        }
+        assert!((12..32).contains(&renewals), "{renewals}");
+        assert!(leaves.condition(now, 100).is_some() && leaves.condition(now, 50).is_none());
+        assert_eq!(leaves.insert(lasting(now + IN_USE, 200..300), 80, rng).dates, 0..100, "the leader is ahead");
+    }
+
+    #[test]
     fn only_so_many_are_cached() {
         let leaves = LeafCache::default();
         for issued in 0..=LEAVES_MAX as u64 {
-            leaves.insert(cached(&issued.to_string(), 1, issued));
+            leaves.insert(cached(&issued.to_string(), 1, issued), 0, &mut Rng::new(1));
         }
         assert_eq!(leaves.lock().len(), LEAVES_MAX);
-        assert!(leaves.current("0", roots(1, 0), Instant(1)).is_none(), "the oldest is gone");
+        assert!(leaves.current("0", roots(1, 0), Instant(1), 0).is_none(), "the oldest is gone");
     }
 }

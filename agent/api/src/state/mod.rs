@@ -1,6 +1,7 @@
 //! What an agent remembers between requests. Nothing here sends a request or reads a clock.
 
 pub mod cache;
+mod date;
 pub mod federation;
 pub(crate) mod leaves;
 mod sent_rows;
@@ -24,6 +25,7 @@ pub struct State {
     pub(crate) thresholds: Thresholds,
     pub(crate) issuers: Option<Issuers>,
     pub(crate) leaves: LeafCache,
+    pub(crate) date: date::DateMonitor,
     pub(crate) server_views: ServerViews,
     options: Options,
     servers: KnownServers,
@@ -41,6 +43,7 @@ impl State {
             thresholds,
             issuers,
             leaves: LeafCache::default(),
+            date: date::DateMonitor::default(),
             server_views: ServerViews::default(),
             options,
             servers: KnownServers::default(),

@@ -1,17 +1,22 @@
 //! The leader's work for ACLs: creates the built-in rows and the configured tokens, and deletes expired tokens. A
 //! secondary datacenter leaves global tokens to its primary.
 
-use super::{LOG, leader};
+use super::{LOG, date, leader};
 use crate::acl::{Speakers, digest, draw, rules};
-use crate::host::Host;
+use crate::forward::CALL_TIMEOUT;
+use crate::host::{Host, sleep};
 use crate::wan;
+use futures_util::future::{join, join_all};
 use lictor_catalog::acl::PolicyTemplate;
 use lictor_catalog::model::{AclPolicy, Grants, Secret, TemplatedPolicy, Token};
 use lictor_catalog::store::Acl;
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command};
 use std::sync::Arc;
-use uuid::Uuid;
+use std::time::Duration;
 
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Maximum number of deletions in progress.
+const DELETIONS_MAX: usize = 64;
 /// The policy of the servers' agent token.
 const SERVERS_POLICY: &str = "servers";
 const SERVERS_RULES: &str = r#"node_prefix "" { policy = "write" } service_prefix "" { policy = "read" }"#;
@@ -40,6 +45,43 @@ impl ConfiguredToken {
 }
 
 pub async fn run<H: Host>(host: &H) {
+    join(create_configured(host), delete_expired(host)).await;
+}
+
+/// Expired tokens are refused anyway, so their deletion can wait until the date is certain.
+async fn delete_expired<H: Host>(host: &H) {
+    loop {
+        let steady_ms = u64::try_from(date::steady_for(host).as_millis()).unwrap_or(u64::MAX);
+        let (steady_since_ms, expired) = (host.unix_ms().saturating_sub(steady_ms), expired(host));
+        let confirmed_ms = if expired.is_empty() { None } else { date::confirmed_ms(host).await };
+        let is_alone = host.view().servers.len() == 1;
+        // A single server has measured the whole life of a recent token on its boot clock.
+        let is_due = |token: &&Arc<Token>| {
+            confirmed_ms
+                .map_or_else(|| is_alone && token.created_ms >= steady_since_ms, |now_ms| token.has_expired(now_ms))
+        };
+        for batch in expired.chunks(DELETIONS_MAX) {
+            // An accessor can be used again.
+            let is_stored = |token: &&Arc<Token>| host.view().store.acl().token(token.accessor) == Some(token);
+            let delete = |token: &Arc<Token>| {
+                host.write(Command::Acl(AclCommand::Delete(AclKey::Token(token.accessor))), host.now() + CALL_TIMEOUT)
+            };
+            let writes: Vec<_> = batch.iter().filter(is_due).filter(is_stored).map(delete).collect();
+            join_all(writes).await;
+        }
+        sleep(host, EXPIRY_INTERVAL).await;
+    }
+}
+
+/// The tokens that this server would delete by its own date.
+fn expired<H: Host>(host: &H) -> Vec<Arc<Token>> {
+    let view = host.view();
+    let (acl, is_secondary) = (view.store.acl(), wan::is_secondary(host, &view.store));
+    let tokens = acl.ended(host.unix_ms()).take_while(|_| view.leading).filter_map(|accessor| acl.token(accessor));
+    tokens.filter(|token| token.local || !is_secondary).cloned().collect()
+}
+
+async fn create_configured<H: Host>(host: &H) {
     let mut configured_in = None;
     let mut present = Vec::new();
     leader::maintain(host, |view| {
@@ -52,8 +94,7 @@ pub async fn run<H: Host>(host: &H) {
             return Some(Command::Acl(AclCommand::Found { anonymous: digest("anonymous"), now_ms }));
         }
         if wan::is_secondary(host, &view.store) {
-            let is_local = |accessor: &Uuid| acl.token(*accessor).is_some_and(|token| token.local);
-            return acl.ended(now_ms).find(is_local).map(delete);
+            return None;
         }
         // A configured token that is deleted stays deleted until the next election or restore.
         let period = Some((view.epoch, view.store.last_restore()));
@@ -68,13 +109,9 @@ pub async fn run<H: Host>(host: &H) {
         }
         configured_in = period;
         warn_of_deletions(host.speakers(), acl, &mut present);
-        acl.ended(now_ms).next().map(delete)
+        None
     })
     .await;
-}
-
-const fn delete(accessor: Uuid) -> Command {
-    Command::Acl(AclCommand::Delete(AclKey::Token(accessor)))
 }
 
 /// Warns once of each configured token that was `present` at the last call, and no longer is.

@@ -1,13 +1,21 @@
 //! The servers' work for the cluster's CA. A restore can remove or replace its root at any time.
 
-use super::{LOG, leader};
-use crate::host::Host;
+use super::{LOG, date, leader};
+use crate::ca::rotation;
+use crate::forward::CALL_TIMEOUT;
+use crate::host::{Host, sleep};
 use crate::wan;
+use futures_util::future::join;
 use lictor_catalog::command::{CaUpdate, MESH_LEVEL};
 use lictor_catalog::model::Authority;
 use lictor_catalog::{Command, MeshCommand, Store};
 use lictor_config::signing::CaSettings;
 use std::fmt::Display;
+use std::time::Duration;
+
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The start of 2020. No correct clock shows an earlier date.
+const EARLIEST_MS: u64 = 1_577_836_800_000;
 
 /// While this server leads: creates a root if the catalog has none, records the `settings` that it was made with, and
 /// drops retired roots when their time is over. If another leader was faster, its root stays.
@@ -16,26 +24,66 @@ pub async fn maintain<H: Host, E: Display>(
     settings: Option<&CaSettings>,
     generate: impl Fn() -> Result<Authority, E>,
 ) {
-    leader::maintain(host, |view| {
+    let create = leader::maintain(host, |view| {
         if wan::is_secondary(host, &view.store) {
             return None;
         }
         if let Some(root) = view.store.authority() {
-            return next_change(&view.store, root, settings, host.unix_ms()).map(Command::Mesh);
+            return record_settings(&view.store, root, settings).map(Command::Mesh);
         }
         let root =
             generate().inspect_err(|error| tracing::error!(target: LOG, "no root certificate can be made: {error}"));
         Some(Command::Authority(Box::new(root.ok()?)))
-    })
-    .await;
+    });
+    let expire = async {
+        loop {
+            sleep(host, EXPIRY_INTERVAL).await;
+            if let Some(command) = expiry(host, settings).await {
+                host.write(Command::Mesh(command), host.now() + CALL_TIMEOUT).await;
+            }
+        }
+    };
+    join(create, expire).await;
 }
 
-fn next_change(store: &Store, root: &Authority, settings: Option<&CaSettings>, now_ms: u64) -> Option<MeshCommand> {
-    if let Some(rotation) = store.rotation() {
-        let is_due = rotation.retired.iter().any(|retired| retired.until_ms <= now_ms);
-        return is_due.then_some(MeshCommand::PruneRoots { now_ms });
+/// Drops retired roots whose time is over, and replaces a generated root that is not valid.
+async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<MeshCommand> {
+    let view = Some(host.view()).filter(|view| view.leading && !wan::is_secondary(host, &view.store))?;
+    let (root, rotation) = (view.store.authority()?, view.store.rotation().cloned().unwrap_or_default());
+    let has_ended = |now_ms| rotation.retired.iter().any(|retired| retired.until_ms <= now_ms);
+    if has_ended(host.unix_ms())
+        && let Some(now_ms) = date::confirmed_ms(host).await.filter(|now_ms| has_ended(*now_ms))
+    {
+        return Some(MeshCommand::PruneRoots { now_ms });
     }
-    let is_as_created = root.modify_index == root.create_index && store.feature_level() >= MESH_LEVEL;
+    let config = if view.store.rotation().is_some() {
+        &rotation.config
+    } else {
+        settings.map_or("", |settings| &settings.written)
+    };
+    let is_generated = !root.key.is_empty() && !config.contains("BEGIN CERTIFICATE");
+    let is_invalid = |now_ms: &u64| *now_ms >= EARLIEST_MS && !root.is_valid_at(*now_ms);
+    if !is_generated || view.store.feature_level() < MESH_LEVEL || !is_invalid(&host.unix_ms()) {
+        return None;
+    }
+    // A root that ended before any correct date needs no second opinion.
+    let certain_ms = (root.not_after < EARLIEST_MS / 1000).then(|| host.unix_ms());
+    let now_ms = date::confirmed_ms(host).await.or(certain_ms).filter(is_invalid)?;
+    // Otherwise the condition `mesh-root` stays.
+    let successor = rotation::renewal(root, now_ms).ok()?;
+    tracing::warn!(target: LOG, "replacing the root of the mesh, which is not valid at this date");
+    let update = CaUpdate {
+        signing: root.signing.clone(),
+        config: config.to_owned(),
+        forced: rotation.forced,
+        successor: Some(successor),
+    };
+    Some(MeshCommand::ConfigureCa(Box::new(update)))
+}
+
+fn record_settings(store: &Store, root: &Authority, settings: Option<&CaSettings>) -> Option<MeshCommand> {
+    let is_as_created =
+        store.rotation().is_none() && root.modify_index == root.create_index && store.feature_level() >= MESH_LEVEL;
     let CaSettings { signing, written, .. } =
         settings.filter(|settings| is_as_created && settings.signing == root.signing)?;
     let update = CaUpdate { signing: signing.clone(), config: written.clone(), forced: false, successor: None };

@@ -3,7 +3,7 @@
 //! The servers' status includes a digest of what the catalog has, so that nothing is written unless it differs, and so that
 //! a restore or a restart needs no special case.
 
-use super::LOG;
+use super::{LOG, date};
 use crate::acl::Stranger;
 use crate::authorize::{self, By};
 use crate::call::Act;
@@ -12,10 +12,9 @@ use crate::forward::{self, status};
 use crate::host::{Host, sleep};
 use crate::http::wan::WanStatus;
 use crate::http::wire::rfc3339;
-use crate::rpc::status::{Digest, STATUS, ServerStatus};
-use crate::rpc::{self, Failed};
+use crate::rpc::Failed;
+use crate::rpc::status::{Digest, ServerStatus};
 use crate::wan;
-use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use lictor_catalog::acl::Resource;
 use lictor_catalog::model::{Condition, ConditionKind, Status};
@@ -58,6 +57,12 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             }
             conditions.set(Source::Backups, overdue_backup(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::MeshRoot, expiring_root(&host.view(), host.unix_ms()), host.now());
+            conditions.set(
+                Source::Leaves,
+                host.state().and_then(|state| state.leaves.condition(host.now(), host.unix_ms())),
+                host.now(),
+            );
+            date::steady_for(host);
             conditions.set(Source::Wan, of_federation(host), host.now());
             conditions.log_changes(host.now());
             announce(host, conditions, &mut announced).await;
@@ -84,11 +89,16 @@ fn overdue_backup(view: &View, unix_ms: u64) -> Option<Condition> {
     (unix_ms > schedule.overdue_unix_ms).then(|| Condition::new(ConditionKind::BackupOverdue, detail))
 }
 
-/// A root is not renewed by itself, and an imported one may be short-lived. Neither is an intermediate without a primary.
+/// A root is replaced only once it is not valid, and never an imported one. An intermediate needs its primary.
 fn expiring_root(view: &View, unix_ms: u64) -> Option<Condition> {
     let cas = [("it", view.store.authority()), ("this datacenter's intermediate CA", view.store.signer())];
     cas.into_iter().find_map(|(name, ca)| {
         let ca = ca.filter(|ca| view.leading && ca.not_before < ca.not_after)?;
+        if !ca.is_valid_at(unix_ms) {
+            let [from, until] = [ca.not_before, ca.not_after].map(|seconds| rfc3339(seconds.saturating_mul(1000)));
+            let detail = format!("{name} is valid only from {from} until {until}; check the leader's clock first");
+            return Some(Condition { status: Status::Critical, ..Condition::new(ConditionKind::MeshRoot, detail) });
+        }
         let is_due = unix_ms / 1000 >= ca.not_after - (ca.not_after - ca.not_before) / 10;
         let detail = || format!("{name} is valid until {}", rfc3339(ca.not_after.saturating_mul(1000)));
         is_due.then(|| Condition::new(ConditionKind::MeshRoot, detail()))
@@ -183,8 +193,7 @@ async fn report<H: Host>(host: &H, conditions: &Conditions, stored: Digest) -> O
 type Response = Result<Option<(ServerStatus, i128)>, Failed>;
 
 async fn request_status<H: Host>(host: &H, server: SocketAddr) -> Response {
-    let Some(response) = host.request(server, STATUS, Bytes::new(), TIMEOUT).await? else { return Ok(None) };
-    let status: ServerStatus = rpc::decode(&response).or(Err(Failed::Lost))?;
+    let Some(status) = date::server_status(host, server).await? else { return Ok(None) };
     Ok(Some((status, i128::from(host.unix_ms()) - i128::from(status.unix_ms))))
 }
 

@@ -5,7 +5,7 @@ use super::LOG;
 use crate::authorize::{self, By};
 use crate::host::{Host, sleep};
 use lictor_base::backoff::Backoff;
-use lictor_base::time::Instant;
+use lictor_base::time::{Instant, median};
 use lictor_catalog::command::JOURNAL_LEVEL;
 use lictor_catalog::model::{Dependency, ServiceId, ServiceName, folded};
 use lictor_catalog::{Command, Outcome};
@@ -24,8 +24,12 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const RETRY: Backoff = Backoff::new(INTERVAL, Duration::from_secs(30));
 /// Time after which the catalog is told again of what is still asked for. It forgets it after twice as long.
 const REPEAT: Duration = Duration::from_secs(12 * 3600);
-/// Maximum number of dependencies that are remembered; further ones are left out.
-const NOTED_MAX: usize = 512;
+/// Maximum number of dependencies that are remembered. Far more than the catalog takes, so that they are not sent repeatedly.
+const NOTED_MAX: usize = 2048;
+/// Maximum number of them in one report.
+const REPORT_MAX: usize = 512;
+/// Limits the writes of an agent that is asked for ever new names.
+const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum length of a name, in bytes. DNS has no longer ones.
 const NAME_MAX: usize = 255;
 
@@ -58,10 +62,6 @@ impl Dependencies {
         };
         let dependency = Dependency { by, service: ServiceName::from(&*folded(service)) };
         let mut noted = self.noted();
-        if noted.len() >= NOTED_MAX && !noted.contains_key(&dependency) {
-            // What was not asked for lately makes room.
-            noted.retain(|_, noted| now.since(noted.asked) < REPEAT);
-        }
         let full = noted.len() >= NOTED_MAX;
         match noted.get_mut(&dependency) {
             Some(known) => known.asked = now,
@@ -78,7 +78,24 @@ impl Dependencies {
     }
 
     fn news(&self) -> Vec<Dependency> {
-        self.noted().iter().filter(|(_, noted)| noted.is_news()).map(|(dependency, _)| dependency.clone()).collect()
+        self.noted()
+            .iter()
+            .filter(|(_, noted)| noted.is_news())
+            .map(|(dependency, _)| dependency.clone())
+            .take(REPORT_MAX)
+            .collect()
+    }
+
+    /// Makes room before there is none. Returns whether live ones had to go.
+    fn evict(&self, local: &LocalView) -> bool {
+        let mut noted = self.noted();
+        noted.retain(|Dependency { by, .. }, _| by.is_empty() || local.services.contains_key(by));
+        if noted.len() < NOTED_MAX - REPORT_MAX {
+            return false;
+        }
+        let middle = median(noted.values().map(|noted| noted.asked));
+        noted.retain(|_, noted| noted.asked > middle);
+        true
     }
 
     fn told(&self, dependencies: &[Dependency], now: Instant) {
@@ -106,6 +123,9 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
     let (facts, mut backoff) = (host.facts(), RETRY);
     loop {
         sleep(host, INTERVAL).await;
+        if dependencies.evict(&host.local()) {
+            sleep(host, EVICTION_INTERVAL).await;
+        }
         let news = dependencies.news();
         let offered = || offered_level(&host.local().members, &facts.config.datacenter);
         // Older servers could not read it.

@@ -4,6 +4,7 @@ use super::LOG;
 use crate::forward;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::{AskedCertificate, Failed};
+use crate::state::leaves::RENEWAL_BACKOFF;
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
 use lictor_catalog::model::Secret;
@@ -28,7 +29,7 @@ pub trait AgentCertificate: Sync {
     fn request(&self, server: SocketAddr, request: AskedCertificate)
     -> impl Future<Output = Result<(), Failed>> + Send;
 
-    /// Time until it expires; zero if there is none.
+    /// Time until it expires; zero if there is none, or if it is not valid yet.
     fn validity(&self) -> Duration;
 
     /// Completes when a server has rejected a connection since the last call.
@@ -96,14 +97,33 @@ pub async fn obtain(
 
 /// Replaces the certificate after two thirds of its life, and when a server rejects it: a restore can replace the CA.
 pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
+    let mut backoff = RENEWAL_BACKOFF;
+    // The first attempt is immediate.
+    let mut delay = Duration::ZERO;
     loop {
-        unless(certificate.rejected(), sleep(host, certificate.validity() / 3 * 2)).await;
+        let life = certificate.validity();
+        if life.is_zero() {
+            // A clock is wrong, so the next one may be no better.
+            unless(certificate.rejected(), sleep(host, delay)).await;
+            delay = backoff.delay(&mut host.rng());
+        } else {
+            (backoff, delay) = (RENEWAL_BACKOFF, Duration::ZERO);
+            unless(certificate.rejected(), until_due(host, certificate, life)).await;
+        }
         let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());
         while let Err(problem) =
             obtain(certificate, host.facts(), forward::servers(host), host.speakers().tokens().for_agent()).await
         {
             host.pause(retry.failed(&problem), host.leadership()).await;
         }
+        sleep(host, RENEWAL_INTERVAL).await;
+    }
+}
+
+/// By the boot clock or by the date, which can jump.
+async fn until_due<H: Host>(host: &H, certificate: &impl AgentCertificate, life: Duration) {
+    let due = host.now() + life / 3 * 2;
+    while host.now() < due && certificate.validity() > life / 3 {
         sleep(host, RENEWAL_INTERVAL).await;
     }
 }

@@ -7,6 +7,7 @@
 pub mod acl;
 pub mod ca;
 pub mod conditions;
+mod date;
 pub mod dependencies;
 pub mod enrol;
 pub mod join;

@@ -47,6 +47,10 @@ enum Error {
     Conflicts(usize),
     #[error("no key can be generated: {0}")]
     Key(String),
+    #[error(
+        "a new intermediate CA is not valid at this server's date: check the clocks here and in the primary datacenter"
+    )]
+    Date,
     /// This server no longer leads, or a state has changed meanwhile.
     #[error("the copy could not be written")]
     Outdated,
@@ -212,9 +216,18 @@ async fn copy_roots<H: Host>(
     generate: &impl Fn() -> Result<IntermediateKey, Error>,
 ) -> Result<(), Error> {
     let (view, now_ms) = (host.view(), host.unix_ms());
-    let roots = view.store.merge_roots(primary, now_ms);
+    let first_end =
+        view.store.rotation().and_then(|rotation| rotation.retired.iter().map(|retired| retired.until_ms).min());
+    let mut roots = view.store.merge_roots(primary, now_ms);
+    if let Some(end_ms) = first_end.filter(|end_ms| *end_ms <= now_ms) {
+        let confirmed_ms = super::date::confirmed_ms(host).await;
+        roots = view.store.merge_roots(primary, confirmed_ms.unwrap_or_else(|| end_ms.saturating_sub(1)));
+    }
+    let is_renewal = view.store.intermediates().last().is_some_and(|last| last.root == primary.active.id);
     let is_usable = |Intermediate { root, authority }: &Intermediate| {
-        *root == primary.active.id && now_ms / 1000 < authority.not_before.midpoint(authority.not_after)
+        *root == primary.active.id
+            && (authority.not_before..authority.not_before.midpoint(authority.not_after))
+                .contains(&(host.unix_ms() / 1000))
     };
     let has_intermediate = view.store.intermediates().last().is_some_and(is_usable);
     if has_intermediate && view.store.roots().as_ref() == Some(&roots) {
@@ -222,6 +235,10 @@ async fn copy_roots<H: Host>(
     }
     drop(view);
     let intermediate = if has_intermediate { None } else { Some(new_intermediate(host, primary, generate()?).await?) };
+    // Each new one would push out an earlier one that is still in use.
+    if is_renewal && intermediate.as_ref().is_some_and(|new| !is_usable(new)) {
+        return Err(Error::Date);
+    }
     write(host, ReplicationCommand::Ca { roots: Box::new(roots), intermediate }).await
 }
 

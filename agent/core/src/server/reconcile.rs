@@ -7,7 +7,7 @@
 //!
 //! Unlike Consul, a node that gossip does not know is not removed at once: after all servers were restarted together,
 //! gossip knows no members yet. The node turns critical after a grace period, and is removed when a failed member would
-//! be reaped.
+//! be reaped. One that this server has seen gossip forget is removed at once.
 
 use super::tags::ServerTags;
 use super::trust::GossipTrust;
@@ -25,6 +25,8 @@ const ALIVE: &str = "Agent alive and reachable";
 const GONE: &str = "Agent not live or unreachable";
 /// How long a node may be unknown to gossip before it turns critical.
 const UNKNOWN_GRACE: Duration = Duration::from_secs(60);
+/// How long a node must be unknown to gossip before the date of its failure counts.
+const DATED_GRACE: Duration = Duration::from_secs(600);
 /// Maximum number of members in one slice; each needs one write at most.
 const SLICE: usize = 256;
 /// Maximum number of removed nodes whose addresses are remembered.
@@ -42,6 +44,10 @@ pub struct Reconciler {
     /// Addresses of the nodes that gossip has removed, by folded name: gossip may not create them elsewhere.
     removed: BTreeMap<Arc<str>, String>,
     unknown_since: BTreeMap<NodeName, Instant>,
+    /// The failed members that gossip has forgotten, while they have nodes. Followers note them too.
+    reaped: BTreeMap<Uuid, Member>,
+    /// The date of the current pass.
+    pub(super) unix_ms: u64,
     due: Option<Instant>,
     /// Position of the next member to look at.
     next: usize,
@@ -88,9 +94,37 @@ impl Reconciler {
         commands
     }
 
+    /// Notes which failed members are no longer listed.
+    pub(super) fn note_reaped(&mut self, before: &[Member], members: &[Member], store: &Store) {
+        let failed = before.iter().filter(|member| member.status == MemberStatus::Dead);
+        self.reaped.extend(failed.map(|member| (member.id, member.clone())));
+        members.iter().for_each(|member| drop(self.reaped.remove(&member.id)));
+        self.reaped.retain(|id, member| {
+            store
+                .node_by_id(*id)
+                .is_some_and(|node| is_at(node, member) && serf_health(store, &node.name) == Some(Status::Critical))
+        });
+    }
+
+    /// When a critical node is removed that gossip has not known since then.
+    fn removal_time(&self, now: Instant, node: &Node, store: &Store, since: Instant, reap_after: Duration) -> Instant {
+        if node.id.is_some_and(|id| self.reaped.contains_key(&id)) {
+            return now;
+        }
+        // Unlike `since`, the date survives elections and restarts.
+        let failed_ms = store.status_since_ms(&node.name, SERF_HEALTH).unwrap_or(u64::MAX);
+        let by_date = now + reap_after.saturating_sub(Duration::from_millis(self.unix_ms.saturating_sub(failed_ms)));
+        by_date.clamp(since + DATED_GRACE.min(reap_after / 8), since + reap_after)
+    }
+
     /// Begins a new term as the leader.
     pub(super) fn restart(&mut self) {
-        *self = Self { trust: self.trust, removed: std::mem::take(&mut self.removed), ..Self::default() };
+        *self = Self {
+            trust: self.trust,
+            removed: std::mem::take(&mut self.removed),
+            reaped: std::mem::take(&mut self.reaped),
+            ..Self::default()
+        };
     }
 
     /// The write for a member that is dead or left. Its row is found by its id, since it may have been renamed after the
@@ -180,12 +214,13 @@ impl Reconciler {
             let Some(health) = serf_health(store, &node.name) else { continue };
             let since = self.unknown_since.get(&node.name).copied().unwrap_or(now);
             unknown_since.insert(node.name.clone(), since);
-            let next = if health == Status::Critical { reap_after } else { UNKNOWN_GRACE.min(reap_after) };
-            self.due = self.due.into_iter().chain([since + next]).min();
-            if now.since(since) >= reap_after {
-                commands.push(self.remove(node));
-            } else if now.since(since) >= UNKNOWN_GRACE && health != Status::Critical {
-                commands.push(health_write(&node.name, Status::Critical));
+            let (due, is_critical) = match health {
+                Status::Critical => (self.removal_time(now, node, store, since, reap_after), true),
+                _ => (since + UNKNOWN_GRACE.min(reap_after), false),
+            };
+            self.due = self.due.into_iter().chain([due]).min();
+            if now >= due {
+                commands.push(if is_critical { self.remove(node) } else { health_write(&node.name, Status::Critical) });
             }
         }
         self.unknown_since = unknown_since;

@@ -586,7 +586,8 @@ impl Role {
     fn wishes(&mut self, now: Instant) -> Vec<Command> {
         let Some(replica) = &self.replica else { return Vec::new() };
         let store = replica.store();
-        let unix_ms = self.config.unix_ms_at_zero.saturating_add(now.0 / 1_000_000);
+        let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
+        self.reconciler.unix_ms = unix_ms;
         let clock = || replica.log_time(now).and_then(|log_ms| clock_wish(store, log_ms, unix_ms));
         // Changes of status are dated by the clock, so it comes before them.
         let mut commands: Vec<Command> =

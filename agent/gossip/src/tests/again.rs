@@ -84,3 +84,37 @@ fn a_new_name_is_known_at_once() {
     assert!(matches!(world.told(3)[..], [Output::JoinWaits { .. }]));
     assert_eq!(world.member(2, &name(4)).map(|member| member.address), Some(address(4)));
 }
+
+#[test]
+fn dead_members_make_room_for_live_ones() {
+    let mut world = World::new(1);
+    world.setup = |config| config.members_max = 4;
+    world.grow(3);
+    for n in 4..12 {
+        world.kill(n - 1);
+        world.run(30);
+        world.start(n);
+        world.join(n, 1);
+        world.run(5);
+        assert_eq!([world.status(2, n), world.status(n, 2)], [Some(MemberStatus::Alive); 2], "{n}");
+        assert!(world.gossip(1).table.cards.len() <= 4);
+    }
+    assert_eq!([world.status(1, 3), world.status(1, 10)], [None, Some(MemberStatus::Dead)]);
+}
+
+#[test]
+fn a_member_whose_incarnation_is_used_up_starts_anew_without_failing() {
+    let mut world = World::cluster(1, 3);
+    let who = world.gossip(3).me();
+    for incarnation in [u16::MAX - 1, u16::MAX] {
+        let now = world.now;
+        world.with(address(1), |gossip| {
+            gossip.suspect(now, who, incarnation);
+            gossip.review(now, who.id);
+            gossip.flush(now);
+        });
+        world.run(60);
+        assert!(agree(&world));
+    }
+    assert_eq!((world.gossip(3).me().counter, world.failures()), (who.counter + 1, Vec::new()));
+}

@@ -238,7 +238,7 @@ impl AgentCertificate for Certificate<'_> {
     }
 
     fn validity(&self) -> Duration {
-        self.tls.given_for()
+        if self.tls.is_given_valid() { self.tls.given_for() } else { Duration::ZERO }
     }
 
     async fn rejected(&self) {

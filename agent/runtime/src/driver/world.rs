@@ -26,7 +26,7 @@ use lictor_core::effect::{Effect, Ending, Job, ServerClaim};
 use lictor_core::event::Event;
 use lictor_core::report::{Digest, ReplicaReport};
 use lictor_core::view::{LocalView, View};
-use lictor_gossip::{Key, Lineage, MemberStatus};
+use lictor_gossip::{Key, Lineage};
 use lictor_local::checks::Probe;
 use lictor_local::{Credential, SyncTicket};
 use std::net::{SocketAddr, UdpSocket};

@@ -4,7 +4,6 @@ use super::mdns::Neighbours;
 use super::{dial, join};
 use crate::os::clock;
 use crate::reload::Configured;
-use crate::storage::peers::Peers;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::Resolved;
 use lictor_config::facts::Facts;

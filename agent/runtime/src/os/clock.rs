@@ -11,17 +11,17 @@ pub fn now() -> Instant {
     let id = ClockId::CLOCK_BOOTTIME;
     #[cfg(not(target_os = "linux"))]
     let id = ClockId::CLOCK_MONOTONIC;
-    clock_gettime(id).map_or(Instant(0), |time| {
+    clock_gettime(id).map_or(Instant::BOOT, |time| {
         let seconds = u64::try_from(time.tv_sec()).unwrap_or_default();
         let nanos = u64::try_from(time.tv_nsec()).unwrap_or_default();
-        Instant(seconds * 1_000_000_000 + nanos)
+        Instant(Instant::BOOT.0 + seconds * 1_000_000_000 + nanos)
     })
 }
 
 /// The Unix time of `Instant(0)` in ms.
 #[must_use]
 pub fn unix_ms_at_zero() -> u64 {
-    unix_ms().saturating_sub(now().0 / 1_000_000)
+    now().unix_ms_at_zero(unix_ms())
 }
 
 /// Milliseconds since 1970. Only for values that leave the process; nothing is ever scheduled by it.

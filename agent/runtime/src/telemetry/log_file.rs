@@ -72,24 +72,31 @@ impl LogFile {
 
     fn forget_old(&self) {
         let Some(old_max) = self.rotation.old_files else { return };
-        let Ok(entries) = fs::read_dir(&self.folder) else { return };
-        let is_log = |name: &str| {
-            let time = name.strip_prefix(&self.start).and_then(|rest| rest.strip_suffix(&self.ending));
-            time.is_some_and(|time| !time.is_empty() && time.bytes().all(|byte| byte.is_ascii_digit()))
-        };
-        let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
-        let mut logs: Vec<String> = names.filter(|name| is_log(name)).collect();
-        logs.sort_unstable();
+        let logs = existing(&self.folder, &self.start, &self.ending);
         let old = logs.len().saturating_sub(old_max.saturating_add(1));
-        for name in &logs[..old] {
+        for (_, name) in &logs[..old] {
             let _ = fs::remove_file(self.folder.join(name));
         }
     }
 }
 
-/// Creates a file named by the time in nanoseconds, as Consul does.
+/// The files of this log with the times in their names, oldest first.
+fn existing(folder: &Path, start: &str, ending: &str) -> Vec<(u128, String)> {
+    let dated = |entry: fs::DirEntry| {
+        let name = entry.file_name().into_string().ok()?;
+        let time = name.strip_prefix(start)?.strip_suffix(ending).filter(|time| !time.starts_with('+'))?;
+        Some((time.parse().ok()?, name))
+    };
+    let mut logs: Vec<_> = fs::read_dir(folder).into_iter().flatten().flatten().filter_map(dated).collect();
+    logs.sort_unstable();
+    logs
+}
+
+/// Creates a file named by the time in nanoseconds, as Consul does. It sorts last even if the clock was set back.
 fn begin(folder: &Path, start: &str, ending: &str) -> io::Result<File> {
-    let path = folder.join(format!("{start}{}000000{ending}", clock::unix_ms()));
+    let after_newest = existing(folder, start, ending).last().map_or(0, |(time, _)| time.saturating_add(1));
+    let path =
+        folder.join(format!("{start}{:019}{ending}", after_newest.max(u128::from(clock::unix_ms()) * 1_000_000)));
     OpenOptions::new().create(true).append(true).mode(0o640).open(path)
 }
 

@@ -165,6 +165,10 @@ impl Tls {
         self.parts().as_client()
     }
 
+    pub(crate) fn is_given_valid(&self) -> bool {
+        self.parts().given.as_ref().is_some_and(|given| given.invalid(clock::unix_ms() / 1000).is_none())
+    }
+
     /// How long the certificate that servers gave is still valid.
     #[must_use]
     pub fn given_for(&self) -> Duration {

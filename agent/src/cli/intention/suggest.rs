@@ -6,6 +6,7 @@ use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_catalog::mesh::WILDCARD;
+use lictor_catalog::model::ConditionKind;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -89,6 +90,19 @@ fn dependents(client: &Client, service: &str) -> Result<Vec<String>, ClientError
     Ok(all.filter(|dependent| EVIDENCE.contains(&dependent.source.as_str())).map(|dependent| dependent.name).collect())
 }
 
+/// A note for each node whose dependencies are not all recorded.
+fn gaps(client: &Client) -> String {
+    let troubles = match client.get::<Vec<Value>>("/v1/health/troubles", &[]) {
+        Ok(troubles) => troubles,
+        Err(error) => return format!("The suggestions may be incomplete: {error}\n"),
+    };
+    let full = troubles.iter().filter(|trouble| trouble["Condition"] == ConditionKind::DependencyLimit.name());
+    full.map(|trouble| {
+        format!("The suggestions are incomplete: node {} has more dependencies than are recorded.\n", trouble["Node"])
+    })
+    .collect()
+}
+
 /// The entries that gain sources, and notes for the user.
 fn suggestions(client: &Client, mut services: Vec<String>) -> Result<(Vec<Entry>, String), ClientError> {
     if services.is_empty() {
@@ -96,7 +110,7 @@ fn suggestions(client: &Client, mut services: Vec<String>) -> Result<(Vec<Entry>
         services.retain(|name| name != "consul");
     }
     let wildcard = Entry::load(client, WILDCARD)?;
-    let (mut entries, mut notes) = (Vec::new(), String::new());
+    let (mut entries, mut notes) = (Vec::new(), gaps(client));
     for service in services {
         let dependents = dependents(client, &service)?;
         if dependents.is_empty() {

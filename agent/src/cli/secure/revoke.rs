@@ -8,12 +8,18 @@ use crate::cli::verb::{Failure, Output, World};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::authorize::DNS_TOKEN;
+use lictor_api::http::wire::read_rfc3339;
 use lictor_api::port::enrol::AGENT_TOKEN;
+use lictor_config::flags::switch;
 use lictor_gossip::MemberStatus;
+use lictor_runtime::os::clock;
 use reqwest::Method;
 use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+/// How long a machine may take from its enrolment to its join.
+const JOIN_TIME_MS: u64 = 60_000;
 const REMAINING: &str = "\
 ==> The machine still knows the gossip key: cut it off the network, then replace the key with lictor keyring
 ==> It still knows the tokens of its services: replace them, and remove them with lictor acl token delete
@@ -25,13 +31,23 @@ const SHARED_DNS_TOKEN: &str = "\
 
 pub(crate) fn arguments(command: Command) -> Command {
     let node = Arg::new("node").value_name("NODE").help("Name of the client agent");
-    client::options(command.args([node, folder::datacenter_flag(), folder::flag()])).after_help(
+    let gone = switch("gone", "Instead of one node: all invited machines that neither the catalog nor gossip knows");
+    let dry_run = switch("dry-run", "With -gone: only list them");
+    client::options(command.args([node, gone, dry_run, folder::datacenter_flag(), folder::flag()])).after_help(
         "Deletes the node's tokens, which invalidates its certificate, and removes it from the cluster. If the folder exists,\n\
          its servers, CA and management token are the defaults of the HTTP API options.",
     )
 }
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let [gone, dry_run] = ["gone", "dry-run"].map(|flag| matches.get_one::<bool>(flag) == Some(&true));
+    if gone && word(matches, "node").is_none() {
+        let (client, datacenter) = connect(matches, world)?;
+        return revoke_gone(&client, &datacenter, dry_run);
+    }
+    if gone || dry_run {
+        return Err(Failure::Usage("Give either a node, or -gone with or without -dry-run".to_owned()));
+    }
     let node =
         word(matches, "node").ok_or_else(|| Failure::Usage("Name the node: lictor secure revoke NODE".to_owned()))?;
     let (client, datacenter) = connect(matches, world)?;
@@ -59,8 +75,7 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     // Tokens first, so that the agent cannot register again.
     let mut report = String::new();
     for token in agent_tokens.iter().chain(&dns_tokens) {
-        let path = format!("/v1/acl/token/{}", accessor(token));
-        client.expect(Method::DELETE, &path, &[], Vec::new()).map_err(Failure::doing("Error deleting a token"))?;
+        delete(&client, token)?;
         report += &format!("==> Deleted token {}\n", accessor(token));
     }
     if agent_tokens.is_empty() {
@@ -77,6 +92,67 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         report += SHARED_DNS_TOKEN;
     }
     Ok(Output::text(report))
+}
+
+fn delete(client: &Client, token: &Value) -> Result<(), Failure> {
+    let path = format!("/v1/acl/token/{}", accessor(token));
+    client.expect(Method::DELETE, &path, &[], Vec::new()).map(drop).map_err(Failure::doing("Error deleting a token"))
+}
+
+fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Output, Failure> {
+    let tokens: Vec<Value> = client.get("/v1/acl/tokens", &[]).map_err(Failure::doing("Error listing tokens"))?;
+    let mut present = BTreeSet::new();
+    for (path, field) in [("/v1/catalog/nodes", "Node"), ("/v1/agent/members", "Name")] {
+        let response = client.ask(Method::GET, path, &[("consistent", String::new())], Vec::new())?;
+        if response.status != 200 {
+            return Err(client::ClientError::from(response).into());
+        }
+        if response.is_filtered() {
+            return Err(Failure::Refused(
+                "Hidden nodes would count as gone: use a token with node:read for all nodes".to_owned(),
+            ));
+        }
+        let rows: Vec<Value> = client.parse(&response.body)?;
+        present
+            .extend(rows.iter().filter_map(|row| row[field].as_str()).map(|name| format!("{name:?}").to_lowercase()));
+    }
+    let gone = gone(&tokens, &present, datacenter, clock::unix_ms());
+    let mut report = String::new();
+    for (node, tokens) in &gone {
+        for token in tokens.iter().filter(|_| !dry_run) {
+            delete(client, token)?;
+        }
+        report += &format!("{node} {}\n", tokens.iter().map(|token| accessor(token)).collect::<Vec<_>>().join(" "));
+    }
+    let done = if dry_run { "Would revoke" } else { "Revoked" };
+    Ok(Output::text(format!("{report}==> {done} the tokens of {} machine(s)\n", gone.len())))
+}
+
+/// The tokens of the invited machines that are not `present`, by their quoted names.
+fn gone<'a>(
+    tokens: &'a [Value],
+    present: &BTreeSet<String>,
+    datacenter: &str,
+    now_ms: u64,
+) -> BTreeMap<String, Vec<&'a Value>> {
+    let mut gone = BTreeMap::<_, Vec<_>>::new();
+    // A global token may be that of a machine in another datacenter.
+    let is_own = |token: &&Value| {
+        token["Local"] == true || (token["NodeIdentities"].is_array() && !is_foreign(token, datacenter))
+    };
+    for token in tokens.iter().filter(is_own) {
+        let description = token["Description"].as_str().unwrap_or_default();
+        let node = [AGENT_TOKEN, DNS_TOKEN].iter().find_map(|kind| description.strip_prefix(kind)?.strip_prefix(' '));
+        let node = node.filter(|node| node.starts_with('"') && node.ends_with('"')).map(str::to_lowercase);
+        let is_settled = token["CreateTime"]
+            .as_str()
+            .and_then(read_rfc3339)
+            .is_some_and(|created_ms| created_ms + JOIN_TIME_MS < now_ms);
+        if let Some(node) = node.filter(|node| is_settled && !present.contains(node)) {
+            gone.entry(node).or_default().push(token);
+        }
+    }
+    gone
 }
 
 /// Removes the node from the members and the catalog, and reports the result.
@@ -124,4 +200,24 @@ fn is_foreign(token: &Value, datacenter: &str) -> bool {
     let identities = token["NodeIdentities"].as_array().map_or(&[][..], Vec::as_slice);
     let is_elsewhere = |identity: &Value| !is(&identity["Datacenter"], datacenter);
     token["Local"] != true && !identities.is_empty() && identities.iter().all(is_elsewhere)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unedited_tokens_of_absent_machines_of_this_datacenter_are_gone() {
+        let token = |kind: &str, node: &str, local: bool, minute: u8| json!({"Description": format!("{kind} {node}"), "Local": local, "CreateTime": format!("1970-01-01T00:0{minute}:00Z")});
+        let tokens = [
+            token(AGENT_TOKEN, r#""a""#, true, 0),
+            token(DNS_TOKEN, r#""A""#, true, 0),
+            token(AGENT_TOKEN, r#""Here""#, true, 0),
+            token(AGENT_TOKEN, r#""new""#, true, 5),
+            token(DNS_TOKEN, r#""far""#, false, 0),
+            token(AGENT_TOKEN, r#""b", keep"#, true, 0),
+        ];
+        let gone = gone(&tokens, &[r#""here""#.to_owned()].into(), "dc1", 310_000);
+        assert_eq!(gone, [(r#""a""#.to_owned(), vec![&tokens[0], &tokens[1]])].into());
+    }
 }

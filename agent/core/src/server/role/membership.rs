@@ -18,6 +18,9 @@ impl Role {
             None => members.to_vec(),
         };
         self.name_strangers(&members);
+        if let Some(replica) = &self.replica {
+            self.reconciler.note_reaped(&self.members, &members, replica.store());
+        }
         self.members = members;
         self.reconciler.look_again();
         self.next_pass = now;

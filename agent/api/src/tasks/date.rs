@@ -1,0 +1,44 @@
+//! The date by which the leader may delete something. One machine's date is not enough.
+
+use crate::host::Host;
+use crate::rpc::status::{STATUS, ServerStatus};
+use crate::rpc::{self, Failed};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// How far the dates of servers that agree may differ.
+const TOLERANCE_MS: u64 = 60_000;
+/// How long the date of a single server must be steady.
+const PROBATION: Duration = Duration::from_secs(3600);
+
+/// How long this machine's date has not jumped, as far as these calls have seen.
+pub(super) fn steady_for<H: Host>(host: &H) -> Duration {
+    host.state().map_or(Duration::MAX, |state| state.date.steady_for(host.now(), host.unix_ms()))
+}
+
+/// `None` for an earlier release.
+pub(super) async fn server_status<H: Host>(host: &H, server: SocketAddr) -> Result<Option<ServerStatus>, Failed> {
+    let response = host.request(server, STATUS, Bytes::new(), TIMEOUT).await?;
+    response.map(|response| rpc::decode(&response).or(Err(Failed::Lost))).transpose()
+}
+
+/// The Unix time in ms that a majority of the voters has reached, if they agree on it.
+pub(super) async fn confirmed_ms<H: Host>(host: &H) -> Option<u64> {
+    let voters: Vec<_> = host.view().servers.iter().filter(|server| server.voter).cloned().collect();
+    let own = host.unix_ms();
+    let steady = (steady_for(host) >= PROBATION).then_some(own);
+    if voters.len() <= 1 {
+        return steady;
+    }
+    let others = voters.iter().filter(|voter| voter.id != host.facts().node_id);
+    let requests: Vec<_> = others.filter_map(|voter| Some(server_status(host, voter.address.parse().ok()?))).collect();
+    let responses = join_all(requests).await.into_iter().flatten();
+    let mut dates: Vec<_> =
+        responses.filter_map(|status| status.map(|status| status.unix_ms).or(steady)).chain([own]).collect();
+    dates.sort_unstable();
+    let last = voters.len() / 2;
+    dates.windows(last + 1).find(|dates| dates[last] - dates[0] <= TOLERANCE_MS).map(|dates| dates[0])
+}
