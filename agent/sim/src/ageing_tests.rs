@@ -1,7 +1,7 @@
 //! A long life: machines are replaced, booted and paused all along, leaders change, and dates jump. `.ci/seeds` runs it for
 //! 100 times `reconnect_timeout`.
 
-use crate::network_tests::setting;
+use crate::network_tests::{each_seed, setting};
 use crate::production::Token;
 use crate::{SECOND, Setup, World, dns};
 use lictor_api::call::Method;
@@ -102,7 +102,7 @@ fn live(algorithm: Algorithm, seed: u64, timeouts: u64) {
             assert!(store.node_by_id(*id).is_none(), "{context}: the catalog has a machine that died at {at}");
         }
     }
-    world.run(10 * SECOND);
+    world.run(TIMEOUT);
     let store = world.catalog();
     assert!(world.nodes.iter().all(|node| store.node_by_id(node.id).is_some()), "{context}: a live machine is missing");
     let mut restore = lictor_catalog::Restore::new();
@@ -115,12 +115,7 @@ fn live(algorithm: Algorithm, seed: u64, timeouts: u64) {
 
 #[test]
 fn tables_stay_proportional_to_the_live_fleet() {
-    let first = setting("LICTOR_SEED", 1);
-    for seed in first..first + setting("LICTOR_SEEDS", 1) {
-        for algorithm in [Algorithm::Raft, Algorithm::Paxos] {
-            live(algorithm, seed, setting("LICTOR_TIMEOUTS", 15));
-        }
-    }
+    each_seed(1, |algorithm, seed| live(algorithm, seed, setting("LICTOR_TIMEOUTS", 15)));
 }
 
 #[test]

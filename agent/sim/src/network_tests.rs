@@ -32,6 +32,20 @@ pub(super) fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 
+/// Each seed with each engine. `LICTOR_SEED` is the first, `LICTOR_SEEDS` their number, and `LICTOR_LOG` a level.
+pub(super) fn each_seed(count: u64, run: fn(Algorithm, u64)) {
+    if let Some(level) = std::env::var("LICTOR_LOG").ok().and_then(|level| level.parse::<tracing::Level>().ok()) {
+        let _ = tracing_subscriber::fmt().with_max_level(level).without_time().with_test_writer().try_init();
+    }
+
+    let first = setting("LICTOR_SEED", 1);
+    let runs = (first..first + setting("LICTOR_SEEDS", count))
+        .flat_map(|seed| [(Algorithm::Raft, seed), (Algorithm::Paxos, seed)]);
+    let failed: Vec<_> =
+        runs.filter(|&(algorithm, seed)| std::panic::catch_unwind(|| run(algorithm, seed)).is_err()).collect();
+    assert_eq!(failed, []);
+}
+
 struct Network {
     world: World,
     /// The cluster that each machine is told to join.
@@ -285,21 +299,19 @@ impl Network {
 
 #[test]
 fn two_clusters_stay_apart_and_every_agent_returns() {
-    let first = setting("LICTOR_SEED", 1);
-    for seed in first..first + setting("LICTOR_SEEDS", 2) {
-        for algorithm in [Algorithm::Raft, Algorithm::Paxos] {
-            let (mut network, mut faults) = (Network::new(algorithm, seed, 2, 6), FAULTS);
-            network.world.rng.shuffle(&mut faults);
-            for (name, fault) in faults {
-                network.context = format!("{algorithm}, seed {seed}, {name}");
-                fault(&mut network);
-                network.world.net.heal();
-                network.update_names();
-                network.start_all();
-                network.settle();
-            }
+    each_seed(2, |algorithm, seed| {
+        let (mut network, mut faults) = (Network::new(algorithm, seed, 2, 6), FAULTS);
+        network.world.rng.shuffle(&mut faults);
+        for (name, fault) in faults {
+            network.context = format!("{algorithm}, seed {seed}, {name}");
+            tracing::warn!("fault: {name}");
+            fault(&mut network);
+            network.world.net.heal();
+            network.update_names();
+            network.start_all();
+            network.settle();
         }
-    }
+    });
 }
 
 #[test]

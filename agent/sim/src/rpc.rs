@@ -105,6 +105,9 @@ impl World {
 
     /// A request arrives.
     pub(super) fn asked(&mut self, node: usize, asker: Asker, request: Request) {
+        if !self.nodes[node].server {
+            return self.refused(node, asker);
+        }
         let (origin, caller) = (Origin::Remote(asker), self.caller(asker.node, node));
         match request {
             Request::Certificate(request) => {

@@ -341,6 +341,13 @@ pub(super) fn date(unix_s: u64) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
+/// Whether this cluster has made the root, rather than an operator or Consul.
+pub(crate) fn is_generated(root: &Authority) -> bool {
+    let is_own = |name: &str| name.starts_with(ROOT_NAME) && name.contains(&root.trust_domain.to_string());
+    let Ok((_, certificate)) = x509_parser::parse_x509_certificate(&root.certificate) else { return false };
+    !root.key.is_empty() && certificate.subject().iter_common_name().any(|name| name.as_str().is_ok_and(is_own))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -391,6 +398,15 @@ mod tests {
         let signing = Signing { leaf_life: Duration::from_secs(3600), ..Signing::default() };
         let leaf = certify(&Authority { signing, ..authority }, "dc1", "web", &key, NOW).expect("signed");
         assert_eq!(leaf.not_after, NOW + 3600);
+    }
+
+    #[test]
+    fn a_root_from_1970_is_renewed_in_its_trust_domain() {
+        let old = found(Uuid::from_u128(7), Signing::default(), 100).expect("a root");
+        assert!(is_generated(&old) && !old.is_valid_at(NOW * 1000));
+        let new = crate::ca::rotation::renewal(&old, NOW * 1000).expect("a successor").root;
+        assert!(is_generated(&new) && new.is_valid_at(NOW * 1000) && new.trust_domain == old.trust_domain);
+        assert!(!is_generated(&Authority { trust_domain: Uuid::from_u128(8), ..new }), "imported from another cluster");
     }
 
     #[test]

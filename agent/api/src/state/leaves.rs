@@ -102,9 +102,12 @@ impl LeafCache {
         unix_ms: u64,
     ) -> Option<Arc<CachedLeaf>> {
         let mut leaves = self.lock();
-        let Entry { cached, used, retry, .. } = leaves.get_mut(service)?;
+        let Entry { cached, used, retry, problem } = leaves.get_mut(service)?;
         *used = now;
         let waits = retry.is_some_and(|(at, _)| now < at);
+        if !waits && now < cached.due(roots) && cached.suits(unix_ms) {
+            (*retry, *problem) = (None, None);
+        }
         (now < cached.due(roots) && (waits || cached.suits(unix_ms))).then(|| Arc::clone(cached))
     }
 
@@ -118,7 +121,7 @@ impl LeafCache {
     }
 
     /// Caches a new certificate, with an index above that of the one it replaces. Of two that were requested at the
-    /// same time, the first stays. So does a valid one, if the new one is not.
+    /// same time, the first stays. So does one that is valid sooner than the new one.
     pub(crate) fn insert(&self, mut new: CachedLeaf, unix_ms: u64, rng: &mut Rng) -> Arc<CachedLeaf> {
         let mut leaves = self.lock();
         let (name, now) = (new.leaf.service.clone(), new.issued);
@@ -131,8 +134,10 @@ impl LeafCache {
             }
             let index = new.leaf.modify_index.max(old.leaf.modify_index + 1);
             (new.leaf.create_index, new.leaf.modify_index) = (index, index);
-            let is_better =
-                old.dates.contains(&unix_ms) && !new.dates.contains(&unix_ms) && now + RENEWAL_DELAY_MAX < old.expires;
+            let is_sooner = unix_ms < old.dates.end && old.dates.start <= new.dates.start;
+            let is_better = (is_sooner || old.dates.contains(&unix_ms))
+                && !new.dates.contains(&unix_ms)
+                && now + RENEWAL_DELAY_MAX < old.expires;
             if let Some((renew_at, _)) = retry.filter(|_| is_alike && is_better) {
                 new = CachedLeaf {
                     leaf: old.leaf.clone(),

@@ -1,7 +1,7 @@
 //! The servers' work for the cluster's CA. A restore can remove or replace its root at any time.
 
 use super::{LOG, date, leader};
-use crate::ca::rotation;
+use crate::ca::{authority, rotation};
 use crate::forward::CALL_TIMEOUT;
 use crate::host::{Host, sleep};
 use crate::wan;
@@ -61,7 +61,7 @@ async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<Mesh
     } else {
         settings.map_or("", |settings| &settings.written)
     };
-    let is_generated = !root.key.is_empty() && !config.contains("BEGIN CERTIFICATE");
+    let is_generated = authority::is_generated(root) && !config.contains("BEGIN CERTIFICATE");
     let is_invalid = |now_ms: &u64| *now_ms >= EARLIEST_MS && !root.is_valid_at(*now_ms);
     if !is_generated || view.store.feature_level() < MESH_LEVEL || !is_invalid(&host.unix_ms()) {
         return None;

@@ -86,12 +86,16 @@ impl Dependencies {
             .collect()
     }
 
-    /// Makes room before there is none. Returns whether live ones had to go.
+    /// Makes room before there is none. Returns whether that will cause more reports.
     fn evict(&self, local: &LocalView) -> bool {
         let mut noted = self.noted();
+        let before = noted.len();
         noted.retain(|Dependency { by, .. }, _| by.is_empty() || local.services.contains_key(by));
         if noted.len() < NOTED_MAX - REPORT_MAX {
-            return false;
+            // The catalog may now have room for those that it has dropped.
+            let resends = before > REPORT_MAX && noted.len() < before;
+            noted.values_mut().filter(|_| resends).for_each(|noted| noted.told = None);
+            return resends;
         }
         let middle = median(noted.values().map(|noted| noted.asked));
         noted.retain(|_, noted| noted.asked > middle);

@@ -104,7 +104,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
         let life = certificate.validity();
         if life.is_zero() {
             // A clock is wrong, so the next one may be no better.
-            unless(certificate.rejected(), sleep(host, delay)).await;
+            sleep(host, delay).await;
             delay = backoff.delay(&mut host.rng());
         } else {
             (backoff, delay) = (RENEWAL_BACKOFF, Duration::ZERO);

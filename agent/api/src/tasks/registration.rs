@@ -38,7 +38,8 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             }
             let is_newest = relation != Relation::Superseded && stamp.index == Some(position.index());
             let previous = node;
-            node = created.filter(|_| is_newest).or(node);
+            // A removal counts too: where gossip is not trusted, the leader does not create the node again.
+            node = if is_newest { created } else { node };
             // Before the first poll that found the node, it may already have been removed once.
             let recreated = node != previous && (previous.is_some() || !host.local().services.is_empty());
             if replaced || recreated {

@@ -24,6 +24,10 @@ use uuid::Uuid;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
 /// How often a server that does not replicate checks whether it should.
 const IDLE: Duration = Duration::from_secs(2);
+/// After an intermediate CA whose dates do not fit.
+const SIGNING_DELAY: Duration = Duration::from_secs(30);
+/// An intermediate CA that is valid within so many seconds is kept: a later one would be no better.
+const SKEW_MAX: u64 = 3600;
 /// Size from which changes are split into several entries of the log, in bytes.
 const BATCH: usize = 1 << 20;
 
@@ -69,7 +73,7 @@ impl From<WanError> for Error {
 /// `generate` makes the key of an intermediate CA.
 pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<IntermediateKey, E>) {
     let Some(federation) = wan::federation(host) else { return };
-    let generate = || generate().map_err(|error| Error::Key(error.to_string()));
+    let mut next_signing = host.now();
     let mut backoff = RETRY;
     loop {
         let leadership = host.leadership();
@@ -85,9 +89,15 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
             continue;
         }
         federation.replication().confirmed.get_or_insert_with(|| host.now());
+        let may_sign = host.now() >= next_signing;
+        let generate =
+            || if may_sign { generate().map_err(|error| Error::Key(error.to_string())) } else { Err(Error::Date) };
         match copy(host, federation, &generate).await {
             Ok(()) => backoff = RETRY,
             Err(error) => {
+                if may_sign && matches!(error, Error::Date) {
+                    next_signing = host.now() + SIGNING_DELAY;
+                }
                 if !matches!(error, Error::Outdated) {
                     federation.replication().error = Some((host.unix_ms(), error.to_string()));
                 }
@@ -226,7 +236,7 @@ async fn copy_roots<H: Host>(
     let is_renewal = view.store.intermediates().last().is_some_and(|last| last.root == primary.active.id);
     let is_usable = |Intermediate { root, authority }: &Intermediate| {
         *root == primary.active.id
-            && (authority.not_before..authority.not_before.midpoint(authority.not_after))
+            && (authority.not_before.saturating_sub(SKEW_MAX)..authority.not_before.midpoint(authority.not_after))
                 .contains(&(host.unix_ms() / 1000))
     };
     let has_intermediate = view.store.intermediates().last().is_some_and(is_usable);

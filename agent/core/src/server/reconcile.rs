@@ -48,6 +48,8 @@ pub struct Reconciler {
     reaped: BTreeMap<Uuid, Member>,
     /// The date of the current pass.
     pub(super) unix_ms: u64,
+    /// The waits for unknown nodes then begin anew.
+    pub(super) has_date_jumped: bool,
     due: Option<Instant>,
     /// Position of the next member to look at.
     next: usize,
@@ -208,6 +210,9 @@ impl Reconciler {
             Some(id) => ids.get(&id).is_some_and(|member| trusted || is_at(node, member)),
             None => names.contains(&folded(&node.name)),
         };
+        if std::mem::take(&mut self.has_date_jumped) {
+            self.unknown_since.clear();
+        }
         let mut unknown_since = BTreeMap::new();
         self.due = None;
         for node in store.nodes().filter(|node| !is_known(node)) {

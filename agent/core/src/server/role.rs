@@ -403,6 +403,7 @@ impl Role {
     /// Sets the time of day.
     pub const fn dated(&mut self, unix_ms_at_zero: u64) {
         self.config.unix_ms_at_zero = unix_ms_at_zero;
+        self.reconciler.has_date_jumped = true;
     }
 
     pub fn write(&mut self, ticket: Ticket, mut command: Command, now: Instant, effects: &mut Vec<Effect>) {
