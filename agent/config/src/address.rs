@@ -138,7 +138,10 @@ impl Host {
         if let [only] = usable.as_slice() {
             return Ok(*only);
         }
-        let link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(v6) if v6.is_unicast_link_local());
+        let link_local = |ip: &IpAddr| match ip {
+            IpAddr::V4(ip) => ip.is_link_local(),
+            IpAddr::V6(ip) => ip.is_unicast_link_local(),
+        };
         let others = self.unique(|ip| !ip.is_loopback() && !link_local(ip) && ip.is_ipv4() == wildcard.is_ipv4());
         if usable.is_empty() && others.is_empty() {
             let loopback: IpAddr =
@@ -265,8 +268,24 @@ mod tests {
         let public = host(&[("a", "1.1.1.1")]).advertise(any, "bind_addr", &mut warnings).expect_err("public only");
         assert!(public.to_string().ends_with("to one of: 1.1.1.1"), "{public}");
         assert!(warnings.is_empty());
-        let lone = host(&[("lo", "127.0.0.1"), ("lo", "::1")]);
+        let lone = host(&[("lo", "127.0.0.1"), ("lo", "::1"), ("a", "169.254.7.4")]);
         assert_eq!(lone.advertise(any, "bind_addr", &mut warnings).expect("loopback").to_string(), "127.0.0.1");
         assert!(warnings[0].contains("only loopback"));
+    }
+
+    #[test]
+    fn ipv6_is_chosen_only_to_join_other_machines_from_one_without_ipv4() {
+        let (v4, v6) = (("a", "10.0.0.1"), ("a", "fd00::1"));
+        for (addresses, join, advertised) in
+            [(&[v6][..], "servers", "fd00::1"), (&[v6], "127.0.0.2", "127.0.0.1"), (&[v4, v6], "servers", "10.0.0.1")]
+        {
+            let fragments = vec![format!(r#"data_dir = "/d" retry_join = ["{join}"] client_addr = "0.0.0.0 ::""#)];
+            let config =
+                crate::load(&crate::AgentArgs { fragments, ..Default::default() }, &host(addresses)).expect("valid");
+            assert_eq!(
+                (config.addresses.advertise.to_string(), config.addresses.dns.len()),
+                (advertised.to_owned(), 1)
+            );
+        }
     }
 }

@@ -222,7 +222,7 @@ pub enum JoinRefused {
     #[error("the member admits no agent from {0}: add its network to serf_lan_allowed_cidrs there")]
     Network(IpAddr),
     /// `servers`: its live ones, if the joiner could change to it.
-    #[error("the member belongs to another cluster, {theirs}{}: join a member of this agent's cluster", obstacle(.servers))]
+    #[error("the member belongs to another cluster, {theirs}{}: correct retry_join, or move a client agent there with `lictor join`", obstacle(.servers))]
     Cluster { theirs: Lineage, servers: Vec<SocketAddr> },
     #[error("the member has no cluster yet: try again when it has one")]
     NoCluster,

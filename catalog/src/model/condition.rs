@@ -94,7 +94,7 @@ kinds! {
     UdpBlocked "udp-blocked" Warning "UDP blocked"
         "Open the gossip port for UDP in both directions. Until then, failures are detected more slowly.";
     NoServers "no-servers" Critical "No server known"
-        "Start the servers, and check `retry_join` and that their gossip port is open for TCP and UDP.";
+        "Start the servers, and check `retry_join` and that their gossip port is open for TCP and UDP. If the servers were rebuilt, run `lictor join` with one of them on that agent.";
     ServerConnection "server-connection" Critical "No connection to a server"
         "Open the server port of all servers to this agent. If it is open, check the MTU between them.";
     ServerRefused "server-refused" Critical "Connection to a server refused"
@@ -138,9 +138,9 @@ kinds! {
     ReplicaDiverged "replica-diverged" Critical "Servers hold different data"
         "A disk was damaged, or a server was started from an older copy. Back up both versions, and decide which to keep. On each server whose data you discard, move the directory `raft` out of the data directory and restart. If no majority is left, see `lictor operator raft recover`.";
     OtherCluster "other-cluster" Warning "Joined with another cluster"
-        "Both clusters keep their agents and their data. To separate them, run `lictor force-leave` with that member's name on this agent.";
+        "Both clusters keep their agents and their data. To separate them, run `lictor force-leave` with that member's name on the node that reports this.";
     MergedClusters "merged-clusters" Critical "Agents use two clusters"
-        "Correct `retry_join` on the agents of earlier releases, and upgrade them. The clusters then separate, and both keep their data.";
+        "Correct `retry_join` on the agents of earlier releases, and upgrade them. The clusters then separate, and both keep their data. This is reported for five more minutes.";
     AddressLost "address-lost" Critical "Address lost"
         "Restore the address, or restart the agent so that it takes the new one. Correct `bind_addr` and `advertise_addr` if they name the old one.";
     LargePackets "large-packets" Critical "Large packets are lost"

@@ -71,7 +71,7 @@ impl Gossip {
             // During an outage, one reused address in the list is no reason to change.
             let listed = servers.iter().filter(|server| ticket.failures.iter().any(|(to, _)| to == *server)).count();
             let is_meant =
-                !servers.is_empty() && (may_return == 0 || (listed >= may_return && 2 * listed > servers.len()));
+                !servers.is_empty() && (may_return == 0 || (listed > may_return && 2 * listed > servers.len()));
             (is_meant && self.is_foreign(Some(*theirs))).then_some((*to, *theirs))
         })
     }

@@ -99,3 +99,14 @@ fn members_that_an_earlier_release_passes_on_are_ignored_and_reported() {
     assert_clusters(&mut world, &[&[1, 2, 3], &[4, 5, 6]]);
     assert_eq!(world.failures(), []);
 }
+
+#[test]
+fn in_an_outage_a_list_that_names_both_clusters_changes_nothing() {
+    let mut world = two_clusters();
+    world.kill(1);
+    world.run(20);
+    let now = world.now;
+    world.with(address(2), |gossip| gossip.join_as(now, vec![address(1), address(4)], 9, JoinKind::Configured));
+    world.with(address(3), |gossip| gossip.join_as(now, vec![address(9), address(4)], 9, JoinKind::Configured));
+    assert_clusters(&mut world, &[&[2], &[3, 4, 5, 6]]);
+}
