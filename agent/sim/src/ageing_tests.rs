@@ -133,5 +133,6 @@ fn one_wrong_date_deletes_no_token_and_no_trusted_root() {
         let store = world.catalog();
         assert!(store.acl().token(Token::Temporary(0).accessor()).is_some(), "{servers} servers");
         assert_eq!(store.rotation().expect("rotated").retired.len(), 1, "{servers} servers");
+        assert_eq!(world.leader() == Some(leader), servers == 1, "it hands over");
     }
 }

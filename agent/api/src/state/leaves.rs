@@ -19,6 +19,7 @@ const LEAVES_MAX: usize = 1024;
 /// The delays between renewals that bring no valid certificate, as with a wrong clock.
 pub(crate) const RENEWAL_BACKOFF: Backoff = Backoff::new(Duration::from_secs(4), RENEWAL_DELAY_MAX);
 const RENEWAL_DELAY_MAX: Duration = Duration::from_secs(300);
+const SKEW_MAX_MS: u64 = 1_800_000;
 /// How long after its last request a certificate counts as in use.
 const IN_USE: Duration = Duration::from_secs(120);
 /// The index of the roots, and when this agent learned it.
@@ -138,7 +139,9 @@ impl LeafCache {
             let is_better = (is_sooner || old.dates.contains(&unix_ms))
                 && !new.dates.contains(&unix_ms)
                 && now + RENEWAL_DELAY_MAX < old.expires;
-            if let Some((renew_at, _)) = retry.filter(|_| is_alike && is_better) {
+            // The old root may no longer be trusted, which is worse than a small skew.
+            let is_far_off = !new.dates.contains(&unix_ms.saturating_add(SKEW_MAX_MS));
+            if let Some((renew_at, _)) = retry.filter(|_| is_better && (is_alike || is_far_off)) {
                 new = CachedLeaf {
                     leaf: old.leaf.clone(),
                     dates: old.dates.clone(),

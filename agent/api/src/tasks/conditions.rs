@@ -32,6 +32,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(4);
 /// Servers without a problem are examined once in this many intervals.
 const HEALTHY_INTERVALS: u32 = 5;
+/// Leadership may return to a server with a wrong date, for example by its priority.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(300);
 const SERVERS_MAX: usize = 7;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer than an election in the primary datacenter.
@@ -153,10 +155,14 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
 }
 
 async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
-    let (mut stored, mut intervals_left) = (None, 0);
+    let (mut stored, mut intervals_left, mut next_handover) = (None, 0, host.now());
     loop {
         if intervals_left == 0 {
             let (found, digest) = examine_servers(host).await;
+            let is_skewed = found.iter().any(|one| one.kind() == Some(ConditionKind::ClockSkew));
+            if is_skewed && host.now() >= next_handover && date::hand_over_if_wrong(host).await {
+                next_handover = host.now() + HANDOVER_INTERVAL;
+            }
             let is_settled = digest.is_some() && found.iter().all(|one| one.kind() == Some(ConditionKind::ClockSkew));
             (stored, intervals_left) = (digest, if is_settled { HEALTHY_INTERVALS } else { 1 });
             conditions.set(Source::Servers, found, host.now());

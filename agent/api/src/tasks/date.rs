@@ -42,3 +42,15 @@ pub(super) async fn confirmed_ms<H: Host>(host: &H) -> Option<u64> {
     let last = voters.len() / 2;
     dates.windows(last + 1).find(|dates| dates[last] - dates[0] <= TOLERANCE_MS).map(|dates| dates[0])
 }
+
+/// A leader that differs from most servers hands over, since it dates certificates and judges invitations. Returns whether it
+/// has tried.
+pub(super) async fn hand_over_if_wrong<H: Host>(host: &H) -> bool {
+    let is_wrong = host.view().leading
+        && confirmed_ms(host).await.is_some_and(|date| date.abs_diff(host.unix_ms()) > 2 * TOLERANCE_MS);
+    if is_wrong {
+        tracing::warn!(target: super::LOG, "handing over leadership: this server's date differs from that of the others");
+        crate::forward::hand_over(host).await;
+    }
+    is_wrong
+}

@@ -26,7 +26,9 @@ const RETRY: Backoff = Backoff::new(INTERVAL, Duration::from_secs(30));
 const REPEAT: Duration = Duration::from_secs(12 * 3600);
 /// Maximum number of dependencies that are remembered. Far more than the catalog takes, so that they are not sent repeatedly.
 const NOTED_MAX: usize = 2048;
-/// Maximum number of them in one report.
+/// As [`REPEAT`] while the catalog may have dropped some, so that they return once there is room.
+const REPEAT_WHEN_FULL: Duration = Duration::from_secs(30);
+/// Maximum number of dependencies in one report, and of one node in the catalog.
 const REPORT_MAX: usize = 512;
 /// Limits the writes of an agent that is asked for ever new names.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
@@ -45,8 +47,8 @@ struct Noted {
 
 impl Noted {
     /// Whether the catalog is to be told of it.
-    fn is_news(self) -> bool {
-        self.told.is_none_or(|told| self.asked.since(told) >= REPEAT)
+    fn is_news(self, repeat: Duration) -> bool {
+        self.told.is_none_or(|told| self.asked.since(told) >= repeat)
     }
 }
 
@@ -78,24 +80,28 @@ impl Dependencies {
     }
 
     fn news(&self) -> Vec<Dependency> {
-        self.noted()
+        let noted = self.noted();
+        let repeat = if noted.len() > REPORT_MAX { REPEAT_WHEN_FULL } else { REPEAT };
+        noted
             .iter()
-            .filter(|(_, noted)| noted.is_news())
+            .filter(|(_, noted)| noted.is_news(repeat))
             .map(|(dependency, _)| dependency.clone())
             .take(REPORT_MAX)
             .collect()
     }
 
-    /// Makes room before there is none. Returns whether that will cause more reports.
-    fn evict(&self, local: &LocalView) -> bool {
+    /// Makes room before there is none. Returns whether live ones had to go.
+    fn evict(&self, local: &LocalView, now: Instant) -> bool {
         let mut noted = self.noted();
-        let before = noted.len();
-        noted.retain(|Dependency { by, .. }, _| by.is_empty() || local.services.contains_key(by));
+        let was_full = noted.len() > REPORT_MAX;
+        noted.retain(|Dependency { by, .. }, noted| {
+            now.since(noted.asked) < REPEAT && (by.is_empty() || local.services.contains_key(by))
+        });
+        if was_full && noted.len() <= REPORT_MAX {
+            noted.values_mut().for_each(|noted| noted.told = None);
+        }
         if noted.len() < NOTED_MAX - REPORT_MAX {
-            // The catalog may now have room for those that it has dropped.
-            let resends = before > REPORT_MAX && noted.len() < before;
-            noted.values_mut().filter(|_| resends).for_each(|noted| noted.told = None);
-            return resends;
+            return false;
         }
         let middle = median(noted.values().map(|noted| noted.asked));
         noted.retain(|_, noted| noted.asked > middle);
@@ -127,7 +133,7 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
     let (facts, mut backoff) = (host.facts(), RETRY);
     loop {
         sleep(host, INTERVAL).await;
-        if dependencies.evict(&host.local()) {
+        if dependencies.evict(&host.local(), host.now()) {
             sleep(host, EVICTION_INTERVAL).await;
         }
         let news = dependencies.news();
@@ -181,5 +187,9 @@ mod tests {
         assert_eq!(all.news(), [], "the catalog knows it");
         all.ask(&local, [127, 0, 0, 1].into(), "db", at(3) + REPEAT);
         assert_eq!(all.news(), [of("")], "it would forget it");
+        (0..REPORT_MAX).for_each(|n| all.ask(&local, [127, 0, 0, 1].into(), &n.to_string(), at(3) + REPEAT));
+        (0..2).for_each(|_| all.told(&all.news(), at(3) + REPEAT));
+        all.ask(&local, [127, 0, 0, 1].into(), "db", at(3) + REPEAT + REPEAT_WHEN_FULL);
+        assert_eq!(all.news(), [of("")], "it may have had no room");
     }
 }

@@ -122,7 +122,8 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
         for token in tokens.iter().filter(|_| !dry_run) {
             delete(client, token)?;
         }
-        report += &format!("{node} {}\n", tokens.iter().map(|token| accessor(token)).collect::<Vec<_>>().join(" "));
+        report +=
+            &format!("{node}: tokens {}\n", tokens.iter().map(|token| accessor(token)).collect::<Vec<_>>().join(" "));
     }
     let done = if dry_run { "Would revoke" } else { "Revoked" };
     Ok(Output::text(format!("{report}==> {done} the tokens of {} machine(s)\n", gone.len())))
