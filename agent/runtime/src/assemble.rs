@@ -207,7 +207,7 @@ pub(crate) async fn start(
         peers: Vec::new(),
     };
     let mut tasks = JoinSet::new();
-    start_tasks(&mut tasks, config, &mesh, &dispatcher, &live.tls, (&remembered.addresses, &endings));
+    start_tasks(&mut tasks, config, &mesh, &dispatcher, &live.tls, (&remembered, &endings));
     serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
     grpc.serve(&mut tasks, &dispatcher, &live.tls);
     wan.map(|wan| wan.serve(&mut tasks, &dispatcher, &answers)).transpose()?;
@@ -430,7 +430,7 @@ fn start_tasks(
     mesh: &MeshBootstrap,
     dispatcher: &Arc<Dispatcher>,
     tls: &Arc<Tls>,
-    (remembered, endings): (&[SocketAddr], &UnboundedSender<Ending>),
+    (remembered, endings): (&Peers, &UnboundedSender<Ending>),
 ) {
     tasks.spawn(meter::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
@@ -438,7 +438,7 @@ fn start_tasks(
         let (host, tls) = (Arc::clone(dispatcher), Arc::clone(tls));
         match task {
             Task::Join => {
-                let (remembered, endings) = (remembered.to_vec(), endings.clone());
+                let (remembered, endings) = (remembered.addresses.clone(), endings.clone());
                 tasks.spawn(async move {
                     drop(endings.send(Ending::Fatal(join::run(&*host, remembered, manager::ready).await)))
                 })
@@ -449,6 +449,10 @@ fn start_tasks(
             Task::RootsWatch => tasks.spawn(async move { leaves::watch_roots(&*host, &host.state).await }),
             Task::Cache => {
                 follow::restore(&host);
+                // The file may be from before a change of the cluster.
+                if let Some(lineage) = remembered.lineage {
+                    join::set_cluster(&*host, lineage);
+                }
                 tasks.spawn(follow::run(host))
             }
             Task::Trust => tasks.spawn(enrol::trust(host, tls)),

@@ -420,7 +420,7 @@ impl World {
         }
     }
 
-    fn set_cluster(&mut self, node: usize, lineage: Lineage) {
+    pub(super) fn set_cluster(&mut self, node: usize, lineage: Lineage) {
         let had_another = self.nodes[node].lineage.replace(lineage).is_some_and(|former| former != lineage);
         self.spawn_own(node, async move |desk| join::set_cluster(&*desk, lineage));
         if had_another && !self.nodes[node].server {

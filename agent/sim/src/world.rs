@@ -382,6 +382,9 @@ impl World {
         self.next_turn(node);
         self.start_wan_tasks(node);
         self.start_tasks(node);
+        if let Some(lineage) = self.nodes[node].lineage.filter(|_| !self.nodes[node].peers.is_empty()) {
+            self.set_cluster(node, lineage);
+        }
     }
 
     /// Kills a process. With `power`, a random part of the unsynced data is lost.

@@ -10,6 +10,7 @@ use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
 use lictor_core::view::OUTDATED_AFTER;
+use lictor_gossip::Lineage;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -46,6 +47,8 @@ pub trait Subscriber: Host {
 struct Connection<S> {
     server: SocketAddr,
     stream: S,
+    /// The agent's cluster when it chose this server.
+    cluster: Option<Lineage>,
     /// The age of the server's state at the start.
     age: Duration,
 }
@@ -99,8 +102,9 @@ async fn connect<H: Subscriber>(
     token: &str,
 ) -> Result<Connection<H::Stream>, ConnectError> {
     let (mut lagging, mut error) = (Vec::new(), ConnectError::Unreachable);
+    let cluster = lineage(host);
     for server in forward::servers(host) {
-        match open(host, cache, server, token).await {
+        match open(host, cache, server, cluster, token).await {
             Ok(Some(connection)) if connection.age < OUTDATED_AFTER => return Ok(connection),
             Ok(Some(connection)) => lagging.push(connection),
             Ok(None) => error = ConnectError::Unsupported,
@@ -110,17 +114,22 @@ async fn connect<H: Subscriber>(
     lagging.into_iter().min_by_key(|connection| connection.age).ok_or(error)
 }
 
+fn lineage<H: Host>(host: &H) -> Option<Lineage> {
+    host.state()?.servers().lineage()
+}
+
 async fn open<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
     server: SocketAddr,
+    cluster: Option<Lineage>,
     token: &str,
 ) -> Result<Option<Connection<H::Stream>>, Failed> {
     let Some(mut stream) = host.subscribe(server, token).await? else { return Ok(None) };
     let sent = cache.lock().next_request(host.now());
     stream.send(vec![Request::Heartbeat { sent }]).await?;
     let (greeting, _) = unless(sleep(host, CONNECT_TIMEOUT), stream.receive()).await.ok_or(Failed::Lost)??;
-    Ok(Some(Connection { server, stream, age: greeting.stamp.age }))
+    Ok(Some(Connection { server, stream, cluster, age: greeting.stamp.age }))
 }
 
 /// Sends watches and heartbeats and admits the responses, until another subscription is due.
@@ -128,7 +137,7 @@ async fn receive_updates<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
     token: &str,
-    Connection { mut stream, age, .. }: Connection<H::Stream>,
+    Connection { mut stream, age, cluster, .. }: Connection<H::Stream>,
 ) -> Result<(), Failed> {
     let (started, mut had_leader) = (host.now(), age < OUTDATED_AFTER);
     // Agents that subscribed together must not move on together.
@@ -136,8 +145,6 @@ async fn receive_updates<H: Subscriber>(
     cache.lock().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let (mut in_flight, mut deadline) = (None, started);
-    let lineage = || host.state()?.servers().lineage();
-    let cluster = lineage();
     while host.speakers().secret_for_dns() == token {
         let watches = cache.lock().watches(host.now());
         if !watches.is_empty() {
@@ -153,7 +160,7 @@ async fn receive_updates<H: Subscriber>(
         }
         let interrupt = unless(cache.wanted(), sleep(host, deadline.since(host.now())));
         let Some(response) = unless(interrupt, stream.receive()).await else { continue };
-        if lineage() != cluster {
+        if lineage(host) != cluster {
             break;
         }
         let (update, rows) = response?;
