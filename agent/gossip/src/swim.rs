@@ -213,7 +213,7 @@ impl Gossip {
         if let Some(Swim { header, .. }) = &swim
             && (header.dst.id != self.card.id || !self.accepts_packet(now, header.src, lineage))
         {
-            self.counts.packets_refused += 1;
+            self.counts.packets_refused += u64::from(self.is_foreign(lineage));
             return;
         }
         // Leaves first, so that a Down in the same packet is not taken for a failure.

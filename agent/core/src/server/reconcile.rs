@@ -101,6 +101,9 @@ impl Reconciler {
         let failed = before.iter().filter(|member| member.status == MemberStatus::Dead);
         self.reaped.extend(failed.map(|member| (member.id, member.clone())));
         members.iter().for_each(|member| drop(self.reaped.remove(&member.id)));
+        let names = LazyCell::new(|| members.iter().map(|member| folded(&member.name)).collect::<BTreeSet<_>>());
+        // Anyone with the gossip key can displace a failed member by taking its name.
+        self.reaped.retain(|_, member| !names.contains(&folded(&member.name)));
         self.reaped.retain(|id, member| {
             store
                 .node_by_id(*id)
