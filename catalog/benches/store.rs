@@ -74,6 +74,32 @@ fn apply_register_unchanged(bencher: Bencher<'_, '_>) {
     });
 }
 
+/// A status change among 10,000 instances of which 6,000 fail, while a reader holds the state before it.
+#[divan::bench(args = ["0", "20%", "50%"], sample_count = 20_000)]
+fn apply_status_with_minimum(bencher: Bencher<'_, '_>, minimum: &str) {
+    let mut store = filled(10_000, 0, 0);
+    let mut apply = |command| {
+        let published = store.clone();
+        store.apply(Index(published.index().0 + 1), &Entry { time_ms: published.index().0, id: 0, command })
+    };
+    let status = |node: usize, status| {
+        let mut command = register(node * 7919 % 10_000, "web").command;
+        if let Command::Register(register) = &mut command {
+            register.service = None;
+            register.checks = vec![Check { status, ..register.checks[1].clone() }];
+        }
+        command
+    };
+    let entry =
+        serde_json::json!({"Kind": "service-defaults", "Name": "web", "Meta": {"lictor-min-available": minimum}});
+    let entry = lictor_catalog::mesh::ConfigEntry::decode(&entry).expect("an entry").into();
+    apply(Command::FeatureLevel(lictor_catalog::command::FEATURE_LEVEL));
+    apply(Command::Mesh(lictor_catalog::MeshCommand::Put { entry, cas: None }));
+    (0..6000).for_each(|node| drop(apply(status(node, Status::Critical))));
+    let mut changes = (0..).flat_map(|node| [status(node, Status::Passing), status(node + 6000, Status::Critical)]);
+    bencher.with_inputs(|| changes.next().expect("endless")).bench_local_values(apply);
+}
+
 #[divan::bench]
 fn apply_kv_set(bencher: Bencher<'_, '_>) {
     let (mut store, mut at) = (filled(0, 0, 100_000), 100_000);

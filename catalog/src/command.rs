@@ -23,8 +23,9 @@ use uuid::Uuid;
 /// the journal, and which services are asked for from where; level 5 drains that keep a minimum of instances;
 /// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments; level 8 the conditions of
 /// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter;
-/// level 11 the index of a restore; level 12 old dependencies that make room for new ones.
-pub const FEATURE_LEVEL: u32 = 12;
+/// level 11 the index of a restore; level 12 old dependencies that make room for new ones; level 13 minimums of instances, monitors,
+/// session checks, Vault and the bridge to Consul.
+pub const FEATURE_LEVEL: u32 = 13;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
@@ -52,6 +53,14 @@ pub(crate) const RESTORE_INDEX_LEVEL: u32 = 11;
 
 /// The feature level from which on old dependencies make room for new ones.
 pub(crate) const EVICTION_LEVEL: u32 = 12;
+/// The feature level of [`Command::Health`].
+#[doc(hidden)]
+pub const HEALTH_LEVEL: u32 = 13;
+/// The feature level of [`MeshCommand::DelegateCa`].
+#[doc(hidden)]
+pub const PROVIDER_LEVEL: u32 = 13;
+/// The feature level of [`Command::Bridge`].
+const BRIDGE_LEVEL: u32 = 13;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -141,6 +150,11 @@ pub enum Command {
     Mesh(MeshCommand),
     /// Copies what the primary datacenter shares.
     Replication(ReplicationCommand),
+    /// Records what monitors have found, or ends retentions.
+    Health(crate::health::HealthCommand),
+    /// A step of a move from Consul, if the bridge still has this index.
+    #[doc(hidden)]
+    Bridge(Option<Index>, crate::bridge::BridgeCommand),
 }
 
 impl Command {
@@ -163,6 +177,9 @@ impl Command {
             Self::Server { .. } | Self::Depend { .. } => return JOURNAL_LEVEL,
             Self::Drain { .. } => return DRAIN_LEVEL,
             Self::Conditions { .. } => return CONDITIONS_LEVEL,
+            Self::Bridge(..) => return BRIDGE_LEVEL,
+            Self::Health(_) => return HEALTH_LEVEL,
+            Self::Mesh(MeshCommand::DelegateCa { .. }) => return PROVIDER_LEVEL,
             Self::Mesh(_) => return MESH_LEVEL,
             Self::Replication(_) => return REPLICATION_LEVEL,
             _ => false,
@@ -346,6 +363,17 @@ pub enum MeshCommand {
         /// Unix time in ms.
         now_ms: u64,
     },
+    /// As [`Self::ConfigureCa`], for a root whose key an external provider holds. It may be the first root.
+    #[doc(hidden)]
+    DelegateCa {
+        update: Box<CaUpdate>,
+        /// The provider's settings with their credentials, in JSON.
+        provider: crate::model::Secret,
+        /// It signs from now on.
+        intermediate: crate::replication::Intermediate,
+        /// The `modify_index` of the root that the proposer saw.
+        cas: Option<Index>,
+    },
 }
 
 /// New settings of the CA.
@@ -475,7 +503,9 @@ impl AclRow {
     }
 
     /// The row with these indexes.
-    pub(crate) fn at(&self, create_index: Index, modify_index: Index) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn at(&self, create_index: Index, modify_index: Index) -> Self {
         match self {
             Self::Policy(row) => Self::Policy(Arc::new(AclPolicy { create_index, modify_index, ..(**row).clone() })),
             Self::Role(row) => Self::Role(Arc::new(AclRole { create_index, modify_index, ..(**row).clone() })),

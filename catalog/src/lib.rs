@@ -11,8 +11,12 @@
 #![warn(missing_docs)]
 
 pub mod acl;
+#[doc(hidden)]
+pub mod bridge;
 pub mod command;
 mod cost;
+#[doc(hidden)]
+pub mod health;
 pub mod mesh;
 pub mod model;
 pub mod query;

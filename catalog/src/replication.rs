@@ -184,8 +184,16 @@ impl SharedRows {
     /// Names the rows that a copy of `primary` would delete or change.
     #[must_use]
     pub fn lost_to(&self, primary: &Self) -> Vec<String> {
+        self.lost_at(primary, 0)
+    }
+
+    /// As [`Self::lost_to`], without the tokens that have expired at this Unix time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lost_at(&self, primary: &Self, now_ms: u64) -> Vec<String> {
         let entry = |kind: Kind, name: &str| self.entries.get(kind, name).map(|_| format!("{kind} {name:?}"));
         let lost = |change: SharedChange| match change {
+            SharedChange::DeleteAcl(AclKey::Token(accessor)) if self.acl.token(accessor)?.has_expired(now_ms) => None,
             SharedChange::DeleteAcl(key) => self.describe(&key, primary),
             SharedChange::PutAcl(row) => self.describe(&row.key(), primary),
             SharedChange::DeleteEntry(kind, name) => entry(kind, &name),

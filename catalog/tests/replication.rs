@@ -154,7 +154,9 @@ fn a_datacenter_names_the_rows_that_it_would_lose() {
     let compared = joining.0.shared_index();
     joining.put(policy(4, 4));
     joining.apply(defaults(1, 1));
-    let lost = joining.0.shared_rows().lost_to(&primary.0.shared_rows());
+    joining.put(AclRow::Token(Arc::new(Token { accessor: id(5), expires_ms: Some(1000), ..Token::default() })));
+    assert_eq!(joining.0.shared_rows().lost_at(&primary.0.shared_rows(), 999).len(), 3);
+    let lost = joining.0.shared_rows().lost_at(&primary.0.shared_rows(), 1001);
     assert_eq!(lost, [r#"policy "p4""#, r#"service-defaults "s1""#]);
     assert_eq!(joining.start(Some(compared)), Outcome::Matched(false), "these were written after the comparison");
 }

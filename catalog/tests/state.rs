@@ -91,6 +91,7 @@ impl Scene {
         let line = |trouble: Trouble| {
             let since = trouble.since_ms.map_or(0, |since| (ZERO + self.time_ms - since) / 1000);
             let what = match trouble.cause {
+                Cause::BelowMinimum { .. } => unreachable!("no minimum is set"),
                 Cause::Node(check) => format!("{} of {}", check.name, check.node),
                 Cause::Service { check, failing, of } => {
                     format!("{} of {}, {} of {of}", check.name, check.service_name, failing.len())

@@ -5,6 +5,7 @@
 //! untrusted text safe to show. The modules do not require any calling order.
 
 pub mod backoff;
+pub mod boolean;
 pub mod cause;
 pub mod cursor;
 pub mod escape;

@@ -82,6 +82,8 @@ impl Command {
             Self::Authority(_)
             | Self::FeatureLevel(_)
             | Self::Clock(_)
+            | Self::Health(_)
+            | Self::Bridge(..)
             | Self::Server { .. }
             | Self::Replication(_) => {
                 return Err(Denied::Leader);
@@ -109,7 +111,9 @@ fn mesh(command: &MeshCommand, store: &Store, may: &dyn Authorizer) -> Result<()
             let name = change.destination(store.config_entries());
             name.map_or(Ok(()), |name| config_entry(Kind::ServiceIntentions, name, store, may))?;
         }
-        MeshCommand::ConfigureCa(_) => ask(may, Access::Write, Resource::Operator, "")?,
+        MeshCommand::ConfigureCa(_) | MeshCommand::DelegateCa { .. } => {
+            ask(may, Access::Write, Resource::Operator, "")?
+        }
         MeshCommand::PruneRoots { .. } => return Err(Denied::Leader),
     }
     Ok(())

@@ -1,7 +1,9 @@
 //! Merges `proxy-defaults` and `service-defaults` into the settings of a proxy.
 
 use super::document::is_default;
-use super::{ConfigEntries, Invalid, Opaque, Proxy, ProxyDefaults, ServiceDefaults, Upstream, UpstreamConfig};
+use super::{
+    ConfigEntries, Invalid, Opaque, Proxy, ProxyDefaults, ServiceDefaults, Upstream, UpstreamConfig, additions,
+};
 use crate::cost::{Budget, Overrun, READ_MAX, weight};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -94,6 +96,7 @@ impl Proxy {
                 ("protocol", json!(service.protocol)),
                 ("balance_inbound_connections", json!(service.balance_inbound_connections)),
                 ("max_inbound_connections", json!(service.max_inbound_connections.max(0))),
+                ("max_request_headers_kb", json!(additions::numbers(&service.meta, "").get("MaxRequestHeadersKB"))),
                 ("local_connect_timeout_ms", json!(service.local_connect_timeout_ms.max(0))),
                 ("local_request_timeout_ms", json!(service.local_request_timeout_ms.max(0))),
             ],
@@ -118,6 +121,18 @@ impl Proxy {
     }
 }
 
+/// That of one of the service's upstream settings, with its [`additions`].
+fn passive_health_check(service: &ServiceDefaults, config: &UpstreamConfig) -> Value {
+    let mut check = json!(config.passive_health_check);
+    if let Some(fields) = check.as_object_mut() {
+        let position =
+            service.upstream_config.iter().flat_map(|all| &all.overrides).position(|one| std::ptr::eq(one, config));
+        let parent = position.map_or_else(|| "Defaults".to_owned(), |at| format!("Overrides/{at}"));
+        fields.extend(additions::numbers(&service.meta, &format!("/UpstreamConfig/{parent}/PassiveHealthCheck")));
+    }
+    check
+}
+
 impl Upstream {
     /// Its override, and the defaults of all upstreams.
     fn configs<'a>(&self, defaults: &'a CentralDefaults) -> [Option<&'a UpstreamConfig>; 2] {
@@ -139,7 +154,7 @@ impl Upstream {
                     ("protocol", json!(config.protocol)),
                     ("connect_timeout_ms", json!(config.connect_timeout_ms)),
                     ("limits", json!(config.limits)),
-                    ("passive_health_check", json!(config.passive_health_check)),
+                    ("passive_health_check", passive_health_check(&defaults.service, config)),
                     ("balance_outbound_connections", json!(config.balance_outbound_connections)),
                 ],
             );

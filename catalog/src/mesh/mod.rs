@@ -10,6 +10,8 @@
 #[macro_use]
 mod document;
 
+#[doc(hidden)]
+pub mod additions;
 mod chain;
 mod compiler;
 mod defaults;

@@ -228,6 +228,28 @@ impl Upstream {
     }
 }
 
+#[doc(hidden)]
+impl EnvoyExtension {
+    /// Whether a proxy that cannot apply it must deny traffic.
+    #[must_use]
+    pub fn may_restrict(&self) -> bool {
+        self.required
+            || !matches!(
+                &*self.name,
+                "builtin/aws/lambda" | "builtin/otel-access-logging" | "builtin/property-override"
+            )
+    }
+
+    /// Whether it leaves gateways alone.
+    #[must_use]
+    pub fn is_for_sidecars(&self) -> bool {
+        match self.arguments.iter().find(|(key, _)| lictor_notation::same(key, "ProxyType")) {
+            Some((_, kind)) => kind == ServiceKind::ConnectProxy.as_str(),
+            None => matches!(&*self.name, "builtin/ext-authz" | "builtin/lua" | "builtin/wasm"),
+        }
+    }
+}
+
 impl AccessLogs {
     pub(super) fn validate(&self) -> Result<(), Invalid> {
         let Self { sink, path, json_format, text_format, .. } = self;

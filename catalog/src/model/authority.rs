@@ -40,7 +40,7 @@ pub struct Authority {
 pub struct Signing {
     /// How long a service's certificate is valid.
     pub leaf_life: Duration,
-    /// Stored and returned, but without effect: the root signs certificates directly.
+    /// How long an intermediate CA is valid.
     pub intermediate_life: Duration,
     /// How long a root is valid that is generated from now on.
     pub root_life: Duration,

@@ -132,7 +132,7 @@ kinds! {
     ReplicationStalled "replication-stalled" Critical "Replication stalled"
         "Restore the connection to the primary datacenter, and check that `acl.tokens.replication` has `acl = \"write\"` there. Until then, tokens that were deleted there still work here.";
     ReplicationBlocked "replication-blocked" Critical "Replication would delete data"
-        "Create what is still needed in the primary datacenter, then run `lictor operator replication start` here. Until then, this datacenter keeps its own tokens and config entries.";
+        "If the primary was rebuilt, restore its backup. Otherwise create what is still needed in the primary datacenter, then run `lictor operator replication start` here. Until then, this datacenter keeps its own tokens and config entries.";
     LogUnconfirmed "log-unconfirmed" Critical "Election waits for a server"
         "Start the missing servers: they may have the only copy of acknowledged writes. Only if they are permanently lost, see `lictor operator raft recover`.";
     ReplicaDiverged "replica-diverged" Critical "Servers hold different data"
@@ -149,6 +149,34 @@ kinds! {
         "Look-ups still work, but the topology and `lictor intention suggest` are incomplete. Write the intentions of this node's services by hand.";
     ServiceCertificate "service-certificate" Critical "Certificate of a service not valid"
         "Check the clocks of this machine and of the servers, and that the cluster has a leader. The agent retries automatically.";
+    CheckedCertificate "checked-certificate" Warning "Checked certificate expires soon"
+        "Replace the certificate of the checked service before its clients refuse it.";
+    MonitorToken "monitor-token" Critical "No usable monitor token"
+        "Set `acl.tokens.monitor` to a token that may write the monitored services and nodes, and run `lictor reload`.";
+    MonitorVotes "monitor-votes" Warning "Monitors do not decide"
+        "These checks keep their last status; `lictor check votes` lists them. Run three agents with `monitor.allow`, and with an `acl.tokens.monitor` that may write the targets. If monitoring is no longer wanted, remove the meta `external-node` or `lictor-probe`.";
+    MonitorRefused "monitor-refused" Warning "Monitors refuse a target"
+        "These checks keep their last status; `lictor check votes` lists them. Correct the check, or add its address to `monitor.allow`.";
+    EnvoyRejection "envoy-rejection" Warning "Envoy rejects its configuration"
+        "Correct the named entry, or provide the port or file that Envoy lacks. The agent sends it again automatically.";
+    MeshDenial "mesh-denial" Critical "Unsupported setting denies traffic"
+        "Remove or correct the setting. Proxies deny traffic that they cannot restrict as configured.";
+    SecondaryStalled "secondary-stalled" Critical "Secondary does not copy"
+        "Tokens that are deleted here still work there. If its replication token is gone, repeat `lictor secure add-datacenter` for it, which brings the same secret back, or create a token with `acl = \"write\"`, set it as `acl.tokens.replication` on its servers and run `lictor reload`. Otherwise run `lictor troubles` there.";
+    TwoPrimaries "two-primaries" Critical "Two primary datacenters"
+        "Tokens and intentions that are changed in one stay as they are in the other. Set the same `primary_datacenter` on the servers of all datacenters, give the secondaries `acl.tokens.replication`, and restart them. Run `lictor operator replication stop` in each that copies a former primary.";
+    DuplicateDatacenter "duplicate-datacenter" Critical "Two datacenters of one name"
+        "Requests from other datacenters may reach either. Remove `retry_join_wan` from the cluster that does not belong here, set its `ports.serf_wan` to -1, and restart its servers. Once `lictor members -wan` shows them as failed, run `lictor force-leave -wan -prune` for them.";
+    TokensReturned "tokens-returned" Warning "Deleted tokens have returned"
+        "The primary has gone back to an earlier state. Delete those that should stay revoked with `lictor acl token delete`. The others are reported for a day.";
+    Vault "vault" Warning "Vault does not sign"
+        "Start or unseal Vault. If it refuses the credentials, correct their policy, or give new ones with `lictor connect ca set-config`. The leader retries automatically.";
+    Bridge "bridge" Critical "Bridge to Consul"
+        "`lictor migrate bridge status` lists all problems. To give the bridge another token, certificate or address, repeat `lictor migrate bridge start`.";
+    SyncStopped "sync-stopped" Critical "Catalog sync stopped"
+        "The instances of this node are no longer updated. Start `lictor sync kubernetes`, or read its log. If it is no longer wanted, deregister the node and run `lictor kv delete lictor-sync/NODE`.";
+    SyncIncomplete "sync-incomplete" Warning "Catalog sync incomplete"
+        "Correct the Service's annotations, or give the sync the missing permission. Its log lists all problems, and it retries every minute.";
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::{Instance, Wanted, health, may_read_instance, services};
 use crate::acl::Authorizer;
 use crate::cost::{Budget, Overrun, weight};
 use crate::mesh::{ConfigEntry, ConfigRow, GatewayService, Kind, Named, WILDCARD};
-use crate::model::{Index, Service, ServiceAddress, ServiceKind, Status, folded};
+use crate::model::{Index, Service, ServiceAddress, ServiceKind, folded};
 use crate::store::{NodeRange, Store, Watch};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -56,7 +56,7 @@ impl EndpointQuery {
             .into_iter()
             .filter_map(|service| Some(health::instance(store, store.node(&service.node)?, service)))
             .filter(|found| wanted.is(&found.node, &found.service) && may_read_instance(may, &found.service))
-            .filter(|found| !self.passing || found.status() == Status::Passing)
+            .filter(|found| !self.passing || found.counts_as_passing())
             .map(|found| Instance { checks: if self.with_checks { found.checks } else { Vec::new() }, ..found })
             .map(|found| with_address(address_of(found.service.kind), found));
         (index, instances.collect())

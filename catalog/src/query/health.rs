@@ -16,11 +16,10 @@ pub(super) fn service(
     may: &dyn Authorizer,
 ) -> (Index, Vec<Instance>) {
     let index = service_index(store, name, true);
-    let passing = |instance: &Instance| instance.checks.iter().all(|check| check.status == Status::Passing);
     let found = rows_within(store, &folded(name), wanted.range)
         .filter(|(node, service)| wanted.is(node, service) && may_read_instance(may, service))
         .map(|(node, service)| instance(store, node, service))
-        .filter(|instance| !only_passing || passing(instance))
+        .filter(|instance| !only_passing || instance.counts_as_passing())
         .map(|instance| with_virtual_address(store, instance))
         .collect();
     (index, found)
@@ -39,7 +38,14 @@ pub(super) fn checks(
         if service.id.is_empty() || !may_read_instance(may, service) {
             continue;
         }
-        found.extend(store.checks.of_instance(&folded(&service.node), &folded(&service.id)).iter().cloned());
+        found.extend(
+            store
+                .checks
+                .of_instance(&folded(&service.node), &folded(&service.id))
+                .iter()
+                .filter(|check| !check.is_marker())
+                .cloned(),
+        );
     }
     // Instances of a node follow each other by service id; Consul orders a node's checks by their own ids.
     found.sort_by(|a, b| (folded(&a.node), folded(&a.id)).cmp(&(folded(&b.node), folded(&b.id))));
@@ -62,7 +68,10 @@ pub(super) fn state(
 
 /// An instance with its checks.
 pub(super) fn instance(store: &Store, node: &Arc<Node>, service: &Arc<Service>) -> Instance {
-    let checks = checks_of(store, service).concat();
+    let mut checks = checks_of(store, service).concat();
+    if checks.iter().any(|check| check.status != Status::Passing) {
+        checks.extend(store.marker(service));
+    }
     Instance { node: Arc::clone(node), service: Arc::clone(service), checks }
 }
 

@@ -266,7 +266,7 @@ impl Instance {
     #[must_use]
     pub fn weight(&self) -> u16 {
         let weights = self.service.weights;
-        if self.status() == Status::Passing { weights.passing } else { weights.warning }
+        if self.counts_as_passing() { weights.passing } else { weights.warning }
     }
 }
 
@@ -297,6 +297,17 @@ impl Query {
             Self::Mesh(MeshQuery::Endpoints(query)) => query.with_checks,
             Self::Mesh(MeshQuery::Merged(query)) => query.has_checks(),
             other => matches!(other, Self::HealthService { .. }),
+        }
+    }
+
+    /// Whether it selects only passing and retained instances.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn selects_passing(&self) -> bool {
+        match self {
+            Self::Mesh(MeshQuery::Endpoints(query)) => query.passing,
+            Self::Mesh(MeshQuery::Merged(query)) => query.selects_passing(),
+            other => matches!(other, Self::HealthService { passing: true, .. }),
         }
     }
 
@@ -417,7 +428,7 @@ pub use dump::NodeDump;
 pub(crate) use endpoints::watches as endpoint_watches;
 pub use endpoints::{EndpointQuery, Origin, endpoints};
 pub use mesh::{MeshQuery, MeshRows, bare_name, qualified_name};
-pub use prepared::{Executed, Execution, execute, failover, resolve};
+pub use prepared::{Executed, Execution, execute, failover, finds_healthy, resolve};
 pub use standing::{Standing, Standings};
 pub use summary::{Summary, SummaryQuery};
 pub use troubles::{Cause, Trouble};

@@ -87,7 +87,7 @@ pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Op
         .filter_map(|service| Some((store.node(&service.node)?, service)))
         .filter(|(node, service)| wanted.selects(node, service) && super::may_read_instance(may, service))
         .map(|(node, service)| health::instance(store, node, service))
-        .filter(|instance| is_healthy(instance, &wanted))
+        .filter(|instance| is_healthy(instance, &wanted) || instance.is_retained())
         .collect();
     let mut random = SplitMix64::new(execution.seed);
     order::shuffle(&mut instances, &mut |below| random.below(below));
@@ -101,12 +101,19 @@ pub fn execute(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Op
     Some(Executed { service: wanted.service, instances, dns_ttl })
 }
 
-/// The query, if it finds no instance in this store and names other datacenters to try.
+/// The query, if it finds no healthy instance in this store and names other datacenters to try.
 #[must_use]
 pub fn failover(store: &Store, execution: &Execution, may: &dyn Authorizer) -> Option<PreparedQuery> {
     store.prepared.resolve(&execution.name).filter(|query| query.service.failover != Failover::default())?;
-    execute(store, execution, may).filter(|executed| executed.instances.is_empty())?;
-    resolve(store, &execution.name)
+    resolve(store, &execution.name).filter(|_| !finds_healthy(store, execution, may))
+}
+
+/// Whether a query finds an instance that it would also find without retention.
+#[doc(hidden)]
+#[must_use]
+pub fn finds_healthy(store: &Store, execution: &Execution, may: &dyn Authorizer) -> bool {
+    let found = execute(store, &Execution { limit: 0, ..execution.clone() }, may).zip(resolve(store, &execution.name));
+    found.is_some_and(|(found, query)| found.instances.iter().any(|instance| is_healthy(instance, &query.service)))
 }
 
 pub(super) fn execution_index(store: &Store, name: &str) -> Index {

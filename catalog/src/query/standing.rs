@@ -37,7 +37,13 @@ pub struct Standings {
 
 /// The last change of any node, instance or check.
 pub(super) fn index(store: &Store) -> Index {
-    store.nodes.index.max(store.services.index).max(store.checks.index).max(store.services.extinct)
+    store
+        .nodes
+        .index
+        .max(store.services.index)
+        .max(store.checks.index)
+        .max(store.services.extinct)
+        .max(store.retention.index)
 }
 
 /// Every instance, or those of the services that have changed after an index, if they tell the whole difference.
@@ -45,7 +51,7 @@ pub(super) fn all(store: &Store, only_passing: bool, after: Option<Index>, may: 
     let of = |name: &str| {
         let seen = services::rows(store, name).filter(|(_, service)| may_read_instance(may, service));
         let instances = seen.map(|(node, service)| health::instance(store, node, service));
-        let wanted = instances.filter(|instance| !only_passing || instance.status() == Status::Passing);
+        let wanted = instances.filter(|instance| !only_passing || instance.counts_as_passing());
         wanted.map(|instance| standing(store, instance))
     };
     let names = store.services.names();

@@ -46,6 +46,21 @@ pub enum Cause {
     Server(NodeName, ServerState),
     /// A problem that an agent has reported. Its detail is empty for a reader without `agent:read`.
     Agent(NodeName, Condition),
+    /// Fewer instances of a service pass than its minimum.
+    BelowMinimum {
+        /// The service.
+        service: ServiceName,
+        /// Whether the numbers are those of its proxies.
+        of_proxies: bool,
+        /// The failing instances that discovery includes.
+        retained: Vec<(Arc<Node>, Arc<Service>)>,
+        /// How many pass.
+        passing: usize,
+        /// How many should.
+        minimum: usize,
+        /// How many are not in maintenance.
+        of: usize,
+    },
     /// A service has no usable instance, and some are in maintenance.
     Maintenance {
         /// The service.
@@ -65,7 +80,7 @@ impl Cause {
             Self::Node(check) => &check.node,
             Self::Service { check, .. } => &check.service_name,
             Self::Server(node, _) | Self::Agent(node, _) => node,
-            Self::Maintenance { service, .. } => service,
+            Self::Maintenance { service, .. } | Self::BelowMinimum { service, .. } => service,
         }
     }
 
@@ -74,6 +89,7 @@ impl Cause {
         match self {
             Self::Service { failing, of, .. } => failing.len() == *of,
             Self::Maintenance { .. } => true,
+            Self::BelowMinimum { passing, .. } => *passing == 0,
             Self::Node(_) | Self::Server(..) | Self::Agent(..) => false,
         }
     }
@@ -119,7 +135,8 @@ pub(super) fn all(store: &Store, may: &dyn Authorizer) -> (Index, Vec<Trouble>) 
         let count = || store.services.of_name(name).filter(|service| uncounted.node_read(&service.node)).count();
         of_service(store, checks, *sizes.entry(name).or_insert_with(count))
     });
-    let mut of_services: Vec<_> = failing.chain(of_maintenance(store, &maintenance, may)).collect();
+    let mut of_services: Vec<_> =
+        failing.chain(of_maintenance(store, &maintenance, may)).chain(of_minimums(store, may)).collect();
     if !of_services.is_empty() {
         let askers = askers(store, uncounted);
         for trouble in &mut of_services {
@@ -213,6 +230,29 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], may: &dyn Authorizer) -
         Some(Trouble { cause, status: Status::Critical, since_ms, touches: BTreeSet::new(), asked_by: BTreeSet::new() })
     };
     services.into_iter().filter_map(trouble).collect()
+}
+
+fn of_minimums<'a>(store: &'a Store, may: &'a dyn Authorizer) -> impl Iterator<Item = Trouble> {
+    store.retention.pools.iter().filter_map(move |(key, pool)| {
+        let shortfall = Some(store.retention.shortfall(key)).filter(|shortfall| *shortfall > 0)?;
+        let service = store.config_entries().get(crate::mesh::Kind::ServiceDefaults, &key.service)?.entry.name();
+        let instance = |[node, id]: &[Arc<str>; 2]| store.node(node).cloned().zip(store.service(node, id).cloned());
+        let cause = Cause::BelowMinimum {
+            service: may.service_read(service).then(|| service.into())?,
+            of_proxies: key.of_proxies,
+            retained: pool.retained().filter_map(instance).filter(|(_, one)| may_read_instance(may, one)).collect(),
+            passing: pool.passing,
+            minimum: pool.passing + shortfall,
+            of: pool.active,
+        };
+        Some(Trouble {
+            cause,
+            status: Status::Critical,
+            since_ms: None,
+            touches: BTreeSet::new(),
+            asked_by: BTreeSet::new(),
+        })
+    })
 }
 
 /// The conditions of agents. Those of a lost node are outdated, unless they explain why it is lost.

@@ -52,12 +52,12 @@ impl Store {
             MeshCommand::Intention(write) => write
                 .apply(entries)
                 .map_or(Ok(()), |(name, entry)| entries.check_cost(Kind::ServiceIntentions, &name, entry)),
-            MeshCommand::ConfigureCa(update)
+            MeshCommand::ConfigureCa(update) | MeshCommand::DelegateCa { update, .. }
                 if update.successor.as_ref().is_some_and(|next| next.root.certificate.len() > ROOT_MAX) =>
             {
                 Err(Invalid(format!("the root certificate is larger than {} KiB; use a smaller one", ROOT_MAX >> 10)))
             }
-            MeshCommand::ConfigureCa(_) | MeshCommand::PruneRoots { .. } => Ok(()),
+            MeshCommand::ConfigureCa(_) | MeshCommand::DelegateCa { .. } | MeshCommand::PruneRoots { .. } => Ok(()),
         }
     }
 

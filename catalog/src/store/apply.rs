@@ -1,11 +1,13 @@
 //! One command against the store: total, deterministic, and exact about what it touched.
 
+use super::key::Key;
 use super::kv::Tombstone;
 use super::locks::{Lock, NotLocked};
-use super::{Applied, Outcome, Refusal, Store, Touched, Watch};
+use super::{Applied, Outcome, PoolKey, Refusal, Store, Touched, Watch};
 use crate::command::{Command, Deregister, Entry, KvCommand};
-use crate::model::{Authority, Autopilot, Check, Index, KvEntry, KvRow, Signing, Turn, folded};
+use crate::model::{Authority, Autopilot, Check, Index, KvEntry, KvRow, Session, Signing, Turn, folded};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -13,10 +15,15 @@ use uuid::Uuid;
 const NUMBERS: u64 = 10_000_000_000;
 
 /// A command being applied: its index, and what it has touched so far.
+#[derive(Default)]
 pub(super) struct Change {
     pub(super) index: Index,
     watches: Vec<Watch>,
     all: bool,
+    /// What is examined at the end of the entry: instances by node and ID, their pools, and sessions that began or ended.
+    pub(super) instances: Vec<Key<2>>,
+    pub(super) pools: BTreeSet<PoolKey>,
+    pub(super) sessions: Vec<Arc<Session>>,
 }
 
 impl Change {
@@ -31,7 +38,7 @@ impl Change {
 
     /// The changes so far are undone.
     pub(super) fn forget(&mut self) {
-        self.watches.clear();
+        *self = Self { index: self.index, ..Self::default() };
     }
 
     fn touched(mut self) -> Touched {
@@ -58,9 +65,11 @@ impl Store {
         assert!(index > self.index, "entry {index} came after {} was applied", self.index);
         self.index = index;
         self.time_ms = self.time_ms.max(entry.time_ms);
-        let mut change = Change { index: Index(index.0 + self.lift), watches: Vec::new(), all: false };
+        let mut change = Change { index: Index(index.0 + self.lift), ..Change::default() };
         let outcome = match &entry.command {
             command if self.replication().is_some() && command.is_shared(self) => Outcome::Refused(Refusal::Secondary),
+            command if command.belongs_to_consul(self) => Outcome::Refused(Refusal::Bridged),
+            Command::Bridge(cas, command) => self.apply_bridge(*cas, command, &mut change),
             Command::Register(register) => self.register(register, &mut change).into(),
             Command::Deregister(deregister) => self.deregister(deregister, &mut change),
             Command::Coordinate(placed) => {
@@ -81,6 +90,7 @@ impl Store {
             Command::Signing(signing) => self.sign_by(signing, &mut change).into(),
             Command::FeatureLevel(level) => {
                 self.feature_level = self.feature_level.max(*level);
+                self.load_health_settings(&mut change);
                 Outcome::Done
             }
             Command::Acl(command) => self.apply_acl(command, &mut change),
@@ -96,10 +106,16 @@ impl Store {
             Command::Conditions { node, conditions } => self.set_conditions(node, conditions, &mut change).into(),
             Command::Mesh(command) => self.apply_mesh(command, &mut change),
             Command::Replication(command) => self.apply_replication(command, &mut change),
+            Command::Health(command) => {
+                self.apply_health(command, &mut change);
+                Outcome::Done
+            }
             Command::Drain { node, service_id, reason, min_available } => {
                 self.drain(node, Check::maintenance(service_id, reason), *min_available, &mut change).into()
             }
         };
+        self.update_session_checks(&mut change);
+        self.update_retention(&mut change);
         self.kv.reap(self.time_ms);
         self.delays.reap(self.time_ms);
         self.reap_staging();

@@ -16,6 +16,8 @@ pub(crate) struct Checks {
     by_instance: OrdMap<Key<2>, Arc<[Arc<Check>]>>,
     /// Those of `rows` that do not pass. Most checks do, and are found as quickly without an index.
     failing: OrdMap<Key<2>, Arc<Check>>,
+    /// Those of the type `session`.
+    of_sessions: OrdMap<Key<2>, Arc<Check>>,
     /// Last change of any check.
     pub(crate) index: Index,
 }
@@ -57,6 +59,10 @@ impl Checks {
         under(&self.rows, [node])
     }
 
+    pub(super) fn of_sessions(&self, node: &str) -> impl Iterator<Item = &Arc<Check>> + use<'_> {
+        under(&self.of_sessions, [node])
+    }
+
     /// The checks of one instance; with an empty `service` those of the node itself.
     pub(crate) fn of_instance(&self, node: &str, service: &str) -> &[Arc<Check>] {
         at(&self.by_instance, &[node, service]).map_or(&[], |checks| checks)
@@ -71,6 +77,11 @@ impl Checks {
         } else if old.as_ref().is_some_and(|old| old.status != Status::Passing) {
             self.failing.remove(&[&*node, &*id] as &dyn Parts<2>);
         }
+        if check.kind == "session" {
+            self.of_sessions.insert(Key([Arc::clone(&node), Arc::clone(&id)]), Arc::clone(&check));
+        } else if old.as_ref().is_some_and(|old| old.kind == "session") {
+            self.of_sessions.remove(&[&*node, &*id] as &dyn Parts<2>);
+        }
         if let Some(old_service) = old.map(|old| old.service_id.folded()).filter(|old| *old != service) {
             self.list(node.clone(), old_service, &id, None);
         }
@@ -82,6 +93,7 @@ impl Checks {
         if check.status != Status::Passing {
             self.failing.remove(&key);
         }
+        self.of_sessions.remove(&key);
         let Key([node, id]) = key;
         self.list(node, check.service_id.folded(), &id, None);
         Some(check)

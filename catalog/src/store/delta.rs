@@ -141,7 +141,7 @@ pub(super) fn digest(part: &Store, node: &str) -> Option<u64> {
     Some(services.chain(checks).fold(mix(0, own), mix))
 }
 
-pub(super) const fn mix(sum: u64, value: u64) -> u64 {
+pub(crate) const fn mix(sum: u64, value: u64) -> u64 {
     SplitMix64::new(sum ^ value).below(u64::MAX)
 }
 

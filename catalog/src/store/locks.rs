@@ -3,8 +3,9 @@
 use super::apply::Change;
 use super::sessions::SessionRow;
 use super::{Outcome, Refusal, Store, Watch};
-use crate::command::SessionCommand;
-use crate::model::{Behavior, KvRow, LOCK_DELAY_MAX, Sequencer, Session, Status, folded};
+use crate::command::{HEALTH_LEVEL, SessionCommand};
+use crate::model::{Behavior, Check, KvRow, LOCK_DELAY_MAX, Sequencer, Session, Status, folded};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -57,14 +58,14 @@ impl Store {
             Ok(session) => {
                 let session = Arc::new(Session { create_index: change.index, ..session });
                 self.sessions.insert(SessionRow { session: Arc::clone(&session), renewed_ms: self.time_ms });
-                self.sessions_changed(change);
+                self.sessions_changed(&session, change);
                 Outcome::Session(Some(session))
             }
         }
     }
 
     /// Checks whether the session can be created. Returns it with the name of its node spelled as in the node's row.
-    fn admit_session(&self, session: &Session) -> Result<Session, Refusal> {
+    pub(super) fn admit_session(&self, session: &Session) -> Result<Session, Refusal> {
         if self.sessions.get(session.id).is_some() {
             return Err(Refusal::SessionTaken { id: session.id });
         }
@@ -74,7 +75,7 @@ impl Store {
         for id in session.checks() {
             match self.checks.get(&key, &folded(id)) {
                 None => return Err(Refusal::MissingCheck { check: id.clone() }),
-                Some(check) if check.status == Status::Critical => {
+                Some(check) if check.status == Status::Critical && self.session_name_of(check).is_none() => {
                     return Err(Refusal::CriticalCheck { check: id.clone() });
                 }
                 Some(_) => {}
@@ -94,7 +95,7 @@ impl Store {
     /// lock-delay.
     pub(super) fn end_session(&mut self, id: Uuid, change: &mut Change) {
         let Some(session) = self.sessions.remove(id) else { return };
-        self.sessions_changed(change);
+        self.sessions_changed(&session, change);
         self.end_prepared_of(id, change);
         let delay = session.lock_delay.min(LOCK_DELAY_MAX);
         let until_ms = self.time_ms.saturating_add(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
@@ -132,7 +133,39 @@ impl Store {
         }
     }
 
-    fn sessions_changed(&mut self, change: &mut Change) {
+    /// For a check of the type `session`, the name of the session that makes it pass.
+    fn session_name_of(&self, check: &Check) -> Option<String> {
+        let definition =
+            check.definition.as_ref().filter(|_| self.feature_level >= HEALTH_LEVEL && check.kind == "session")?;
+        Some(definition.extra().get("SessionName")?.as_str()?.to_owned())
+    }
+
+    /// A check that turns critical may end further sessions.
+    pub(super) fn update_session_checks(&mut self, change: &mut Change) {
+        while let Some(node) = change.sessions.last().map(|session| session.node.clone()) {
+            let by_name = |session: &Arc<Session>| (session.name.clone(), session.id);
+            let changed: BTreeMap<_, _> =
+                change.sessions.extract_if(.., |one| one.node == node).map(|one| by_name(&one)).collect();
+            let node = node.folded();
+            let checks: Vec<_> = self.checks.of_sessions(&node).cloned().collect();
+            let live: BTreeMap<_, _> =
+                self.sessions.of_node(&node).take_while(|_| !checks.is_empty()).map(by_name).collect();
+            for check in checks {
+                let Some((name, id)) = self.session_name_of(&check).and_then(|name| changed.get_key_value(&name))
+                else {
+                    continue;
+                };
+                let (status, output) = match live.get(name) {
+                    Some(id) => (Status::Passing, format!("Session '{id}' in force")),
+                    None => (Status::Critical, format!("Session '{id}' is invalid")),
+                };
+                self.set_check(&Check { status, output, ..Check::clone(&check) }, change);
+            }
+        }
+    }
+
+    fn sessions_changed(&mut self, session: &Arc<Session>, change: &mut Change) {
+        change.sessions.push(Arc::clone(session));
         self.sessions.index = change.index;
         change.touch(Watch::Sessions);
     }

@@ -4,7 +4,7 @@ use super::apply::Change;
 use super::{Outcome, Refusal, Store, Watch};
 use crate::command::{CaUpdate, MESH_LEVEL, MeshCommand};
 use crate::mesh::{ConfigEntries, ConfigEntry, IntentionChange, Invalid, Kind, Proxy, WILDCARD};
-use crate::model::{Authority, Index, RetiredRoot, Rotation, Service, ServiceKind, folded};
+use crate::model::{Authority, Index, RetiredRoot, Rotation, Secret, Service, ServiceKind, folded};
 use imbl::OrdMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -30,6 +30,10 @@ pub(crate) struct Mesh {
     pub(crate) assigned: u64,
     /// `None` until the CA is configured at the mesh's feature level.
     pub(crate) rotation: Option<Arc<Rotation>>,
+    /// See [`Store::ca_provider`].
+    pub(crate) provider: Option<Arc<Secret>>,
+    /// When that was set; 0 without one.
+    pub(crate) provider_index: Index,
 }
 
 impl Mesh {
@@ -109,6 +113,15 @@ impl Store {
                 (result, _) => result,
             },
             MeshCommand::ConfigureCa(update) => return self.configure_ca(update, change).into(),
+            MeshCommand::DelegateCa { update, provider, intermediate, cas } => {
+                if let Err(refusal) = self.delegate_ca(update, *cas, change) {
+                    return Outcome::Refused(refusal);
+                }
+                (self.mesh.provider, self.mesh.provider_index) = (Some(Arc::new(provider.clone())), change.index);
+                let is_new = self.secondary.intermediates.last() != Some(intermediate);
+                self.set_intermediate(is_new.then_some(intermediate), &update.signing);
+                Ok(())
+            }
             MeshCommand::PruneRoots { now_ms } => {
                 self.prune_roots(*now_ms, change);
                 Ok(())
@@ -147,6 +160,9 @@ impl Store {
         if matches!(kind, Kind::IngressGateway | Kind::TerminatingGateway) {
             change.touch(Watch::Gateways);
         }
+        if kind == Kind::ServiceDefaults {
+            self.update_health_settings(name, change);
+        }
         if ADDRESSED_KINDS.contains(&kind) {
             self.update_address(&folded(name).into(), change);
         }
@@ -181,6 +197,31 @@ impl Store {
         self.entries_changed(change);
     }
 
+    /// The settings of the external provider that holds the root's key, with their credentials, in JSON.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ca_provider(&self) -> Option<&Secret> {
+        self.mesh.provider.as_deref()
+    }
+
+    fn delegate_ca(&mut self, update: &CaUpdate, cas: Option<Index>, change: &mut Change) -> Result<(), Refusal> {
+        if cas != self.authority.as_ref().map(|root| root.modify_index) {
+            return Err(Refusal::Mesh(
+                "another change of the CA came first; read the configuration and try again".to_owned(),
+            ));
+        }
+        if cas.is_some() {
+            self.configure_ca(update, change)?;
+        }
+        let first = || Some(Authority { create_index: change.index, ..update.successor.as_ref()?.root.clone() });
+        let root = self.authority.as_deref().cloned().or_else(first).ok_or(Refusal::NoAuthority)?;
+        let rotation =
+            Rotation { config: update.config.clone(), ..self.mesh.rotation.as_deref().cloned().unwrap_or_default() };
+        // The roots list the new intermediate, even if nothing else has changed.
+        self.set_ca(Authority { signing: update.signing.clone(), ..root }, rotation, change);
+        Ok(())
+    }
+
     fn configure_ca(&mut self, update: &CaUpdate, change: &mut Change) -> Result<(), Refusal> {
         let CaUpdate { signing, config, forced, successor } = update;
         let old = self.authority.clone().ok_or(Refusal::NoAuthority)?;
@@ -202,6 +243,7 @@ impl Store {
                 until_ms: successor.trust_predecessor_until_ms,
             });
             authority = Authority { signing: authority.signing, create_index: change.index, ..successor.root.clone() };
+            self.forget_provider();
         }
         if authority != *old || self.mesh.rotation.as_deref() != Some(&rotation) {
             self.set_ca(authority, rotation, change);

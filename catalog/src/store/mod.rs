@@ -6,6 +6,7 @@
 mod acl;
 mod admission;
 mod apply;
+mod bridge;
 mod checks;
 mod conditions;
 mod coordinates;
@@ -13,6 +14,7 @@ mod delays;
 mod delta;
 mod dependencies;
 mod drain;
+mod health;
 mod history;
 mod import;
 mod journal;
@@ -27,6 +29,7 @@ mod range;
 mod register;
 mod replication;
 mod restore;
+mod retention;
 mod rows;
 mod services;
 mod sessions;
@@ -36,11 +39,13 @@ mod tables;
 mod txn;
 
 pub use acl::{Acl, AclRefusal, written};
+pub(crate) use delta::mix;
 pub use delta::{Delta, PartHistory};
 pub use import::{Import, ImportRow};
 pub use part::Scope;
 pub use range::{NodeRange, NodeVersions};
 pub use restore::{Census, Damaged, Restore};
+pub(crate) use retention::PoolKey;
 pub(crate) use staging::level_of;
 pub(crate) use txn::each;
 
@@ -96,11 +101,13 @@ pub struct Store {
     pub(crate) sessions: Sessions,
     pub(crate) prepared: Prepared,
     pub(crate) mesh: Mesh,
+    pub(crate) retention: retention::Retention,
     authority: Option<Arc<Authority>>,
     delays: Delays,
     autopilot: Autopilot,
     acl: Acl,
     secondary: Secondary,
+    bridge: Option<Arc<crate::bridge::Bridge>>,
 }
 
 impl Store {
@@ -443,6 +450,8 @@ pub enum Refusal {
     Mesh(String),
     /// Only the primary datacenter may write this.
     Secondary,
+    /// During a move, this data has its home in Consul.
+    Bridged,
 }
 
 /// What a batch of commands changed: the keys under which waiting reads are found.

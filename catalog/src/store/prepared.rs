@@ -113,6 +113,18 @@ impl Store {
         }
     }
 
+    /// Consul has checked it. A query whose name it has taken is copied again, if it still exists there.
+    pub(super) fn copy_prepared(&mut self, id: Uuid, query: Option<&PreparedQuery>, change: &mut Change) {
+        let create_index = self.prepared.remove(id).map_or(change.index, |old| old.create_index);
+        if let Some(query) = query {
+            if let Some(other) = key(query).and_then(|name| self.prepared.by_name.get(&name).copied()) {
+                self.prepared.remove(other);
+            }
+            self.prepared.insert(Arc::new(PreparedQuery { create_index, modify_index: change.index, ..query.clone() }));
+        }
+        self.prepared_changed(change);
+    }
+
     /// A write that would leave the query equal is skipped.
     fn put_prepared(&mut self, query: &PreparedQuery, change: &mut Change) -> Result<(), Refusal> {
         let other = key(query).and_then(|name| self.prepared.named(&name)).filter(|other| other.id != query.id);

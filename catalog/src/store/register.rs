@@ -126,6 +126,7 @@ impl Store {
         }
         self.note_service(&row, if old.is_none() { Turn::Came } else { Turn::Changed }, change);
         let row = Arc::new(row);
+        self.health_changed(&row.node, &row.id, &row.name, change);
         if let Some((left, last)) = self.services.insert(Arc::clone(&row)) {
             self.bump_left(left, last, change);
         }
@@ -199,6 +200,9 @@ impl Store {
         } else if old.is_none() {
             self.note_maintenance(&row, Status::Passing, Status::Critical, change);
         }
+        for check in old.as_deref().filter(|old| old.service_id != row.service_id).into_iter().chain([&row]) {
+            self.health_changed(&key, &check.service_id, &check.service_name, change);
+        }
         self.write_check(row, change);
         self.bump_node(&key, change);
         let spoke_of = old.map(|old| old.service_name.folded());
@@ -211,6 +215,15 @@ impl Store {
             }
         }
         of_node
+    }
+
+    /// Writes a check of an existing node.
+    pub(super) fn set_check(&mut self, check: &Check, change: &mut Change) {
+        if let Some(node) = self.node(&check.node).cloned()
+            && self.put_check(&node, check, change)
+        {
+            self.bump_services_of(&node.name.folded(), change);
+        }
     }
 
     fn write_check(&mut self, check: Check, change: &mut Change) {
@@ -267,6 +280,7 @@ impl Store {
 
     fn take_service(&mut self, node: &str, id: &str, change: &mut Change) -> Option<Arc<Service>> {
         let (service, last) = self.services.remove(node, id)?;
+        self.health_changed(node, id, &service.name, change);
         self.services.index = change.index;
         self.services.list_index = change.index;
         change.touch(Watch::Services);
@@ -278,6 +292,7 @@ impl Store {
     fn take_check(&mut self, node: &str, id: &str, change: &mut Change) -> Option<Arc<Check>> {
         let check = self.checks.remove(node, id)?;
         self.history.forget(node, id);
+        self.health_changed(node, &check.service_id, &check.service_name, change);
         self.checks.index = change.index;
         change.touch(Watch::Checks);
         self.end_sessions_needing(node, id, change);

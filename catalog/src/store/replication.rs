@@ -1,7 +1,7 @@
 //! A secondary's copy of the shared rows, and its intermediate CA.
 
 use super::apply::Change;
-use super::{Outcome, Store, Watch};
+use super::{Outcome, Store};
 use crate::command::{AclKey, AclRow};
 use crate::mesh::{ConfigEntry, Kind};
 use crate::model::{Authority, Index, RetiredRoot};
@@ -36,6 +36,13 @@ impl Store {
     #[must_use]
     pub fn intermediates(&self) -> &[Intermediate] {
         if self.authority().is_some_and(|root| root.key.is_empty()) { &self.secondary.intermediates } else { &[] }
+    }
+
+    /// The intermediates of roots that are retired, but still trusted.
+    #[doc(hidden)]
+    pub fn retired_intermediates(&self) -> impl Iterator<Item = &Intermediate> {
+        let retired = self.rotation().map_or(&[][..], |rotation| &rotation.retired);
+        self.secondary.intermediates.iter().filter(move |one| retired.iter().any(|retired| retired.root.id == one.root))
     }
 
     /// The CA that signs certificates here: the newest intermediate, or else the root.
@@ -106,7 +113,7 @@ impl Store {
         Outcome::Matched(true)
     }
 
-    fn copy_row(&mut self, shared: &SharedChange, change: &mut Change) {
+    pub(super) fn copy_row(&mut self, shared: &SharedChange, change: &mut Change) {
         match shared {
             SharedChange::DeleteAcl(key) => _ = self.delete_acl(key, change),
             SharedChange::PutAcl(row) => self.copy_acl(row, change),
@@ -138,6 +145,25 @@ impl Store {
         let same_root = self.authority().filter(|root| root.id == roots.active.id);
         let create_index = same_root.map_or(change.index, |root| root.create_index);
         self.set_ca(Authority { create_index, ..without_key(&roots.active) }, roots.rotation.clone(), change);
+        if intermediate.is_some() {
+            self.forget_provider();
+        }
+        self.set_intermediate(intermediate, &roots.active.signing);
+    }
+
+    /// Drops its credentials, and the key of the intermediate that it has signed.
+    pub(super) fn forget_provider(&mut self) {
+        if self.mesh.provider.take().is_some() {
+            self.mesh.provider_index = Index(0);
+            self.secondary
+                .intermediates
+                .iter_mut()
+                .for_each(|old| old.authority = Arc::new(without_key(&old.authority)));
+        }
+    }
+
+    /// `None` keeps the present one.
+    pub(super) fn set_intermediate(&mut self, intermediate: Option<&Intermediate>, signing: &crate::model::Signing) {
         let all = &mut self.secondary.intermediates;
         if let Some(new) = intermediate {
             all.iter_mut().for_each(|old| old.authority = Arc::new(without_key(&old.authority)));
@@ -145,8 +171,7 @@ impl Store {
             all.drain(..all.len().saturating_sub(INTERMEDIATES_MAX));
         }
         if let Some(newest) = all.last_mut() {
-            Arc::make_mut(&mut newest.authority).signing = roots.active.signing.clone();
+            Arc::make_mut(&mut newest.authority).signing = signing.clone();
         }
-        change.touch(Watch::Authority);
     }
 }

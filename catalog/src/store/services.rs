@@ -77,6 +77,11 @@ impl Services {
         under(&self.in_mesh, [name])
     }
 
+    /// As [`Self::in_mesh`], on one node.
+    pub(crate) fn in_mesh_on(&self, name: &str, node: &str) -> impl Iterator<Item = &Arc<Service>> + use<'_> {
+        under(&self.in_mesh, [name, node])
+    }
+
     /// One proxy or native instance of each service that has any.
     pub(crate) fn first_of_each_in_mesh(&self) -> impl Iterator<Item = &Arc<Service>> {
         let mut last = None;

@@ -11,7 +11,7 @@ use super::snapshot::INDEX_MAX;
 use super::tables::TABLES;
 use super::{Damaged, Refusal, Store};
 use crate::command::{
-    CONDITIONS_LEVEL, EVICTION_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, REPLICATION_LEVEL, RESTORE_INDEX_LEVEL,
+    CONDITIONS_LEVEL, HEALTH_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, PROVIDER_LEVEL, REPLICATION_LEVEL, RESTORE_INDEX_LEVEL,
     RestoreCommand, SEGMENTS_LEVEL,
 };
 use crate::model::Index;
@@ -69,19 +69,21 @@ pub(crate) fn level_of(tables: &[Bytes]) -> u32 {
 /// Segments change nothing in the catalog, so a backup does not need their level, nor that of a table it never used.
 const fn needed_level(store: &Store) -> u32 {
     match store.feature_level {
-        REPLICATION_LEVEL..=EVICTION_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
-        MESH_LEVEL..=EVICTION_LEVEL if store.mesh.is_used() => MESH_LEVEL,
-        SEGMENTS_LEVEL..=EVICTION_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
-        MESH_LEVEL..=EVICTION_LEVEL => CONDITIONS_LEVEL,
+        PROVIDER_LEVEL if store.mesh.provider_index.0 > 0 => PROVIDER_LEVEL,
+        HEALTH_LEVEL if store.retention.index.0 > 0 || store.has_had_monitors() => HEALTH_LEVEL,
+        REPLICATION_LEVEL..=HEALTH_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
+        MESH_LEVEL..=HEALTH_LEVEL if store.mesh.is_used() => MESH_LEVEL,
+        SEGMENTS_LEVEL..=HEALTH_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
+        MESH_LEVEL..=HEALTH_LEVEL => CONDITIONS_LEVEL,
         level => level,
     }
 }
 
 impl Store {
-    /// This store without the state of restores: what a backup holds.
+    /// This store without the state of restores and of a move: what a backup holds.
     #[must_use]
     pub fn without_staging(&self) -> Self {
-        Self { staging: None, restore_index: Index(0), ..self.clone() }
+        Self { staging: None, bridge: None, restore_index: Index(0), ..self.clone() }
     }
 
     /// Whether a backup of this store can be restored.
@@ -103,7 +105,9 @@ impl Store {
             }
             RestoreCommand::Stage { id, number, rows } => self.stage(*id, *number, rows),
             RestoreCommand::Commit { id, .. } if self.restored == Some(*id) => Ok(()),
-            RestoreCommand::Commit { id, count } => self.commit(*id, *count, change),
+            RestoreCommand::Commit { id, count } => {
+                self.take_staged(*id, *count).map(|store| self.replace(store, *id, change))
+            }
             RestoreCommand::Abort { id } => {
                 self.staging.take_if(|staging| staging.progress.id == *id);
                 Ok(())
@@ -126,15 +130,19 @@ impl Store {
         })
     }
 
-    fn commit(&mut self, id: u64, count: u64, change: &mut Change) -> Result<(), Refusal> {
+    pub(super) fn take_staged(&mut self, id: u64, count: u64) -> Result<Self, Refusal> {
         let whole = |staging: &mut Arc<Staging>| staging.progress.id == id && staging.progress.count == count;
         let staging = self.staging.take_if(|staging| whole(staging)).ok_or(Refusal::NotStaged { id })?;
-        let mut store = Arc::unwrap_or_clone(staging).builder.store;
+        let store = Arc::unwrap_or_clone(staging).builder.store;
         store.is_whole().map_err(Refusal::Unsound)?;
         let needed = needed_level(&store);
         if needed > self.feature_level {
             return Err(Refusal::Level { needed, cluster: self.feature_level });
         }
+        Ok(store)
+    }
+
+    pub(super) fn replace(&mut self, mut store: Self, id: u64, change: &mut Change) {
         store.succeed(self);
         store.restored = Some(id);
         if store.feature_level >= RESTORE_INDEX_LEVEL {
@@ -148,8 +156,9 @@ impl Store {
             store.services.extinct = store.services.extinct.max(change.index).max(store.restore_index);
         }
         *self = store;
+        change.index = self.highest_index();
+        self.load_health_settings(change);
         change.touch_all();
-        Ok(())
     }
 
     /// Continues in the log of the store that it replaces. Rows keep their indexes, and all later ones are higher. The

@@ -352,6 +352,55 @@ pub(super) static TABLES: &[Table] = &[
         decode: |_, _| Err(Damaged::Row),
         on_restore: Some(|backup, _| backup.restore_index = Index(0)),
     },
+    Table {
+        number: 31,
+        name: "HealthSettings",
+        format: 10,
+        header: &[field!(retention.index.0), field!(retention.first_verdict.0)],
+        len: |store| store.retention.settings.len(),
+        encode: |store| entries(&store.retention.settings, |out, name, row| encode(out, &(name, row))),
+        decode: |store, rows| each(rows, |(name, row)| _ = store.retention.settings.insert(name, row)),
+        on_restore: None,
+    },
+    Table {
+        number: 32,
+        name: "Retention",
+        format: 10,
+        header: &[],
+        len: |store| store.retention.rows.len(),
+        encode: |store| entries(&store.retention.rows, |out, key, row| encode(out, &(&key.0, row))),
+        decode: |store, rows| each(rows, |(key, row)| store.retention.set(&super::key::Key(key), Some(row))),
+        on_restore: Some(|store, live| store.retention.carry_over(time_shift(store.time_ms, live.time_ms))),
+    },
+    Table {
+        number: 33,
+        name: "ConnectCAProvider",
+        format: 11,
+        header: &[field!(mesh.provider_index.0)],
+        len: |store| store.mesh.provider.iter().len(),
+        encode: |store| sequence(store.mesh.provider.clone().into_iter()),
+        decode: |store, rows| {
+            store.mesh.provider = Some(Arc::new(one(rows)?));
+            Ok(1)
+        },
+        on_restore: None,
+    },
+    Table {
+        number: 34,
+        name: "Bridge",
+        format: 12,
+        header: &[],
+        len: |store| store.bridge.iter().len(),
+        encode: |store| sequence(store.bridge.clone().into_iter()),
+        decode: |store, rows| {
+            store.bridge = Some(Arc::new(one(rows)?));
+            Ok(1)
+        },
+        // Only after a stop does a restore make this the home of its data.
+        on_restore: Some(|store, live| {
+            store.bridge = live.bridge.clone().filter(|bridge| !bridge.connection.reveal().is_empty())
+        }),
+    },
 ];
 
 /// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.

@@ -1,6 +1,9 @@
 //! Config entries, chains, intentions and endpoints, through the store's commands and queries.
 
+mod bridge;
 mod cost;
+mod health;
+mod provider;
 
 use lictor_catalog::acl::{Access, Authorizer, Resource};
 use lictor_catalog::command::{Deregister, Entry, MESH_LEVEL, Register};

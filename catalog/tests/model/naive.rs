@@ -89,7 +89,9 @@ impl Naive {
                 }
                 Outcome::Done
             }
-            Command::Mesh(_) | Command::Replication(_) => unreachable!("it has tests of its own"),
+            Command::Mesh(_) | Command::Replication(_) | Command::Health(_) | Command::Bridge(..) => {
+                unreachable!("it has tests of its own")
+            }
             Command::Signing(signing) => {
                 let Some(authority) = &mut self.authority else { return Outcome::Refused(Refusal::NoAuthority) };
                 if authority.signing != **signing {

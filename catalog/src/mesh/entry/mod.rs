@@ -10,7 +10,7 @@ pub(super) mod routing;
 pub(super) mod settings;
 
 use super::document::meta_problems;
-use super::{DEFAULT, Invalid, Meta};
+use super::{DEFAULT, Invalid, Meta, additions};
 use crate::acl::{Access, Authorizer, Resource, Right};
 use crate::cost::{json_weight, weight};
 use api_gateway::{ApiGateway, Certificate, HttpRoute, TcpRoute};
@@ -80,9 +80,15 @@ macro_rules! kinds {
                 }
             }
 
-            const fn meta(&self) -> &Meta {
+            pub(crate) const fn meta(&self) -> &Meta {
                 match self {
                     $(Self::$kind(entry) => &entry.meta,)*
+                }
+            }
+
+            fn meta_mut(&mut self) -> &mut Meta {
+                match self {
+                    $(Self::$kind(entry) => &mut entry.meta,)*
                 }
             }
 
@@ -92,9 +98,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// The JSON object, as the API shows it apart from the indexes.
-            #[must_use]
-            pub fn to_json(&self) -> String {
+            fn stored_json(&self) -> String {
                 let fields = match self {
                     $(Self::$kind(entry) => serde_json::to_string(entry),)*
                 };
@@ -219,9 +223,17 @@ impl ConfigEntry {
             .ok_or_else(|| DecodeError::NotObject(if value.is_array() { "slice" } else { "scalar" }))?;
         let (_, kind) = object.iter().find(|(key, _)| same(key, "Kind")).ok_or(DecodeError::NoKind)?;
         let kind = kind.as_str().map_or_else(|| Err(DecodeError::Kind(kind.to_string())), Kind::parse)?;
-        let (mut entry, unknown) = Self::decode_as(kind, value)?;
+        let (mut entry, mut unknown) = Self::decode_as(kind, value)?;
+        unknown.retain(|key| !additions::store(kind, entry.meta_mut(), key));
         entry.normalize();
         Ok((entry, unknown))
+    }
+
+    /// The JSON object, as the API shows it apart from the indexes.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let stored = self.stored_json();
+        additions::restore(self.kind(), self.meta(), &stored).unwrap_or(stored)
     }
 
     /// Must be idempotent, as stored entries pass through it again.
@@ -252,7 +264,7 @@ impl ConfigEntry {
     /// [`Invalid`].
     pub fn validate(&self) -> Result<(), Invalid> {
         ensure!(!self.name().is_empty(), "Name is required");
-        Invalid::unless_empty(&meta_problems(self.meta()))?;
+        Invalid::unless_empty(&meta_problems(&additions::validate(self.kind(), self.meta())?))?;
         // Every server must be able to decode it from the log, and every proxy from within a larger response.
         let stored = serde_json::from_str(&self.to_json()).ok().filter(|value| depth(value) <= DEPTH_MAX);
         let stored = stored.ok_or_else(|| Invalid(format!("its values are nested more than {DEPTH_MAX} deep")))?;
@@ -267,7 +279,7 @@ impl ConfigEntry {
             Self::JwtProvider(entry) => entry.validate(),
             Self::Mesh(entry) => entry.validate(),
             Self::ProxyDefaults(entry) => entry.validate(),
-            Self::ServiceDefaults(entry) => entry.validate(),
+            Self::ServiceDefaults(entry) => crate::health::Settings::parse(&entry.meta).and_then(|_| entry.validate()),
             Self::ServiceIntentions(entry) => entry.validate(),
             Self::ServiceResolver(entry) => entry.validate(),
             Self::ServiceRouter(entry) => entry.validate(),
@@ -285,7 +297,7 @@ impl ConfigEntry {
             Self::TerminatingGateway(entry) => (entry.services.len(), weight(&entry.name)),
             _ => (0, 0),
         };
-        json_weight(&self.to_json()).saturating_add(rows.saturating_mul(ROW_WEIGHT + repeated))
+        json_weight(&self.stored_json()).saturating_add(rows.saturating_mul(ROW_WEIGHT + repeated))
     }
 
     /// The other services that it sends traffic to. For a gateway, they may include the wildcard.
@@ -336,11 +348,10 @@ impl fmt::Debug for ConfigEntry {
 /// In binary formats an entry is its JSON text, so that kinds and fields can be added without another layout.
 impl Serialize for ConfigEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let text = self.to_json();
         if !serializer.is_human_readable() {
-            return serializer.serialize_str(&text);
+            return serializer.serialize_str(&self.stored_json());
         }
-        serde_json::value::RawValue::from_string(text).map_err(S::Error::custom)?.serialize(serializer)
+        serde_json::value::RawValue::from_string(self.to_json()).map_err(S::Error::custom)?.serialize(serializer)
     }
 }
 

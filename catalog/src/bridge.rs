@@ -1,0 +1,109 @@
+//! The state of a move from Consul. Until it has finished, keys, sessions, ACLs, config entries and prepared queries have
+//! their home in Consul, and the store refuses to change them.
+
+use crate::command::{Command, MeshCommand, SessionCommand};
+use crate::model::{Index, Node, PreparedQuery, Secret};
+use crate::replication::SharedChange;
+use crate::store::Store;
+use crate::txn::TxnOp;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The key in the meta of a node that is a copy from the other cluster, and the ID of the copy of its `serfHealth`.
+pub const MIRROR: &str = "lictor-mirror";
+
+/// How far the move is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// Requests go to Consul.
+    Running,
+    /// New requests wait, and those under way complete.
+    Holding,
+    /// A snapshot is imported. It may lack a write that completes now.
+    Importing,
+    /// The data has its home here, as of this index of Consul.
+    Finished(Index),
+    /// Stopped before the end. The data here is outdated, so requests fail.
+    Stopped,
+    /// Stopped after the end. Another start would discard newer data.
+    Closed,
+}
+
+/// See the module documentation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bridge {
+    pub(crate) phase: Phase,
+    pub(crate) connection: Secret,
+    pub(crate) index: Index,
+}
+
+impl Bridge {
+    /// How far the move is.
+    #[must_use]
+    pub const fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// Consul's addresses and credentials in JSON. Empty once a stopped bridge has removed its mirrors.
+    #[must_use]
+    pub const fn connection(&self) -> &Secret {
+        &self.connection
+    }
+
+    /// Of its last change.
+    #[must_use]
+    pub const fn index(&self) -> Index {
+        self.index
+    }
+
+    /// Changes the phase, unless the bridge has changed meanwhile.
+    #[must_use]
+    pub fn enter(&self, phase: Phase) -> Command {
+        Command::Bridge(Some(self.index), BridgeCommand::Set(phase, self.connection.clone()))
+    }
+}
+
+/// A step of the move.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BridgeCommand {
+    /// Sets the phase and the connection.
+    Set(Phase, Secret),
+    /// Updates the copies of Consul's rows.
+    Copy(Vec<SharedChange>),
+    /// Updates or removes the copy of a prepared query.
+    CopyQuery(Uuid, Option<Box<PreparedQuery>>),
+    /// Takes the data of a staged snapshot, and with it its home. The catalog and the CA stay.
+    Finish {
+        /// Of the staged restore.
+        id: u64,
+        /// The number of its steps.
+        count: u64,
+        /// The keys whose lock-delay runs in Consul. A snapshot does not have those.
+        delayed: Vec<String>,
+    },
+}
+
+impl Node {
+    /// Whether it is a copy from the other cluster of a move.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_mirror(&self) -> bool {
+        self.meta.contains_key(MIRROR)
+    }
+}
+
+impl Command {
+    /// Whether it writes data whose home is Consul.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn belongs_to_consul(&self, store: &Store) -> bool {
+        store.defers_to_consul()
+            && match self {
+                Self::Session(command) => !matches!(command, SessionCommand::Expire { .. }),
+                Self::Txn(txn) => txn.fence.is_some() || txn.ops.iter().any(|op| matches!(op, TxnOp::Kv(_))),
+                Self::Mesh(MeshCommand::Put { .. } | MeshCommand::Delete { .. } | MeshCommand::Intention(_)) => true,
+                Self::Kv(_) | Self::Fenced(..) | Self::Prepared(_) | Self::Acl(_) | Self::Replication(_) => true,
+                _ => false,
+            }
+    }
+}

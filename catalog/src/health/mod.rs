@@ -1,0 +1,127 @@
+//! A service's minimum of instances, and what monitors check.
+//!
+//! While fewer instances pass than the minimum, the store *retains* failing ones, and discovery includes them. A retained
+//! instance is read with one more check, its marker. So partial stores carry the decision in a format that every release reads.
+
+mod settings;
+mod target;
+
+pub(crate) use settings::Settings;
+pub use target::{Subject, Target, TargetBasis, Test};
+
+use crate::model::{Check, CheckDefinition, Index, NodeName, Service, Status, folded};
+use crate::query::Instance;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+const MARKER: &str = "_retained";
+pub(crate) const REACHABLE: &str = "_reachable";
+/// The header that holds the [extra fields](CheckDefinition::extra) as JSON. Earlier releases pass it on unchanged.
+pub const EXTRA_HEADER: &str = "X-Lictor-Definition";
+/// How the outputs of checks end whose connection was refused.
+pub const REFUSALS: [&str; 4] = [
+    "connect: connection refused",
+    "read: connection refused",
+    "connect: no route to host",
+    "connect: no such file or directory",
+];
+
+/// A decision of the leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HealthCommand {
+    /// Ends the retention of instances that have failed for too long.
+    Expire,
+    /// What monitors have found.
+    Verdicts(Vec<Verdict>),
+}
+
+/// It applies only while its target is unchanged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    pub(crate) node: NodeName,
+    pub(crate) subject: Subject,
+    pub(crate) target: u64,
+    pub(crate) decision: Decision,
+}
+
+/// What a [`Verdict`] changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Decision {
+    /// With its output.
+    Status(Status, String),
+    /// It is no longer known whether the instance is reachable.
+    Unknown,
+    /// The instance, or the node of a ping, has been critical for too long.
+    Deregister,
+}
+
+/// Whether an output says that the connection of a check of this kind was refused. A response may quote the refusal of a
+/// dependency, which does not count.
+#[must_use]
+pub fn is_refusal(kind: &str, output: &str) -> bool {
+    matches!(kind, "http" | "tcp" | "udp" | "grpc" | "h2ping")
+        && REFUSALS.iter().any(|refusal| output.ends_with(refusal))
+        && !["HTTP ", "rpc error"].iter().any(|response| output.starts_with(response))
+}
+
+impl Check {
+    pub(crate) fn marker(instance: &Service, index: Index) -> Self {
+        Self {
+            node: instance.node.clone(),
+            id: format!("{MARKER}:{}", instance.id).into(),
+            name: "Retained".to_owned(),
+            status: Status::Passing,
+            service_id: instance.id.clone(),
+            service_name: instance.name.clone(),
+            kind: MARKER.to_owned(),
+            create_index: index,
+            modify_index: index,
+            ..Self::default()
+        }
+    }
+
+    /// Whether it only marks its instance as retained.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_marker(&self) -> bool {
+        self.kind == MARKER
+    }
+
+    /// Whether it is the monitors' check of an instance's address, which the instance's agent must leave alone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_reachability(&self) -> bool {
+        self.kind == REACHABLE && folded(&self.id) == folded(&format!("{REACHABLE}:{}", self.service_id))
+    }
+}
+
+impl Instance {
+    /// Whether discovery includes it although it fails, because its service is below its minimum.
+    #[must_use]
+    pub fn is_retained(&self) -> bool {
+        self.checks.iter().any(|check| check.is_marker())
+    }
+
+    /// Whether `?passing` includes it.
+    pub(crate) fn counts_as_passing(&self) -> bool {
+        self.status() == Status::Passing || self.is_retained()
+    }
+}
+
+impl CheckDefinition {
+    /// The fields for which this released struct has no place, by their names in the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn extra(&self) -> Map<String, Value> {
+        self.header.get(EXTRA_HEADER).and_then(|values| serde_json::from_str(values.first()?).ok()).unwrap_or_default()
+    }
+
+    /// See [`Self::extra`].
+    #[doc(hidden)]
+    pub fn set_extra(&mut self, fields: Map<String, Value>) {
+        self.header.remove(EXTRA_HEADER);
+        if !fields.is_empty() {
+            self.header.insert(EXTRA_HEADER.to_owned(), vec![Value::Object(fields).to_string()]);
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! A service's settings, from the `Meta` of its `service-defaults`.
+
+use crate::mesh::Invalid;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+const MINIMUM: &str = "lictor-min-available";
+const PROBE: &str = "lictor-probe";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    minimum: u32,
+    is_percent: bool,
+    /// Whether monitors test that its instances are reachable.
+    pub(crate) is_probed: bool,
+}
+
+impl Settings {
+    pub(crate) fn parse(meta: &BTreeMap<String, String>) -> Result<Self, Invalid> {
+        let is_similar = |key: &&String| {
+            let key = key.to_ascii_lowercase().replace('_', "-");
+            key.starts_with("lictor-min-av") || key == PROBE
+        };
+        if let Some(key) = meta.keys().filter(|key| ![MINIMUM, PROBE].contains(&key.as_str())).find(is_similar) {
+            return Err(Invalid(format!("Meta key {key:?} is misspelt: use {MINIMUM} or {PROBE}")));
+        }
+        let text = meta.get(MINIMUM).map_or("0", String::as_str);
+        let (number, is_percent) = text.strip_suffix('%').map_or((text, false), |number| (number, true));
+        let minimum = number.parse().ok().filter(|minimum| !is_percent || *minimum <= 100).ok_or_else(|| {
+            Invalid(format!(r#"Meta {MINIMUM} = {text:?}: use a count such as "3", or a share up to "100%""#))
+        })?;
+        let text = meta.get(PROBE).map_or("false", String::as_str);
+        let is_probed =
+            text.parse().map_err(|_other| Invalid(format!(r#"Meta {PROBE} = {text:?}: use "true" or "false""#)))?;
+        Ok(Self { minimum, is_percent, is_probed })
+    }
+
+    /// How many of these instances discovery should include.
+    pub(crate) fn minimum(self, instances: usize) -> usize {
+        let minimum = self.minimum as usize;
+        if self.is_percent { (instances * minimum).div_ceil(100) } else { minimum.min(instances) }
+    }
+}

@@ -1,0 +1,228 @@
+//! What monitors check: external nodes by consul-esm's conventions, and the addresses of instances.
+
+use super::{Decision, REACHABLE, Verdict};
+use crate::acl::{Access, Authorizer, Resource};
+use crate::model::{Check, CheckDefinition, CheckId, Node, NodeName, SERF_HEALTH, ServiceId, Status};
+use crate::store::{PoolKey, Store, mix};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+const PING_CHECK: &str = "externalNodeHealth";
+/// As for the checks of agents.
+const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
+/// How long an external node may fail its ping before it is removed.
+const PING_FAILURE_MAX: Duration = Duration::from_secs(72 * 3600);
+
+/// What a target is on its node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    /// The node itself.
+    Node,
+    /// A check with a definition.
+    Check(CheckId),
+    /// The address of an instance.
+    Instance(ServiceId),
+}
+
+/// What a monitor does for a target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Test {
+    /// Sends an ICMP echo to this host.
+    Ping(String),
+    /// Runs this check.
+    Check(Box<CheckDefinition>),
+    /// Opens a TCP connection to this host and port.
+    Connect(String, u16),
+}
+
+impl Test {
+    /// The time between two runs, and the timeout of one.
+    #[must_use]
+    pub fn timing(&self) -> (Duration, Duration) {
+        let seconds = Duration::from_secs;
+        let Self::Check(check) = self else {
+            return if matches!(self, Self::Ping(_)) { (seconds(10), seconds(5)) } else { (seconds(3), seconds(2)) };
+        };
+        let interval = if check.interval.is_zero() { seconds(30) } else { check.interval.max(seconds(1)) };
+        (interval, if check.timeout.is_zero() { interval.min(seconds(10)) } else { check.timeout.min(seconds(60)) })
+    }
+}
+
+/// One thing for monitors to check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    id: u64,
+    subject: Subject,
+    test: Test,
+    check: Check,
+    is_recorded: bool,
+    takes_verdicts: bool,
+}
+
+impl Target {
+    /// Changes with the test, and when the subject is registered anew.
+    #[must_use]
+    pub const fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// See [`Test`].
+    #[must_use]
+    pub const fn test(&self) -> &Test {
+        &self.test
+    }
+
+    /// The check that names it, without its definition. The catalog may lack it.
+    #[must_use]
+    pub const fn check(&self) -> &Check {
+        &self.check
+    }
+
+    /// Its status in the catalog.
+    #[must_use]
+    pub fn status(&self) -> Option<Status> {
+        self.is_recorded.then_some(self.check.status)
+    }
+
+    /// `false` for a passing instance that is only tested for comparison with the failing ones.
+    #[must_use]
+    pub const fn takes_verdicts(&self) -> bool {
+        self.takes_verdicts
+    }
+
+    /// How long it may be critical before it is deregistered.
+    #[must_use]
+    pub fn deregister_after(&self) -> Option<Duration> {
+        match &self.test {
+            Test::Ping(_) => Some(PING_FAILURE_MAX),
+            Test::Check(check) if !self.check.service_id.is_empty() => {
+                (!check.deregister_after.is_zero()).then(|| check.deregister_after.max(DEREGISTER_AFTER_MIN))
+            }
+            Test::Check(_) | Test::Connect(..) => None,
+        }
+    }
+
+    /// Whether a monitor with these permissions may vote on it.
+    #[must_use]
+    pub fn permits(&self, may: &dyn Authorizer) -> bool {
+        match &*self.check.service_name {
+            "" => may.allows(Access::Write, Resource::Node, &self.check.node),
+            service => may.allows(Access::Write, Resource::Service, service),
+        }
+    }
+
+    /// The decision as a part of a command.
+    #[must_use]
+    pub fn verdict(&self, decision: Decision) -> Verdict {
+        Verdict { node: self.check.node.clone(), subject: self.subject.clone(), target: self.id, decision }
+    }
+}
+
+/// What targets depend on beside the rows of their nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TargetBasis {
+    has_esm: bool,
+    pools: Vec<(PoolKey, bool)>,
+}
+
+fn has_flag(node: &Node, key: &str) -> bool {
+    node.meta.get(key).is_some_and(|value| value == "true")
+}
+
+/// Monitors refuse some of these kinds, which is reported.
+fn is_periodic(definition: &CheckDefinition) -> bool {
+    let CheckDefinition { http, tcp, udp, grpc, os_service, .. } = definition;
+    [http, tcp, udp, grpc, os_service].iter().any(|field| !field.is_empty())
+        || definition.extra().keys().any(|name| name == "H2PING" || name == "ScriptArgs")
+}
+
+#[doc(hidden)]
+impl Store {
+    #[must_use]
+    pub fn target_basis(&self) -> TargetBasis {
+        TargetBasis { has_esm: self.has_esm(), pools: self.retention.tested_pools() }
+    }
+
+    /// Whether a target without votes is a trouble: monitors have run in this cluster, or a service asks for them.
+    #[must_use]
+    pub fn expects_monitors(&self) -> bool {
+        self.has_had_monitors() || self.retention.settings.values().any(|settings| settings.is_probed)
+    }
+
+    #[must_use]
+    pub const fn has_had_monitors(&self) -> bool {
+        self.retention.first_verdict.0 > 0
+    }
+
+    #[must_use]
+    pub fn targets_on(&self, node: &str) -> Vec<Target> {
+        let Some(node) = self.node(node) else { return Vec::new() };
+        let mut subjects = Vec::new();
+        if self.is_external(node) {
+            subjects.push(Subject::Node);
+            subjects.extend(self.checks_of(&node.name).map(|check| Subject::Check(check.id.clone())));
+        }
+        if !self.retention.settings.is_empty() {
+            subjects.extend(self.services_of(&node.name).map(|instance| Subject::Instance(instance.id.clone())));
+        }
+        subjects.into_iter().filter_map(|subject| self.target(&node.name, subject)).collect()
+    }
+
+    fn has_esm(&self) -> bool {
+        self.services.of_name("consul-esm").any(|instance| self.status_of(instance) == Status::Passing)
+    }
+
+    fn is_external(&self, node: &Node) -> bool {
+        has_flag(node, "external-node")
+            && !node.is_mirror()
+            && self.check(&node.name, SERF_HEALTH).is_none()
+            && !self.has_esm()
+    }
+
+    pub(crate) fn target(&self, node: &NodeName, subject: Subject) -> Option<Target> {
+        let node = self.node(node)?;
+        let named = |id: &str, name: &str| Check {
+            node: node.name.clone(),
+            id: id.into(),
+            name: name.to_owned(),
+            ..Check::default()
+        };
+        let mut takes_verdicts = true;
+        let (test, created, check, status) = match &subject {
+            Subject::Node if has_flag(node, "external-probe") && self.is_external(node) => {
+                let stored = self.check(&node.name, PING_CHECK).filter(|check| check.service_id.is_empty());
+                let check =
+                    stored.map_or_else(|| named(PING_CHECK, "External Node Status"), |check| Check::clone(check));
+                (Test::Ping(node.address.clone()), node.create_index, check, stored.map(|check| check.status))
+            }
+            Subject::Check(id) if **id != *PING_CHECK && self.is_external(node) => {
+                let mut check = Check::clone(self.check(&node.name, id)?);
+                let (created, status) = (check.create_index, check.status);
+                (Test::Check(check.definition.take().filter(|it| is_periodic(it))?), created, check, Some(status))
+            }
+            Subject::Instance(id) => {
+                let instance = self.service(&node.name, id).filter(|instance| instance.port != 0)?;
+                let status;
+                (status, takes_verdicts) = self.retention.reachability(instance)?;
+                let check = Check {
+                    service_id: instance.id.clone(),
+                    service_name: instance.name.clone(),
+                    kind: REACHABLE.to_owned(),
+                    status: status.unwrap_or_default(),
+                    ..named(&format!("{REACHABLE}:{}", instance.id), "Reachable by monitors")
+                };
+                if self.check(&node.name, &check.id).is_some_and(|other| !other.is_reachability()) {
+                    return None;
+                }
+                let host = if instance.address.is_empty() { &node.address } else { &instance.address };
+                (Test::Connect(host.clone(), instance.port), instance.create_index, check, status)
+            }
+            Subject::Node | Subject::Check(_) => return None,
+        };
+        let identity =
+            postcard::to_extend(&(&node.name, &subject, &check.service_id, &check.service_name, &test), Vec::new())
+                .ok()?;
+        let id = identity.into_iter().map(u64::from).fold(mix(0, created.0), mix);
+        Some(Target { id, subject, test, check, is_recorded: status.is_some(), takes_verdicts })
+    }
+}

@@ -1,0 +1,127 @@
+//! Fields that Consul has added to entries since their types here were released.
+//!
+//! A public struct cannot gain a field, and servers of earlier releases refuse stored keys that they do not know. So each
+//! is stored in the entry's `Meta` under its JSON pointer, and the API shows it in its place.
+
+use super::{Invalid, Kind, Meta, Opaque};
+use lictor_notation::same;
+use lictor_notation::weak::{self, UnknownKey};
+use serde_json::Value;
+
+const PREFIX: &str = "lictor-field:";
+
+/// The kind, the key of the enclosing object, the keys, and their maximum if they are numbers.
+type Fields = (Option<Kind>, &'static str, &'static [&'static str], Option<u32>);
+
+const FIELDS: &[Fields] = &[
+    (None, "PassiveHealthCheck", &["Consecutive5xx", "ConsecutiveGatewayFailure"], Some(u32::MAX)),
+    (None, "PassiveHealthCheck", &["EnforcingConsecutiveGatewayFailure"], Some(100)),
+    (Some(Kind::ServiceDefaults), "", &["MaxRequestHeadersKB"], Some(8192)),
+    // Only API gateways use the others.
+    (None, "Limits", &["PassiveHealthCheck"], None),
+    (Some(Kind::ApiGateway), "", &["TLS", "Defaults", "ExtAuthz"], None),
+    (Some(Kind::ApiGateway), "Listeners", &["MaxRequestHeadersKB"], Some(8192)),
+    (Some(Kind::ApiGateway), "TLS", &["SDS"], None),
+    (Some(Kind::HttpRoute), "Filters", &["ExtProc", "ExtAuthz"], None),
+    (Some(Kind::HttpRoute), "Services", &["TLS", "Limits"], None),
+    (Some(Kind::TcpRoute), "Services", &["TLS", "Limits"], None),
+];
+
+/// The spelling and the maximum of a field of the object at this pointer.
+fn find(kind: Kind, parent: &str, key: &str) -> Option<(&'static str, Option<u32>)> {
+    let object = parent.rsplit('/').find(|name| name.parse::<usize>().is_err())?;
+    let mut rows = FIELDS.iter().filter(|row| row.0.is_none_or(|own| own == kind) && row.1 == object);
+    rows.find_map(|(.., keys, max)| Some((*keys.iter().find(|known| same(known, key))?, *max)))
+}
+
+/// The pointer of its object, and its key.
+fn location(meta_key: &str) -> Option<(&str, &str)> {
+    meta_key.strip_prefix(PREFIX)?.rsplit_once('/')
+}
+
+/// Stores a key if it is one of these fields, and returns whether it is.
+pub(super) fn store(kind: Kind, meta: &mut Meta, UnknownKey { path, key, value }: &UnknownKey<'_>) -> bool {
+    let names = path.strip_suffix(key).unwrap_or_default().split(['.', '[', ']']).filter(|name| !name.is_empty());
+    let parent: String = names.flat_map(|name| ["/", name]).collect();
+    let Some((key, max)) = find(kind, &parent, key) else { return false };
+    if !value.is_null() {
+        let number = max.and_then(|_| Some(weak::decode::<u32>(value).ok()?.0.to_string()));
+        meta.insert(format!("{PREFIX}{parent}/{key}"), number.unwrap_or_else(|| value.to_string()));
+    }
+    true
+}
+
+/// Checks these fields, and returns the author's own metadata.
+pub(super) fn validate(kind: Kind, meta: &Meta) -> Result<Meta, Invalid> {
+    let mut own = meta.clone();
+    for (name, value) in meta {
+        let Some((key, max)) = location(name).and_then(|(parent, key)| find(kind, parent, key)) else { continue };
+        if let Some(max) = max {
+            ensure!(value.parse::<u32>().is_ok_and(|number| number <= max), "{key} must be a number from 0 to {max}");
+        }
+        own.remove(name);
+    }
+    Ok(own)
+}
+
+/// Moves the fields of a stored entry to their places. `None` if it has none.
+pub(super) fn restore(kind: Kind, meta: &Meta, stored: &str) -> Option<String> {
+    meta.keys().find_map(|name| location(name))?;
+    let (mut entry, mut own): (Value, _) = (serde_json::from_str(stored).ok()?, meta.clone());
+    let mut place = |name: &str, value: &str| {
+        let (parent, key) = location(name)?;
+        let (key, value) = (find(kind, parent, key)?.0, serde_json::from_str(value).ok()?);
+        entry.pointer_mut(parent)?.as_object_mut()?.insert(key.to_owned(), value);
+        Some(())
+    };
+    own.retain(|name, value| place(name, value).is_none());
+    entry.as_object_mut()?.remove("Meta");
+    if !own.is_empty() {
+        entry["Meta"] = own.into_iter().collect();
+    }
+    Some(entry.to_string())
+}
+
+/// The numeric fields of the object at this pointer.
+#[must_use]
+pub fn numbers(meta: &Meta, parent: &str) -> Opaque {
+    let keys = FIELDS.iter().filter(|row| row.3.is_some()).flat_map(|row| row.2);
+    keys.filter_map(|key| {
+        Some(((*key).to_owned(), meta.get(&format!("{PREFIX}{parent}/{key}"))?.parse::<u32>().ok()?.into()))
+    })
+    .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::mesh::{CentralDefaults, ConfigEntry, Proxy};
+    use serde_json::{Value, json};
+
+    fn defaults(check: &Value) -> ConfigEntry {
+        let overrides = json!([{"Name": "a"}, {"Name": "b", "passive_health_check": check}]);
+        let entry = json!({"Kind": "service-defaults", "Name": "web", "max_request_headers_kb": 96, "UpstreamConfig": {"Overrides": overrides}});
+        ConfigEntry::decode(&entry).unwrap()
+    }
+
+    #[test]
+    fn a_field_is_shown_in_its_place_and_stored_as_metadata() {
+        let entry = defaults(&json!({"consecutive_5xx": "3"}));
+        let shown = json!(entry);
+        assert_eq!(shown["UpstreamConfig"]["Overrides"][1]["PassiveHealthCheck"], json!({"Consecutive5xx": 3}));
+        assert_eq!((&shown["MaxRequestHeadersKB"], shown.get("Meta"), entry.validate()), (&json!(96), None, Ok(())));
+        assert_eq!(ConfigEntry::decode(&shown).unwrap(), entry);
+        let bytes = postcard::to_allocvec(&entry).unwrap();
+        assert!(String::from_utf8_lossy(&bytes).contains(r#""Meta":{"lictor-field:/MaxRequestHeadersKB":"96","#));
+        assert_eq!(postcard::from_bytes::<ConfigEntry>(&bytes).unwrap(), entry);
+        assert!(defaults(&json!({"EnforcingConsecutiveGatewayFailure": 101})).validate().is_err());
+    }
+
+    #[test]
+    fn a_proxy_inherits_the_fields() {
+        let ConfigEntry::ServiceDefaults(service) = defaults(&json!({"Consecutive5xx": 3})) else { panic!() };
+        let mut proxy: Proxy = serde_json::from_value(json!({"Upstreams": [{"DestinationName": "b"}]})).unwrap();
+        proxy.merge(&CentralDefaults { service: *service, ..CentralDefaults::default() });
+        assert_eq!(proxy.config["max_request_headers_kb"], 96);
+        assert_eq!(proxy.upstreams[0].config["passive_health_check"], json!({"Consecutive5xx": 3}));
+    }
+}

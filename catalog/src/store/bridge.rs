@@ -1,0 +1,101 @@
+//! Applies the steps of a move from Consul.
+
+use super::apply::Change;
+use super::sessions::SessionRow;
+use super::{Outcome, Refusal, Store};
+use crate::bridge::{Bridge, BridgeCommand, MIRROR, Phase};
+use crate::model::{CheckId, Index, LOCK_DELAY_MAX, PreparedQuery, SERF_HEALTH, Session};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Consul's default.
+const LOCK_DELAY: Duration = Duration::from_secs(15);
+
+#[doc(hidden)]
+impl Store {
+    #[must_use]
+    pub fn bridge(&self) -> Option<&Arc<Bridge>> {
+        self.bridge.as_ref()
+    }
+
+    /// Whether keys and the other data of a move have their home in Consul.
+    #[must_use]
+    pub fn defers_to_consul(&self) -> bool {
+        self.bridge().is_some_and(|bridge| !matches!(bridge.phase, Phase::Finished(_) | Phase::Closed))
+    }
+
+    /// Whether it was restored, and no client has written a key or made a session since. Locks end by themselves.
+    #[must_use]
+    pub fn is_unused_since_restore(&self) -> bool {
+        let keys = self.keys_under("").map(|row| row.entry());
+        let keys = keys.map(|key| if key.lock_index > 0 { key.create_index } else { key.modify_index });
+        let last = keys.chain(self.sessions.iter().map(|session| session.create_index)).max();
+        self.restored.is_some() && last <= Some(self.restore_index)
+    }
+
+    /// The keys that the end of a session may have released or deleted, with the index of that.
+    pub fn former_locks(&self) -> impl Iterator<Item = (Index, &str)> {
+        let released =
+            self.keys_under("").map(|row| row.entry()).filter(|key| key.lock_index > 0 && key.session.is_none());
+        let deleted = self.kv.tombstones().iter().map(|(key, tombstone)| (tombstone.index, &**key));
+        released.map(|key| (key.modify_index, key.key)).chain(deleted)
+    }
+
+    pub fn prepared_queries(&self) -> impl Iterator<Item = &Arc<PreparedQuery>> {
+        self.prepared.rows().values()
+    }
+
+    pub(super) fn apply_bridge(&mut self, cas: Option<Index>, command: &BridgeCommand, change: &mut Change) -> Outcome {
+        if cas != self.bridge().map(|bridge| bridge.index) {
+            return Outcome::Matched(false);
+        }
+        match command {
+            BridgeCommand::Set(phase, connection) => {
+                self.bridge =
+                    Some(Arc::new(Bridge { phase: *phase, connection: connection.clone(), index: change.index }));
+            }
+            BridgeCommand::Copy(changes) => changes.iter().for_each(|shared| self.copy_row(shared, change)),
+            BridgeCommand::CopyQuery(id, query) => self.copy_prepared(*id, query.as_deref(), change),
+            BridgeCommand::Finish { id, count, delayed } => {
+                if let Err(refusal) = self.finish_move(*id, *count, delayed, change) {
+                    return Outcome::Refused(refusal);
+                }
+            }
+        }
+        Outcome::Matched(true)
+    }
+
+    fn finish_move(&mut self, id: u64, count: u64, delayed: &[String], change: &mut Change) -> Result<(), Refusal> {
+        let consul = self.take_staged(id, count)?;
+        let (mut merged, last) = (self.clone(), consul.highest_index());
+        (merged.index, merged.lift) = (consul.index, consul.lift);
+        (merged.kv, merged.sessions, merged.prepared) = (consul.kv, consul.sessions, consul.prepared);
+        (merged.acl, merged.mesh.entries) = (consul.acl, consul.mesh.entries);
+        merged.kv.carry_over(|_| self.time_ms);
+        self.replace(merged, id, change);
+        if let Some(bridge) = self.bridge.as_mut().map(Arc::make_mut) {
+            (bridge.phase, bridge.index) = (Phase::Finished(last), change.index);
+        }
+        let sessions: Vec<_> = self.sessions.iter().cloned().collect();
+        // Consul does not say how long a delay still runs.
+        let delay =
+            sessions.iter().map(|session| session.lock_delay).fold(LOCK_DELAY, Duration::max).min(LOCK_DELAY_MAX);
+        for key in delayed {
+            self.delays.insert(key.as_str().into(), self.time_ms.saturating_add(delay.as_secs() * 1000));
+        }
+        sessions.into_iter().for_each(|session| self.adopt_session(Arc::unwrap_or_clone(session), change));
+        Ok(())
+    }
+
+    /// Binds a session to its agent's own check, and ends it if its node or a check has failed here.
+    fn adopt_session(&mut self, mut session: Session, change: &mut Change) {
+        let checks = session.node_checks.iter_mut().chain(session.service_checks.iter_mut().map(|check| &mut check.id));
+        checks.filter(|id| id.as_str() == MIRROR).for_each(|id| *id = CheckId::from(SERF_HEALTH));
+        self.sessions.remove(session.id);
+        let (id, is_valid) = (session.id, self.admit_session(&session).is_ok());
+        self.sessions.insert(SessionRow { session: Arc::new(session), renewed_ms: self.time_ms });
+        if !is_valid {
+            self.end_session(id, change);
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! Updates the retention table at the end of each entry, at the cost of the instances that the entry has changed.
+
+use super::apply::Change;
+use super::key::Key;
+use super::retention::{PoolKey, Row, State};
+use super::{Store, Watch};
+use crate::command::HEALTH_LEVEL;
+use crate::health::{Decision, HealthCommand, Settings, Subject, Verdict, is_refusal};
+use crate::mesh::{Kind, Proxy};
+use crate::model::{Check, Service, ServiceKind, Status, folded};
+use std::sync::Arc;
+
+/// An instance that fails twice within this log time is flapping.
+const FLAPPING_MS: u64 = 2 * 60 * 1000;
+
+fn key_of(instance: &Arc<Service>) -> Key<2> {
+    Key([instance.node.folded(), instance.id.folded()])
+}
+
+fn state_of(check: &Arc<Check>) -> State {
+    match check.status {
+        Status::Passing => State::Passing,
+        _ if check.id.is_maintenance() => State::Maintenance,
+        // The check of a node connects to something other than the instance.
+        _ if !check.service_id.is_empty() && is_refusal(&check.kind, &check.output) => State::Closed,
+        Status::Warning => State::Warning,
+        Status::Critical => State::Critical,
+    }
+}
+
+#[doc(hidden)]
+impl Store {
+    /// Whether this instance's service is below its minimum, so that being critical must not deregister it.
+    #[must_use]
+    pub fn is_protected(&self, instance: &Service) -> bool {
+        self.retention.row(instance).is_some_and(|row| self.retention.shortfall(&row.pool) > 0)
+    }
+
+    /// As [`Self::is_protected`], for the instance of a check, or for any on its node.
+    #[must_use]
+    pub fn protects_subject_of(&self, check: &Check) -> bool {
+        match self.service(&check.node, &check.service_id) {
+            Some(instance) => self.is_protected(instance),
+            None => self.services_of(&check.node).any(|instance| self.is_protected(instance)),
+        }
+    }
+
+    /// Whether the service of any instance on this node has a minimum.
+    #[must_use]
+    pub fn has_minimum_on(&self, node: &str) -> bool {
+        super::key::under(&self.retention.rows, [&*folded(node)])
+            .any(|row| self.retention.settings_of(&row.pool).minimum(1) > 0)
+    }
+
+    #[must_use]
+    pub fn has_health_settings(&self) -> bool {
+        !self.retention.settings.is_empty()
+    }
+
+    #[must_use]
+    pub fn retained_count(&self) -> usize {
+        self.retention.pools.values().map(|pool| pool.retained().len()).sum()
+    }
+
+    /// The command that is due at this log time.
+    #[must_use]
+    pub fn retention_expiry(&self, now_ms: u64) -> Option<HealthCommand> {
+        self.retention.next_expired(now_ms).map(|_| HealthCommand::Expire)
+    }
+
+    /// This partial store without the checks of monitors, which agents of earlier releases would remove.
+    #[must_use]
+    pub fn without_reachability(mut self) -> Self {
+        for check in self.checks.clone().iter().filter(|check| check.is_reachability()) {
+            self.checks.remove(&check.node.folded(), &check.id.folded());
+        }
+        self
+    }
+}
+
+impl Store {
+    pub(crate) fn marker(&self, instance: &Service) -> Option<Arc<Check>> {
+        Some(Arc::new(Check::marker(instance, self.retention.row(instance)?.retained?)))
+    }
+
+    /// Notes a change of an instance or its checks. The empty ID stands for all on the node.
+    pub(super) fn health_changed(&self, node: &str, id: &str, service: &str, change: &mut Change) {
+        if self.retention.settings.is_empty() {
+            return;
+        }
+        let node = folded(node);
+        if id.is_empty() {
+            return change.instances.extend(self.services.of_node(&node).map(key_of));
+        }
+        change.instances.extend(self.services.in_mesh_on(&folded(service), &node).map(key_of));
+        change.instances.push(Key([node.into(), folded(id).into()]));
+    }
+
+    /// Applies the settings of all services, after a restore or a rise of the feature level.
+    pub(super) fn load_health_settings(&mut self, change: &mut Change) {
+        for row in self.config_entries().rows().clone().values().filter(|row| row.entry.kind() == Kind::ServiceDefaults)
+        {
+            self.update_health_settings(row.entry.name(), change);
+        }
+    }
+
+    pub(super) fn update_health_settings(&mut self, name: &str, change: &mut Change) {
+        let name: Arc<str> = folded(name).into();
+        let entry =
+            self.config_entries().get(Kind::ServiceDefaults, &name).filter(|_| self.feature_level >= HEALTH_LEVEL);
+        // Only an earlier release can have stored invalid values, which had no meaning there.
+        let new =
+            entry.and_then(|row| Settings::parse(row.entry.meta()).ok()).filter(|new| *new != Settings::default());
+        if self.retention.settings.get(&name) == new.as_ref() {
+            return;
+        }
+        match new {
+            Some(new) => self.retention.settings.insert(Arc::clone(&name), new),
+            None => self.retention.settings.remove(&name),
+        };
+        self.retention.index = change.index;
+        // Troubles watch it.
+        change.touch(Watch::Conditions);
+        change.instances.extend(self.services.of_name(&name).chain(self.services.in_mesh(&name)).map(key_of));
+        change.pools.extend([false, true].map(|of_proxies| PoolKey { service: Arc::clone(&name), of_proxies }));
+    }
+
+    /// Removes the monitors' check of an instance that they no longer test.
+    fn remove_unused_probe(&mut self, key @ Key([node, id]): &Key<2>, change: &mut Change) {
+        let Some(probe) = self.checks.of_instance(node, id).iter().find(|check| check.is_reachability()) else {
+            return;
+        };
+        let pool = self.services.get(node, id).filter(|instance| instance.port != 0).and_then(|one| self.pool_of(one));
+        if !pool.is_some_and(|pool| self.retention.settings_of(&pool).is_probed) {
+            self.remove_check(node, &probe.id.folded(), change);
+            self.edit_row(key, change, |row| row.reachability = None);
+        }
+    }
+
+    fn pool_of(&self, instance: &Service) -> Option<PoolKey> {
+        let pool = |name: &str, of_proxies| {
+            Some(PoolKey { service: Arc::clone(self.retention.settings.get_key_value(&*folded(name))?.0), of_proxies })
+        };
+        Proxy::destination_of(instance).and_then(|name| pool(&name, true)).or_else(|| pool(&instance.name, false))
+    }
+
+    /// What remains of a removed instance. It can be retained again if it returns with its node.
+    fn departed(&self, key @ Key([node, _]): &Key<2>) -> Option<Row> {
+        let mut row = self.retention.rows.get(key)?.clone();
+        if row.has_departed() {
+            return Some(row);
+        }
+        if matches!(row.state, State::Passing | State::Maintenance) {
+            (row.failed_ms, row.is_expired) = (Some(self.time_ms), false);
+        }
+        (row.state, row.reachability) = (State::Departed(self.time_ms), None);
+        (row.has_passed && self.node(node).is_none()).then_some(row)
+    }
+
+    /// The row that an instance should have now.
+    fn assess(&self, key @ Key([node, id]): &Key<2>, change: &Change) -> Option<Row> {
+        let Some(instance) = self.services.get(node, id) else { return self.departed(key) };
+        let pool = self.pool_of(instance)?;
+        let own = self.checks.of_instance(node, id);
+        let checks = || self.checks.of_instance(node, "").iter().chain(own);
+        let mut state = checks().map(state_of).max().unwrap_or_default();
+        if state != State::Passing
+            && instance.kind == ServiceKind::ConnectProxy
+            && let Some(proxy) = Proxy::of(instance)
+        {
+            // Its alias check does not say why the service fails.
+            let states = self.checks.of_instance(node, &folded(&proxy.destination_service_id)).iter().map(state_of);
+            state = states.filter(|state| *state >= State::Closed).fold(state, State::max);
+        }
+        let mut row = self.retention.rows.get(key).filter(|old| old.pool == pool).cloned().unwrap_or_else(|| {
+            let failing = checks().filter(|check| check.status != Status::Passing);
+            let mut histories = failing.map(|check| self.history.of(node, &folded(&check.id)));
+            let since_ms = histories.clone().filter_map(|history| Some(history.last()?.unix_ms)).min();
+            let failed_ms = since_ms.map(|unix_ms| unix_ms.saturating_sub(self.clock()).min(self.time_ms));
+            let has_passed = instance.create_index != change.index
+                && histories.all(|history| history.iter().any(|earlier| earlier.status == Status::Passing));
+            Row { pool, state, has_passed, failed_ms, ..Row::default() }
+        });
+        let has_returned = row.has_departed();
+        match (std::mem::replace(&mut row.state, state), state) {
+            (_, State::Passing | State::Maintenance) => row.reachability = None,
+            (old @ (State::Passing | State::Maintenance), _) | (old @ State::Warning, State::Critical) => {
+                if old != State::Warning {
+                    row.is_flapping =
+                        row.has_passed && row.failed_ms.is_some_and(|ms| self.time_ms.saturating_sub(ms) < FLAPPING_MS);
+                }
+                (row.failed_ms, row.is_expired) = (Some(self.time_ms), false);
+            }
+            _ => {}
+        }
+        // Some clients register a service first, and its checks later.
+        if !own.is_empty() && own.iter().all(|check| check.create_index == change.index && !check.is_reachability()) {
+            row.has_passed &= has_returned;
+        }
+        if state == State::Passing && !row.has_passed {
+            (row.has_passed, row.failed_ms) = (true, None);
+        }
+        if self.retention.settings_of(&row.pool).is_probed {
+            row.reachability = own.iter().find(|check| check.is_reachability()).map(|check| check.status);
+        }
+        Some(row)
+    }
+
+    fn edit_row(&mut self, key: &Key<2>, change: &mut Change, edit: impl FnOnce(&mut Row)) {
+        let mut row = self.retention.rows.get(key).cloned();
+        row.as_mut().map(edit);
+        self.put_row(key, row, change);
+    }
+
+    fn put_row(&mut self, key: &Key<2>, new: Option<Row>, change: &mut Change) {
+        let old = self.retention.rows.get(key);
+        if old == new.as_ref() {
+            return;
+        }
+        let was_retained = old.is_some_and(|old| old.retained.is_some());
+        change.pools.extend(old.into_iter().chain(&new).map(|row| row.pool.clone()));
+        self.retention.set(key, new);
+        if was_retained {
+            self.retention_changed(key, change);
+        }
+    }
+
+    fn retention_changed(&mut self, Key([node, id]): &Key<2>, change: &mut Change) {
+        self.retention.index = change.index;
+        if let Some(name) = self.services.get(node, id).map(|instance| instance.name.folded()) {
+            self.bump_service(name, change);
+            self.bump_node(node, change);
+        }
+    }
+
+    pub(super) fn update_retention(&mut self, change: &mut Change) {
+        let mut instances = std::mem::take(&mut change.instances);
+        instances.sort_unstable();
+        instances.dedup();
+        for key in instances {
+            self.remove_unused_probe(&key, change);
+            self.put_row(&key, self.assess(&key, change), change);
+        }
+        while let Some(key) = self.retention.next_expired(self.time_ms).cloned() {
+            let row = self.retention.rows.get(&key).filter(|row| !row.has_departed());
+            self.put_row(&key, row.map(|row| Row { is_expired: true, ..row.clone() }), change);
+        }
+        for pool in std::mem::take(&mut change.pools) {
+            while let Some(key) = self.retention.rebalance(&pool, change.index) {
+                self.retention_changed(&key, change);
+            }
+        }
+    }
+
+    pub(super) fn apply_health(&mut self, command: &HealthCommand, change: &mut Change) {
+        // Every entry ends the retentions that are due.
+        let HealthCommand::Verdicts(verdicts) = command else { return };
+        if !self.has_had_monitors() {
+            self.retention.first_verdict = change.index;
+        }
+        for verdict in verdicts {
+            self.apply_verdict(verdict, change);
+            self.update_retention(change);
+        }
+    }
+
+    fn apply_verdict(&mut self, Verdict { node, subject, target: id, decision }: &Verdict, change: &mut Change) {
+        let target = self.target(node, subject.clone()).filter(|target| target.id() == *id && target.takes_verdicts());
+        let Some(target) = target else { return };
+        let (check, node) = (target.check(), node.folded());
+        let key = Key([Arc::clone(&node), check.service_id.folded()]);
+        let is_probed = |row: &Row| self.retention.settings_of(&row.pool).is_probed;
+        if matches!(subject, Subject::Instance(_)) && !self.retention.rows.get(&key).is_some_and(is_probed) {
+            let status = if let Decision::Status(status, _) = decision { Some(*status) } else { None };
+            self.edit_row(&key, change, |row| row.reachability = status);
+            return self.bump_node(&node, change);
+        }
+        match decision {
+            Decision::Status(status, output) => {
+                let definition = self.check(&node, &check.id).and_then(|stored| stored.definition.clone());
+                self.set_check(&Check { status: *status, output: output.clone(), definition, ..check.clone() }, change);
+            }
+            Decision::Unknown => self.remove_check(&node, &check.id.folded(), change),
+            Decision::Deregister if target.status() != Some(Status::Critical) || self.protects_subject_of(check) => {}
+            Decision::Deregister if *subject == Subject::Node => self.remove_node(&node, change),
+            Decision::Deregister => self.remove_service(&node, &check.service_id.folded(), change),
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! The table of instances whose service has health settings, and the choice of those that are retained.
+
+use super::key::{Key, at};
+use crate::health::Settings;
+use crate::model::{Index, Service, Status, folded};
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Log time from an instance's failure to the end of its retention, unless monitors reach it.
+const RETENTION_MS: u64 = 10 * 60 * 1000;
+
+/// The instances that one minimum applies to: those of a service, or their proxies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct PoolKey {
+    pub(crate) service: Arc<str>,
+    pub(crate) of_proxies: bool,
+}
+
+/// In rising order, so that an instance has the highest state of its checks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum State {
+    #[default]
+    Passing,
+    Warning,
+    Critical,
+    /// It refuses the connection of a check.
+    Closed,
+    Maintenance,
+    /// Its node was removed at this log time. The agent may only be restarting.
+    Departed(u64),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Row {
+    pub(super) pool: PoolKey,
+    pub(super) state: State,
+    pub(super) has_passed: bool,
+    /// The log time at which it last began to fail.
+    pub(super) failed_ms: Option<u64>,
+    pub(super) is_flapping: bool,
+    /// The monitors' verdict on its address.
+    pub(super) reachability: Option<Status>,
+    pub(super) is_expired: bool,
+    /// Since when it is retained.
+    pub(super) retained: Option<Index>,
+}
+
+/// The highest is retained first: one with a warning, then a flapping one, then the latest to fail.
+type Rank = (bool, bool, Option<u64>);
+
+impl Row {
+    pub(super) const fn may_serve(&self) -> bool {
+        self.has_passed && matches!(self.state, State::Warning | State::Critical)
+    }
+
+    /// `None` if it cannot be retained.
+    fn rank(&self) -> Option<Rank> {
+        let is_eligible =
+            self.may_serve() && self.reachability.map_or(!self.is_expired, |status| status == Status::Passing);
+        is_eligible.then_some((self.state == State::Warning, self.is_flapping, self.failed_ms))
+    }
+
+    pub(super) const fn has_departed(&self) -> bool {
+        matches!(self.state, State::Departed(_))
+    }
+
+    fn expiry_ms(&self) -> Option<u64> {
+        let start_ms = match self.state {
+            State::Departed(ms) => ms,
+            _ => self.failed_ms.filter(|_| self.may_serve() && !self.is_expired)?,
+        };
+        Some(start_ms.saturating_add(RETENTION_MS))
+    }
+}
+
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Pool {
+    rows: usize,
+    /// The number of instances that are not in maintenance.
+    pub(crate) active: usize,
+    pub(crate) passing: usize,
+    /// Those that can be retained: the ones that are not, and the ones that are.
+    ranked: [OrdSet<(Rank, Key<2>)>; 2],
+}
+
+impl Pool {
+    /// By node and ID.
+    pub(crate) fn retained(&self) -> impl ExactSizeIterator<Item = &[Arc<str>; 2]> {
+        self.ranked[1].iter().map(|(_, key)| &key.0)
+    }
+}
+
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Retention {
+    /// By folded service name.
+    pub(crate) settings: OrdMap<Arc<str>, Settings>,
+    /// By node and ID. The next two fields follow from it.
+    pub(super) rows: OrdMap<Key<2>, Row>,
+    pub(crate) pools: OrdMap<PoolKey, Pool>,
+    expiries: OrdSet<(u64, Key<2>)>,
+    /// The last change of a setting, or of which instances are retained.
+    pub(crate) index: Index,
+    pub(crate) first_verdict: Index,
+}
+
+impl Retention {
+    pub(super) fn row(&self, instance: &Service) -> Option<&Row> {
+        if self.rows.is_empty() { None } else { at(&self.rows, &[&folded(&instance.node), &folded(&instance.id)]) }
+    }
+
+    /// Replaces or removes a row. One that cannot be retained no longer is.
+    pub(super) fn set(&mut self, key: &Key<2>, new: Option<Row>) {
+        let new = new.map(|row| Row { retained: row.rank().and(row.retained), ..row });
+        let old = match &new {
+            Some(row) => self.rows.insert(key.clone(), row.clone()),
+            None => self.rows.remove(key),
+        };
+        old.inspect(|row| self.index_row(key, row, false));
+        new.inspect(|row| self.index_row(key, row, true));
+    }
+
+    fn index_row(&mut self, key: &Key<2>, row: &Row, is_added: bool) {
+        fn list<T: Ord + Clone>(set: &mut OrdSet<T>, item: Option<T>, is_added: bool) {
+            item.and_then(|item| if is_added { set.insert(item) } else { set.remove(&item) });
+        }
+        let pool = self.pools.entry(row.pool.clone()).or_default();
+        for (count, applies) in [
+            (&mut pool.rows, true),
+            (&mut pool.active, row.state < State::Maintenance),
+            (&mut pool.passing, row.state == State::Passing),
+        ] {
+            *count = if is_added { *count + usize::from(applies) } else { *count - usize::from(applies) };
+        }
+        list(
+            &mut pool.ranked[usize::from(row.retained.is_some())],
+            row.rank().map(|rank| (rank, key.clone())),
+            is_added,
+        );
+        list(&mut self.expiries, row.expiry_ms().map(|ms| (ms, key.clone())), is_added);
+        if pool.rows == 0 {
+            self.pools.remove(&row.pool);
+        }
+    }
+
+    pub(super) fn settings_of(&self, pool: &PoolKey) -> Settings {
+        self.settings.get(&pool.service).copied().unwrap_or_default()
+    }
+
+    /// How many passing instances a pool lacks.
+    pub(crate) fn shortfall(&self, key: &PoolKey) -> usize {
+        self.pools.get(key).map_or(0, |pool| self.settings_of(key).minimum(pool.active).saturating_sub(pool.passing))
+    }
+
+    /// Retains or releases one instance, and returns it; `None` once exactly the best ones are retained.
+    pub(super) fn rebalance(&mut self, pool: &PoolKey, index: Index) -> Option<Key<2>> {
+        let (needed, [spare, retained]) = (self.shortfall(pool), &self.pools.get(pool)?.ranked);
+        let ((_, key), retained) = match (spare.get_max(), retained.get_min()) {
+            (Some(best), _) if retained.len() < needed => (best.clone(), Some(index)),
+            (best, Some(worst)) if retained.len() > needed || best.is_some_and(|best| best.0 > worst.0) => {
+                (worst.clone(), None)
+            }
+            _ => return None,
+        };
+        self.set(&key, Some(Row { retained, ..self.rows.get(&key)?.clone() }));
+        Some(key)
+    }
+
+    /// An instance that has failed, or been gone, for too long at this log time.
+    pub(super) fn next_expired(&self, now_ms: u64) -> Option<&Key<2>> {
+        self.expiries.get_min().filter(|(due_ms, _)| *due_ms <= now_ms).map(|(_, key)| key)
+    }
+
+    /// If monitors test this pool, whether they always do.
+    fn is_probed(&self, pool: &PoolKey) -> Option<bool> {
+        let is_probed = self.settings_of(pool).is_probed;
+        (is_probed || self.shortfall(pool) > 0).then_some(is_probed)
+    }
+
+    pub(crate) fn tested_pools(&self) -> Vec<(PoolKey, bool)> {
+        self.pools.keys().filter_map(|pool| Some((pool.clone(), self.is_probed(pool)?))).collect()
+    }
+
+    /// If monitors test this instance: their last verdict, and whether a verdict has any effect.
+    pub(crate) fn reachability(&self, instance: &Service) -> Option<(Option<Status>, bool)> {
+        let row = self.row(instance).filter(|row| row.state != State::Maintenance)?;
+        let takes_verdicts = self.is_probed(&row.pool)? || row.may_serve();
+        (takes_verdicts || row.state == State::Passing).then_some((row.reachability, takes_verdicts))
+    }
+
+    /// Moves the times to those of another log.
+    pub(super) fn carry_over(&mut self, shift: impl Fn(u64) -> u64) {
+        for (key, row) in self.rows.clone() {
+            let state = if let State::Departed(ms) = row.state { State::Departed(shift(ms)) } else { row.state };
+            self.set(&key, Some(Row { state, failed_ms: row.failed_ms.map(&shift), ..row }));
+        }
+    }
+}
