@@ -23,12 +23,15 @@ mod servers;
 mod service;
 pub mod settings;
 pub mod source;
+mod target;
 mod trim;
 mod wire;
 
 pub use ages::Ages;
 pub use settings::{Near, Recursors, Settings, Soa, Unhealthy, domain};
 pub use source::{NoDatacenter, Provenance, Source, Unavailable};
+#[doc(hidden)]
+pub use target::Target;
 
 #[cfg(test)]
 mod tests;

@@ -58,6 +58,8 @@ pub enum Remark {
     Stale,
     /// All instances are critical, and given nevertheless.
     Unhealthy,
+    /// The service is below its minimum, so failing instances are included.
+    Retained,
 }
 
 impl Remark {
@@ -66,6 +68,7 @@ impl Remark {
         let (code, text) = match self {
             Self::Stale => (3_u16, "no server could be asked"),
             Self::Unhealthy => (0, "no instance is healthy"),
+            Self::Retained => (0, "failing instances are retained"),
         };
         EdnsOption::Unknown(EXTENDED_ERROR, [&code.to_be_bytes(), text.as_bytes()].concat())
     }

@@ -31,9 +31,20 @@ impl Key {
         Place { asked: self.datacenter.as_deref(), provenance: source.provenance(rows) }
     }
 
+    fn execution(&self) -> Option<Execution> {
+        let Scope::Prepared(name) = &self.scope else { return None };
+        Some(Execution { name: name.clone(), ..Execution::default() })
+    }
+
     fn fails_over(&self, rows: &Store) -> bool {
-        let Scope::Prepared(name) = &self.scope else { return false };
-        query::failover(rows, &Execution { name: name.clone(), ..Execution::default() }, &AllowAll).is_some()
+        self.execution().and_then(|execution| query::failover(rows, &execution, &AllowAll)).is_some()
+    }
+
+    /// For a query that fails over.
+    fn finds_retained(&self, rows: &Store) -> bool {
+        self.execution()
+            .and_then(|execution| query::execute(rows, &execution, &AllowAll))
+            .is_some_and(|found| !found.instances.is_empty())
     }
 
     /// `Ok(None)`: they must be fetched.
@@ -65,6 +76,9 @@ impl Key {
         if !self.fails_over(&own) || source.load_remote(&settings.datacenter, &self.scope).is_err() {
             return Ok(Some(own));
         }
-        Ok(source.fetch_remote(&settings.datacenter, &self.scope).await.ok().flatten().or(Some(own)))
+        match source.fetch_remote(&settings.datacenter, &self.scope).await {
+            Err(Unavailable) if self.finds_retained(&own) => Ok(Some(own)),
+            remote => Ok(remote?.or(Some(own))),
+        }
     }
 }

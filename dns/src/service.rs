@@ -2,7 +2,7 @@
 
 use crate::answer::{Answer, Ask};
 use crate::message::Remark;
-use crate::settings::{Near, Unhealthy};
+use crate::settings::{Near, Settings, Unhealthy};
 use crate::{node, record, settings};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::SRV;
@@ -14,11 +14,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 pub(crate) fn service(ask: &Ask<'_>, name: &str, tag: Option<&str>, rng: &mut impl FnMut(u64) -> u64) -> Answer {
-    let instances = || query::instances(ask.store, name).filter(|instance| port(ask, instance).is_some());
+    let instances = || query::instances(ask.store, name).filter(|instance| port(ask.port, instance).is_some());
     let asked = instances().filter(|instance| tag.is_none_or(|tag| has_tag(instance, tag)));
     let answer = healthy(ask, name, asked, rng);
     let is_above = |tag: &str| {
-        let mut tags = instances().filter(|instance| is_healthy(ask, instance));
+        let mut tags = instances().filter(|instance| is_included(ask.settings, instance));
         tags.any(|instance| instance.service.tags.iter().any(|below| is_below(below, tag)))
     };
     if answer.code == ResponseCode::NXDomain && tag.is_some_and(is_above) { ask.no_data() } else { answer }
@@ -29,26 +29,44 @@ pub(crate) fn endpoints(ask: &Ask<'_>, name: &str, origin: Origin, rng: &mut imp
     healthy(ask, name, query::endpoints(ask.store, name, origin).into_iter(), rng)
 }
 
-fn is_healthy(ask: &Ask<'_>, instance: &Instance) -> bool {
-    instance.status() <= if ask.settings.only_passing { Status::Passing } else { Status::Warning }
+fn is_included(settings: &Settings, instance: &Instance) -> bool {
+    is_healthy(settings, instance) || instance.is_retained()
+}
+
+fn is_healthy(settings: &Settings, instance: &Instance) -> bool {
+    instance.status() <= if settings.only_passing { Status::Passing } else { Status::Warning }
 }
 
 /// The healthy ones of these instances of a service, or what the settings want if there are none.
+pub(crate) fn choose(
+    settings: &Settings,
+    name: &str,
+    asked: impl Iterator<Item = Instance>,
+) -> (Vec<Instance>, Option<Remark>) {
+    let (chosen, mut others): (Vec<_>, Vec<_>) = asked.partition(|instance| is_included(settings, instance));
+    if chosen.is_empty() && settings.unhealthy(name) == Unhealthy::All {
+        others.retain(|one| !one.checks.iter().any(|check| check.id.is_maintenance()));
+        return (others, Some(Remark::Unhealthy));
+    }
+    let remark = chosen.iter().any(|instance| !is_healthy(settings, instance)).then_some(Remark::Retained);
+    (chosen, remark)
+}
+
 fn healthy(
     ask: &Ask<'_>,
     name: &str,
     asked: impl Iterator<Item = Instance>,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
-    let (mut chosen, others): (Vec<_>, Vec<_>) = asked.partition(|instance| is_healthy(ask, instance));
-    let mut remark = None;
+    let mut asked = asked.peekable();
+    let exists = asked.peek().is_some();
+    let (mut chosen, remark) = choose(ask.settings, name, asked);
     if chosen.is_empty() {
-        match ask.settings.unhealthy(name) {
-            Unhealthy::Absent => return ask.not_found(),
-            _ if others.is_empty() => return ask.not_found(),
-            Unhealthy::Empty => return ask.no_data(),
-            Unhealthy::All => (chosen, remark) = (others, Some(Remark::Unhealthy)),
-        }
+        return if exists && ask.settings.unhealthy(name) == Unhealthy::Empty {
+            ask.no_data()
+        } else {
+            ask.not_found()
+        };
     }
     let ttl = ttl(ask, name);
     let answer = if arrange(ask, &mut chosen, rng) {
@@ -96,7 +114,8 @@ pub(crate) fn prepared(ask: &Ask<'_>, name: &str, rng: &mut impl FnMut(u64) -> u
     let Some(mut found) = query::execute(ask.store, &execution, &AllowAll) else { return ask.not_found() };
     let ttl =
         if found.dns_ttl.text.is_empty() { ttl(ask, &found.service) } else { settings::seconds(found.dns_ttl.span) };
-    answer(ask, &mut found.instances, ttl, &mut |_| 0)
+    let remark = found.instances.iter().any(Instance::is_retained).then_some(Remark::Retained);
+    Answer { remark, ..answer(ask, &mut found.instances, ttl, &mut |_| 0) }
 }
 
 fn answer(ask: &Ask<'_>, instances: &mut [Instance], ttl: u32, rng: &mut impl FnMut(u64) -> u64) -> Answer {
@@ -112,13 +131,13 @@ fn answer(ask: &Ask<'_>, instances: &mut [Instance], ttl: u32, rng: &mut impl Fn
 }
 
 /// The port that was asked for, if the instance has it.
-fn port(ask: &Ask<'_>, instance: &Instance) -> Option<u16> {
-    let Some(name) = ask.port else { return Some(instance.service.port) };
+pub(crate) fn port(name: Option<&str>, instance: &Instance) -> Option<u16> {
+    let Some(name) = name else { return Some(instance.service.port) };
     instance.service.extension.ports.iter().find(|named| named.name.eq_ignore_ascii_case(name)).map(|named| named.port)
 }
 
 /// Consul compares tags case-blind, as DNS names are.
-fn has_tag(instance: &Instance, tag: &str) -> bool {
+pub(crate) fn has_tag(instance: &Instance, tag: &str) -> bool {
     instance.service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
 }
 
@@ -203,7 +222,7 @@ fn by_name(ask: &Ask<'_>, instances: &mut [Instance], ttl: u32, rng: &mut impl F
         && let Some(instance) = draw(&mut rest, rng)
     {
         let service = &instance.service;
-        let Some(port) = port(ask, instance) else { continue };
+        let Some(port) = port(ask.port, instance) else { continue };
         if !given.insert((instance.node.name.as_str(), service.address.as_str(), port)) {
             continue;
         }

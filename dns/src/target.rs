@@ -1,0 +1,57 @@
+//! The names of services and the choice of their instances, for clients that get addresses by another protocol.
+
+use crate::name::{Asked, Subject};
+use crate::service;
+use crate::settings::{Settings, domain};
+use hickory_proto::rr::RecordType;
+use lictor_catalog::query::Instance;
+
+/// A service, or those of its instances that have a tag or a named port.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Target {
+    service: String,
+    tag: Option<String>,
+    port: Option<String>,
+    datacenter: Option<String>,
+}
+
+impl Target {
+    /// Takes a service's own name, or one of its names in the domain. A port number after it is ignored.
+    #[must_use]
+    pub fn parse(text: &str, settings: &Settings) -> Option<Self> {
+        let host = text.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(text, |(host, _)| host);
+        let plain = || (!host.is_empty()).then(|| Self { service: host.to_owned(), ..Self::default() });
+        let Some(name) = domain(host).filter(|_| host.contains('.')) else { return plain() };
+        let asked = Asked::parse(&name, RecordType::SRV, settings);
+        let (service, tag, port) = match asked.subject {
+            Subject::Service { name, tag } => (name, tag, None),
+            Subject::Port { name, tag, port } => (name, tag, Some(port)),
+            Subject::Outside => return plain(),
+            _ => return None,
+        };
+        // ACL rules are case-sensitive.
+        let mut labels = host.split('.').map(|label| label.trim_start_matches('_'));
+        let service = labels.find(|label| label.eq_ignore_ascii_case(&service)).map_or(service, str::to_owned);
+        Some(Self { service, tag, port, datacenter: asked.elsewhere })
+    }
+
+    #[must_use]
+    pub fn service(&self) -> &str {
+        &self.service
+    }
+
+    /// `None` for the agent's own.
+    #[must_use]
+    pub fn datacenter(&self) -> Option<&str> {
+        self.datacenter.as_deref()
+    }
+
+    /// Those of the service's instances that an SRV answer would list, with their ports.
+    pub fn select(&self, instances: impl Iterator<Item = Instance>, settings: &Settings) -> Vec<(Instance, u16)> {
+        let port = |instance: &Instance| service::port(self.port.as_deref(), instance);
+        let has_tag = |instance: &Instance| self.tag.as_ref().is_none_or(|tag| service::has_tag(instance, tag));
+        let asked = instances.filter(|instance| port(instance).is_some() && has_tag(instance));
+        let (chosen, _) = service::choose(settings, &self.service, asked);
+        chosen.into_iter().filter_map(|instance| port(&instance).map(|port| (instance, port))).collect()
+    }
+}
