@@ -63,7 +63,7 @@ static CHECK: Block = Block {
            disable_redirects tcp tcp_use_tls udp grpc grpc_use_tls h2ping h2ping_use_tls os_service tls_server_name \
            tls_skip_verify args script_args docker_container_id shell alias_node alias_service success_before_passing \
            failures_before_warning failures_before_critical output_max_size deregister_critical_service_after \
-           namespace partition",
+           expect namespace partition",
     inner: &[],
 };
 static ADDRESS: Block = Block { keys: "address port", inner: &[] };

@@ -30,8 +30,10 @@ pub struct MeshBootstrap {
 
 impl MeshBootstrap {
     pub(crate) fn read(raw: &Raw) -> Self {
-        let ca =
-            raw.get("connect.ca_config").and_then(|leaf| CaSettings::read_file(&Object::of(&leaf.value).ok()?).ok());
+        let provider = raw.get("connect.ca_provider").and_then(|leaf| leaf.value.as_str()).unwrap_or_default();
+        let ca = raw
+            .get("connect.ca_config")
+            .and_then(|leaf| CaSettings::read_file(provider, &Object::of(&leaf.value).ok()?).ok());
         let mut bootstrap = Self { ca, ..Self::default() };
         for (at, value) in listed(raw).iter().enumerate() {
             let entry = ConfigEntry::decode(value).map_err(|error| error.to_string());

@@ -6,6 +6,7 @@ use super::raw::Raw;
 use super::schema::{self, Found, Key, Kind};
 use clap::builder::StyledStr;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use lictor_base::boolean::parse_bool;
 use lictor_base::time::parse_duration;
 use serde_json::{Map, Value};
 use std::path::PathBuf;
@@ -121,11 +122,7 @@ pub fn switch(name: &'static str, help: impl Into<StyledStr>) -> Arg {
         .default_missing_value("true")
         .hide_possible_values(true)
         .value_name("BOOL")
-        .value_parser(|text: &str| match text {
-            "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-            "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-            _ => Err(format!("{text:?} is neither true nor false")),
-        })
+        .value_parser(|text: &str| parse_bool(text).ok_or_else(|| format!("{text:?} is neither true nor false")))
 }
 
 /// Gives `agent` all its flags.

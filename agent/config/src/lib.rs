@@ -24,6 +24,7 @@ mod grpc;
 mod hcl;
 #[cfg(feature = "malformed")]
 pub mod malformed;
+mod monitor;
 mod options;
 mod place;
 mod raw;
@@ -42,6 +43,7 @@ mod tree;
 mod ui;
 mod unbuilt;
 mod unix;
+pub mod vault;
 mod wan;
 
 pub use address::{Flag, Host, HttpAddr, Interface};
@@ -53,6 +55,7 @@ pub use file::Format;
 pub use flags::AgentArgs;
 #[doc(hidden)]
 pub use grpc::GrpcConfig;
+pub use monitor::MonitorConfig;
 pub use options::Options;
 pub use resolved::{
     AclConfig, Addresses, AgentToken, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig,

@@ -1,7 +1,7 @@
 //! Settings that have no field in [`Resolved`], because a new field would break programs that build or destructure it.
 
 use super::settings::Settings;
-use super::{GrpcConfig, Host, Resolved, dns};
+use super::{GrpcConfig, Host, MonitorConfig, Resolved, dns};
 use lictor_gossip::Plaintext;
 use lictor_local::PortRanges;
 use serde_json::Value;
@@ -20,6 +20,7 @@ pub struct Options {
     verify_browser_host: bool,
     gossip_plaintext: Plaintext,
     discovery_max_stale: Duration,
+    monitor: MonitorConfig,
 }
 
 impl Options {
@@ -28,6 +29,8 @@ impl Options {
         Self {
             grpc: GrpcConfig::read(settings, host, &config.ports, &mut Vec::new()),
             recursors: dns::recursor_entries(settings, host, &mut Vec::new()),
+            // An invalid block has been refused by now.
+            monitor: MonitorConfig::read(settings).unwrap_or_default(),
             ..Self::from_keys(config, |key| settings.0.get(key).map(|leaf| &leaf.value))
         }
     }
@@ -44,6 +47,7 @@ impl Options {
         Self {
             grpc: GrpcConfig::default(),
             recursors: Vec::new(),
+            monitor: MonitorConfig::default(),
             proxy_ports: PortRanges {
                 sidecars: range("ports.sidecar_min_port", "ports.sidecar_max_port", defaults.sidecars),
                 checks: range("ports.expose_min_port", "ports.expose_max_port", defaults.checks),
@@ -57,6 +61,10 @@ impl Options {
             },
             discovery_max_stale: max_stale.unwrap_or_default(),
         }
+    }
+
+    pub const fn monitor(&self) -> &MonitorConfig {
+        &self.monitor
     }
 
     pub const fn grpc(&self) -> &GrpcConfig {

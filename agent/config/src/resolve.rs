@@ -16,7 +16,7 @@ use super::unix::UnixSockets;
 use super::wan::WanConfig;
 use super::{audit, auto_config, debug, dns, rules, ui, unbuilt};
 use crate::dial;
-use crate::signing::{BadSigning, CaSettings, provided_by};
+use crate::signing::{BadSigning, CaSettings, VAULT, provided_by};
 use lictor_base::json::Object;
 use lictor_base::origin::Origins;
 use lictor_catalog::Autopilot;
@@ -46,19 +46,18 @@ pub(crate) struct Definition<'a> {
 impl Settings<'_> {
     /// The trust domain, if it is given, and the parameters of signing.
     fn authority(&self) -> Result<(Option<Uuid>, Signing), ConfigError> {
-        if let Some(provider) = self.text("connect.ca_provider") {
-            provided_by(provider).or_else(|problem| {
-                self.refuse(
-                    "connect.ca_provider",
-                    format!("{problem}: lictor has its own only, which is called \"consul\""),
-                )
-            })?;
-        }
+        let provider = self.text("connect.ca_provider").unwrap_or("consul");
+        provided_by(provider)
+            .or_else(|problem| self.refuse("connect.ca_provider", format!("{problem}: use consul or vault")))?;
         let path = "connect.ca_config";
-        let Some(leaf) = self.0.get(path) else { return Ok((None, Signing::default())) };
+        let leaf = match self.0.get(path) {
+            Some(leaf) => leaf,
+            None if provider == VAULT => return self.refuse("connect.ca_provider", "it needs connect.ca_config"),
+            None => return Ok((None, Signing::default())),
+        };
         let read = || {
             let config = Object::of(&leaf.value)?;
-            Ok((config.string("ClusterID")?, CaSettings::read_file(&config)?.signing))
+            Ok((config.string("ClusterID")?, CaSettings::read_file(provider, &config)?.signing))
         };
         let (domain, signing) = read().or_else(|problem: BadSigning| self.refuse(path, problem.to_string()))?;
         match Uuid::try_parse(&domain) {
@@ -253,7 +252,7 @@ impl Settings<'_> {
     }
 
     /// The first of these keys that has a value: each has had other names.
-    fn secret(&self, paths: &[&str]) -> Secret {
+    pub(crate) fn secret(&self, paths: &[&str]) -> Secret {
         let text = paths.iter().find_map(|path| self.text(path)).unwrap_or_default();
         Secret::from(text.to_owned())
     }

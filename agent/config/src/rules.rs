@@ -208,6 +208,7 @@ pub(crate) fn idle(settings: &Settings<'_>, resolved: &Resolved) -> Vec<String> 
 
 /// Rules that need the resolved configuration.
 pub(crate) fn check(settings: &Settings<'_>, resolved: &Resolved) -> Result<(), ConfigError> {
+    crate::MonitorConfig::read(settings)?;
     node_meta(settings, resolved)?;
     if resolved.auto_config.introduction.is_some() && !resolved.tls.verify_outgoing {
         let problem = "needs tls.internal_rpc.verify_outgoing: what the servers give is secret, and counts";

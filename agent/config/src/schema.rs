@@ -110,6 +110,7 @@ const TABLE: &[Row] = rows! {
     "acl.tokens.initial_management" Text Works("") "Secret of the management token, which the leader creates if missing.";
     "acl.tokens.managed_service_provider" Anything Unused("") "Tokens of a provider (Consul Enterprise).";
     "acl.tokens.master" Text Works("") "Old name of `acl.tokens.initial_management`.";
+    "acl.tokens.monitor" Text Works("") "Token of a [monitor](health.md#monitors), which votes on what it may write.";
     "acl.tokens.replication" Text Works("") "Token with which a secondary datacenter copies the primary. It needs `acl = \"write\"`.";
     "acl_agent_master_token" Text Works("") "Old name of `acl.tokens.agent_recovery`.";
     "acl_agent_token" Text Works("") "Old name of `acl.tokens.agent`.";
@@ -185,9 +186,9 @@ const TABLE: &[Row] = rows! {
     "cache.entry_fetch_max_burst" Number Unused("2") "Burst of requests for one cached entry.";
     "cache.entry_fetch_rate" Number Unused("") "Rate of requests for one cached entry.";
     "cert_file" Text Works("") "Old name of `tls.defaults.cert_file`.";
-    "check" Definitions Works("") "A check of the node: [checks](#checks).";
+    "check" Definitions Works("") "A check of the node: [checks](health.md#checks).";
     "check_deregister_interval_min" Duration Moot("1m") "Minimum `deregister_critical_service_after`.";
-    "check_flap_half_life" Duration Works("0s") "Half-life for damping [flapping checks](operations.md#flapping-checks), which keep their worst status until stable; 0 disables it.";
+    "check_flap_half_life" Duration Works("0s") "Half-life for damping [flapping checks](health.md#flapping-checks), which keep their worst status until stable; 0 disables it.";
     "check_output_max_size" Number Works("4096") "Maximum check output, in bytes.";
     "check_reap_interval" Duration Moot("30s") "Interval between scans for services to deregister.";
     "check_update_interval" Duration Works("5m") "Maximum delay before an output-only change is synced to the catalog; at most 10 s for a failing check.";
@@ -196,7 +197,7 @@ const TABLE: &[Row] = rows! {
     "cloud" Anything Unused("") "Connection to HashiCorp's cloud.";
     "config_entries.bootstrap" Anything Works("") "Config entries that a server writes when it first leads, unless they exist.";
     "connect.ca_config" Anything Works("") "Certificates: `cluster_id` (trust domain), `leaf_cert_ttl`, `intermediate_cert_ttl`, `root_cert_ttl`, and the root's `private_key_type`, `private_key_bits`, `private_key` and `root_cert`. Used until they are set over the API.";
-    "connect.ca_provider" Text Works("consul") "CA provider; only the built-in one exists.";
+    "connect.ca_provider" Text Works("consul") "CA provider of a new cluster: `consul`, the built-in one, or `vault` with its settings in `ca_config`.";
     "connect.enable_mesh_gateway_wan_federation" Boolean Unused("false") "Connects datacenters through gateways.";
     "connect.enable_serverless_plugin" Boolean Unused("false") "Mesh for AWS Lambda.";
     "connect.enabled" Boolean Works("true") "Serves roots and signs certificates for services.";
@@ -301,6 +302,9 @@ const TABLE: &[Row] = rows! {
     "log_rotate_duration" Duration Works("24h") "Age at which the log is rotated.";
     "log_rotate_max_files" Number Works("0") "Rotated log files to keep; 0 keeps all, -1 none.";
     "max_query_time" Duration Works("10m") "Maximum `wait` of a blocking query.";
+    "monitor.allow" Texts Works("") "Makes the agent a [monitor](health.md#monitors) of these networks and ports.";
+    "monitor.critical_threshold" Number Works("0") "Further failures in a row before a monitor votes critical on an external check.";
+    "monitor.passing_threshold" Number Works("0") "Further successes in a row before a monitor votes passing on an external check.";
     "node_id" Text Works("") "UUID of the node. Defaults to the one in the data directory, or a random one.";
     "node_meta" TextMap Works("") "Metadata of the node: up to 64 pairs.";
     "node_name" Text Works("") "Name of the node. Defaults to the host name.";
@@ -348,7 +352,7 @@ const TABLE: &[Row] = rows! {
     "raft_trailing_logs" Number Works("10240") "Log entries retained after a snapshot for lagging servers, at most 16 MiB.";
     "read_replica" Boolean Unused("false") "A server that never votes (Consul Enterprise).";
     "reconnect_timeout" Duration Works("72h") "How long a failed member is retained; 0 means the default.";
-    "reconnect_timeout_wan" Duration Works("0s") "As `reconnect_timeout`, between datacenters.";
+    "reconnect_timeout_wan" Duration Works("0s") "As `reconnect_timeout`, between datacenters. The servers of a wholly failed one stay listed.";
     "recursors" Texts Works("") "[DNS servers](dns.md#recursors) for names outside the domain.";
     "rejoin_after_leave" Boolean Works("") "`false`: after a leave, only `retry_join` is used. Otherwise the agent also joins its last known members.";
     "reporting.license.enabled" Boolean Unused("true") "Reports to HashiCorp (Consul Enterprise).";
@@ -511,6 +515,7 @@ const LIVE: &[&str] = &[
     "acl.tokens.config_file_service_registration",
     "acl.tokens.default",
     "acl.tokens.dns",
+    "acl.tokens.monitor",
     "acl.tokens.replication",
     "acl_agent_master_token",
     "acl_agent_token",
@@ -532,6 +537,9 @@ const LIVE: &[&str] = &[
     "limits.rpc_max_burst",
     "limits.rpc_rate",
     "log_level",
+    "monitor.allow",
+    "monitor.critical_threshold",
+    "monitor.passing_threshold",
     "node_meta",
     "recursors",
     "services",

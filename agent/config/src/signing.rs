@@ -1,14 +1,18 @@
 //! Settings of the certificate authority, as an operator writes them: `connect.ca_config` in a file, or `Config` of
 //! `PUT /v1/connect/ca/configuration`. The rules are Consul's, and so are their messages.
 
+use crate::vault::{self, VaultSettings};
 use lictor_base::json::{BadField, Object, same};
 use lictor_base::time::format_duration;
 use lictor_catalog::model::{Secret, Signing};
 use serde_json::{Map, Value};
 use std::time::Duration;
 
-/// The only provider: the built-in one, under Consul's name.
+/// The built-in provider, under Consul's name.
 const PROVIDER: &str = "consul";
+pub const VAULT: &str = "vault";
+/// In [`CaSettings::written`], it names any other provider than the built-in one.
+pub const PROVIDER_KEY: &str = "lictor-provider";
 
 /// Range of the TTL of a service's certificate.
 const LEAF_LIFE_MIN: Duration = Duration::from_secs(3600);
@@ -47,6 +51,8 @@ pub enum BadSigning {
     RsaBits,
     #[error("EC key length must be one of (224, 256, 384, 521) bits")]
     EcBits,
+    #[error("{0}")]
+    Vault(&'static str),
 }
 
 /// All settings of the CA.
@@ -59,8 +65,9 @@ pub struct CaSettings {
     pub private_key: Secret,
     /// In PEM, or empty.
     pub root_certificate: String,
-    /// The settings as they were written, in JSON, without the private key.
+    /// The settings as they were written, in JSON, without the private key and credentials.
     pub written: String,
+    pub vault: Option<VaultSettings>,
 }
 
 impl CaSettings {
@@ -81,24 +88,39 @@ impl CaSettings {
         };
         let (private_key, root_certificate) = (config.string("PrivateKey")?, config.string("RootCert")?);
         // A type that contradicts a given key would replace the root when the settings are read and written back.
-        let hidden = ["PrivateKey", "PrivateKeyType", "PrivateKeyBits"];
-        let hidden = if private_key.is_empty() { &hidden[..1] } else { &hidden[..] };
+        let hidden = [PROVIDER_KEY, "Token", "AuthMethod", "PrivateKey", "PrivateKeyType", "PrivateKeyBits"];
+        let hidden = if private_key.is_empty() { &hidden[..4] } else { &hidden[..] };
         let written = config.iter().filter(|(key, _)| !hidden.iter().any(|hidden| same(key, hidden)));
         Ok(Self {
             signing: lifetimes(config)?,
             key_kind,
             private_key: private_key.into(),
             root_certificate,
+            vault: None,
             written: Value::from_iter(written.map(|(key, value)| (key, value.clone()))).to_string(),
         })
     }
 
-    /// As [`Self::read`], for `connect.ca_config`. Consul shows it with its defaults, and with known keys in the API's
+    /// As [`Self::read`], with the settings of this provider.
+    ///
+    /// # Errors
+    /// [`BadSigning`].
+    pub fn of(provider: &str, config: &Object<'_>) -> Result<Self, BadSigning> {
+        let mut settings = Self::read(config)?;
+        if provider == VAULT {
+            let mut written: Value = serde_json::from_str(&settings.written).unwrap_or_default();
+            written[PROVIDER_KEY] = VAULT.into();
+            (settings.written, settings.vault) = (written.to_string(), Some(VaultSettings::read(config)?));
+        }
+        Ok(settings)
+    }
+
+    /// As [`Self::of`], for `connect.ca_config`. Consul shows it with its defaults, and with known keys in the API's
     /// spelling.
-    pub(crate) fn read_file(config: &Object<'_>) -> Result<Self, BadSigning> {
+    pub(crate) fn read_file(provider: &str, config: &Object<'_>) -> Result<Self, BadSigning> {
         const DEFAULTS: [(&str, &str); 3] =
             [("IntermediateCertTTL", "8760h"), ("LeafCertTTL", "72h"), ("RootCertTTL", "87600h")];
-        let known = DEFAULTS.map(|(key, _)| key).into_iter().chain([
+        let known = DEFAULTS.map(|(key, _)| key).into_iter().chain(vault::KEYS).chain([
             "PrivateKey",
             "PrivateKeyBits",
             "PrivateKeyType",
@@ -109,14 +131,18 @@ impl CaSettings {
         for (key, value) in config.iter() {
             all.insert(known.clone().find(|known| same(known, key)).unwrap_or(key).to_owned(), value.clone());
         }
-        Self::read(&Object::from(&all))
+        let settings = Self::of(provider, &Object::from(&all))?;
+        if settings.vault.as_ref().is_some_and(|vault| vault.credentials.is_none()) {
+            return Err(BadSigning::Vault("must provide a Vault token or configure a Vault auth method"));
+        }
+        Ok(settings)
     }
 }
 
 /// # Errors
 /// [`BadSigning::Provider`].
 pub fn provided_by(provider: &str) -> Result<(), BadSigning> {
-    if provider == PROVIDER { Ok(()) } else { Err(BadSigning::Provider(provider.to_owned())) }
+    if [PROVIDER, VAULT].contains(&provider) { Ok(()) } else { Err(BadSigning::Provider(provider.to_owned())) }
 }
 
 /// As [`CaSettings::read`], for settings that leave the root as it is.

@@ -398,10 +398,7 @@ fn what_a_file_says_of_autopilot_and_connect_is_kept() {
     let check = |text: &str, expected: &str| check_refused(text, expected);
     check("autopilot { min_quorum = -1 }", "autopilot.min_quorum = -1: must be a whole number from 0 to 4294967295");
     check("autopilot { last_contact_threshold = \"soon\" }", "autopilot.last_contact_threshold = \"soon\"");
-    check(
-        "connect { ca_provider = \"vault\" }",
-        "connect.ca_provider = \"vault\": unknown CA provider \"vault\": lictor has its own only",
-    );
+    check("connect { ca_provider = \"vault\" }", "connect.ca_provider = \"vault\": it needs connect.ca_config");
     check("connect { ca_config { leaf_cert_ttl = \"1m\" } }", "leaf cert TTL must be greater or equal than 1h0m0s");
     check("connect { ca_config { cluster_id = \"x\" } }", "cluster_id must be a UUID");
     check("connect { ca_config = 7 }", "connect.ca_config = 7: expected a JSON object, got a number");

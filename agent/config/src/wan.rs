@@ -29,6 +29,8 @@ pub struct WanConfig {
     pub retry_max: u32,
     /// `translate_wan_addrs`
     pub translate: bool,
+    /// Whether `primary_datacenter` is set.
+    pub names_primary: bool,
     /// The node's WAN addresses that are configured.
     pub(crate) tagged_addresses: Vec<(&'static str, IpAddr)>,
     allowed: Vec<IpNet>,
@@ -71,6 +73,7 @@ impl WanConfig {
             retry_interval: RETRY_INTERVAL,
             retry_max: 0,
             translate: false,
+            names_primary: false,
             tagged_addresses: Vec::new(),
             allowed: Vec::new(),
             reconnect_timeout: RECONNECT_TIMEOUT,
@@ -105,6 +108,9 @@ impl WanConfig {
         };
         wan.retry_interval = interval("retry_interval_wan", RETRY_INTERVAL);
         wan.retry_max = lenient(settings.limit("retry_max_wan", 0), warnings).unwrap_or(0);
+        wan.names_primary = ["primary_datacenter", "acl_datacenter"]
+            .iter()
+            .any(|path| matches!(rules::datacenter(settings, path), Ok(Some(_))));
         wan.translate = settings.on("translate_wan_addrs");
         wan.allowed = rules::networks(settings, "serf_wan_allowed_cidrs").unwrap_or_default();
         let reconnect = settings.duration("reconnect_timeout_wan", Duration::ZERO);

@@ -180,6 +180,7 @@ impl Local {
         // Registering an unchanged check again must not make it run more often than its interval.
         if !same_spec || matches!(spec.kind, Kind::Ttl(_)) {
             effects.extend(self.runs.begin(now, &key, spec, None).map(Effect::Stop));
+            self.runs.start_from(&key, status);
         }
         true
     }

@@ -98,7 +98,7 @@ impl ServiceDiff<'_> {
     }
 
     fn remove_check(&self, check: &Check, candidates: impl IntoIterator<Item = Credential>) -> Option<Write> {
-        if folded(&check.id) == folded(SERF_HEALTH) {
+        if folded(&check.id) == folded(SERF_HEALTH) || check.is_reachability() {
             return None;
         }
         let removal = Deregister::Check(self.local.node().name.clone(), check.id.clone());

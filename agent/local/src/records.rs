@@ -2,7 +2,7 @@
 
 use super::effect::Write;
 use super::record::{DrainEnd, Record, RecordKey, RecordKind, State};
-use crate::checks::{CheckSpec, Placement};
+use crate::checks::{CheckSpec, Placement, SpecError};
 use lictor_catalog::model::CheckId;
 use lictor_catalog::{Service, Status};
 
@@ -21,6 +21,14 @@ pub fn registration(service: Service, token: String, is_sidecar: bool) -> Write 
 #[must_use]
 pub fn check(spec: &CheckSpec, placement: Placement) -> Write {
     put(RecordKind::Check, &spec.id, &Record::Check { spec: Box::new(spec.clone()), placement })
+}
+
+/// The default checks of a sidecar.
+///
+/// # Errors
+/// [`SpecError`].
+pub fn sidecar_checks(sidecar: &Service, token: &str) -> Result<Vec<Write>, SpecError> {
+    Ok(crate::sidecar::default_checks(sidecar, token)?.iter().map(|spec| check(spec, Placement::Embedded)).collect())
 }
 
 /// Maintenance of a service, or of the node if the ID is empty.

@@ -212,6 +212,7 @@ impl Local {
         check.row = Arc::new(lictor_catalog::Check { status, output, ..(*check.row).clone() });
         let row = Arc::clone(&check.row);
         self.touch_check(&row);
+        self.runs.start_from(&key, status);
         if matches!(spec.kind, Kind::Ttl(_)) {
             self.runs.begin(now, &key, spec, Some(left));
         }

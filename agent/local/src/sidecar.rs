@@ -4,7 +4,7 @@ use super::change::Refused;
 use super::record::{RecordKey, RecordKind};
 use super::spec::ServiceSpec;
 use super::state::{Key, Local};
-use crate::checks::{Kind, SpecError, host_and_port};
+use crate::checks::{CheckSpec, Kind, SpecError, host_and_port};
 use crate::meta::InvalidService;
 use lictor_base::json::{Object, same};
 use lictor_catalog::Service;
@@ -54,11 +54,7 @@ impl ServiceSpec {
             error => error,
         })?;
         if sidecar.checks.is_empty() {
-            let checks = json!({"Token": sidecar.token, "Checks": [
-                {"Name": LISTENING, "TCP": listening_address(&sidecar.service), "Interval": "10s"},
-                {"Name": format!("Connect Sidecar Aliasing {}", parent.id), "AliasService": parent.id},
-            ]});
-            sidecar.checks = super::spec::inner_checks(&Object::of(&checks)?, &sidecar.service)?;
+            sidecar.checks = default_checks(&sidecar.service, &sidecar.token)?;
         }
         Ok(Some(sidecar.located(parent.extension.locality.as_ref())))
     }
@@ -113,13 +109,24 @@ impl ServiceSpec {
     }
 }
 
+/// The checks of a sidecar that defines none.
+pub(super) fn default_checks(sidecar: &Service, token: &str) -> Result<Vec<CheckSpec>, SpecError> {
+    let parent = sidecar.id.strip_suffix(SUFFIX).unwrap_or(&sidecar.id);
+    let checks = json!({"Token": token, "Checks": [
+        {"Name": LISTENING, "TCP": listening_address(sidecar), "Interval": "10s"},
+        {"Name": format!("Connect Sidecar Aliasing {parent}"), "AliasService": parent},
+    ]});
+    super::spec::inner_checks(&Object::of(&checks)?, sidecar)
+}
+
 /// Go's client sends every field.
 fn is_unset(value: &Value) -> bool {
     value == "" || value.as_array().is_some_and(Vec::is_empty) || value.as_object().is_some_and(Map::is_empty)
 }
 
 fn listening_address(sidecar: &Service) -> String {
-    host_and_port(or(&sidecar.address, "127.0.0.1"), sidecar.port)
+    let local = Proxy::of(sidecar).map(|proxy| proxy.local_service_address).unwrap_or_default();
+    host_and_port(or(&sidecar.address, or(&local, "127.0.0.1")), sidecar.port)
 }
 
 /// Whether the record with this name may be that of a sidecar.

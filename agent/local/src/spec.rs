@@ -117,10 +117,30 @@ fn validate(service: &Service, object: &Object<'_>) -> Result<(), SpecError> {
 /// Consul refuses a proxy for these, but earlier releases did not.
 fn proxy_problems(service: &Service) -> Vec<String> {
     match Proxy::of(service) {
-        Some(proxy) => proxy.problems(service.kind),
+        Some(proxy) => [proxy.problems(service.kind), shared_ports(service, &proxy)].concat(),
         None if service.kind == ServiceKind::Typical => Vec::new(),
         None => vec!["a value in Proxy has the wrong type".to_owned()],
     }
+}
+
+/// Listeners of one proxy that need the same port.
+fn shared_ports(service: &Service, proxy: &Proxy) -> Vec<String> {
+    let has_own_binding = ["bind_address", "bind_port"].iter().any(|key| proxy.config.contains_key(*key));
+    let public = (!has_own_binding).then(|| (service.port, "the public listener".to_owned()));
+    let paths = proxy.expose.paths.iter().map(|path| (path.listener_port, format!("the exposed path {:?}", path.path)));
+    let mut owners = BTreeMap::new();
+    let conflict = |port, first: &String, second: &String| format!("{first} and {second} both use port {port}");
+    let ports = public.into_iter().chain(paths).filter(|(port, _)| *port != 0);
+    let mut problems: Vec<_> =
+        ports.filter_map(|(port, name)| Some(conflict(port, &owners.insert(port, name.clone())?, &name))).collect();
+    for upstream in proxy.upstreams.iter().filter(|_| !has_own_binding) {
+        let (host, port) =
+            (lictor_catalog::mesh::or(&upstream.local_bind_address, "127.0.0.1"), upstream.local_bind_port);
+        let owner = owners.get(&port).filter(|_| ["", host].contains(&&*service.address));
+        problems
+            .extend(owner.map(|owner| conflict(port, owner, &format!("the upstream {:?}", upstream.destination_name))));
+    }
+    problems
 }
 
 pub fn tagged_addresses(service: &Object<'_>) -> Result<BTreeMap<String, ServiceAddress>, BadField> {
@@ -341,5 +361,18 @@ mod tests {
         let proxy = parsed(&json!({"Name": "p", "Kind": "connect-proxy", "Port": 1,
             "Proxy": {"DestinationServiceName": "web"}}));
         assert_eq!(proxy.service.proxy, r#"{"DestinationServiceName":"web"}"#);
+    }
+
+    #[test]
+    fn listeners_on_one_port_are_named() {
+        let proxy = serde_json::json!({
+            "Upstreams": [{"DestinationName": "db", "LocalBindPort": 1}],
+            "Expose": {"Paths": [{"Path": "/a", "ListenerPort": 2}, {"Path": "/b", "ListenerPort": 2}]},
+        });
+        let service =
+            Service { kind: ServiceKind::ConnectProxy, port: 1, proxy: proxy.to_string(), ..Service::default() };
+        let paths = r#"the exposed path "/a" and the exposed path "/b" both use port 2"#;
+        assert_eq!(proxy_problems(&service), [paths, r#"the public listener and the upstream "db" both use port 1"#]);
+        assert_eq!(proxy_problems(&Service { address: "192.0.2.1".into(), ..service }), [paths]);
     }
 }

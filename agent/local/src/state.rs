@@ -17,6 +17,7 @@ use super::publisher::Publisher;
 use super::record::{Record, RecordKey, RecordKind, State};
 use crate::checks::{CheckSpec, Checks, Flaps, Judged, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
+use lictor_catalog::health::{REFUSALS, is_refusal};
 use lictor_catalog::model::{CheckId, ServiceId, folded};
 use lictor_catalog::{Check, Node, Service, Status};
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,6 +136,8 @@ pub struct Local {
     changed: bool,
     published: Published,
     pub(super) reap_at: Option<Instant>,
+    /// The services that being critical does not deregister.
+    protected: BTreeSet<Key>,
 }
 
 /// The maps that readers have, reused until something in them changes.
@@ -166,6 +169,7 @@ impl Local {
             changed: false,
             published: Published::default(),
             reap_at: None,
+            protected: BTreeSet::new(),
         }
     }
 
@@ -397,7 +401,22 @@ impl Local {
         }
         // The time for which it has been critical without a break begins when it is steady again.
         check.critical_since = check.critical_since.map(|_| now);
-        (worst, FLAPPING.to_owned())
+        // An instance that refuses connections must not be retained.
+        match is_refusal(&check.row.kind, &output) {
+            true => (worst, format!("{FLAPPING} Its last result: {}", REFUSALS[0])),
+            false => (worst, FLAPPING.to_owned()),
+        }
+    }
+
+    /// Replaces the services that being critical does not deregister.
+    #[doc(hidden)]
+    pub fn protect(&mut self, services: &[ServiceId]) {
+        self.protected = services.iter().map(ServiceId::folded).collect();
+    }
+
+    #[doc(hidden)]
+    pub fn condition(&self) -> Option<lictor_catalog::model::Condition> {
+        self.runs.condition()
     }
 
     /// Number of checks that are flapping.
@@ -509,7 +528,9 @@ impl Local {
         let lost: BTreeMap<Key, ServiceId> = self
             .checks
             .iter()
-            .filter(|(key, _)| !self.flapping.contains(*key))
+            .filter(|(key, check)| {
+                !self.flapping.contains(*key) && !self.protected.contains(&check.row.service_id.folded())
+            })
             .map(|(_, check)| check)
             .filter(|check| {
                 let critical_for = check.critical_since.map(|since| now.since(since));

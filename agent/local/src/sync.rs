@@ -18,6 +18,7 @@ use super::state::{Key, Local};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Deregister, Register};
+use lictor_catalog::health::is_refusal;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Check, Coordinate, Node, NodeCoordinate, Refusal, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
@@ -628,6 +629,10 @@ impl Sync {
         if ours.output == theirs.output {
             self.waiting.remove(&at);
             return false;
+        }
+        // It decides whether the instance is retained.
+        if is_refusal(&ours.kind, &ours.output) && !is_refusal(&theirs.kind, &theirs.output) {
+            return true;
         }
         let interval = self.options.check_update_interval;
         match self.waiting.until.get(&at) {

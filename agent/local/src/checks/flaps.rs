@@ -11,6 +11,8 @@ use std::time::Duration;
 const FLAPPING: f64 = 2.5;
 /// Penalty below which it is steady again.
 const STEADY: f64 = 1.0;
+/// So a check is steady at most two half-lives after its last change.
+const PENALTY_MAX: f64 = 4.0;
 
 /// The recent changes of one check.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,7 +31,7 @@ impl Flaps {
         self.penalty *= (-now.since(self.at).as_secs_f64() / half_life.as_secs_f64()).exp2();
         self.at = now;
         if self.last.replace(status).is_some_and(|last| last != status) {
-            self.penalty += 1.0;
+            self.penalty = (self.penalty + 1.0).min(PENALTY_MAX);
         }
         self.flapping = self.penalty >= if self.flapping { STEADY } else { FLAPPING };
         self.worst = if self.penalty >= STEADY { self.worst.max(status) } else { status };
@@ -42,6 +44,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn damping_ends_two_half_lives_after_the_last_change() {
+        let mut flaps = Flaps::default();
+        let mut count =
+            |second: u64, status| flaps.count(Instant(second * 1_000_000_000), status, Duration::from_secs(60));
+        (0..=30).for_each(|second| _ = count(second, if second % 2 == 0 { Status::Passing } else { Status::Critical }));
+        assert_eq!([count(149, Status::Passing), count(151, Status::Passing)], [Some(Status::Critical), None]);
+    }
+
+    #[test]
     fn a_check_that_alternates_is_flapping_until_it_was_steady_for_a_while() {
         let (mut flaps, half_life) = (Flaps::default(), Duration::from_secs(60));
         let mut at = |second: u64, status| flaps.count(Instant(0) + Duration::from_secs(second), status, half_life);
@@ -49,7 +60,7 @@ mod tests {
         assert_eq!([at(0, good), at(10, odd), at(20, good), at(30, odd)], [None, None, None, Some(odd)]);
         assert!((4..60).all(|turn| at(turn * 10, if turn % 2 == 0 { good } else { odd }) == Some(odd)));
         let steady = (60..200).find(|turn| at(turn * 10, good).is_none()).expect("it ends");
-        assert!((75..90).contains(&steady), "after {} s", (steady - 59) * 10);
+        assert!((71..=73).contains(&steady), "after {} s", (steady - 59) * 10);
         assert_eq!(at(3000, Status::Critical), None, "one change is none too many");
     }
 }

@@ -2,6 +2,7 @@
 
 use super::http::HttpCheck;
 use super::probe::{Outcome, Probe, Verdict};
+use super::protocol::{Database, InvalidProtocol, Pattern};
 use super::script::ScriptCheck;
 use super::tcp::TcpCheck;
 use super::udp::UdpCheck;
@@ -29,11 +30,33 @@ pub enum Kind {
     Tcp(TcpCheck),
     Udp(UdpCheck),
     Script(ScriptCheck),
-    Docker { container: String, shell: String, args: Vec<String> },
-    Grpc { target: String, use_tls: bool, tls: TlsOptions },
-    H2ping { target: String, use_tls: bool, tls: TlsOptions },
+    Docker {
+        container: String,
+        shell: String,
+        args: Vec<String>,
+    },
+    Grpc {
+        target: String,
+        use_tls: bool,
+        tls: TlsOptions,
+    },
+    H2ping {
+        target: String,
+        use_tls: bool,
+        tls: TlsOptions,
+    },
     OsService(String),
-    Alias { node: String, service: String },
+    Alias {
+        node: String,
+        service: String,
+    },
+    /// An HTTP or TCP check with `expect`.
+    Expect {
+        check: Box<Self>,
+        pattern: String,
+    },
+    /// Only monitors ping.
+    Ping(String),
 }
 
 impl Kind {
@@ -77,6 +100,19 @@ impl Kind {
         Ok(Some(kind))
     }
 
+    /// Adds `expect`, unless it is empty, and validates the protocol of a TCP check.
+    pub(super) fn expecting(self, pattern: String) -> Result<Self, InvalidProtocol> {
+        let can_expect = match &self {
+            Self::Tcp(check) => Database::parse(&check.address)?.is_none(),
+            other => matches!(other, Self::Http(_)),
+        };
+        match () {
+            () if pattern.is_empty() => Ok(self),
+            () if !can_expect => Err(InvalidProtocol::Unexpected),
+            () => Pattern::new(&pattern).map(|_| Self::Expect { check: Box::new(self), pattern }),
+        }
+    }
+
     /// The word in `Type`.
     #[must_use]
     pub const fn word(&self) -> &'static str {
@@ -91,6 +127,8 @@ impl Kind {
             Self::H2ping { .. } => "h2ping",
             Self::OsService(_) => "os_service",
             Self::Alias { .. } => super::alias::KIND,
+            Self::Expect { check, .. } => check.word(),
+            Self::Ping(_) => "ping",
         }
     }
 
@@ -98,6 +136,8 @@ impl Kind {
     pub(super) fn doubt(&self) -> Option<&'static str> {
         let (url, target) = match self {
             Self::Http(check) => (Some(&check.url), None),
+            Self::Expect { check, .. } => return check.doubt(),
+            Self::Tcp(check) if matches!(Database::parse(&check.address), Ok(Some(_))) => return None,
             Self::Tcp(check) => (None, Some(&*check.address)),
             Self::Udp(check) => (None, Some(&*check.address)),
             Self::Grpc { target, .. } => (None, Some(grpc_target(target).0)),
@@ -151,6 +191,10 @@ impl Kind {
                 let args = ["systemctl", "is-active", "--", unit].map(str::to_owned).into();
                 Some(Probe::Script { args, timeout, output_max })
             }
+            Self::Expect { check, pattern } => {
+                Some(Probe::Expect { probe: Box::new(check.probe(timeout, output_max)?), pattern: pattern.clone() })
+            }
+            Self::Ping(host) => Some(Probe::Ping { host: host.clone(), timeout }),
             Self::Ttl(_) | Self::Alias { .. } => None,
         }
     }
@@ -158,19 +202,29 @@ impl Kind {
     /// What the outcome of a run means; `None` when it means nothing.
     #[must_use]
     pub fn judge(&self, outcome: &Outcome, timeout: Duration) -> Option<Verdict> {
-        if *outcome == Outcome::Stopped {
-            return None;
+        match outcome {
+            Outcome::Stopped | Outcome::Forbidden(_) => return None,
+            Outcome::Expiring { outcome, .. } => return self.judge(outcome, timeout),
+            _ => {}
         }
         match self {
+            Self::Expect { check, .. } => check.judge(outcome, timeout),
+            // The words are consul-esm's.
+            Self::Ping(_) => Some(match outcome {
+                Outcome::Connected => Verdict::of(Status::Passing, "Node alive or reachable".to_owned()),
+                _ => Verdict::of(Status::Critical, "Node not live or unreachable".to_owned()),
+            }),
             Self::Http(check) => Some(check.judge(outcome)),
             Self::Tcp(check) => Some(check.judge(outcome)),
             Self::Udp(check) => Some(check.judge(outcome)),
             Self::Script(_) | Self::Docker { .. } => Some(ScriptCheck::judge(outcome, timeout)),
             Self::OsService(unit) => Some(match outcome {
-                // `systemctl` prints the state in a word.
+                // `systemctl` prints the state in a word. In a chroot it ignores the command, and exits with 0.
                 Outcome::Exited { code, output } => {
-                    let status = if *code == Some(0) { Status::Passing } else { Status::Critical };
-                    Verdict::of(status, format!("Service {unit:?} is {}", String::from_utf8_lossy(&output.tail).trim()))
+                    let state = String::from_utf8_lossy(&output.tail);
+                    let is_active = state.lines().any(|line| matches!(line, "active" | "reloading" | "refreshing"));
+                    let status = if *code == Some(0) && is_active { Status::Passing } else { Status::Critical };
+                    Verdict::of(status, format!("Service {unit:?} is {}", state.trim()))
                 }
                 other => ScriptCheck::judge(other, timeout),
             }),

@@ -67,6 +67,16 @@ pub enum Probe {
         timeout: Duration,
         output_max: usize,
     },
+    /// An HTTP or TCP probe whose body or greeting must match a regular expression.
+    Expect {
+        probe: Box<Self>,
+        pattern: String,
+    },
+    /// An ICMP echo.
+    Ping {
+        host: String,
+        timeout: Duration,
+    },
 }
 
 /// The result of a probe.
@@ -90,6 +100,10 @@ pub enum Outcome {
     Followed { status: Status, output: String },
     /// The run was cancelled; it says nothing.
     Stopped,
+    /// A monitor may not make this probe, for this reason.
+    Forbidden(String),
+    /// The outcome of a probe whose peer has a certificate that expires within so many days.
+    Expiring { outcome: Box<Self>, days: u64 },
 }
 
 /// What an outcome means.

@@ -11,6 +11,7 @@ use super::spec::CheckSpec;
 use super::threshold::Thresholds;
 use lictor_base::time::Instant;
 use lictor_catalog::Status;
+use lictor_catalog::model::{Condition, ConditionKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +57,8 @@ pub struct Checks {
     /// Runs under way, including those whose check was removed or replaced: their end is still awaited.
     running: BTreeMap<Run, Running>,
     ttl: BTreeSet<(Instant, Arc<str>)>,
+    /// The checks that have seen a certificate near its end, with the days that are left.
+    expiring: BTreeMap<Arc<str>, u64>,
     runs: u64,
     window_start: Instant,
     window_starts: u32,
@@ -116,10 +119,43 @@ impl Checks {
                 Phase::Due(now)
             }
         };
-        let thresholds =
+        let mut thresholds =
             Thresholds::new(spec.success_before_passing, spec.failures_before_warning, spec.failures_before_critical);
+        thresholds.start_from(spec.status.unwrap_or_default());
         self.runners.insert(Arc::clone(key), Runner { spec, thresholds, phase });
         stop
+    }
+
+    /// A check that has just begun has this status, whatever its definition says.
+    pub(crate) fn start_from(&mut self, key: &str, status: Status) {
+        if let Some(runner) = self.runners.get_mut(key) {
+            runner.thresholds.start_from(status);
+        }
+    }
+
+    /// A check that has just begun leaves this status only at a threshold.
+    #[doc(hidden)]
+    pub fn continue_from(&mut self, key: &str, status: Status) {
+        if let Some(runner) = self.runners.get_mut(key) {
+            runner.thresholds.continue_from(status);
+        }
+    }
+
+    /// Names the checked certificate that expires first, if that is soon.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn condition(&self) -> Option<Condition> {
+        let (key, days) = self.expiring.iter().min_by_key(|(_, days)| **days)?;
+        let id = &*self.runners.get(key)?.spec.id;
+        let expiry = if *days == 0 { "has expired".to_owned() } else { format!("expires within {days} d") };
+        let others = match self.expiring.len() - 1 {
+            0 => String::new(),
+            count => format!(" (and {count} more)"),
+        };
+        Some(Condition::new(
+            ConditionKind::CheckedCertificate,
+            format!("check {id:?} sees a certificate that {expiry}{others}"),
+        ))
     }
 
     /// Replaces the definition of a check by one of the same kind, and keeps its schedule.
@@ -132,6 +168,7 @@ impl Checks {
     /// Ends a check. Returns the run that must be cancelled.
     pub fn end(&mut self, key: &str) -> Option<Run> {
         let runner = self.runners.remove(key)?;
+        self.expiring.remove(key);
         match runner.phase {
             Phase::Due(at) => {
                 self.lanes[lane_of(&runner.spec.kind)].due.remove(&(at, Arc::from(key)));
@@ -186,6 +223,10 @@ impl Checks {
                 output: format!("Not checked, the status is the last known: {what}"),
             });
         }
+        match outcome {
+            Outcome::Expiring { days, .. } => self.expiring.insert(Arc::clone(&key), *days),
+            _ => self.expiring.remove(&key),
+        };
         let verdict = runner.spec.kind.judge(outcome, runner.spec.run_timeout())?;
         let status = runner.thresholds.count(&verdict)?;
         Some(Judged { key, status: Some(status), output: verdict.output })
@@ -307,6 +348,29 @@ mod tests {
 
     fn key(name: &str) -> Arc<str> {
         Arc::from(name)
+    }
+
+    #[test]
+    fn redis_with_tls_has_the_options_of_its_check_and_reports_an_expired_certificate() {
+        let spec = serde_json::json!({"Name": "a", "TCP": "rediss://a", "Interval": "1s", "TLSSkipVerify": true});
+        let mut checks = Checks::default();
+        checks.begin(Instant(0), &"a".into(), Arc::new(CheckSpec::parse(&spec).unwrap()), None);
+        let Start { run, probe, .. } = checks.start_due(Instant(0), 0).remove(0);
+        assert!(matches!(probe, Probe::Tcp { tls: Some(tls), .. } if tls.skip_verify));
+        checks.outcome(Instant(0), run, &Outcome::Expiring { outcome: Outcome::Connected.into(), days: 0 });
+        assert!(format!("{:?}", checks.condition()).contains("has expired"));
+    }
+
+    #[test]
+    fn a_check_that_starts_as_passing_needs_all_its_failures() {
+        let spec = serde_json::json!({"Name": "a", "TCP": "a:1", "Interval": "1s", "Status": "passing", "FailuresBeforeCritical": 3});
+        let mut checks = Checks::default();
+        checks.begin(Instant(0), &"a".into(), Arc::new(CheckSpec::parse(&spec).unwrap()), None);
+        for second in 1..=3 {
+            let now = Instant(second * 1_000_000_000);
+            let run = checks.start_due(now, 0)[0].run;
+            assert_eq!(checks.outcome(now, run, &Outcome::Failed(String::new())).is_some(), second == 3);
+        }
     }
 
     #[test]

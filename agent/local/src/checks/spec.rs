@@ -72,6 +72,8 @@ pub enum SpecError {
     Service(crate::meta::InvalidService),
     #[error("Invalid SidecarService: {0}")]
     SidecarMeta(crate::meta::InvalidMeta),
+    #[error("Invalid check: {0}")]
+    Protocol(#[from] super::protocol::InvalidProtocol),
 }
 
 /// What is wrong with a check.
@@ -153,7 +155,7 @@ impl CheckSpec {
         };
         let given = |name| object.duration(name).map(Option::unwrap_or_default);
         let (mut interval, ttl) = (given("Interval")?, given("TTL")?);
-        let kind = kind_of(object, interval, ttl)?;
+        let kind = kind_of(object, interval, ttl)?.expecting(object.string("Expect")?)?;
         let output_max = output_max(object)?;
         let count = |name| -> Result<u32, BadField> {
             let number = object.number(name, u64::from(u32::MAX))?.unwrap_or_default();

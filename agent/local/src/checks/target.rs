@@ -26,6 +26,7 @@ impl Target {
             Kind::Grpc { target, use_tls: false, .. } => {
                 (grpc_target(target).0.parse::<Authority>().ok()?, None, GRPC_PATH.to_owned(), "http2")
             }
+            Kind::Expect { check, .. } => return Some(Self { kind: kind.clone(), ..Self::of(check)? }),
             _ => return None,
         };
         let (local_path_port, protocol) = (authority.port_u16().or(default_port)?, protocol.to_owned());
@@ -46,7 +47,11 @@ impl Target {
         let credentials = old.rfind('@').map_or("", |at| &old[..=at]);
         let new = format!("{credentials}{}", host_and_port(or(host, self.authority.host()), port));
         let mut kind = self.kind.clone();
-        if let Kind::Http(HttpCheck { url: target, .. }) | Kind::Grpc { target, .. } = &mut kind {
+        let inner = match &mut kind {
+            Kind::Expect { check, .. } => &mut **check,
+            other => other,
+        };
+        if let Kind::Http(HttpCheck { url: target, .. }) | Kind::Grpc { target, .. } = inner {
             // The authority follows the scheme, which may contain the same text.
             let start = target.find("://").filter(|at| !target[..*at].contains('/')).map_or(0, |at| at + 3);
             *target = format!("{}{}", &target[..start], target[start..].replacen(old, &new, 1));

@@ -2,6 +2,7 @@
 
 use super::kind::TlsOptions;
 use super::probe::{Outcome, Probe, Verdict};
+use super::protocol::Database;
 use lictor_catalog::Status;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -16,7 +17,9 @@ pub struct TcpCheck {
 
 impl TcpCheck {
     pub(super) fn probe(&self, timeout: Duration) -> Probe {
-        Probe::Tcp { address: self.address.clone(), tls: self.use_tls.then(|| self.tls.clone()), timeout }
+        let use_tls =
+            self.use_tls || matches!(Database::parse(&self.address), Ok(Some(database)) if database.needs_tls());
+        Probe::Tcp { address: self.address.clone(), tls: use_tls.then(|| self.tls.clone()), timeout }
     }
 
     pub(super) fn judge(&self, outcome: &Outcome) -> Verdict {

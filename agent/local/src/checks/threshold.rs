@@ -3,7 +3,7 @@
 use super::probe::Verdict;
 use lictor_catalog::Status;
 
-/// Counters of one check. They start full, so that the first result always takes effect.
+/// Counters of one check. They start full, so that the first result of a critical check takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Thresholds {
     success_before_passing: u32,
@@ -23,6 +23,17 @@ impl Thresholds {
             successes: success_before_passing,
             failures: failures_before_critical,
         }
+    }
+
+    /// A check that is not critical needs all its failures, also before its first result.
+    pub(super) fn start_from(&mut self, status: Status) {
+        self.failures = if status == Status::Critical { self.failures_before_critical } else { 0 };
+    }
+
+    /// As [`Self::start_from`], and a critical check also needs all its successes.
+    pub(super) fn continue_from(&mut self, status: Status) {
+        self.start_from(status);
+        self.successes = if status == Status::Critical { 0 } else { self.success_before_passing };
     }
 
     /// Counts a result. `Some(status)` takes effect; `None` leaves status and output as they are.

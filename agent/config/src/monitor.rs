@@ -1,0 +1,125 @@
+//! The block `monitor`: whether this agent checks for others, and where it may connect to.
+
+use super::ConfigError;
+use super::settings::Settings;
+use ipnet::IpNet;
+use lictor_catalog::model::Secret;
+use std::net::{IpAddr, Ipv6Addr};
+use std::ops::RangeInclusive;
+
+/// EC2's metadata service, whose IPv6 address is not link-local.
+const METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
+const THRESHOLD_MAX: u64 = 1000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MonitorConfig {
+    allow: Vec<(IpNet, RangeInclusive<u16>)>,
+    token: Secret,
+    thresholds: (u32, u32),
+}
+
+impl MonitorConfig {
+    pub(crate) fn read(settings: &Settings<'_>) -> Result<Self, ConfigError> {
+        let help = r#"is not a network with optional ports; write "10.2.0.0/16", "10.2.0.7:5432", "[fd00::7]" or "fd00::/64:8000-8999""#;
+        let entry = |text: &String| {
+            parse(text).map_or_else(|| settings.refuse("monitor.allow", format!("{text:?} {help}")), Ok)
+        };
+        let threshold = |key| settings.number(key, 0, 0, THRESHOLD_MAX).map(|count| count as u32);
+        Ok(Self {
+            allow: settings.texts("monitor.allow").iter().map(entry).collect::<Result<_, _>>()?,
+            token: settings.secret(&["acl.tokens.monitor"]),
+            thresholds: (threshold("monitor.passing_threshold")?, threshold("monitor.critical_threshold")?),
+        })
+    }
+
+    /// Ignores entries that are not valid.
+    #[doc(hidden)]
+    pub fn new(allow: &[&str], token: Secret) -> Self {
+        Self { allow: allow.iter().copied().filter_map(parse).collect(), token, ..Self::default() }
+    }
+
+    pub const fn is_enabled(&self) -> bool {
+        !self.allow.is_empty()
+    }
+
+    /// `acl.tokens.monitor`
+    pub const fn token(&self) -> &Secret {
+        &self.token
+    }
+
+    /// The further results that a vote needs to turn passing, and to turn critical.
+    pub const fn thresholds(&self) -> (u32, u32) {
+        self.thresholds
+    }
+
+    /// Whether a probe may go there. A ping has no port.
+    pub fn allows(&self, ip: IpAddr, port: Option<u16>) -> bool {
+        let ip = ip.to_canonical();
+        let covers = |network: &IpNet| {
+            network.contains(&ip) && (!is_local(ip) || (is_local(network.network()) && is_local(network.broadcast())))
+        };
+        // Connections to the unspecified address reach this machine.
+        !ip.is_unspecified()
+            && !ip.is_multicast()
+            && self
+                .allow
+                .iter()
+                .any(|(network, ports)| covers(network) && port.is_none_or(|port| ports.contains(&port)))
+    }
+}
+
+/// Whether only an entry for such addresses allows it.
+fn is_local(ip: IpAddr) -> bool {
+    match ip {
+        IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unicast_link_local() || ip == METADATA,
+    }
+}
+
+fn parse(text: &str) -> Option<(IpNet, RangeInclusive<u16>)> {
+    // The end of `fd00::7:5432` may be meant as a port.
+    if text.parse::<Ipv6Addr>().is_ok() && text.rsplit(':').next()?.parse::<u16>().is_ok_and(|port| port > 9) {
+        return None;
+    }
+    let network = |text: &str| {
+        let text = text.replace(['[', ']'], "");
+        text.parse().ok().or_else(|| Some(IpNet::from(text.parse::<IpAddr>().ok()?.to_canonical())))
+    };
+    if let Some(network) = network(text).filter(|_| !text.contains("]:")) {
+        return Some((network, 1..=u16::MAX));
+    }
+    let (address, ports) = text.rsplit_once(':')?;
+    let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
+    Some((network(address)?, first.parse().ok()?..=last.parse().ok()?))
+        .filter(|(_, ports)| !ports.is_empty() && *ports.start() > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn local_addresses_need_their_own_entry() {
+        let allows = |entries: &[&str], address: &str| {
+            let address: std::net::SocketAddr = address.parse().unwrap();
+            MonitorConfig::new(entries, Secret::default()).allows(address.ip(), Some(address.port()))
+        };
+        for local in
+            ["127.0.0.1:1", "0.0.0.0:1", "[::]:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "169.254.1.1:1", "[fe80::1]:1"]
+        {
+            assert!(!allows(&["0.0.0.0/0", "::/0", "126.0.0.0/7"], local), "{local}");
+        }
+        for (entry, inside, outside) in [
+            ("127.0.0.0/8", "127.0.0.9:1", "10.0.0.1:1"),
+            ("10.2.0.0/16:5432", "[::ffff:10.2.3.4]:5432", "10.2.3.4:5433"),
+            ("[::1]:80", "[::1]:80", "[::1:80]:80"),
+            ("fd00::/64:80-89", "[fd00::7]:89", "[fd00::7]:90"),
+        ] {
+            assert!(allows(&[entry], inside) && !allows(&[entry], outside), "{entry}");
+        }
+        assert_eq!(
+            ["", "db:5432", "fd00::7:5432", "10.0.0.0/33", "10.0.0.1:0", "10.0.0.1:9-1"].into_iter().find_map(parse),
+            None
+        );
+    }
+}
