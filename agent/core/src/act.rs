@@ -61,4 +61,6 @@ pub enum Act {
     EndSearch,
     /// Joins those of these former members that are still in this agent's cluster.
     Rejoin(Vec<SocketAddr>),
+    /// Replaces the services that being critical does not deregister.
+    Protect(Vec<lictor_catalog::model::ServiceId>),
 }

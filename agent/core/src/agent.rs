@@ -265,6 +265,10 @@ impl Agent {
                 self.retag(now);
                 effects.push(Effect::Answer { ticket, answer: Answer::Done });
             }
+            Act::Protect(services) => {
+                self.owned.protect(&services);
+                effects.push(Effect::Answer { ticket, answer: Answer::Done });
+            }
             Act::Resync => {
                 self.owned.resync(now);
                 effects.push(Effect::Answer { ticket, answer: Answer::Done });

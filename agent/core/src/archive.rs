@@ -40,6 +40,16 @@ pub struct Meta {
     pub size: u64,
 }
 
+/// All of `meta.json`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Manifest {
+    #[serde(flatten)]
+    pub meta: Meta,
+    /// Consul and earlier releases name none.
+    #[serde(rename = "Datacenter", skip_serializing_if = "Option::is_none")]
+    pub datacenter: Option<String>,
+}
+
 /// The servers at the time of the backup. For information only: a restore does not change the servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -106,11 +116,16 @@ pub enum Unfit {
 /// # Errors
 /// Errors of `out`.
 pub fn pack(view: &View, out: impl Write) -> io::Result<()> {
+    write(view, None, out)
+}
+
+/// As [`pack`], with the name of the view's datacenter.
+pub fn write(view: &View, datacenter: Option<String>, out: impl Write) -> io::Result<()> {
     let store = view.store.without_staging();
     // A tar states the size of a file before its content. Encoding twice costs time; buffering it all would cost
     // memory.
     let size = store.chunks().map(|chunk| chunk.len() as u64).sum();
-    let meta = serde_json::to_vec(&meta(view, size))?;
+    let meta = serde_json::to_vec(&Manifest { meta: meta(view, size), datacenter })?;
     let mut tar = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
     let meta_sum = append(&mut tar, META, meta.len() as u64, meta.as_slice())?;
     let state_sum = append(&mut tar, STATE, size, Chunks { chunks: store.chunks(), chunk: Vec::new(), read: 0 })?;
@@ -152,7 +167,7 @@ fn append<W: Write>(tar: &mut tar::Builder<W>, name: &str, size: u64, content: i
 /// # Errors
 /// [`Unfit`].
 pub fn unpack(input: impl Read) -> Result<Backup, Unfit> {
-    let (meta, state) = read(input, read_state)?;
+    let (Manifest { meta, .. }, state) = read(input, read_state)?;
     Backup::new(meta, state)
 }
 
@@ -160,7 +175,7 @@ pub fn unpack(input: impl Read) -> Result<Backup, Unfit> {
 ///
 /// # Errors
 /// [`Unfit`].
-pub fn read<T>(input: impl Read, decode: impl Fn(&mut dyn Read) -> Result<T, Unfit>) -> Result<(Meta, T), Unfit> {
+pub fn read<T>(input: impl Read, decode: impl Fn(&mut dyn Read) -> Result<T, Unfit>) -> Result<(Manifest, T), Unfit> {
     let mut tar = tar::Archive::new(GzDecoder::new(input).take(ARCHIVE_MAX));
     let (mut meta, mut state, mut sums) = (None, None, None);
     for entry in tar.entries()? {

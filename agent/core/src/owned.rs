@@ -312,7 +312,11 @@ impl Owned {
     }
 
     pub(crate) fn conditions(&self) -> Vec<lictor_catalog::model::Condition> {
-        self.sync.conditions()
+        self.sync.conditions().into_iter().chain(self.local.condition()).collect()
+    }
+
+    pub(crate) fn protect(&mut self, services: &[ServiceId]) {
+        self.local.protect(services);
     }
 
     /// No server could be reached: changes are answered at once until one can.

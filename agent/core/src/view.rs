@@ -131,6 +131,8 @@ pub struct WanView {
     /// The servers of all datacenters, named `node.datacenter`. Empty without a pool.
     pub members: Arc<[Member]>,
     pub coordinates: BTreeMap<Uuid, Coordinate>,
+    /// Datacenters without a member here, which another server of this datacenter knows.
+    pub unlisted: std::collections::BTreeSet<String>,
 }
 
 impl WanView {

@@ -4,7 +4,8 @@
 //! to join any two servers of different datacenters. Both pools use the same keys.
 //!
 //! The servers that were known before a restart are listed as failed, and joined, until gossip knows better. They are not
-//! gossiped, since they may have been removed meanwhile.
+//! gossiped, since they may have been removed meanwhile. The last servers of a datacenter stay listed in the same way once
+//! gossip has forgotten them: only leaving removes a datacenter.
 
 use crate::effect::{Answer, Effect, Ticket, WanEffect};
 use crate::event::WanEvent;
@@ -12,10 +13,11 @@ use crate::server::tags::Own;
 use crate::view::WanView;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-
 use lictor_config::facts::Facts;
-use lictor_gossip::{BadKey, Gossip, GossipConfig, Identity, Key, Member, MemberEvent, MemberStatus, Output};
-use std::collections::BTreeMap;
+use lictor_gossip::{
+    BadKey, FEDERATED_TAG, Gossip, GossipConfig, Identity, Key, Member, MemberEvent, MemberStatus, Output,
+};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +25,10 @@ use std::time::Duration;
 /// LAN tags: the port of a server's pool, and its address if that differs from the one on the LAN.
 const PORT_TAG: &str = "wan_join_port";
 const ADDRESS_TAG: &str = "wan_addr";
-/// A LAN tag of servers that know another datacenter.
-const FEDERATED_TAG: &str = "federated";
+/// A LAN tag: the other datacenters that a server knows, separated by commas. Those without a live member come first.
+const DATACENTERS_TAG: &str = "wan_dcs";
+/// In bytes, so that all tags fit in a packet.
+const DATACENTERS_MAX: usize = 256;
 /// The ticket of joins that the pool makes by itself. Those of requests count up from 1.
 const OWN_JOIN: Ticket = Ticket::MAX;
 const JOIN_INTERVAL: Duration = Duration::from_secs(30);
@@ -42,6 +46,12 @@ pub fn is_federated(member: &Member) -> bool {
     member.is_live() && member.tags.contains_key(FEDERATED_TAG)
 }
 
+/// As [`is_federated`], also for one that has failed.
+#[must_use]
+pub fn was_federated(member: &Member) -> bool {
+    member.status != MemberStatus::Left && member.tags.contains_key(FEDERATED_TAG)
+}
+
 fn pool_address(member: &Member) -> Option<SocketAddr> {
     let port = member.tags.get(PORT_TAG)?.parse().ok()?;
     let address = member.tags.get(ADDRESS_TAG).and_then(|address| address.parse().ok());
@@ -57,7 +67,7 @@ pub struct WanPool {
     lan: Arc<[Member]>,
     next_join: Option<Instant>,
     remembered: Vec<Member>,
-    /// When they are given up.
+    /// From then on they are not joined: their addresses may have been reused.
     remembered_until: Instant,
     /// Whether the view may list other members than it should.
     is_outdated: bool,
@@ -141,7 +151,9 @@ impl WanPool {
         if address.ip() != self.facts.config.addresses.advertise {
             tags.insert(ADDRESS_TAG.to_owned(), address.ip().to_string());
         }
-        if self.knows_others() {
+        let names = self.datacenters();
+        if !names.is_empty() {
+            tags.insert(DATACENTERS_TAG.to_owned(), names);
             tags.insert(FEDERATED_TAG.to_owned(), "1".to_owned());
         }
         tags
@@ -151,8 +163,28 @@ impl WanPool {
         member.tags.get("dc") != Some(&self.facts.config.datacenter)
     }
 
-    fn knows_others(&self) -> bool {
-        self.view.remote_servers(&self.facts.config.datacenter).next().is_some()
+    /// The value of [`DATACENTERS_TAG`].
+    fn datacenters(&self) -> String {
+        let mut are_live = BTreeMap::<&str, bool>::new();
+        for server in self.view.remote_servers(&self.facts.config.datacenter) {
+            server.tags.get("dc").into_iter().for_each(|name| *are_live.entry(name).or_default() |= server.is_live());
+        }
+        let mut names = Vec::from_iter(are_live.keys().copied());
+        names.sort_by_key(|name| are_live[name]);
+        while names.len() > 1 && names.iter().map(|name| name.len() + 1).sum::<usize>() > DATACENTERS_MAX {
+            names.pop();
+        }
+        names.join(",")
+    }
+
+    /// See [`WanView::unlisted`].
+    fn unlisted(&self, members: &[Member]) -> BTreeSet<String> {
+        let peers = self.lan.iter().filter(|peer| peer.is_live() && peer.id != self.facts.node_id);
+        let names = peers.filter_map(|peer| peer.tags.get(DATACENTERS_TAG)).flat_map(|names| names.split(','));
+        names
+            .map(str::to_owned)
+            .filter(|name| !members.iter().any(|member| member.tags.get("dc") == Some(name)))
+            .collect()
     }
 
     /// Ends a turn. Returns whether [`Self::lan_tags`] have changed.
@@ -162,8 +194,8 @@ impl WanPool {
             self.gossip.timer(now);
         }
         if !Arc::ptr_eq(lan, &self.lan) || self.next_join.is_some_and(|next| next <= now) {
-            self.forget_expired(now);
             self.join_missing_servers(now, lan);
+            self.is_outdated |= self.unlisted(&self.view.members) != self.view.unlisted;
         }
         let (mut changed, mut answers) = (self.is_outdated, Vec::new());
         for output in self.gossip.outputs() {
@@ -176,22 +208,30 @@ impl WanPool {
                     let causes: Vec<_> = failures.iter().map(|(to, cause)| format!("{to}: {cause}")).collect();
                     answers.push((ticket, Err(causes.join("; ").replace("serf_lan", "serf_wan"))));
                 }
+                Output::Event(MemberEvent::Reaped(server))
+                    if server.status == MemberStatus::Dead && self.is_remote(&server) =>
+                {
+                    tracing::info!(target: LOG, "WAN member {} has failed for longer than reconnect_timeout_wan", server.name);
+                    self.remembered.push(server);
+                    changed = true;
+                }
                 other => self.log(other),
             }
         }
-        let was_federated = changed && self.knows_others();
+        let before = changed.then(|| self.datacenters());
         if changed || is_due {
             self.publish(changed, effects);
         }
         let answers = answers.into_iter().filter(|(ticket, _)| *ticket != OWN_JOIN);
         effects.extend(answers.map(|(ticket, result)| Effect::Answer { ticket, answer: Answer::Joined(result) }));
-        changed && was_federated != self.knows_others()
+        before.is_some_and(|before| before != self.datacenters())
     }
 
     fn publish(&mut self, new_members: bool, effects: &mut Vec<Effect>) {
         let members = if new_members { self.members() } else { Arc::clone(&self.view.members) };
         let coordinate = |member: &Member| Some((member.id, self.gossip.coordinate_of(member.id)?));
-        let view = WanView { coordinates: members.iter().filter_map(coordinate).collect(), members };
+        let unlisted = if new_members { self.unlisted(&members) } else { self.view.unlisted.clone() };
+        let view = WanView { coordinates: members.iter().filter_map(coordinate).collect(), members, unlisted };
         if view != *self.view {
             self.view = Arc::new(view);
             effects.push(Effect::Wan(WanEffect::Publish(Arc::clone(&self.view))));
@@ -211,18 +251,15 @@ impl WanPool {
         members.into()
     }
 
-    fn forget_expired(&mut self, now: Instant) {
-        let has_expired = now >= self.remembered_until;
-        self.forget(|_| has_expired);
-    }
-
     /// Joins this datacenter's servers that are missing in the pool, and the remembered ones, until there are none.
     fn join_missing_servers(&mut self, now: Instant, lan: &Arc<[Member]>) {
         let missing = |lan: &[Member]| -> Vec<SocketAddr> {
             let is_joined = |id| self.view.members.iter().any(|member| member.id == id && member.is_live());
             let others = lan.iter().filter(|member| member.is_live() && member.id != self.facts.node_id);
             let local = others.filter(|member| member.is_server() && !is_joined(member.id)).filter_map(pool_address);
-            local.chain(self.remembered.iter().map(|server| server.address)).collect()
+            local
+                .chain(self.remembered.iter().filter(|_| now < self.remembered_until).map(|server| server.address))
+                .collect()
         };
         let (before, addresses) = (missing(&self.lan), missing(lan));
         self.lan = Arc::clone(lan);

@@ -302,10 +302,10 @@ impl Gossip {
                 if step == 0 || self.table.living() == 0 {
                     self.reconnect(now);
                 }
-                self.poll_links(now);
                 let next = Task::Reconnect((step + 1) % RECONNECTS_ALONE);
                 self.timers.set(now + self.config.reconnect_period / RECONNECTS_ALONE, next);
             }
+            Task::Links => self.poll_links(now),
             Task::Reap => {
                 self.reap(now);
                 self.timers.set(now + self.config.reap_period(), Task::Reap);

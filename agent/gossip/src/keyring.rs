@@ -88,6 +88,8 @@ pub enum KeyRefused {
     Busy,
     #[error("the members took too long to agree: try again")]
     Late,
+    #[error("the other datacenters would keep their keys: change them through a server")]
+    Federated,
 }
 
 enum Cipher {

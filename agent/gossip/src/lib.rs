@@ -53,7 +53,7 @@ pub use keyring::{BadKey, Key, KeyOrder, KeyRefused};
 pub use lineage::Lineage;
 pub use member::{Member, MemberStatus};
 pub use output::{DialError, JoinError, MemberEvent, Output, UnknownMember};
-pub use rekey::{KeysTold, NoKeys};
+pub use rekey::{FEDERATED_TAG, KeysTold, NoKeys};
 pub use seal::Plaintext;
 pub use user_event::filter as event_filter;
 pub use user_event::{Announcement, EVENT_MAX, NotFired, UserEvent, VERSION as EVENT_VERSION};

@@ -5,13 +5,16 @@ use super::exchange::Errand;
 use super::lineage::Lineage;
 use super::member::{FOREIGN_TAG, Member, MemberStatus};
 use super::output::{JoinError, Output};
+use super::timers::Task;
 use super::wire::{Ask, Reply, Sync};
 use lictor_base::time::Instant;
 use lictor_catalog::model::folded;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 const LINKS_MAX: usize = 8;
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What an agent of another cluster has last reported.
 #[derive(Debug)]
@@ -42,6 +45,9 @@ impl Gossip {
             Member { id: card.id, name: card.name.clone(), address, status: MemberStatus::Alive, tags }
         });
         self.links.insert(sync.from.address, Link { lineage, members: members.collect(), updated: now });
+        if !self.timers.has(&Task::Links) {
+            self.timers.set(now + POLL_INTERVAL, Task::Links);
+        }
         if self.links.len() > LINKS_MAX {
             self.links.pop_first();
         }
@@ -57,6 +63,9 @@ impl Gossip {
     }
 
     pub(super) fn poll_links(&mut self, now: Instant) {
+        if !self.links.is_empty() {
+            self.timers.set(now + POLL_INTERVAL, Task::Links);
+        }
         for to in self.links.keys().copied().collect::<Vec<_>>() {
             self.dial(now, to, Errand::Link(to), Ask::Link(self.me().address));
         }

@@ -12,6 +12,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use uuid::Uuid;
 
+/// The tag of servers that know another datacenter. Only they change keys in all datacenters.
+#[doc(hidden)]
+pub const FEDERATED_TAG: &str = "federated";
 /// Maximum number of members that are asked at the same time.
 const ASKED_MAX: usize = 32;
 /// How long a member that could carry out a change waits for it, and refuses those of others.
@@ -151,6 +154,15 @@ impl Gossip {
         let changes = *order != KeyOrder::List;
         if changes && self.is_promised(now, by) {
             return Err(KeyRefused::Busy);
+        }
+        let is_federated = |card: &super::wire::Card| card.tags.contains_key(FEDERATED_TAG);
+        if changes
+            && trial
+            && by != self.card.id
+            && is_federated(&self.card)
+            && !self.table.cards.get(&by).is_some_and(is_federated)
+        {
+            return Err(KeyRefused::Federated);
         }
         let ring = self.seal.keyring();
         ring.obey(order, trial)?;

@@ -228,7 +228,8 @@ fn event(last: Option<Member>, next: Option<Member>) -> Option<MemberEvent> {
     let live = |member: &Member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect);
     match (last, next) {
         (None, None) => None,
-        (Some(last), None) => Some(MemberEvent::Reaped(last)),
+        // It was pruned.
+        (Some(last), None) => Some(MemberEvent::Reaped(Member { status: MemberStatus::Left, ..last })),
         (None, Some(next)) => live(&next).then_some(MemberEvent::Joined(next)),
         (Some(last), Some(next)) if live(&next) => {
             let same = (&last.name, last.address, &last.tags) == (&next.name, next.address, &next.tags);

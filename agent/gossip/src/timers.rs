@@ -13,6 +13,7 @@ pub(super) enum Task {
     PushPull,
     /// The number of this step within the reconnect period.
     Reconnect(u32),
+    Links,
     Reap,
     Suspicion(Uuid),
     /// Ask a member for its own card if gossip has not brought it.
@@ -42,6 +43,10 @@ impl Timers {
     pub(super) fn set(&mut self, at: Instant, task: Task) {
         self.tasks.insert((at, self.set), task);
         self.set += 1;
+    }
+
+    pub(super) fn has(&self, task: &Task) -> bool {
+        self.tasks.values().any(|set| set == task)
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

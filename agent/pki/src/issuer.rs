@@ -88,7 +88,7 @@ impl Issuer {
         issuer.complete(&draft, None, Some(&public))
     }
 
-    /// Signs a certificate with the subject, the key and the key identifier of another CA, so that what that one signs
+    /// Signs a certificate with the subject, the key and the key identifier of another CA certificate, so that what that one signs
     /// also chains up to this one.
     ///
     /// # Errors
@@ -96,13 +96,17 @@ impl Issuer {
     pub fn cross_sign(
         &self,
         mut params: CertificateParams,
-        other: &Self,
+        other: &[u8],
     ) -> Result<CertificateDer<'static>, rcgen::Error> {
-        let public = other.key.signer.public_key().ok_or(rcgen::Error::CouldNotParseKeyPair)?;
-        if let Some(key_id) = &other.key_id {
-            params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.clone());
+        let (_, parsed) = x509_parser::parse_x509_certificate(other).or(Err(rcgen::Error::CouldNotParseCertificate))?;
+        if let Some(key_id) = subject_key_id(other) {
+            params.key_identifier_method = KeyIdMethod::PreSpecified(key_id);
         }
-        self.complete(&self.draft(params, &Placeholder)?, Some(&other.name), Some(&public))
+        self.complete(
+            &self.draft(params, &Placeholder)?,
+            Some(parsed.subject().as_raw()),
+            Some(parsed.public_key().raw),
+        )
     }
 
     fn draft(&self, mut params: CertificateParams, subject: &impl PublicKeyData) -> Result<Vec<u8>, rcgen::Error> {

@@ -126,6 +126,13 @@ impl PrivateKey {
         Self::from_pkcs8(rcgen::KeyPair::generate_for(algorithm).ok()?.serialized_der()).ok()
     }
 
+    /// Generates an RSA key, which can take many seconds.
+    #[must_use]
+    pub fn generate_rsa(bits: u32) -> Option<Self> {
+        let key = rsa::PrivateKey::new(&mut getrandom::SysRng, bits as usize).ok()?;
+        Self::from_pkcs8(key.to_pkcs8_der().ok()?.as_bytes()).ok()
+    }
+
     /// The key in PKCS #8, DER.
     #[must_use]
     pub fn pkcs8(&self) -> &[u8] {

@@ -34,5 +34,13 @@ pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
     CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect()
 }
 
+/// The start and the end of a certificate's life, as Unix times in seconds.
+#[must_use]
+pub fn validity(certificate: &[u8]) -> Option<(u64, u64)> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let dates = parsed.validity();
+    Some((dates.not_before.timestamp().try_into().unwrap_or(0), dates.not_after.timestamp().try_into().ok()?))
+}
+
 #[cfg(test)]
 mod tests;

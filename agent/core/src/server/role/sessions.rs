@@ -20,20 +20,21 @@ impl Role {
         }
     }
 
-    /// Ends expired sessions. Deadlines are in log time, which stands still while there is no leader, so that a session
+    /// Ends expired sessions and retentions. Deadlines are in log time, which stands still while there is no leader, so that a session
     /// never gets less than its TTL.
     pub(super) fn expire_sessions(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Diverging> {
         let Some(replica) = &mut self.replica else { return Ok(()) };
         let Some(now_ms) = replica.log_time(now).filter(|_| replica.status().applied >= self.expiring) else {
             return Ok(());
         };
-        let due: Vec<_> = replica.store().expiries(now_ms).take(ENDED_AT_ONCE).collect();
+        let sessions = replica.store().expiries(now_ms).take(ENDED_AT_ONCE).map(Command::Session);
+        let due: Vec<_> = sessions.chain(replica.store().retention_expiry(now_ms).map(Command::Health)).collect();
         if due.is_empty() {
             return Ok(());
         }
         for command in due {
             // A session whose end is refused now is found again.
-            let Ok((index, _)) = replica.propose(Command::Session(command), now) else { break };
+            let Ok((index, _)) = replica.propose(command, now) else { break };
             self.expiring = index;
         }
         replica.finish(now, effects)
