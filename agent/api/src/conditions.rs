@@ -29,10 +29,19 @@ pub enum Source {
     Machine,
     Reload,
     Backups,
+    Syncs,
+    Bridge,
     MeshRoot,
     Wan,
+    Secondaries,
+    Vault,
     PacketSize,
     Leaves,
+    Monitor,
+    Verdicts,
+    ConfigEntries,
+    /// The xDS stream with this number.
+    Proxy(u64),
 }
 
 /// An active condition.
@@ -57,6 +66,9 @@ impl BackupSchedule {
     /// The default key of the lock, which the leader watches.
     pub const KEY: &str = "consul-snapshot/lock";
 }
+
+/// With a node's name, the key of the lock of `sync kubernetes`. Its value is the sync's problems, as text.
+pub const SYNC_PREFIX: &str = "lictor-sync/";
 
 /// See the module documentation.
 #[derive(Debug, Default)]
@@ -116,10 +128,23 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 const fn delay(kind: ConditionKind) -> Duration {
     use ConditionKind as Kind;
     Duration::from_secs(match kind {
-        Kind::ServiceCertificate | Kind::DiskLow | Kind::ClockSkew => 15,
+        // Longer than the lock-delay, after which a standby takes over.
+        Kind::SyncStopped => 20,
+        Kind::ServiceCertificate | Kind::DiskLow | Kind::ClockSkew | Kind::SecondaryStalled => 15,
+        Kind::TwoPrimaries | Kind::DuplicateDatacenter => 10,
         Kind::NoServers | Kind::ServerConnection | Kind::ServerRefused | Kind::NoCluster | Kind::NoLeader => 8,
-        Kind::AgentToken | Kind::UnknownToken | Kind::RegistrationRefused | Kind::AddressLost => 5,
-        Kind::NameConflict | Kind::JoinerRefused | Kind::DatacenterLost | Kind::LogUnconfirmed => 3,
+        Kind::Vault
+        | Kind::Bridge
+        | Kind::MonitorToken
+        | Kind::AgentToken
+        | Kind::UnknownToken
+        | Kind::RegistrationRefused
+        | Kind::AddressLost => 5,
+        Kind::MonitorRefused
+        | Kind::NameConflict
+        | Kind::JoinerRefused
+        | Kind::DatacenterLost
+        | Kind::LogUnconfirmed => 3,
         _ => 0,
     })
 }
@@ -163,6 +188,13 @@ pub(crate) fn of_member(member: &Member) -> impl Iterator<Item = Condition> {
     let names = member.tags.get(CONDITION_TAG).map_or("", String::as_str);
     let announced = ConditionKind::ALL.iter().filter(move |kind| names.split(',').any(|name| name == kind.name()));
     announced.map(|kind| Condition::new(*kind, "announced by gossip; `lictor doctor` on that machine has the details"))
+}
+
+/// Names tokens in a message of bounded length.
+pub(crate) fn accessors<'a>(all: impl ExactSizeIterator<Item = &'a uuid::Uuid>) -> String {
+    const LISTED_MAX: usize = 20;
+    let more = all.len().checked_sub(LISTED_MAX).filter(|more| *more > 0).map(|more| format!("and {more} more"));
+    Vec::from_iter(all.take(LISTED_MAX).map(ToString::to_string).chain(more)).join(", ")
 }
 
 /// The condition of a cluster without a leader. `failed`: the servers that gossip lists as failed.

@@ -1,6 +1,6 @@
 //! Validates bearer tokens with the help of their issuers, and limits what anonymous logins can cause there.
 
-use super::jwks::{FetchError, KeyCache, KeySource};
+use super::jwks::{FETCH_INTERVAL, FetchError, KeyCache, KeySource};
 use super::jwt::{BadJwt, Claims, Jwt, Trust};
 use super::kubernetes::{Kubernetes, ReviewError, ServiceAccount};
 use super::method::{Identity, Validator};
@@ -35,7 +35,7 @@ pub(crate) enum LoginError {
 #[derive(Debug)]
 pub struct Issuers {
     transport: Arc<dyn Transport>,
-    key_sets: Table<KeySource, (Arc<KeyCache>, Waiters)>,
+    key_sets: Table<KeySource, (Arc<KeyCache>, Waiters, Waiters)>,
     api_servers: Table<Endpoint, (Rate, Waiters)>,
 }
 
@@ -57,6 +57,8 @@ impl Issuers {
         bearer: &str,
         unix_s: u64,
     ) -> Result<Identity, LoginError> {
+        // Consul ignores blanks and padding.
+        let bearer = &bearer.replace(|c: char| c == '=' || c.is_whitespace(), "");
         Ok(match validator {
             Validator::Jwt(trust) => Identity::Jwt(self.claims(trust, bearer, unix_s).await?),
             Validator::Kubernetes(cluster) => {
@@ -70,10 +72,20 @@ impl Issuers {
         let Some(source) = trust.source() else { return Ok(trust.claims(bearer, unix_s)?) };
         let jwt = trust.admit(bearer)?;
         let entry = self.key_sets.get(source, self.transport.now());
-        let (cache, waiters) = &*entry;
+        let (cache, waiters, delayed) = &*entry;
         let is_verified = || cache.keys(self.transport.now()).is_some_and(|keys| jwt.is_signed_by(&keys));
         if !(cache.is_fresh(self.transport.now(), trust.cache_duration()) && is_verified()) {
-            if let Some(fetch) = cache.refresh(source, &self.transport) {
+            let mut fetch = cache.refresh(source, &self.transport);
+            // Its key may be newer than the last fetch. These logins have their own limit, since anyone can cause them.
+            if fetch.is_none()
+                && cache.failure().is_none()
+                && !is_verified()
+                && let Some(_permit) = delayed.enter()
+            {
+                self.transport.sleep(FETCH_INTERVAL).await;
+                fetch = cache.refresh(source, &self.transport);
+            }
+            if let Some(fetch) = fetch {
                 let _permit = waiters.enter().ok_or(LoginError::Busy)?;
                 fetch.await;
             }

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Minimum time between the end of a fetch and the start of the next.
-const FETCH_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const FETCH_INTERVAL: Duration = Duration::from_secs(1);
 /// After a failed fetch, logins with a cached key do not wait for the URL again for this long.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// How long keys are used while their URL is down.

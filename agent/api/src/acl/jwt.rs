@@ -192,10 +192,15 @@ impl Trust {
     pub(crate) fn parse(config: &Value) -> Result<Self, BadTrust> {
         let object = Object::of(config)?;
         undecodable(&object)?;
-        let keys = object.strings("JWTValidationPubKeys")?;
+        // As in Consul, one text stands for a list.
+        let texts = |name| match object.get(name) {
+            Some(Value::String(one)) => Ok(vec![one.clone()]),
+            _ => object.strings(name),
+        };
+        let keys = texts("JWTValidationPubKeys")?;
         let source = key_source(&object, !keys.is_empty())?;
         let keys = KeySet::from_pem(&keys).map_err(BadTrust::Key)?;
-        let algorithms = object.strings("JWTSupportedAlgs")?;
+        let algorithms = texts("JWTSupportedAlgs")?;
         if let Some(unknown) = algorithms.iter().find(|name| !ALGORITHMS.contains(&name.as_str())) {
             return Err(BadTrust::Algorithm(unknown.clone()));
         }
@@ -210,7 +215,7 @@ impl Trust {
             source,
             cache_duration,
             algorithms,
-            audiences: object.strings("BoundAudiences")?,
+            audiences: texts("BoundAudiences")?,
             issuer: object.string("BoundIssuer")?,
             expiration_leeway: leeway(seconds("ExpirationLeeway")?, LEEWAY),
             not_before_leeway: leeway(seconds("NotBeforeLeeway")?, LEEWAY),
@@ -269,7 +274,11 @@ impl Trust {
     pub(super) fn check(&self, jwt: &Jwt<'_>, unix_s: u64) -> Result<Claims, BadJwt> {
         let claims = decode_json(jwt.payload)?;
         let bound = Some(self.issuer.as_str()).filter(|issuer| !issuer.is_empty());
-        if [bound, self.provider()].into_iter().flatten().any(|issuer| claims["iss"] != issuer) {
+        // Google's ID tokens may name it without the scheme.
+        let provider = self
+            .provider()
+            .filter(|url| *url != "https://accounts.google.com" || claims["iss"] != "accounts.google.com");
+        if [bound, provider].into_iter().flatten().any(|issuer| claims["iss"] != issuer) {
             return Err(BadJwt::Claims("validation failed, invalid issuer claim (iss)"));
         }
         self.check_time(&claims, i64::try_from(unix_s).unwrap_or(i64::MAX))?;

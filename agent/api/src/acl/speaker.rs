@@ -20,7 +20,8 @@ impl May {
         Rights::new(false, &[]).into()
     }
 
-    pub(crate) fn reads_any(&self, resource: Resource) -> bool {
+    #[doc(hidden)]
+    pub fn reads_any(&self, resource: Resource) -> bool {
         self.0.as_ref().is_none_or(|(rights, _)| rights.reads_any(resource))
     }
 

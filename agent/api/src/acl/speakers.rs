@@ -304,6 +304,15 @@ impl Speakers {
         (speaker.is_err() || age <= self.config.ttl || self.config.down != DownPolicy::Deny).then_some(speaker)
     }
 
+    /// Drops the cached tokens that have expired, and returns their secrets.
+    pub(crate) fn remove_expired(&self, now_ms: u64) -> std::collections::HashSet<String> {
+        let speakers = &mut write(&self.known).speakers;
+        speakers
+            .extract_if(|_, (speaker, _)| speaker.expires_ms.is_some_and(|expiry| expiry < now_ms))
+            .map(|(secret, _)| secret)
+            .collect()
+    }
+
     /// Drops all cached tokens, because a state that was confirmed at this time has replaced the catalog.
     pub(crate) fn invalidate(&self, confirmed: Instant) {
         *write(&self.known) = Known { revoked: confirmed, ..Known::default() };

@@ -27,6 +27,11 @@ pub trait Transport: Debug + Send + Sync {
     fn spawn(&self, task: BoxFuture<'static, ()>);
 
     fn now(&self) -> Instant;
+
+    /// Without it, a login fails instead of waiting for the next fetch of keys.
+    fn sleep(&self, _duration: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
 }
 
 /// A request for JSON.

@@ -44,6 +44,10 @@ impl Filtered<Store> {
         Self(self.0.with_virtual_addresses(whole))
     }
 
+    pub(crate) fn without_reachability(self) -> Self {
+        Self(self.0.without_reachability())
+    }
+
     pub(crate) fn in_first_layout(self) -> Self {
         Self(self.0.in_first_layout())
     }

@@ -14,7 +14,7 @@ pub use submit::{By, submit, submit_forwarded};
 
 use crate::acl::{self, May, Speaker, Stranger};
 use crate::call::{Act, Read, Reply, Subject};
-use crate::forward::{RequestContext, current, servers};
+use crate::forward::{RequestContext, consul, current, servers};
 use crate::host::{Attempt, Host};
 use crate::http::acl::{MISSING_RULE, denied, stranger};
 use crate::http::answer;
@@ -89,7 +89,11 @@ pub(crate) async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Res
         {
             return Ok(Some(Arc::new(response?.into())));
         }
-        return speakers.identify(view.store.acl(), secret, host.unix_ms()).map(Some);
+        let found = speakers.identify(view.store.acl(), secret, host.unix_ms());
+        if found.is_err() && view.store.defers_to_consul() && Box::pin(consul::await_token(host, secret)).await {
+            return identify_here(host, &host.view(), secret).map(Some);
+        }
+        return found.map(Some);
     }
     let requested = host.now();
     if let Some((caller, true)) = speakers.told(secret, requested, host.unix_ms()) {
@@ -297,6 +301,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &Act, caller: &Speaker, permission: Pe
         | Act::Recover(_)
         | Act::SetToken { .. }
         | Act::Resync
+        | Act::Protect(_)
         | Act::AnnounceConditions(_)
         | Act::EndSearch
         | Act::Turn => Ok(()),

@@ -104,7 +104,7 @@ pub(super) fn cross_sign(old: &Authority, new: &Authority) -> Result<Bytes, Erro
     let mut params = root(new.trust_domain)?;
     (params.not_before, params.not_after) = (date(new.not_before), date(new.not_after));
     params.serial_number = Some(SerialNumber::from_slice(&serial_of(&new.certificate)));
-    Ok(Bytes::copy_from_slice(&issuer(old)?.cross_sign(params, &issuer(new)?)?))
+    Ok(Bytes::copy_from_slice(&issuer(old)?.cross_sign(params, &new.certificate)?))
 }
 
 pub(super) fn issuer(authority: &Authority) -> Result<Issuer, Error> {

@@ -1,4 +1,4 @@
-//! The CA of a secondary datacenter. Its key is generated there, and never leaves its servers.
+//! The CA of a datacenter that has no key for its root. Its key is generated there, and never leaves its servers.
 
 use super::authority::{PublicKey, SKEW, date, fingerprint, issuer, root, serial_of};
 use bytes::Bytes;
@@ -19,6 +19,24 @@ pub struct IntermediateKey {
 pub fn generate() -> Result<IntermediateKey, Error> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     Ok(IntermediateKey { public: key.public_key_raw().to_vec(), private: key.serialize_der().into() })
+}
+
+impl IntermediateKey {
+    /// A certificate signing request in PEM, which proves only that the key is held.
+    pub(crate) fn request(&self) -> Result<String, Error> {
+        let request = rcgen::CertificateParams::default().serialize_request(&KeyPair::try_from(&*self.private)?)?;
+        Ok(super::pem::wrapped("CERTIFICATE REQUEST", request.der()))
+    }
+}
+
+/// The store's signer, with leaves that do not outlast it if it is an intermediate.
+pub fn limited(signer: &Authority, store: &lictor_catalog::Store, unix_s: u64) -> Authority {
+    let mut signer = signer.clone();
+    if !store.intermediates().is_empty() {
+        let left = std::time::Duration::from_secs(signer.not_after.saturating_sub(unix_s).max(SKEW));
+        signer.signing.leaf_life = signer.signing.leaf_life.min(left);
+    }
+    signer
 }
 
 /// The intermediate CA for a public key, signed by `parent`. It can sign no further CA.

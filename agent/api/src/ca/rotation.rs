@@ -19,10 +19,7 @@ pub enum RootError {
     NoKey,
     #[error("error configuring provider: RootCert is not a CA certificate, or is not valid now")]
     Unusable,
-    #[error(
-        "error generating CA root certificate: lictor generates EC keys of 256, 384 or 521 bits only; make the key \
-         with `openssl genpkey`, and give it as PrivateKey"
-    )]
+    #[error("error generating CA root certificate: lictor generates EC keys of 256, 384 or 521 bits only")]
     KeyKind,
     #[error(
         "the active root may not sign another CA, so proxies would refuse each other until they have the new root; \
@@ -34,10 +31,10 @@ pub enum RootError {
          root; to accept that, use -force-without-cross-signing, or ForceWithoutCrossSigning in the API"
     )]
     ForeignRoot,
-    #[error(
-        "the root may not sign the intermediate CAs of other datacenters: use one with a path length of at least 1"
-    )]
+    #[error("the root may not sign intermediate CAs: use one with a path length of at least 1")]
     NoIntermediates,
+    #[error("the cluster has no root yet: correct connect.ca_provider and connect.ca_config on the servers")]
+    Missing,
     #[error("error generating CA root certificate: {0}")]
     Signing(#[from] rcgen::Error),
 }
@@ -52,8 +49,10 @@ pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64)
         (false, "") => return Err(RootError::NoKey),
         (false, key) => authority::import(trust_domain, root_certificate, key)?,
         (true, "") => {
-            let (_, bits) = key_kind.unwrap_or(("ec", 256));
-            let key = PrivateKey::generate_ec(bits).filter(|_| key_kind.is_none_or(|(kind, _)| kind == "ec"));
+            let key = match key_kind.unwrap_or(("ec", 256)) {
+                ("rsa", bits) => PrivateKey::generate_rsa(bits),
+                (_, bits) => PrivateKey::generate_ec(bits),
+            };
             authority::self_signed(trust_domain, &key.ok_or(RootError::KeyKind)?, signing, serial, unix_s)?
         }
         (true, key) => authority::self_signed(trust_domain, &PrivateKey::from_pem(key)?, signing, serial, unix_s)?,
@@ -92,12 +91,22 @@ pub(crate) fn renewal(active: &Authority, unix_ms: u64) -> Result<Successor, Roo
 }
 
 fn successor(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u64) -> Result<Successor, RootError> {
-    let root = root(
-        active.trust_domain,
-        settings,
-        active.serial.max(authority::FIRST_SERIAL).saturating_add(1),
-        unix_ms / 1000,
-    )?;
+    let root = root(active.trust_domain, settings, next_serial(active), unix_ms / 1000)?;
+    succession(active, root, settings, forced, unix_ms)
+}
+
+pub(super) fn next_serial(active: &Authority) -> u64 {
+    active.serial.max(authority::FIRST_SERIAL).saturating_add(1)
+}
+
+/// Unless it is `forced`, the active root signs the next.
+pub(super) fn succession(
+    active: &Authority,
+    root: Authority,
+    settings: &CaSettings,
+    forced: bool,
+    unix_ms: u64,
+) -> Result<Successor, RootError> {
     let cross_signed = match path_length(active) {
         _ if forced => Bytes::new(),
         _ if active.key.is_empty() => return Err(RootError::ForeignRoot),

@@ -4,6 +4,6 @@ pub mod dns;
 pub mod lookup;
 mod missing;
 pub(crate) mod reads;
-mod remote;
+pub(crate) mod remote;
 pub mod rows;
 pub mod views;

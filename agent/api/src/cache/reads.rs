@@ -10,6 +10,7 @@ use crate::host::Host;
 use crate::http::answer::{self, Freshness};
 use crate::http::meta::{KNOWN_LEADER, LAST_CONTACT, ResponseKind, ResponseMeta};
 use crate::http::staleness::AgeLimits;
+use crate::http::wire::buckets;
 use crate::http::{Context, options};
 use crate::state::cache::responses::{CachedResponse, ReadKey, Refresh};
 use crate::state::cache::{CachedRows, Entries, ROW_BYTES, STALE, row_count};
@@ -20,6 +21,7 @@ use lictor_catalog::query::{EndpointQuery, Origin};
 use lictor_catalog::{MeshQuery, Query, Scope};
 use lictor_config::DownPolicy;
 use lictor_core::view::View;
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -60,7 +62,17 @@ pub(crate) fn check_token<H: Host>(host: &H, token: &str, reply: &Reply) {
         && permissions(host, token).is_some()
         && let Some(mut entries) = entries(host)
     {
-        entries.remove_responses(token);
+        entries.remove_responses(|other| other == token);
+    }
+}
+
+/// Drops the tokens that have expired, with their responses.
+pub(crate) fn remove_expired<H: Host>(host: &H) {
+    let expired = host.speakers().remove_expired(host.unix_ms());
+    if !expired.is_empty()
+        && let Some(mut entries) = entries(host)
+    {
+        entries.remove_responses(|token| expired.contains(token));
     }
 }
 
@@ -93,6 +105,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             return None;
         }
         let params = call.params.iter().filter(|(name, _)| !MODES.contains(name));
+        let params = params.map(|(name, value)| (name, if name == buckets::PARAMETER { "" } else { value }));
         let key = ReadKey {
             token: if host.speakers().enabled() { request.secret.clone() } else { String::new() },
             path: call.path.clone(),
@@ -187,12 +200,25 @@ impl<'a, H: Host> CacheableRead<'a, H> {
                     return;
                 }
                 permissions(host, &request.secret)
-                    .and_then(|may| CachedResponse::new(reply, may, sent..=evaluated, host.now()))
+                    .and_then(|may| CachedResponse::new(&*self.whole(reply, &may)?, may, sent..=evaluated, host.now()))
             }
         };
         if let Some(mut entries) = entries(host).filter(|_| response.is_some() || !meta.is_outdated()) {
             entries.admit_response(&self.key, response);
         }
+    }
+
+    /// Such a read updates the whole response, with which a sidecar can start during an outage.
+    fn wants_changes(&self) -> bool {
+        self.request.call.params.get(buckets::PARAMETER).is_some_and(|tags| !tags.is_empty())
+    }
+
+    fn whole<'r>(&self, reply: &'r Reply, may: &May) -> Option<Cow<'r, Reply>> {
+        if !self.wants_changes() {
+            return Some(Cow::Borrowed(reply));
+        }
+        let (cached, _) = entries(self.host)?.response(&self.key, may, self.host.now())?;
+        Some(Cow::Owned(Reply { body: buckets::merge(&cached.body, &reply.body)?.into(), ..reply.clone() }))
     }
 
     /// By `acl.token_ttl`. With the TTL of roles, which is 0, every read would cost a second request.
@@ -203,7 +229,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
     }
 
     fn response(&self) -> Option<(Reply, Duration)> {
-        let permissions = permissions(self.host, &self.request.secret)?;
+        let permissions = permissions(self.host, &self.request.secret).filter(|_| !self.wants_changes())?;
         entries(self.host)?.response(&self.key, &permissions, self.host.now())
     }
 

@@ -1,7 +1,7 @@
 //! The rows behind DNS names of other datacenters, and behind prepared queries that fail over.
 //!
-//! Each query fetches them, unless another is doing so and the last rows are recent. A client agent also answers from the last rows that it had
-//! while their datacenter is away.
+//! Each query starts a fetch or shares the running one, which a background task completes. The last rows are used while a
+//! slow link delivers new ones, and at a client agent also while their datacenter is away.
 
 use super::missing::{self, Admission, MISSING_TTL};
 use crate::host::{Host, sleep, unless};
@@ -9,13 +9,13 @@ use crate::rpc;
 use crate::rpc::wan::{PartRequest, RELAY_PART, WanError};
 use crate::state::State;
 use crate::state::cache::fetches::Fetch;
-use crate::state::cache::remote::{RemoteKey, RemoteRows};
+use crate::state::cache::remote::{RemoteFetch, RemoteKey, RemoteRows};
 use crate::state::cache::{ClientCache, row_count};
-use crate::wan::federated_servers;
 use crate::wan::rows::{self, PART_TIMEOUT, Part};
+use crate::wan::{self, federated_servers};
 use lictor_config::DownPolicy;
 use lictor_core::unserved::Unserved;
-use lictor_core::wan::is_federated;
+use lictor_core::wan::was_federated;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +23,22 @@ use std::time::Duration;
 const SHARED_AGE_MAX: Duration = Duration::from_secs(1);
 /// How long a query waits for new rows if it could be answered from old ones.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a client agent waits for its server, which gives up earlier unless rows are arriving.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Whether the configuration says that this datacenter may exist: it is the primary, or a secondary has not joined yet.
+fn is_configured<H: Host>(host: &H, datacenter: &str) -> bool {
+    let config = &host.facts().config;
+    let is_secondary = config.primary_datacenter != config.datacenter;
+    (is_secondary && datacenter == config.primary_datacenter)
+        || if config.server { wan::is_unjoined(host) } else { is_secondary && !may_be_federated(host) }
+}
+
+/// Whether a client agent has to assume other datacenters. Without a server, it cannot know.
+fn may_be_federated<H: Host>(host: &H) -> bool {
+    let members = &host.local().members;
+    members.iter().any(was_federated) || !members.iter().any(|one| one.is_live() && one.is_server())
+}
 
 /// Rows that need no request. `Ok(None)`: they must be [fetched](fetch).
 ///
@@ -36,78 +52,118 @@ pub(super) fn cached<H: Host>(
 ) -> Result<Option<RemoteRows>, WanError> {
     let config = &host.facts().config;
     let cached = state.cache().lock().remote(&key, host.now());
-    let is_known = match config.server {
-        true if key.0 == config.datacenter => state.federation().has_others(),
-        true => state.federation().knows(&key.0),
-        false => cached.is_some() || host.local().members.iter().any(is_federated),
-    };
-    let usable = cached.filter(|(rows, age)| {
-        let ttl = match row_count(&rows.store) {
-            0 => MISSING_TTL,
-            _ => Duration::ZERO,
+    let is_known = is_configured(host, &key.0)
+        || match config.server {
+            true if key.0 == config.datacenter => state.federation().has_others(),
+            true => state.federation().knows(&key.0) || !host.view().caught_up,
+            false => cached.is_some() || may_be_federated(host),
         };
-        let is_refreshing = state.cache().lock().fetches.is_running(&Fetch::Remote(key));
+    let usable = cached.filter(|(rows, age)| {
+        let ttl = if row_count(&rows.store) == 0 { MISSING_TTL } else { Duration::ZERO };
+        let is_refreshing = state.cache().lock().remote_fetches.is_running(&key);
         *age < max_age.min(if is_refreshing { ttl + SHARED_AGE_MAX } else { ttl })
     });
     is_known.then(|| usable.map(|(rows, _)| rows)).ok_or(WanError::Unknown)
 }
 
-/// Fetches the rows that the token for DNS may see, at most `max_age` old.
+/// The rows that the token for DNS may see, at most `max_age` old.
 pub(super) async fn fetch<H: Host>(
     host: &H,
     cache: &ClientCache,
     key: RemoteKey,
     max_age: Duration,
 ) -> Result<RemoteRows, WanError> {
-    let (token, is_server) = (cache.token(host), host.facts().config.server);
+    // Drops the rows of an earlier token.
+    cache.token(host);
     let last = cache.lock().remote(&key, host.now());
-    let (fetch, is_new) = (Fetch::Remote(key.clone()), last.is_none());
-    if is_new && missing::wait_for_turn(host, cache, &fetch).await == Admission::Refused {
+    let is_charged = last.is_none() && !cache.lock().remote_fetches.is_running(&key);
+    let charge = Fetch::Remote(key.clone());
+    if is_charged && missing::wait_for_turn(host, cache, &charge).await == Admission::Refused {
         return Err(Unserved::Busy.into());
     }
     let acl = host.speakers().config();
     let stale_max = if acl.enabled && acl.down == DownPolicy::Deny { max_age.min(acl.ttl) } else { max_age };
     let has_expired = cache.lock().token_expires_ms().is_some_and(|expiry| expiry <= host.unix_ms());
-    let stale =
-        last.filter(|(rows, age)| !is_server && !has_expired && *age <= stale_max && row_count(&rows.store) > 0);
-    let (_guard, sent) = (cache.begin(fetch.clone()), host.now());
-    let request = PartRequest { scope: key.1.clone(), token: token.clone(), max_age };
-    let fetched = async {
-        if is_server { rows::part(host, &key.0, request).await } else { relayed(host, &key.0, request).await }
+    let is_slow = last.as_ref().is_some_and(|(rows, _)| rows.duration > REFRESH_TIMEOUT);
+    let may_be_stale = !has_expired && (is_slow || !host.facts().config.server);
+    let stale = last.filter(|(rows, age)| may_be_stale && *age <= stale_max && row_count(&rows.store) > 0);
+    let timeout = match &stale {
+        // Leaves half of the link's time to others.
+        Some((rows, age)) if is_slow && *age < rows.duration * 2 => {
+            return Ok(RemoteRows { is_stale: true, ..rows.clone() });
+        }
+        Some((rows, age)) if is_slow && *age < rows.duration * 4 => Duration::ZERO,
+        Some(_) => REFRESH_TIMEOUT,
+        None => PART_TIMEOUT,
     };
-    let timeout = if stale.is_some() { REFRESH_TIMEOUT } else { PART_TIMEOUT };
-    let result = match unless(sleep(host, timeout), fetched).await.unwrap_or_else(|| Err(Unserved::Unreachable.into()))
-    {
-        Ok(Part { datacenter, rows }) => {
-            Ok(RemoteRows { datacenter: datacenter.into(), store: Arc::new(rows.into_inner()), is_stale: false })
+    let result = unless(sleep(host, timeout), shared_result(host, cache, &key, max_age)).await;
+    match result.unwrap_or_else(|| Err(Unserved::Unreachable.into())) {
+        Ok(rows) => {
+            if is_charged && row_count(&rows.store) > 0 {
+                cache.lock().fetches.refund(&charge);
+            }
+            Ok(rows)
         }
         Err(error @ (WanError::Unknown | WanError::Denied(_))) => Err(error),
-        Err(error) => return stale.map(|(rows, _)| RemoteRows { is_stale: true, ..rows }).ok_or(error),
-    };
-    let mut entries = cache.lock();
-    if is_new && result.as_ref().is_ok_and(|rows| row_count(&rows.store) > 0) {
-        entries.fetches.refund(&fetch);
+        Err(error) => stale.map(|(rows, _)| RemoteRows { is_stale: true, ..rows }).ok_or(error),
     }
-    if entries.is_for(&token) {
-        entries.admit_remote(key, result.as_ref().ok().cloned(), sent);
-    }
-    result
 }
 
-/// Has a server of this datacenter fetch a part. Another one may still reach a datacenter that the first does not.
+/// The result of the first fetch that is recent enough.
+async fn shared_result<H: Host>(
+    host: &H,
+    cache: &ClientCache,
+    key: &RemoteKey,
+    max_age: Duration,
+) -> Result<RemoteRows, WanError> {
+    let begun = host.now();
+    loop {
+        let (fetch, end) = cache.lock().remote_fetches.join(key, max_age, host.now()).ok_or(Unserved::Busy)?;
+        end.await;
+        if let Some(result) = fetch.result.get().filter(|_| begun.since(fetch.requested) <= max_age) {
+            return result.clone();
+        }
+    }
+}
+
+/// Carries out a fetch, however long its queries wait.
+pub(crate) async fn complete<H: Host>(host: &H, cache: &ClientCache, fetch: Arc<RemoteFetch>) {
+    let (token, (datacenter, scope)) = (cache.token(host), &fetch.key);
+    let request = PartRequest { scope: scope.clone(), token: token.clone(), max_age: fetch.max_age };
+    let part = match host.facts().config.server {
+        true => rows::part(host, datacenter, request).await,
+        false => relayed(host, datacenter, request).await,
+    };
+    let (duration, mut entries) = (host.now().since(fetch.requested), cache.lock());
+    let result = match part {
+        _ if !entries.is_for(&token) => Err(Unserved::Busy.into()),
+        Ok(Part { datacenter, rows }) => Ok(RemoteRows {
+            datacenter: datacenter.into(),
+            store: Arc::new(rows.into_inner()),
+            is_stale: false,
+            duration,
+        }),
+        Err(WanError::Unknown) if is_configured(host, datacenter) => Err(Unserved::Unreachable.into()),
+        Err(error) => Err(error),
+    };
+    if matches!(result, Ok(_) | Err(WanError::Unknown | WanError::Denied(_))) {
+        entries.admit_remote(fetch.key.clone(), result.clone().ok(), fetch.requested);
+    }
+    entries.remote_fetches.end(&fetch, result);
+}
+
+/// Has a server of this datacenter fetch a part. Another one may know or reach a datacenter that the first does not.
 async fn relayed<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Result<Part, WanError> {
-    let (body, mut result) = (rpc::encode(&(datacenter, request)), Err(Unserved::Unreachable.into()));
-    let servers = federated_servers(host);
-    if servers.is_empty() && !crate::forward::servers(host).is_empty() {
-        return Err(WanError::Unknown);
-    }
+    let (body, servers) = (rpc::encode(&(datacenter, request)), federated_servers(host));
+    let mut error =
+        if servers.is_empty() && may_be_federated(host) { Unserved::Unreachable.into() } else { WanError::Unknown };
     for server in servers {
-        if let Ok(Some(response)) = host.request(server, RELAY_PART, body.clone(), PART_TIMEOUT).await {
-            result = rows::decode(&response);
-        }
-        if matches!(result, Ok(_) | Err(WanError::Unknown | WanError::Denied(_))) {
-            break;
+        let response = host.request(server, RELAY_PART, body.clone(), RELAY_TIMEOUT).await.ok().flatten();
+        match response.map_or_else(|| Err(Unserved::Unreachable.into()), |response| rows::decode(&response)) {
+            result @ (Ok(_) | Err(WanError::Denied(_))) => return result,
+            Err(WanError::Unknown) => {}
+            Err(other) => error = other,
         }
     }
-    result
+    Err(error)
 }

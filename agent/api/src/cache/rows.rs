@@ -107,7 +107,9 @@ pub async fn aliased<H: Host>(host: &H, (node, service): (&str, &str), token: Se
     }
     // Other aliases say nothing of their own, and may follow this one.
     let of_it = |of: &str| of.is_empty() || folded(of) == folded(service);
-    let followed = part.checks_of(node).filter(|check| of_it(&check.service_id) && check.kind != alias::KIND);
+    let followed = part
+        .checks_of(node)
+        .filter(|check| of_it(&check.service_id) && check.kind != alias::KIND && !check.is_reachability());
     let (status, output) = alias::follow(followed.map(|check| &**check));
     Outcome::Followed { status, output }
 }

@@ -4,6 +4,7 @@ use super::rows;
 use crate::acl::May;
 use crate::authorize;
 use crate::call::{Blocking, Consistency, Encoding, Read, Subject};
+use crate::forward::consul::await_token;
 use crate::forward::recent_view;
 use crate::host::{ClusterMember, Host, large_size};
 use crate::hub::{Found, Unheard};
@@ -88,7 +89,10 @@ pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest, form
 
 pub(crate) async fn identify<H: Host>(host: &H, secret: &str) -> Result<(Told, Duration), Unserved> {
     let (view, age) = recent_view(host, Duration::ZERO).await?;
-    Ok((host.speakers().look_up(view.store.acl(), secret, host.unix_ms()), age))
+    let look_up = |view: &View| host.speakers().look_up(view.store.acl(), secret, host.unix_ms());
+    let found = look_up(&view);
+    let is_new = found.is_err() && view.store.defers_to_consul() && Box::pin(await_token(host, secret)).await;
+    Ok((if is_new { look_up(&host.view()) } else { found }, age))
 }
 
 pub(crate) fn registration<H: ClusterMember>(host: &H, node: Option<&str>) -> Result<Registration, Unserved> {

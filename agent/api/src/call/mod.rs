@@ -101,6 +101,13 @@ impl Call {
         }
     }
 
+    /// A text in its JSON body, unless that is empty or malformed.
+    pub(crate) fn body_field(&self, name: &str) -> Option<String> {
+        lictor_base::json::check_size(&self.body).ok()?;
+        let value: serde_json::Value = serde_json::Deserializer::from_slice(&self.body).into_iter().next()?.ok()?;
+        lictor_base::json::Object::of(&value).ok()?.string(name).ok().filter(|text| !text.is_empty())
+    }
+
     /// Estimated memory in bytes of the path, parameters and headers.
     #[doc(hidden)]
     pub fn head_size(&self) -> usize {
@@ -256,6 +263,8 @@ pub enum Form {
     Absent,
     /// Whether an intention allows a connection, or else `default` (`connect/intentions/check`).
     Decision { default: bool },
+    /// The instances that a sidecar with these tags lacks.
+    Buckets(String),
 }
 
 /// How rows are encoded. Equal queries with equal encodings have equal bytes at the same index.
@@ -449,6 +458,12 @@ pub enum Composite {
     Authorization { source: String, destination: String },
     /// It needs the WAN pool, or other datacenters.
     Wan(WanTopic),
+    /// New settings of the CA that take time, at the leader.
+    Ca { settings: Box<lictor_config::signing::CaSettings>, forced: bool },
+    /// The votes of monitors, at the leader.
+    Votes,
+    /// Reads or changes the bridge to Consul, at the leader.
+    Bridge,
 }
 
 /// A response about several datacenters.
@@ -485,6 +500,7 @@ pub enum Plan {
     /// All are authorized first. They are done in order, until one fails.
     Acts(Vec<Act>),
     Composite(Box<Composite>),
+    Readiness,
 }
 
 impl Plan {

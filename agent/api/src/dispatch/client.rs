@@ -6,11 +6,12 @@ use crate::host::{Attempt, Host};
 use crate::http::acl::stranger;
 use crate::http::meta::{CUT_OFF_AGE, LAST_CONTACT, ResponseMeta};
 use crate::http::route::Permission;
+use crate::http::wan::is_unreached;
 use crate::rpc::Failed;
 use crate::{authorize, wan};
 use lictor_config::DownPolicy;
 use lictor_core::unserved::Unserved;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 const UNCONFIRMED: &str = "Permission denied: no leader has confirmed the token within acl.token_ttl, and \
                            acl.down_policy is deny; try again when the cluster has a leader";
@@ -46,12 +47,17 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
 /// Forwards a request to one server after the other. The refusal of one that is cut off counts only if no other has a
 /// newer state.
 async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
-    let refusal = &Mutex::new(None);
+    let (refusal, unreached) = (&Mutex::new(None), &OnceLock::new());
     let ask = |server| async move {
         let reply = match pass_to(host, request, server).await? {
             Attempt::Done(reply) => reply,
             unserved => return Ok(unserved),
         };
+        // Another server may reach that datacenter.
+        if is_unreached(&reply) {
+            let _ = unreached.set(reply);
+            return Err(Failed::NotSent);
+        }
         let meta = ResponseMeta::of(&reply);
         let mut refusal = refusal.lock().unwrap_or_else(PoisonError::into_inner);
         // An older state may still have a token or rule that was deleted.
@@ -73,6 +79,9 @@ async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt
     // A server without a leader also hands a stale blocking query back, after it has accepted the token.
     let needs_leader = !is_stale || Wait::of(host, request).is_some();
     let refusal = refusal.lock().unwrap_or_else(PoisonError::into_inner).take();
+    if let (Ok(Attempt::Unserved(_)) | Err(_), Some(reply)) = (&asked, unreached.get()) {
+        return Attempt::Done(reply.clone());
+    }
     match (asked, refusal) {
         // Another server may know the token, and only wait for an election.
         (Ok(Attempt::Unserved(Unserved::NoLeader)), _) if needs_leader => Attempt::Unserved(Unserved::NoLeader),

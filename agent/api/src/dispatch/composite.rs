@@ -39,6 +39,11 @@ pub(super) async fn respond<H: Host>(
 ) -> Attempt<Reply> {
     Attempt::Done(match composite {
         Composite::Wan(topic) => return topics::respond(host, request, caller, topic).await,
+        Composite::Ca { settings, forced } => {
+            return Box::pin(super::ca::configure(host, request, &settings, forced)).await;
+        }
+        Composite::Bridge => return Box::pin(super::bridge::control(host, request)).await,
+        Composite::Votes => super::monitors::list(host, request.call, caller),
         Composite::Proxy { read, required } => proxy(host, request, *read, required).await,
         Composite::Authorization { source, destination } => {
             authorization(host, request, &source, &destination).await.unwrap_or_else(|failure| failure)

@@ -1,12 +1,17 @@
 //! Handles a call: finds its route, carries out the plan here, or forwards it to where that can be done.
 
 mod blocking;
+mod bridge;
+pub(crate) mod ca;
 pub(crate) mod cached;
 mod client;
 mod composite;
+mod consul;
 pub(crate) mod keys;
 pub mod leaves;
+pub(crate) mod monitors;
 mod read;
+mod readiness;
 mod topics;
 mod translate;
 pub mod troubles;
@@ -160,7 +165,15 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
         // Boxed, so that it does not make the queries that wait at a server larger.
         return Box::pin(cached::attempt(host, request)).await;
     }
-    let (caller, view) = match authorize::route(host, host.view(), request).await {
+    let mut view = host.view();
+    if view.store.defers_to_consul() && consul::has_home_of(request.route) {
+        drop(view);
+        if let Some(attempt) = Box::pin(consul::forward(host, request)).await {
+            return attempt;
+        }
+        view = host.view();
+    }
+    let (caller, view) = match authorize::route(host, view, request).await {
         Ok(admitted) => admitted,
         Err(ended) => return ended,
     };
@@ -193,6 +206,7 @@ async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Rep
             Box::pin(composite::respond(host, request, &caller, *plan)).await
         }
         Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, request.call, &view)).await),
+        Plan::Readiness => Attempt::Done(readiness::reply(host)),
         Plan::Leaf(read) => Attempt::Done(host.leaf(&read).await),
         Plan::Certify(request) => host.certify(&request, &view),
         Plan::Verify(verification) => Box::pin(verify::verify(host, request, *verification)).await,

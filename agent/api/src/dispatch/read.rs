@@ -8,6 +8,7 @@ use crate::forward::{CALL_TIMEOUT, RequestContext, trusted};
 use crate::host::{Attempt, Host};
 use crate::http::answer::{self, Freshness};
 use crate::http::staleness::AgeLimits;
+use crate::http::wan::with_missing;
 use crate::hub::Found;
 use crate::wan::{self, rows};
 use lictor_catalog::{Index, Query};
@@ -101,12 +102,16 @@ async fn respond<H: Host>(
     freshness.known_leader |= read.blocking.is_none() && read.consistency != Consistency::Stale;
     let filtered = found.filtered && caller.hears_of_filters();
     let failover = match &read.subject {
-        Subject::Catalog(Query::Execute(_)) if wan::federated(host).is_some() => {
+        Subject::Catalog(Query::Execute(_)) if wan::federated(host).is_some() || wan::is_unjoined(host) => {
             Box::pin(rows::failover_response(host, &found.view, read, &request.secret)).await
         }
         _ => None,
     };
-    let reply = answer::read_reply(read, found.index, failover.as_ref().unwrap_or(&found.encoded), freshness, filtered);
+    let reply = |encoded| answer::read_reply(read, found.index, encoded, freshness, filtered);
+    let reply = match &failover {
+        Some((encoded, missing)) => with_missing(reply(encoded), missing.iter().map(String::as_str)),
+        None => reply(&found.encoded),
+    };
     let asks = request.call.params.has("cached");
     // What was cached is dropped when the state changes.
     let age = is_shared.then_some(Duration::ZERO);

@@ -12,6 +12,7 @@ use lictor_catalog::{Command, MeshCommand, Outcome};
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::unserved::Unserved;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a write is held at a leader whose disk has failed: enough for a handover, or for the disk's next retry.
@@ -80,10 +81,14 @@ pub(super) async fn write<H: Host>(
         intention.id = host.secret().to_string();
     }
     let pretty = http::pretty(host.facts(), request.call);
+    let entry =
+        if let Command::Mesh(MeshCommand::Put { entry, .. }) = &command { Some(Arc::clone(entry)) } else { None };
     let seen = host.leadership();
     // Boxed, so that it does not make every waiting query larger.
     let answer = match Box::pin(execute(host, command, caller, grant, request.deadline)).await {
-        Ok(outcome) => return Attempt::Done(answered(host, &outcome, how, pretty)),
+        Ok(outcome) => {
+            return Attempt::Done(http::mesh::support::warn(entry.as_deref(), answered(host, &outcome, how, pretty)));
+        }
         Err(answer) => answer,
     };
     match answer {

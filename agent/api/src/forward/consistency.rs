@@ -31,6 +31,7 @@ pub fn place(plan: &Plan, view: &View) -> Placement {
     match plan {
         Plan::Answer(_)
         | Plan::Act(_)
+        | Plan::Readiness
         | Plan::Survey(_)
         | Plan::Stream(_)
         | Plan::Leaf(_)

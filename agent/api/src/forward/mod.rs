@@ -7,6 +7,8 @@
 //! that the outcome is unknown. Reads may always be retried.
 
 mod consistency;
+#[doc(hidden)]
+pub mod consul;
 mod handover;
 mod request;
 mod retry;

@@ -4,7 +4,8 @@ mod attempt;
 mod timing;
 
 pub use attempt::{Attempt, Operation};
-pub(crate) use timing::{sleep, unless};
+#[doc(hidden)]
+pub use timing::{sleep, unless};
 
 use crate::acl::{Issuers, Speakers};
 use crate::ca::intermediate;
@@ -118,7 +119,7 @@ pub trait Host: Sync {
     ) -> impl Future<Output = Result<Submitted, Failed>> + Send;
 
     /// Sends an encoded request that is safe to repeat. `None` if the server, or this host, lacks the path: the caller
-    /// then falls back to an older request.
+    /// then falls back to an older request. For another datacenter, the timeout ends when the response begins.
     fn request(
         &self,
         _server: SocketAddr,

@@ -7,10 +7,12 @@
 use super::openapi::body as b;
 use super::{Context, body, options, undecodable, wire};
 use crate::ca::authority::Certificate;
+use crate::ca::provider::uses_vault;
 use crate::ca::{pem, rotation};
 use crate::call::{Call, Certify, Composite, Encoding, Form, LeafRead, Method, Params, Plan, Reply, WriteAnswer};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use lictor_base::boolean::parse_bool;
 use lictor_base::json::Object;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::command::MESH_LEVEL;
@@ -18,6 +20,7 @@ use lictor_catalog::mesh::Intention;
 use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
 use lictor_config::Options;
 use lictor_config::signing::{self as settings, BadSigning, CaSettings};
+use lictor_config::vault::VaultSettings;
 use percent_encoding::percent_decode_str;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -47,8 +50,8 @@ fn roots_as(context: &Context<'_>, call: &Call, plain: Form) -> Result<Plan, Rep
     let form = match call.params.get("pem") {
         None => plain,
         Some("") => Form::Pem,
-        Some(text) if options::go_bool(text) == Some(true) => Form::Pem,
-        Some(text) if options::go_bool(text) == Some(false) => plain,
+        Some(text) if parse_bool(text) == Some(true) => Form::Pem,
+        Some(text) if parse_bool(text) == Some(false) => plain,
         Some(_) => return Err(Reply::text(400, "The 'pem' query parameter must be a boolean value")),
     };
     options::read_as(context, call, Query::Mesh(MeshQuery::Roots), Encoding { form, ..Encoding::default() })
@@ -74,10 +77,18 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
         .map_err(|error| Reply::text(500, format!("could not initialize provider: {error}")))?;
     let none = serde_json::Map::new().into();
     let config = Object::of(object.get("Config").unwrap_or(&none)).map_err(undecodable)?;
-    let settings = CaSettings::read(&config).map_err(refused)?;
+    let settings = CaSettings::of(&provider, &config).map_err(refused)?;
     let store = &context.view.store;
+    // Such a file could hold a management token.
+    if settings.vault.as_ref().is_some_and(VaultSettings::sends_files) {
+        context.require(Access::Write, Resource::Acl, "")?;
+    }
+    let is_rsa = matches!(settings.key_kind, Some(("rsa", _))) && store.feature_level() >= MESH_LEVEL;
     let command = match store.authority() {
         _ if !context.view.leading => return Ok(Plan::Leader),
+        _ if is_rsa || settings.vault.is_some() || uses_vault(store) => {
+            return Ok(Plan::Composite(Box::new(Composite::Ca { settings: Box::new(settings), forced })));
+        }
         Some(active) if store.feature_level() >= MESH_LEVEL => {
             let invalid = |error: rotation::RootError| Reply::text(500, error.to_string());
             let update = rotation::update(active, &settings, forced, context.unix_ms).map_err(invalid)?;

@@ -1,5 +1,6 @@
 //! `/v1/health/...`: checks, and instances with their checks.
 
+use super::wire::buckets;
 use super::{Context, named, options};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Plan, Reply};
@@ -28,6 +29,14 @@ pub fn service(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, R
     }
     let (tags, meta, passing) = (options::tags(call), options::node_meta(call), options::passing(call)?);
     let query = Query::HealthService { name, native: false, tags, meta, passing };
+    if let Some(tags) = call.params.get(buckets::PARAMETER) {
+        return options::read_as(
+            context,
+            call,
+            query,
+            Encoding { form: Form::Buckets(tags.to_owned()), ..Encoding::default() },
+        );
+    }
     options::read_list(context, call, options::merged(call, query), shape::HEALTH)
 }
 
@@ -49,6 +58,12 @@ pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
 /// What is wrong, one entry for each cause. An addition to Consul's API.
 pub fn troubles(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::read(context, call, Query::Troubles)
+}
+
+/// The votes of monitors, which only the leader has. An addition to Consul's API.
+pub(super) fn votes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    Ok(if context.view.leading { Plan::Composite(Box::new(crate::call::Composite::Votes)) } else { Plan::Leader })
 }
 
 /// All checks in a state.

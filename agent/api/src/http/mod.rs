@@ -8,10 +8,13 @@ pub mod acl;
 pub mod agent;
 pub mod answer;
 pub mod autopilot;
+#[doc(hidden)]
+pub mod bridge;
 pub mod catalog;
 pub mod changes;
 pub mod connect;
 pub mod coordinate;
+mod definition;
 pub mod event;
 mod expansion;
 mod handler;

@@ -6,6 +6,7 @@ use crate::acl::May;
 use crate::call::filter::Filter;
 use crate::call::filter::shape::Fields;
 use crate::call::{Blocking, Call, Consistency, Encoding, Form, Plan, Read, Reply, Subject};
+use lictor_base::boolean::parse_bool;
 use lictor_base::json::Object;
 use lictor_base::time::parse_duration;
 use lictor_catalog::{Index, MeshQuery, Query, query};
@@ -198,23 +199,14 @@ pub fn passing(call: &Call) -> Result<bool, Reply> {
     match call.params.get("passing") {
         None => Ok(false),
         Some("") => Ok(true),
-        Some(text) => go_bool(text).ok_or_else(|| Reply::text(400, "Invalid value for ?passing")),
+        Some(text) => parse_bool(text).ok_or_else(|| Reply::text(400, "Invalid value for ?passing")),
     }
 }
 
 /// `?enable=`, which is required.
 pub fn enable(call: &Call) -> Result<bool, Reply> {
     let text = call.params.get("enable").ok_or_else(|| Reply::text(400, "Missing value for enable"))?;
-    go_bool(text).ok_or_else(|| Reply::text(400, format!("Invalid value for enable: {text:?}")))
-}
-
-/// The values that Go's `strconv.ParseBool` accepts.
-pub(super) fn go_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
+    parse_bool(text).ok_or_else(|| Reply::text(400, format!("Invalid value for enable: {text:?}")))
 }
 
 /// Digits only: Rust's parser also takes a leading `+`, Go's does not.

@@ -3,6 +3,7 @@
 use super::openapi::body::QueryDefinition;
 use super::{Context, body, kv, options, session, undecodable};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
+use lictor_base::boolean::parse_bool;
 use lictor_base::json::{BadField, Object};
 use lictor_base::time::parse_duration;
 use lictor_catalog::model::{Failover, FailoverTarget, ServiceQuery, Template, Ttl};
@@ -85,7 +86,7 @@ pub fn execute(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, R
 
 fn connect(text: &str) -> Result<bool, Reply> {
     let bad = || format!("Error parsing 'connect' value: strconv.ParseBool: parsing {text:?}: invalid syntax");
-    options::go_bool(text).ok_or_else(|| Reply::text(400, bad()))
+    parse_bool(text).ok_or_else(|| Reply::text(400, bad()))
 }
 
 /// Zero or less means no limit.

@@ -68,6 +68,7 @@ pub fn text(refusal: &Refusal) -> String {
         }
         Refusal::Acl(refusal) => of_acl(refusal),
         Refusal::Denied { why, rule: _ } | Refusal::Mesh(why) => why.clone(),
+        Refusal::Bridged => "only Consul may write this until `lictor migrate bridge finish`".to_owned(),
         Refusal::Secondary => "only the primary datacenter may write this; try again".to_owned(),
         Refusal::Unknown(TxnThing::Service(_, id)) => format!("Unknown service ID '{id}'"),
         Refusal::Unknown(TxnThing::Check(_, id)) => format!("Unknown check ID '{id}'"),

@@ -12,7 +12,6 @@ use lictor_catalog::{Command, Deregister, Register, Store};
 use lictor_local::extension::{self, InvalidPorts};
 use lictor_local::tagged_addresses;
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use uuid::Uuid;
 
@@ -43,12 +42,16 @@ pub enum Bad {
     UnknownService { service: String, check: String },
     #[error("Must provide a name or CheckID for each check")]
     NoCheckName,
+    #[error("Invalid check: {0}")]
+    Protocol(#[from] lictor_local::checks::protocol::InvalidProtocol),
+    #[error("Invalid check: the Type {0:?} is reserved")]
+    Reserved(String),
 }
 
 impl From<Bad> for Reply {
     fn from(bad: Bad) -> Self {
         let status = match &bad {
-            Bad::Field(_) | Bad::Kind(_) | Bad::Status => 400,
+            Bad::Field(_) | Bad::Kind(_) | Bad::Status | Bad::Protocol(_) | Bad::Reserved(_) => 400,
             Bad::NoNode
             | Bad::NoAddress
             | Bad::NodeId(_)
@@ -229,8 +232,8 @@ pub fn read_check(object: &Object<'_>) -> Result<Check, Bad> {
         "" => Status::Critical,
         word => Status::parse(word).ok_or(Bad::Status)?,
     };
-    let definition = object.object("Definition")?.map(|definition| read_definition(&definition)).transpose()?;
-    let derived = definition.as_ref().map_or("", kind_of);
+    let definition = object.object("Definition")?.map(|definition| super::definition::read(&definition)).transpose()?;
+    let derived = definition.as_ref().map_or("", super::definition::kind_of);
     Ok(Check {
         node: object.string("Node")?.into(),
         id: object.string("CheckID")?.into(),
@@ -250,48 +253,12 @@ pub fn read_check(object: &Object<'_>) -> Result<Check, Bad> {
     })
 }
 
-fn read_definition(object: &Object<'_>) -> Result<CheckDefinition, Bad> {
-    let mut header = BTreeMap::new();
-    if let Some(headers) = object.object("Header")? {
-        for (name, _) in headers.iter() {
-            header.insert(name.to_owned(), headers.strings(name)?);
-        }
-    }
-    Ok(CheckDefinition {
-        http: object.string("HTTP")?,
-        header,
-        method: object.string("Method")?,
-        body: object.string("Body")?,
-        tls_server_name: object.string("TLSServerName")?,
-        tls_skip_verify: object.boolean("TLSSkipVerify")?,
-        tcp: object.string("TCP")?,
-        tcp_use_tls: object.boolean("TCPUseTLS")?,
-        udp: object.string("UDP")?,
-        grpc: object.string("GRPC")?,
-        grpc_use_tls: object.boolean("GRPCUseTLS")?,
-        os_service: object.string("OSService")?,
-        interval: object.duration("Interval")?.unwrap_or_default(),
-        timeout: object.duration("Timeout")?.unwrap_or_default(),
-        deregister_after: object.duration("DeregisterCriticalServiceAfter")?.unwrap_or_default(),
-    })
-}
-
-/// The type of check that a definition describes; empty if it describes none.
-fn kind_of(definition: &CheckDefinition) -> &'static str {
-    [
-        (&definition.http, "http"),
-        (&definition.tcp, "tcp"),
-        (&definition.udp, "udp"),
-        (&definition.grpc, "grpc"),
-        (&definition.os_service, "os_service"),
-    ]
-    .into_iter()
-    .find(|(target, _)| !target.is_empty())
-    .map_or("", |(_, kind)| kind)
-}
-
 /// Validates and completes a check of this node, or of a service on it.
 pub(super) fn complete_check(check: Check, node: &NodeName) -> Result<Check, Bad> {
+    if check.is_marker() {
+        return Err(Bad::Reserved(check.kind));
+    }
+    check.definition.as_deref().map(lictor_local::checks::monitored::kind).transpose()?;
     if check.node.is_empty() || check.node.eq_ignore_ascii_case(node) {
         let id = if check.id.is_empty() { CheckId::from(check.name.as_str()) } else { check.id };
         if id.is_empty() {

@@ -1,11 +1,11 @@
 //! The table of all routes. Dispatch, 404, 405, OPTIONS, `/v1/openapi.json` and what a client must be allowed come from it.
 
+mod entries;
 mod find;
 mod responses;
 
 pub use find::{Found, body, find, plan};
 
-use super::Handler;
 use super::agent::health::Fare;
 use super::agent::identity::{Identity, Version};
 use super::mesh::intentions;
@@ -15,7 +15,7 @@ use super::openapi::document;
 use super::openapi::mesh::{self as m, Document};
 use super::openapi::param as p;
 use super::openapi::{ARCHIVE, BYTES, EVENTS, PEM, TEXT, json, list, one, shape, words};
-use super::route::{Body, Entry, Permission, Route, ServedBy};
+use super::route::{Body, Permission, Route, ServedBy};
 use super::wire::{
     AgentService, Allowed, CatalogService, HealthEntry, Leaf, Listed, Metrics, NodeList, NodeMap, Overview, Told,
     Topology, WireBinding, WireChange, WireCheck, WireConfiguration, WireDump, WireEvent, WireExecuted, WireExpanded,
@@ -24,10 +24,11 @@ use super::wire::{
     WireTrouble, WireTxn,
 };
 use super::{
-    acl, agent, autopilot, catalog, changes, connect, coordinate, event, health, keyring, kv, lock, mesh, operator,
-    prepared, servers, session, snapshot, status, txn, ui, usage, wan, watch,
+    acl, agent, autopilot, bridge, catalog, changes, connect, coordinate, event, health, keyring, kv, lock, mesh,
+    operator, prepared, servers, session, snapshot, status, txn, ui, usage, wan, watch,
 };
-use crate::call::Method;
+use crate::call::{Method, Plan};
+use entries::{change, change_key, delete, get, put};
 use lictor_catalog::acl::Resource;
 use lictor_core::order::{Prospect, Reloaded};
 use responses::{
@@ -36,30 +37,6 @@ use responses::{
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
-
-const fn get(pattern: &'static str, permission: Permission, served_by: ServedBy, handler: Handler) -> Entry {
-    Entry { method: Method::Get, pattern, permission, body: Body::None, served_by, handler }
-}
-
-/// A PUT that the agent answers itself.
-const fn put(pattern: &'static str, permission: Permission, body: Body, handler: Handler) -> Entry {
-    Entry { method: Method::Put, pattern, permission, body, served_by: Agent, handler }
-}
-
-/// A DELETE that the agent answers itself.
-const fn delete(pattern: &'static str, permission: Permission, handler: Handler) -> Entry {
-    Entry { method: Method::Delete, pattern, permission, body: Body::None, served_by: Agent, handler }
-}
-
-const fn change(method: Method, pattern: &'static str, permission: Permission, body: Body, handler: Handler) -> Entry {
-    Entry { method, pattern, permission, body, served_by: Catalog, handler }
-}
-
-/// A change of the keys of gossip, which any agent can have all members make.
-const fn change_key(method: Method) -> Entry {
-    let (pattern, permission) = ("/v1/operator/keyring", Write(R::Keyring));
-    Entry { method, pattern, permission, body: Body::Json, served_by: Agent, handler: keyring::change }
-}
 
 use Permission::{Filtered, Open, Own, Read, ReadTersely, Write};
 use Resource as R;
@@ -107,6 +84,11 @@ pub static ROUTES: &[Route] = &[
         "What is wrong, one entry for each cause, the worst first; an addition to Consul's API",
         &[p::READ],
         list::<WireTrouble>(),
+    ),
+    get("/v1/health/votes", Filtered, Catalog, health::votes).says(
+        "The checks that monitors run, with their votes; an addition to Consul's API",
+        &[p::HERE, p::TARGETS],
+        list::<super::wire::votes::WirePoll>(),
     ),
     get("/v1/changes", Filtered, Catalog, changes::list).says(
         "Recent changes, the newest first; an addition to Consul's API",
@@ -503,6 +485,9 @@ pub static ROUTES: &[Route] = &[
         &[],
         one::<Identity<'_>>(),
     ),
+    get("/v1/agent/ready", Open, Agent, |_, _, _| Ok(Plan::Readiness))
+        .says("Whether this agent has caught up since its start and, if it is a server, votes", &[], &[TEXT])
+        .or(&[words(503, "It is not ready; the text says why.")]),
     get("/v1/agent/version", Open, Agent, agent::identity::version).says(
         "The release of this agent",
         &[],
@@ -656,6 +641,24 @@ pub static ROUTES: &[Route] = &[
         .or(&[SENSELESS]),
     change(Method::Delete, "/v1/operator/replication", Write(R::Acl), Body::None, wan::stop_replication)
         .says("Stops replication, and keeps the copied rows; an addition to Consul's API", &[p::HERE], &[])
+        .or(&[SENSELESS]),
+    get("/v1/operator/bridge", Read(R::Operator), Catalog, bridge::at_leader).says(
+        "The state of a move from Consul; an addition to Consul's API",
+        &[p::HERE],
+        one::<bridge::Status>(),
+    ),
+    change(Method::Put, "/v1/operator/bridge", Write(R::Acl), Body::Json, bridge::at_leader)
+        .says("Starts the bridge to Consul, or replaces its connection", &[p::HERE], &[])
+        .reads(json::<bridge::Connection>())
+        .or(&[SENSELESS]),
+    change(Method::Delete, "/v1/operator/bridge", Write(R::Acl), Body::None, bridge::at_leader)
+        .says("Stops the bridge, which then removes its mirrors", &[p::HERE], &[])
+        .or(&[SENSELESS]),
+    change(Method::Put, "/v1/operator/bridge/confirm", Write(R::Acl), Body::None, bridge::at_leader)
+        .says("Lets the bridge remove most mirrors once", &[p::HERE], &[])
+        .or(&[SENSELESS]),
+    change(Method::Put, "/v1/operator/bridge/finish", Write(R::Acl), Body::None, bridge::at_leader)
+        .says("Begins to import the data that has its home in Consul", &[p::HERE], &[])
         .or(&[SENSELESS]),
     change(Method::Post, "/v1/acl/login", Open, Body::Json, acl::login::login)
         .says("Creates a token for a client that an auth method knows", &[], one::<WireToken<'_>>())

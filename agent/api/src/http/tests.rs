@@ -202,6 +202,7 @@ impl World {
             }
             Plan::Act(act) => Reply::text(200, format!("{act:?}")),
             Plan::Acts(acts) => Reply::text(200, format!("{acts:?}")),
+            Plan::Readiness => Reply::text(200, "readiness"),
             Plan::Composite(composite) => Reply::text(200, format!("{composite:?}")),
             Plan::Survey(Survey::Servers(report)) => {
                 let now = Instant(5_000_000_000);
@@ -785,7 +786,7 @@ proptest! {
             Plan::Answer(_)
             | Plan::Act(_)
             | Plan::Acts(_)
-            | Plan::Composite(_)
+            | Plan::Composite(_) | Plan::Readiness
             | Plan::Survey(_)
             | Plan::Stream(_)
             | Plan::Leaf(_)

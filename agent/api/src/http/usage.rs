@@ -2,6 +2,7 @@
 
 use super::{Context, answer, options, wan, wire};
 use crate::call::{Call, Consistency, Plan, Reply, WanTopic};
+use lictor_base::boolean::parse_bool;
 use lictor_catalog::Store;
 use lictor_catalog::model::ServiceKind;
 use lictor_config::facts::Facts;
@@ -85,7 +86,7 @@ impl From<&Store> for Usage {
 
 pub fn usage(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let is_global = call.params.get("global").is_some_and(|value| options::go_bool(value) != Some(false));
+    let is_global = call.params.get("global").is_some_and(|value| parse_bool(value) != Some(false));
     if is_global && wan::is_federated(context) {
         return Ok(wan::topic(WanTopic::Usage));
     }

@@ -12,10 +12,12 @@ use lictor_core::view::WanView;
 use lictor_core::wan;
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
 
-/// On a response about all datacenters: those that are left out because they did not respond, separated by commas.
+/// The datacenters that a response lacks because they did not respond, separated by commas.
 pub const MISSING: &str = "x-lictor-missing-datacenters";
 /// A secondary hears from its primary more often than this.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(3);
@@ -27,6 +29,23 @@ pub struct WanStatus {
     /// The nearest first, each with the reason if it is unreachable.
     pub datacenters: Vec<(String, Option<String>)>,
     pub replication: ReplicationStatus,
+    /// Only the leader of a primary has them.
+    pub(crate) secondaries: Vec<SecondaryStatus>,
+    /// Whether `primary_datacenter` is set.
+    pub(crate) names_primary: bool,
+    /// The datacenters in which several servers say that they lead.
+    pub(crate) ambiguous: Vec<String>,
+}
+
+/// How far a secondary has copied this datacenter.
+#[derive(Clone, Debug, Default, JsonSchema, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct SecondaryStatus {
+    pub(crate) datacenter: String,
+    /// As it was last reported; 0 if that is unknown.
+    pub(crate) replicated_index: u64,
+    /// Why it may lack changes; empty if it is up to date.
+    pub(crate) problem: String,
 }
 
 impl WanStatus {
@@ -46,6 +65,10 @@ pub struct ReplicationStatus {
     pub(crate) error: Option<(u64, String)>,
     /// This datacenter's own rows that keep replication from starting.
     pub(crate) conflicts: Vec<String>,
+    /// The accessors of the tokens that came with an earlier state of the primary, and until when each is reported.
+    pub(crate) returned: BTreeMap<Uuid, Instant>,
+    /// Why Vault has not signed the intermediate CA.
+    pub(crate) vault: Option<lictor_catalog::model::Condition>,
 }
 
 impl ReplicationStatus {
@@ -62,7 +85,12 @@ pub(crate) fn primary<'a>(config: &'a Resolved, store: &'a Store) -> &'a str {
     store.replication().map_or(&config.primary_datacenter, |replication| &replication.source)
 }
 
-pub(super) fn with_missing<'a>(reply: Reply, datacenters: impl Iterator<Item = &'a str>) -> Reply {
+/// Whether the request has had no effect, because its server does not reach another datacenter.
+pub(crate) fn is_unreached(reply: &Reply) -> bool {
+    reply.status == 500 && reply.header(MISSING).is_some()
+}
+
+pub(crate) fn with_missing<'a>(reply: Reply, datacenters: impl Iterator<Item = &'a str>) -> Reply {
     let names = datacenters.collect::<Vec<_>>().join(",");
     if names.is_empty() { reply } else { reply.with(MISSING, names) }
 }
@@ -93,11 +121,18 @@ pub(crate) fn datacenters(context: &Context<'_>, call: &Call, status: &WanStatus
 pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let config = &context.facts.config;
-    Ok(match primary(config, &context.view.store) == config.datacenter {
-        true => Plan::Answer(replication_status(context, call, &WanStatus::default())),
-        false if context.view.leading => topic(WanTopic::Replication),
-        false => Plan::Leader,
+    let is_secondary = primary(config, &context.view.store) != config.datacenter;
+    let needs_leader = is_secondary || (is_federated(context) && is_own_route(call) && context.view.leader.is_some());
+    Ok(match needs_leader {
+        false => Plan::Answer(replication_status(context, call, &WanStatus::default())),
+        true if context.view.leading => topic(WanTopic::Replication),
+        true => Plan::Leader,
     })
+}
+
+/// Whether it is not Consul's `/v1/acl/replication`, which needs no token.
+fn is_own_route(call: &Call) -> bool {
+    call.path.starts_with("/v1/operator/")
 }
 
 /// Starts replication although it deletes this datacenter's own shared rows.
@@ -146,16 +181,25 @@ pub(super) struct Replication<'a> {
     /// This datacenter's own rows that replication would delete or change; an addition to Consul's API.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     conflicts: &'a [String],
+    /// The number of tokens that have come back with an earlier state of the primary; an addition to Consul's API.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    returned_tokens: Option<usize>,
+    /// The setting `primary_datacenter`, if it is set; not in `/v1/acl/replication`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    configured_primary: Option<&'a str>,
+    /// At a primary; not in `/v1/acl/replication`.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    secondaries: &'a [SecondaryStatus],
 }
 
 pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
-    let ReplicationStatus { confirmed, success_unix_ms, error, conflicts } = &status.replication;
+    let ReplicationStatus { confirmed, success_unix_ms, error, conflicts, returned, .. } = &status.replication;
     let copy = context.view.store.replication();
     let index = copy.and_then(|copy| copy.version).map_or(0, |version| version.index.0);
     let time = |unix_ms: Option<u64>| unix_ms.map_or_else(|| acl::NEVER.to_owned(), wire::rfc3339);
     let enabled = confirmed.is_some();
-    // `/v1/acl/replication` needs no token, and these name policies and tokens.
-    let is_own_route = call.path.starts_with("/v1/operator/");
+    let is_own_route = is_own_route(call);
+    // Conflicts name policies and tokens.
     let may_read = is_own_route && context.speaker.may.allows(Access::Read, Resource::Acl, "");
     let shown = Replication {
         enabled,
@@ -173,6 +217,9 @@ pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &Wa
             .lag(context.now)
             .map(|lag| lag.as_secs())
             .filter(|lag| is_own_route || *lag > 0),
+        returned_tokens: Some(returned.len()).filter(|count| *count > 0),
+        configured_primary: (is_own_route && status.names_primary).then_some(&context.facts.config.primary_datacenter),
+        secondaries: if is_own_route { &status.secondaries } else { &[] },
         conflicts: if may_read { conflicts } else { &[] },
     };
     wire::reply(context, call, &shown)

@@ -150,11 +150,12 @@ impl Caller {
         let is_own = |node: &str| self.hello().is_some_and(|hello| folded(&hello.name) == folded(node));
         match scope {
             Scope::Node(node) if is_own(node) && self.owns(host, view, node, token) => {
-                Ok(rows::of_own_node(view, node))
+                Ok(rows::of_own_node(view, node).without_reachability())
             }
             // The agent learns of an unknown token when it writes its node, and logs that.
             Scope::Node(node) if is_own(node) => Ok(rows::filtered(host, view, scope, token)
-                .unwrap_or_else(|_unknown| Filtered::rows(&view.store, scope, &May::nothing()))),
+                .unwrap_or_else(|_unknown| Filtered::rows(&view.store, scope, &May::nothing()))
+                .without_reachability()),
             _ => Ok(rows::filtered(host, view, scope, token)?),
         }
     }

@@ -7,6 +7,7 @@ use crate::acl::{Issuers, LoginError, digest};
 use crate::authorize::may_register;
 use crate::ca::authority::certify_identity;
 use crate::ca::identity::{AgentIdentity, TokenBinding};
+use crate::ca::intermediate;
 use crate::call::filter::Filter;
 use crate::call::filter::shape::LOGIN;
 use crate::host::{Host, issuers};
@@ -66,6 +67,7 @@ pub enum NotEnrolled {
 /// [`NotEnrolled`].
 pub fn certificate<H: Host>(host: &H, asked: &AskedCertificate) -> Result<Vec<u8>, NotEnrolled> {
     let ((authority, identity), valid_for) = (issuer(host, asked)?, (&asked.names[..], &asked.addresses[..]));
+    let authority = intermediate::limited(&authority, &host.view().store, host.unix_ms() / 1000);
     certify_identity(&authority, &asked.datacenter, &identity, valid_for, &asked.key, host.unix_ms() / 1000)
         .map_err(|error| NotEnrolled::Unsigned { node: asked.node.clone(), cause: error.to_string() })
 }

@@ -13,7 +13,7 @@ pub use caller::{Caller, Peer};
 
 use crate::acl::Stranger;
 use crate::cache::views::{self, Format};
-use crate::dispatch::serve_forwarded;
+use crate::dispatch::{monitors, serve_forwarded};
 use crate::forward::{current, status};
 use crate::host::{ClusterMember, Host};
 use crate::http::registration;
@@ -82,6 +82,8 @@ pub enum Unary {
     Registration,
     Status,
     Echo,
+    Monitor,
+    Protected,
     /// From another datacenter.
     Remote,
     /// Rows of another datacenter.
@@ -119,6 +121,8 @@ impl Endpoint {
             REGISTRATION => Self::Unary(Unary::Registration),
             STATUS => Self::Unary(Unary::Status),
             rpc::ECHO => Self::Unary(Unary::Echo),
+            rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
+            rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
             "/follow" => Self::Follow,
             SUBSCRIBE => Self::Subscribe(Format::Deltas),
             LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas),
@@ -140,7 +144,11 @@ impl Endpoint {
 impl Unary {
     /// Maximum size of the request, in bytes.
     pub const fn body_max(self) -> usize {
-        if matches!(self, Self::Call | Self::Submit { .. } | Self::Remote) { COMMAND_BYTES_MAX } else { MESSAGE_MAX }
+        match self {
+            Self::Call | Self::Submit { .. } | Self::Remote => COMMAND_BYTES_MAX,
+            Self::Monitor => rpc::monitor::REPORT_MAX,
+            _ => MESSAGE_MAX,
+        }
     }
 
     /// The response to a request that this server has no room for.
@@ -271,6 +279,10 @@ pub async fn serve<H: ClusterMember>(
         Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
         Unary::Registration => rpc::encode(&views::registration(host, caller.node(&host.view().store))?),
         Unary::Echo => body,
+        Unary::Monitor => {
+            rpc::encode(&monitors::receive(host, caller.node(&host.view().store), decode_request(&body)?))
+        }
+        Unary::Protected => rpc::encode(&monitors::protected(host, caller.node(&host.view().store))),
         Unary::Status => rpc::encode(&status::of(host, caller.node(&host.view().store))),
     };
     Ok(response.into())

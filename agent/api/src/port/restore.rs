@@ -1,12 +1,19 @@
 //! Replaces the catalog by a backup, step by step through the log.
 
 use crate::authorize::{self, By, step, submit};
-use crate::call::Reply;
+use crate::call::{Call, Method, Params, Reply};
+use crate::conditions::accessors;
+use crate::dispatch;
 use crate::forward::{current, given_up, outcome_unknown};
 use crate::host::Host;
 use crate::http::refusal;
+use crate::wan::shared::FOREIGN_ID;
+use lictor_catalog::model::Token;
 use lictor_catalog::{Command, Outcome, RestoreCommand, Store};
+use serde::Deserialize;
+use std::collections::BTreeSet;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// Bytes of rows that are staged in one step: large compared to the cost of a step, small compared to the limit of a
 /// message.
@@ -15,10 +22,56 @@ const STEP: usize = 1 << 20;
 const TOKENS_TIMEOUT: Duration = Duration::from_secs(1);
 const TOKENS_POLL: Duration = Duration::from_millis(20);
 
+/// What an operator should know about a restore of `store`, which was saved in the datacenter `origin`. Call it beforehand.
+pub async fn warnings<H: Host>(host: &H, store: &Store, origin: Option<&str>, token: &str) -> Vec<String> {
+    let own = &host.facts().config.datacenter;
+    let origin = origin.filter(|origin| origin != own).map(|origin| {
+        format!(
+            "the snapshot is of datacenter {:.100}, and has replaced the data of {own}",
+            origin.escape_default().to_string()
+        )
+    });
+    let tokens = match returning_tokens(host, store, token).await {
+        Some(tokens) if tokens.is_empty() => None,
+        Some(tokens) => {
+            Some(format!("tokens that were deleted since the snapshot have returned: {}", accessors(tokens.iter())))
+        }
+        None => Some("the former tokens could not be listed, so deleted ones may have returned".to_owned()),
+    };
+    origin.into_iter().chain(tokens).collect()
+}
+
+/// `None` if the present tokens cannot be read.
+async fn returning_tokens<H: Host>(host: &H, store: &Store, token: &str) -> Option<Vec<Uuid>> {
+    #[derive(Deserialize)]
+    struct Row {
+        #[serde(rename = "AccessorID")]
+        accessor: Uuid,
+    }
+    if !host.speakers().enabled() {
+        return Some(Vec::new());
+    }
+    let call = Call { token: token.to_owned(), ..Call::new(Method::Get, "/v1/acl/tokens", Params::default()) };
+    let present: Vec<Row> = serde_json::from_slice(&dispatch::serve(host, &call).await.0.body).ok()?;
+    let present: BTreeSet<_> = present.into_iter().map(|row| row.accessor).collect();
+    let saved =
+        store.acl().tokens().filter(|token| token.accessor != Token::ANONYMOUS && !token.has_expired(host.unix_ms()));
+    let (common, returning): (Vec<_>, _) =
+        saved.map(|token| token.accessor).partition(|accessor| present.contains(accessor));
+    // A new cluster has deleted none of them.
+    Some(if common.is_empty() { Vec::new() } else { returning })
+}
+
 /// Restores `store` with the permissions of `token`. The error is the response to the client.
-pub async fn restore<H: Host>(host: &H, store: &Store, token: &str) -> Result<(), Reply> {
-    let (id, by) = (host.rng().number(), By::Token(token));
-    if let Err(reply) = stage_and_commit(host, id, store, by).await {
+pub async fn restore<H: Host>(host: &H, store: &Store, origin: Option<&str>, token: &str) -> Result<(), Reply> {
+    let own = &host.facts().config.datacenter;
+    // An older snapshot names no datacenter, but that of a secondary names its primary.
+    let is_foreign =
+        origin.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
+    let (id, by) = (host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 }, By::Token(token));
+    let commit =
+        async { apply(host, RestoreCommand::Commit { id, count: stage(host, id, store, by).await? }, by).await };
+    if let Err(reply) = commit.await {
         // If this fails too, the staged rows are removed after a timeout.
         submit(host, Command::Restore(RestoreCommand::Abort { id }), by, || {}).await;
         return Err(reply);
@@ -29,7 +82,9 @@ pub async fn restore<H: Host>(host: &H, store: &Store, token: &str) -> Result<()
     Ok(())
 }
 
-async fn stage_and_commit<H: Host>(host: &H, id: u64, store: &Store, by: By<'_>) -> Result<(), Reply> {
+/// Sends the rows of a restore through the log, and returns the number of steps.
+#[doc(hidden)]
+pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, by: By<'_>) -> Result<u64, Reply> {
     apply(host, RestoreCommand::Begin { id }, by).await?;
     let mut tables = store.tables().peekable();
     let mut number = 0;
@@ -45,7 +100,7 @@ async fn stage_and_commit<H: Host>(host: &H, id: u64, store: &Store, by: By<'_>)
         apply(host, RestoreCommand::Stage { id, number, rows }, by).await?;
         number += 1;
     }
-    apply(host, RestoreCommand::Commit { id, count: number }, by).await
+    Ok(number)
 }
 
 /// Repeats a step until it has certainly been applied.

@@ -21,6 +21,9 @@ pub(super) async fn serve<H: ClusterMember>(host: &H, from: &str, request: Reque
         }
         Request::Keys { order, token } => rpc::encode(&keys::serve(host, order, &token).await),
         Request::Shared { known, token } => rpc::encode(&shared::update(host, known, &token).await),
+        Request::VaultIntermediate { request, token } => {
+            rpc::encode(&Box::pin(shared::vault_intermediate(host, from, &request, &token)).await)
+        }
         Request::Intermediate { key, token } => rpc::encode(&shared::intermediate(host, from, &key, &token).await),
     })
 }

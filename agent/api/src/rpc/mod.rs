@@ -40,6 +40,7 @@
 
 mod answered;
 mod bounded;
+pub(crate) mod monitor;
 pub mod status;
 pub mod views;
 pub mod wan;
@@ -169,7 +170,11 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        Self([&PATHS[..], &views::PATHS, &wan::PATHS, &[CALLS, REPLICA, ECHO]].concat().join("\n"))
+        Self(
+            [&PATHS[..], &views::PATHS, &wan::PATHS, &[CALLS, REPLICA, ECHO, monitor::MONITOR, monitor::PROTECTED]]
+                .concat()
+                .join("\n"),
+        )
     }
 
     /// Parses an answer to `/hello`.

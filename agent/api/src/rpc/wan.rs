@@ -53,6 +53,8 @@ pub enum Request {
     Shared { known: Option<SharedVersion>, token: String },
     /// Has the root sign this point on P-256. The response is a `Result` with an `Intermediate` without its key.
     Intermediate { key: Vec<u8>, token: String },
+    /// The same with a signing request in PEM. It is sent only to a primary that uses Vault, and so knows it.
+    VaultIntermediate { request: String, token: String },
 }
 
 /// On a response to a write: a `Store::shared_index` that includes it.

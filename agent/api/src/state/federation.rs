@@ -4,7 +4,7 @@
 //! (`tasks::wan`), which notice a frozen server within seconds.
 
 use super::sent_rows::SentRows;
-use crate::http::wan::{ReplicationStatus, WanStatus};
+use crate::http::wan::{ReplicationStatus, SecondaryStatus, WanStatus};
 use crate::http::wire::rfc3339;
 use crate::rpc::Failed;
 use crate::rpc::wan::WanError;
@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long a server may leave probes unanswered before its requests are given up.
+/// How long a server may send nothing, although it is probed, before its requests are given up.
 pub const SILENCE_MAX: Duration = Duration::from_millis(3500);
 
 /// See the module documentation.
@@ -26,7 +26,9 @@ pub const SILENCE_MAX: Duration = Duration::from_millis(3500);
 pub struct Federation {
     translates: AtomicBool,
     joins: AtomicBool,
-    /// Whether there are any `servers`. Every request reads it.
+    names_primary: AtomicBool,
+    has_lost_peers: AtomicBool,
+    /// Whether another datacenter is known. Every request reads it.
     has_others: AtomicBool,
     state: Mutex<State>,
     replication: Mutex<ReplicationStatus>,
@@ -38,6 +40,7 @@ struct State {
     view: Arc<WanView>,
     /// Of other datacenters, by the address of their server port.
     servers: BTreeMap<SocketAddr, Server>,
+    secondaries: Vec<SecondaryStatus>,
 }
 
 #[derive(Debug)]
@@ -61,6 +64,10 @@ pub(crate) struct Contact {
 impl State {
     fn of<'a>(&'a self, datacenter: &'a str) -> impl Iterator<Item = (&'a SocketAddr, &'a Server)> {
         self.servers.iter().filter(move |(_, server)| server.datacenter == datacenter)
+    }
+
+    fn knows(&self, datacenter: &str) -> bool {
+        self.of(datacenter).next().is_some() || self.view.unlisted.contains(datacenter)
     }
 
     /// The median over its servers.
@@ -88,6 +95,7 @@ impl State {
 impl Federation {
     pub fn configure(&self, config: &WanConfig) {
         self.translates.store(config.translate, Ordering::Relaxed);
+        self.names_primary.store(config.names_primary, Ordering::Relaxed);
         self.joins.store(!config.join.is_empty(), Ordering::Relaxed);
     }
 
@@ -99,6 +107,16 @@ impl Federation {
     /// Whether this server is configured to join other datacenters.
     pub(crate) fn joins(&self) -> bool {
         self.joins.load(Ordering::Relaxed)
+    }
+
+    /// The servers of the last run cannot be read.
+    pub fn lose_peers(&self) {
+        self.has_lost_peers.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether there may be other datacenters for that reason, although none is known.
+    pub(crate) fn has_lost_peers(&self) -> bool {
+        self.has_lost_peers.load(Ordering::Relaxed) && !self.has_others()
     }
 
     /// Whether this server knows another datacenter.
@@ -122,16 +140,17 @@ impl Federation {
         let listed: BTreeMap<_, _> =
             (members.into_iter().filter_map(ServerTags::of)).map(|tags| (tags.rpc, tags.datacenter)).collect();
         let mut state = self.state();
+        self.has_others.store(!listed.is_empty() || !view.unlisted.is_empty(), Ordering::Relaxed);
         state.view = view;
         if listed.iter().eq(state.servers.iter().map(|(address, server)| (address, &server.datacenter))) {
             return false;
         }
+        self.has_lost_peers.store(false, Ordering::Relaxed);
         state.servers.retain(|address, server| listed.get(address) == Some(&server.datacenter));
         for (address, datacenter) in listed {
             let new = || Server { datacenter, silent_at: now + SILENCE_MAX, contact: None, failure: None };
             state.servers.entry(address).or_insert_with(new);
         }
-        self.has_others.store(!state.servers.is_empty(), Ordering::Relaxed);
         true
     }
 
@@ -145,7 +164,7 @@ impl Federation {
     }
 
     pub(crate) fn knows(&self, datacenter: &str) -> bool {
-        self.has_others() && self.state().of(datacenter).next().is_some()
+        self.has_others() && self.state().knows(datacenter)
     }
 
     pub(crate) fn probed(&self, address: SocketAddr, result: Result<Contact, Failed>, now: Instant) {
@@ -161,7 +180,14 @@ impl Federation {
         }
     }
 
-    /// When a server counts as silent, unless it responds to a probe before.
+    /// A part of a response has arrived. A probe may be queued behind it.
+    pub fn received_from(&self, address: SocketAddr, now: Instant) {
+        if let Some(server) = self.state().servers.get_mut(&address) {
+            server.silent_at = now + SILENCE_MAX;
+        }
+    }
+
+    /// When a server counts as silent, unless it sends something before.
     pub(crate) fn silent_at(&self, address: SocketAddr) -> Instant {
         self.state().servers.get(&address).map(|server| server.silent_at).unwrap_or_default()
     }
@@ -172,7 +198,7 @@ impl Federation {
     /// [`WanError::Unknown`] or [`WanError::Unreachable`].
     pub fn servers(&self, datacenter: &str, now: Instant) -> Result<Vec<SocketAddr>, WanError> {
         let state = self.state();
-        state.of(datacenter).next().ok_or(WanError::Unknown)?;
+        state.knows(datacenter).then_some(()).ok_or(WanError::Unknown)?;
         let mut responding: Vec<_> = state.of(datacenter).filter(|(_, server)| now < server.silent_at).collect();
         responding
             .sort_by_key(|(_, server)| (server.failure.is_some(), !server.contact.is_some_and(|last| last.leads)));
@@ -190,10 +216,15 @@ impl Federation {
     /// The other datacenters, the nearest first. Those that have never responded come last.
     pub(crate) fn by_distance(&self) -> Vec<String> {
         let state = self.state();
-        let names: BTreeSet<_> = state.servers.values().map(|server| server.datacenter.clone()).collect();
+        let names: BTreeSet<_> =
+            state.servers.values().map(|server| &server.datacenter).chain(&state.view.unlisted).cloned().collect();
         let mut names = Vec::from_iter(names);
         names.sort_by_cached_key(|name| state.round_trip(name).unwrap_or(Duration::MAX));
         names
+    }
+
+    pub(crate) fn set_secondaries(&self, secondaries: Vec<SecondaryStatus>) {
+        self.state().secondaries = secondaries;
     }
 
     pub fn status(&self, now: Instant) -> WanStatus {
@@ -203,6 +234,11 @@ impl Federation {
         };
         let datacenters = self.by_distance().into_iter().map(with_error).collect();
         let view = Arc::clone(&self.state().view);
-        WanStatus { view, datacenters, replication: self.replication().clone() }
+        let leads = |server: &Server| now < server.silent_at && server.contact.is_some_and(|last| last.leads);
+        let mut ambiguous = self.by_distance();
+        ambiguous.retain(|name| self.state().of(name).filter(|(_, server)| leads(server)).count() > 1);
+        let (secondaries, names_primary) =
+            (self.state().secondaries.clone(), self.names_primary.load(Ordering::Relaxed));
+        WanStatus { ambiguous, view, datacenters, secondaries, names_primary, replication: self.replication().clone() }
     }
 }

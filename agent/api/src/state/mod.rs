@@ -1,37 +1,48 @@
 //! What an agent remembers between requests. Nothing here sends a request or reads a clock.
 
+#[doc(hidden)]
+pub mod bridge;
 pub mod cache;
 mod date;
 pub mod federation;
 pub(crate) mod leaves;
+pub mod monitoring;
 mod sent_rows;
 pub(crate) mod server_views;
 pub mod servers;
 pub(crate) mod signal;
 
 use crate::acl::Issuers;
+use crate::ca::vault::Vault;
 use crate::conditions::Conditions;
 use crate::hub::Thresholds;
 use cache::ClientCache;
 use federation::Federation;
 use leaves::LeafCache;
 use lictor_config::{Options, WanConfig};
+use monitoring::Monitoring;
 use server_views::ServerViews;
 use servers::KnownServers;
+use std::sync::atomic::AtomicBool;
 
 /// The state of one agent's request path, in the runtime and in the simulator.
 #[derive(Debug)]
 pub struct State {
     pub(crate) thresholds: Thresholds,
     pub(crate) issuers: Option<Issuers>,
+    pub(crate) vault: Option<Vault>,
+    bridge: Option<bridge::BridgeState>,
     pub(crate) leaves: LeafCache,
     pub(crate) date: date::DateMonitor,
     pub(crate) server_views: ServerViews,
+    /// Whether a server has reported a leader since the start.
+    pub(crate) has_seen_leader: AtomicBool,
     options: Options,
     servers: KnownServers,
     federation: Federation,
     cache: ClientCache,
     conditions: Conditions,
+    monitoring: Monitoring,
 }
 
 impl State {
@@ -39,9 +50,15 @@ impl State {
     pub fn new(options: Options, wan: &WanConfig, thresholds: Thresholds, issuers: Option<Issuers>) -> Self {
         let federation = Federation::default();
         federation.configure(wan);
+        let monitoring = Monitoring::default();
+        monitoring.configure(options.monitor().clone());
         Self {
+            monitoring,
             thresholds,
             issuers,
+            vault: None,
+            bridge: None,
+            has_seen_leader: AtomicBool::new(false),
             leaves: LeafCache::default(),
             date: date::DateMonitor::default(),
             server_views: ServerViews::default(),
@@ -53,8 +70,26 @@ impl State {
         }
     }
 
+    #[must_use]
+    pub fn with_vault(self, vault: Vault) -> Self {
+        Self { vault: Some(vault), ..self }
+    }
+
+    #[must_use]
+    pub fn with_bridge(self, transport: impl bridge::Transport + 'static) -> Self {
+        Self { bridge: Some(bridge::BridgeState::new(Box::new(transport))), ..self }
+    }
+
+    pub const fn bridge(&self) -> Option<&bridge::BridgeState> {
+        self.bridge.as_ref()
+    }
+
     pub const fn options(&self) -> &Options {
         &self.options
+    }
+
+    pub const fn monitoring(&self) -> &Monitoring {
+        &self.monitoring
     }
 
     pub const fn servers(&self) -> &KnownServers {

@@ -77,7 +77,10 @@ async fn delete_expired<H: Host>(host: &H) {
 fn expired<H: Host>(host: &H) -> Vec<Arc<Token>> {
     let view = host.view();
     let (acl, is_secondary) = (view.store.acl(), wan::is_secondary(host, &view.store));
-    let tokens = acl.ended(host.unix_ms()).take_while(|_| view.leading).filter_map(|accessor| acl.token(accessor));
+    let tokens = acl
+        .ended(host.unix_ms())
+        .take_while(|_| view.leading && !view.store.defers_to_consul())
+        .filter_map(|accessor| acl.token(accessor));
     tokens.filter(|token| token.local || !is_secondary).cloned().collect()
 }
 

@@ -25,7 +25,7 @@ pub async fn maintain<H: Host, E: Display>(
     generate: impl Fn() -> Result<Authority, E>,
 ) {
     let create = leader::maintain(host, |view| {
-        if wan::is_secondary(host, &view.store) {
+        if wan::is_secondary(host, &view.store) || settings.is_some_and(|settings| settings.vault.is_some()) {
             return None;
         }
         if let Some(root) = view.store.authority() {
@@ -43,7 +43,12 @@ pub async fn maintain<H: Host, E: Display>(
             }
         }
     };
-    join(create, expire).await;
+    let vault = async {
+        if let Some(state) = host.state().filter(|state| state.vault.is_some()) {
+            super::vault::run(host, state, settings).await;
+        }
+    };
+    join(join(create, expire), vault).await;
 }
 
 /// Drops retired roots whose time is over, and replaces a generated root that is not valid.
@@ -59,7 +64,7 @@ async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<Mesh
     let config = if view.store.rotation().is_some() {
         &rotation.config
     } else {
-        settings.map_or("", |settings| &settings.written)
+        settings.filter(|settings| settings.vault.is_none()).map_or("", |settings| &settings.written)
     };
     let is_generated = authority::is_generated(root) && !config.contains("BEGIN CERTIFICATE");
     let is_invalid = |now_ms: &u64| *now_ms >= EARLIEST_MS && !root.is_valid_at(*now_ms);
@@ -95,10 +100,14 @@ fn issuers(store: &Store) -> Vec<&Authority> {
     let Some(root) = store.authority() else { return Vec::new() };
     let retired = store.rotation().into_iter().flat_map(|rotation| &rotation.retired).map(|retired| &retired.root);
     match store.intermediates() {
-        [] => std::iter::once(&**root).chain(retired).collect(),
+        [] => std::iter::once(&**root)
+            .chain(retired)
+            .chain(store.retired_intermediates().map(|one| &*one.authority))
+            .collect(),
         intermediates => {
-            let from_before_replication = retired.filter(|retired| retired.trust_domain != root.trust_domain);
-            intermediates.iter().rev().map(|one| &*one.authority).chain(from_before_replication).collect()
+            let own =
+                retired.filter(|retired| store.ca_provider().is_some() || retired.trust_domain != root.trust_domain);
+            intermediates.iter().rev().map(|one| &*one.authority).chain(own).collect()
         }
     }
 }

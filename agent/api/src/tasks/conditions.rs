@@ -7,9 +7,10 @@ use super::{LOG, date};
 use crate::acl::Stranger;
 use crate::authorize::{self, By};
 use crate::call::Act;
-use crate::conditions::{self, BackupSchedule, Conditions, Source, isolates, no_leader};
+use crate::conditions::{self, BackupSchedule, Conditions, SYNC_PREFIX, Source, isolates, no_leader};
 use crate::forward::{self, status};
 use crate::host::{Host, sleep};
+use crate::http::mesh::support::missing_extensions;
 use crate::http::wan::WanStatus;
 use crate::http::wire::rfc3339;
 use crate::rpc::Failed;
@@ -17,12 +18,15 @@ use crate::rpc::status::{Digest, ServerStatus};
 use crate::wan;
 use futures_util::future::{join, join_all};
 use lictor_catalog::acl::Resource;
+use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{Condition, ConditionKind, Status};
 use lictor_catalog::{Command, Outcome};
 use lictor_core::effect::{Answer, Pushed};
 use lictor_core::view::View;
+use lictor_gossip::Member;
 use lictor_local::Credential;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Delay of the first examination, which gives a new agent time to find its servers.
@@ -35,9 +39,15 @@ const HEALTHY_INTERVALS: u32 = 5;
 /// Leadership may return to a server with a wrong date, for example by its priority.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(300);
 const SERVERS_MAX: usize = 7;
+/// More would not fit into a condition.
+const SYNCS_MAX: usize = 32;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer than an election in the primary datacenter.
 const REPLICATION_LAG_MAX: Duration = Duration::from_secs(15);
+/// An error that lasts is repeated within this time.
+const ERROR_AGE_MAX_MS: u64 = 15_000;
+const LOST_PEERS: &str = "the file wan-peers is damaged, so other datacenters are unknown: run `lictor join -wan`, or if there \
+                          are none, remove the file and restart";
 const BLOCKED: &str = "this datacenter has policies, roles, global tokens or config entries that its primary lacks; \
                        `lictor operator replication status` lists them";
 /// Differences between clocks, in seconds. Only the step is reported, so that drift causes no writes.
@@ -58,12 +68,14 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
                 conditions.set(Source::Tokens, found, host.now());
             }
             conditions.set(Source::Backups, overdue_backup(&host.view(), host.unix_ms()), host.now());
+            conditions.set(Source::Syncs, of_syncs(&host.view()), host.now());
             conditions.set(Source::MeshRoot, expiring_root(&host.view(), host.unix_ms()), host.now());
             conditions.set(
                 Source::Leaves,
                 host.state().and_then(|state| state.leaves.condition(host.now(), host.unix_ms())),
                 host.now(),
             );
+            conditions.set(Source::ConfigEntries, denying_extensions(&host.view()), host.now());
             date::steady_for(host);
             conditions.set(Source::Wan, of_federation(host), host.now());
             conditions.log_changes(host.now());
@@ -85,10 +97,42 @@ async fn announce<H: Host>(host: &H, conditions: &Conditions, announced: &mut St
 
 /// The leader watches the schedule of backups, since a saver's own checks vanish when its agent leaves.
 fn overdue_backup(view: &View, unix_ms: u64) -> Option<Condition> {
-    let row = view.store.key(BackupSchedule::KEY).filter(|_| view.leading)?;
+    let row = view.store.key(BackupSchedule::KEY).filter(|_| view.leading && !view.store.defers_to_consul())?;
     let schedule: BackupSchedule = serde_json::from_slice(row.entry().value).ok()?;
     let detail = format!("the last scheduled backup began at {}", rfc3339(schedule.last_snapshot_unix_ms));
     (unix_ms > schedule.overdue_unix_ms).then(|| Condition::new(ConditionKind::BackupOverdue, detail))
+}
+
+/// The leader watches the locks of catalog syncs, whose nodes have no agent.
+fn of_syncs(view: &View) -> Vec<Condition> {
+    let of_kind = |(kind, is_held): (_, bool)| {
+        let locks = view.store.keys_under(SYNC_PREFIX).take_while(|_| view.leading).map(|row| row.entry());
+        let found = locks.filter(|lock| lock.session.is_some() == is_held).filter_map(|lock| {
+            let node = lock.key.strip_prefix(SYNC_PREFIX)?;
+            match lock.value {
+                [] => (!is_held).then(|| format!("node {node}: no sync holds its lock")),
+                problems => Some(format!("node {node}: {:.500}", String::from_utf8_lossy(problems))),
+            }
+        });
+        let detail = Vec::from_iter(found.take(SYNCS_MAX)).join("; ");
+        (!detail.is_empty()).then(|| Condition::new(kind, detail))
+    };
+    [(ConditionKind::SyncStopped, false), (ConditionKind::SyncIncomplete, true)]
+        .into_iter()
+        .filter_map(of_kind)
+        .collect()
+}
+
+/// The leader reports them, since the built-in proxy has no conditions.
+fn denying_extensions(view: &View) -> Option<Condition> {
+    let entries = view.leading.then(|| view.store.config_entries())?;
+    let rows = entries.of_kind(Kind::ProxyDefaults).chain(entries.of_kind(Kind::ServiceDefaults));
+    let found = rows.filter_map(|row| {
+        let (name, _) = missing_extensions(&row.entry).find(|(_, denies)| *denies)?;
+        Some(format!("the {} {:?} has the extension {name}", row.entry.kind(), row.entry.name()))
+    });
+    let detail = Vec::from_iter(found).join("; ");
+    (!detail.is_empty()).then(|| Condition::new(ConditionKind::MeshDenial, detail))
 }
 
 /// A root is replaced only once it is not valid, and never an imported one. An intermediate needs its primary.
@@ -110,18 +154,43 @@ fn expiring_root(view: &View, unix_ms: u64) -> Option<Condition> {
 /// The leader reports lost datacenters and its own replication.
 fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
     let Some(federation) = wan::federation(host).filter(|_| host.view().leading) else { return Vec::new() };
-    let WanStatus { datacenters, replication, .. } = federation.status(host.now());
+    let WanStatus { datacenters, mut replication, view, ambiguous, .. } = federation.status(host.now());
+    let returned = (!replication.returned.is_empty())
+        .then(|| Condition::new(ConditionKind::TokensReturned, conditions::accessors(replication.returned.keys())));
     let mut lost: Vec<_> = datacenters.into_iter().filter_map(|(_, error)| error).collect();
     lost.sort_unstable();
+    lost.extend(federation.has_lost_peers().then(|| LOST_PEERS.to_owned()));
+    let vault = replication.vault.take();
     let lost = (!lost.is_empty()).then(|| Condition::new(ConditionKind::DatacenterLost, lost.join("; ")));
+    let ambiguous = ambiguous
+        .into_iter()
+        .min()
+        .map(|name| Condition::new(ConditionKind::DuplicateDatacenter, format!("several leaders respond as {name}")));
     let is_stalled = replication.lag(host.now()) > Some(REPLICATION_LAG_MAX);
-    let error =
-        replication.error.map_or_else(|| "the primary datacenter does not respond".to_owned(), |(_, error)| error);
+    let error = replication.error.filter(|(unix_ms, _)| host.unix_ms().saturating_sub(*unix_ms) < ERROR_AGE_MAX_MS);
+    let error = error.map_or_else(
+        || "the primary's changes are still arriving, or it does not respond".to_owned(),
+        |(_, error)| error,
+    );
     let replication = match replication.conflicts.is_empty() {
         true => is_stalled.then(|| Condition::new(ConditionKind::ReplicationStalled, error)),
         false => Some(Condition::new(ConditionKind::ReplicationBlocked, BLOCKED)),
     };
-    lost.into_iter().chain(replication).collect()
+    [lost, replication, returned, vault, duplicate_datacenter(host, &view.members).or(ambiguous)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Finds servers in the WAN that have this datacenter's name, and are not in its cluster.
+fn duplicate_datacenter<H: Host>(host: &H, servers: &[Member]) -> Option<Condition> {
+    let (local, own) = (host.local(), &host.facts().config.datacenter);
+    let is_own = |server: &Member| local.members.iter().any(|member| member.id == server.id && !member.is_foreign());
+    let others =
+        servers.iter().filter(|server| server.is_live() && server.tags.get("dc") == Some(own) && !is_own(server));
+    let others = Vec::from_iter(others.map(|server| format!("{} at {}", server.name, server.address))).join(", ");
+    let detail = || format!("another cluster in the WAN is also named {own}: {others}");
+    (!others.is_empty()).then(|| Condition::new(ConditionKind::DuplicateDatacenter, detail()))
 }
 
 /// The problems of the tokens that DNS and requests without a token use. `None` while no server can tell.
@@ -164,6 +233,9 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
                 next_handover = host.now() + HANDOVER_INTERVAL;
             }
             let is_settled = digest.is_some() && found.iter().all(|one| one.kind() == Some(ConditionKind::ClockSkew));
+            if is_settled && !is_skewed {
+                crate::cache::reads::remove_expired(host);
+            }
             (stored, intervals_left) = (digest, if is_settled { HEALTHY_INTERVALS } else { 1 });
             conditions.set(Source::Servers, found, host.now());
         }
@@ -215,6 +287,9 @@ async fn examine_servers<H: Host>(host: &H) -> (Vec<Condition>, Option<Digest>) 
     let others = responses.iter().flatten().flatten();
     let own = config.server.then(|| status::of(host, Some(&facts.node_name)));
     let statuses: Vec<ServerStatus> = own.into_iter().chain(others.clone().map(|(status, _)| *status)).collect();
+    if let Some(state) = host.state().filter(|_| statuses.iter().any(|status| status.has_leader)) {
+        state.has_seen_leader.store(true, Relaxed);
+    }
 
     let mut found = Vec::new();
     if !config.server && servers.is_empty() {

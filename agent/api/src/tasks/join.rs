@@ -260,7 +260,10 @@ impl<H: Host> Pool for Wan<'_, H> {
     fn needs_attempt(&self) -> bool {
         let view = wan::federation(self.host).map(|federation| federation.status(self.host.now()).view);
         let datacenter = &self.host.facts().config.datacenter;
-        !self.has_joined || view.is_some_and(|view| !view.remote_servers(datacenter).any(Member::is_live))
+        let servers = || view.iter().flat_map(|view| view.remote_servers(datacenter));
+        let live: BTreeSet<_> =
+            servers().filter(|server| server.is_live()).map(|server| server.tags.get("dc")).collect();
+        !self.has_joined || live.is_empty() || servers().any(|server| !live.contains(&server.tags.get("dc")))
     }
 
     fn has_joined(&self) -> bool {

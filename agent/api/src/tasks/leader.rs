@@ -20,6 +20,7 @@ pub(super) async fn maintain<H: Host>(host: &H, mut next_write: impl FnMut(&View
         let (leadership, view) = (host.leadership(), host.view());
         let (leading, applied) = (view.leading, view.applied);
         let command = if leading { next_write(&view) } else { None };
+        let command = command.filter(|command| !command.belongs_to_consul(&view.store));
         drop(view);
         match command {
             Some(command) => match host.write(command, host.now() + CALL_TIMEOUT).await {

@@ -13,10 +13,15 @@ pub mod enrol;
 pub mod join;
 mod leader;
 pub mod mesh;
-mod refresh;
+pub mod monitor;
+pub mod protection;
+pub mod refresh;
 pub mod registration;
 pub mod replication;
+pub mod secondaries;
 pub mod subscription;
+mod vault;
+pub mod verdicts;
 pub mod wan;
 
 use lictor_config::Resolved;
@@ -50,8 +55,20 @@ pub enum Task {
     MeshBootstrap,
     /// Probes the servers of other datacenters.
     WanProbes,
+    /// Fetches the rows behind DNS names of other datacenters.
+    RemoteViews,
+    /// Asks the other datacenters how far they have copied this one.
+    Secondaries,
     /// Copies the primary datacenter's ACLs, config entries and roots.
     Replication,
+    /// Checks the targets of a monitor, and sends its votes.
+    Monitor,
+    /// Writes what the monitors' votes decide.
+    Verdicts,
+    /// Keeps critical instances registered while their service is below its minimum.
+    Protection,
+    /// Runs the bridge to Consul, which `lictor-migrate` has.
+    Bridge,
 }
 
 impl Task {
@@ -71,7 +88,13 @@ impl Task {
             (Self::Ca, config.server && config.connect),
             (Self::MeshBootstrap, config.server),
             (Self::WanProbes, config.server),
+            (Self::RemoteViews, true),
+            (Self::Secondaries, config.server),
             (Self::Replication, config.server),
+            (Self::Monitor, true),
+            (Self::Verdicts, config.server),
+            (Self::Protection, true),
+            (Self::Bridge, config.server),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

@@ -1,6 +1,7 @@
-//! Keeps the responses of `?cached` reads current, with one blocking query for each.
+//! Requests that fill the client cache in the background.
 
 use crate::cache::reads::{CacheableRead, check_token, refresh_wait};
+use crate::cache::remote;
 use crate::dispatch::cached::revalidate;
 use crate::forward::RequestContext;
 use crate::host::{Attempt, Host, sleep, unless};
@@ -8,6 +9,7 @@ use crate::http::meta::{ResponseKind, ResponseMeta};
 use crate::http::routes::{self, Found};
 use crate::state::cache::ClientCache;
 use crate::state::cache::responses::{ReadKey, Refresh};
+use crate::state::signal::Listener;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use lictor_base::backoff::Backoff;
@@ -19,11 +21,20 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_s
 /// Limits the traffic for a result that changes constantly, in bytes per second.
 const RATE_MAX: u32 = 4_000_000;
 
+/// Keeps the responses of `?cached` reads current, with one blocking query for each.
 pub(super) async fn run<H: Host>(host: &H, cache: &ClientCache) {
+    run_all(|| cache.lock().take_new_refreshes(), |key| refresh(host, cache, key)).await;
+}
+
+pub async fn remote_views<H: Host>(host: &H, cache: &ClientCache) {
+    run_all(|| cache.lock().remote_fetches.take_new(), |fetch| remote::complete(host, cache, fetch)).await;
+}
+
+async fn run_all<K, F: Future>(take_new: impl Fn() -> (Vec<K>, Listener), start: impl Fn(K) -> F) {
     let mut refreshes = FuturesUnordered::new();
     loop {
-        let (keys, more) = cache.lock().take_new_refreshes();
-        refreshes.extend(keys.into_iter().map(|key| refresh(host, cache, key)));
+        let (keys, more) = take_new();
+        refreshes.extend(keys.into_iter().map(&start));
         let all = async {
             while refreshes.next().await.is_some() {}
             std::future::pending::<()>().await;

@@ -27,6 +27,7 @@ const TIMEOUT: Duration = Duration::from_millis(900);
 
 pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     let (mut position, mut node) = (Position::default(), None);
+    let (mut first_poll, mut is_new) = (None, true);
     loop {
         let (leadership, requested) = (host.leadership(), host.now());
         if let Some(Registration { stamp, node: created }) = poll(host, &position).await {
@@ -42,7 +43,10 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             node = if is_newest { created } else { node };
             // Before the first poll that found the node, it may already have been removed once.
             let recreated = node != previous && (previous.is_some() || !host.local().services.is_empty());
-            if replaced || recreated {
+            // A restore between the first sync and the first poll shows only in a node that does not appear.
+            let is_overdue = is_newest && requested.since(*first_poll.get_or_insert(requested)) >= INTERVAL;
+            let is_missing = is_overdue && std::mem::take(&mut is_new) && node.is_none();
+            if replaced || recreated || is_missing {
                 dependencies.resend(host.now());
                 host.act(Act::Resync, host.now() + TIMEOUT).await;
             }

@@ -4,30 +4,35 @@
 
 use super::LOG;
 use crate::ca::intermediate::IntermediateKey;
+use crate::ca::provider;
 use crate::forward::CALL_TIMEOUT;
 use crate::host::{Host, sleep};
 use crate::http::wan::{ReplicationStatus, primary};
 use crate::rpc::wan::{Request, SharedUpdate, WanError};
 use crate::state::federation::Federation;
-use crate::wan::shared::POLL_TIME;
+use crate::wan::shared::{POLL_TIME, is_foreign};
 use crate::{rpc, wan};
 use lictor_base::backoff::Backoff;
 use lictor_catalog::command::REPLICATION_LEVEL;
+use lictor_catalog::model::Token;
 use lictor_catalog::replication::{Intermediate, ReplicationCommand, Roots, SharedChange, SharedRows, SharedVersion};
 use lictor_catalog::{Authority, Command, Outcome, Store};
 use lictor_core::effect::Answer;
+use lictor_gossip::Lineage;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
-use uuid::Uuid;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
 /// How often a server that does not replicate checks whether it should.
 const IDLE: Duration = Duration::from_secs(2);
-/// After an intermediate CA whose dates do not fit.
+/// After an intermediate CA whose dates do not fit, or that Vault has not signed.
 const SIGNING_DELAY: Duration = Duration::from_secs(30);
 /// An intermediate CA that is valid within so many seconds is kept: a later one would be no better.
 const SKEW_MAX: u64 = 3600;
+/// How long a token is reported that has come back.
+const RETURNED_TIME: Duration = Duration::from_secs(24 * 3600);
 /// Size from which changes are split into several entries of the log, in bytes.
 const BATCH: usize = 1 << 20;
 
@@ -93,7 +98,16 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
         let generate =
             || if may_sign { generate().map_err(|error| Error::Key(error.to_string())) } else { Err(Error::Date) };
         match copy(host, federation, &generate).await {
-            Ok(()) => backoff = RETRY,
+            Ok(unsigned) => {
+                backoff = RETRY;
+                if may_sign {
+                    let is_set_up = host.view().store.signer().is_some();
+                    next_signing =
+                        host.now() + unsigned.as_ref().filter(|_| is_set_up).map_or(Duration::ZERO, |_| SIGNING_DELAY);
+                    federation.replication().vault =
+                        unsigned.map(|error| super::vault::condition(&host.view().store, &error, host.unix_ms()));
+                }
+            }
             Err(error) => {
                 if may_sign && matches!(error, Error::Date) {
                     next_signing = host.now() + SIGNING_DELAY;
@@ -139,13 +153,14 @@ fn version(store: &Store) -> Option<SharedVersion> {
     store.replication()?.version
 }
 
-/// Waits for the primary's next changes, and applies them.
+/// Waits for the primary's next changes, and applies them. Returns why Vault has not signed, which does not stop the copy.
 async fn copy<H: Host>(
     host: &H,
     federation: &Federation,
     generate: &impl Fn() -> Result<IntermediateKey, Error>,
-) -> Result<(), Error> {
+) -> Result<Option<Error>, Error> {
     let (restore, known) = (host.view().store.last_restore(), version(&host.view().store));
+    let is_first = host.view().store.replication().is_none_or(|copy| copy.cluster.is_none());
     let SharedUpdate { version, is_full, mut changes, roots, has_acls } =
         request(host, |token| Request::Shared { known, token }).await?;
     if has_acls != host.speakers().enabled() {
@@ -153,7 +168,13 @@ async fn copy<H: Host>(
     }
     if is_full {
         let primary = SharedRows::from_changes(&changes);
-        start(host, federation, &primary, version.cluster).await?;
+        let is_related = is_related(&host.view().store, &changes, roots.as_ref());
+        start(host, federation, &primary, version, is_related).await?;
+        let history = |version: SharedVersion| (version.cluster, version.restore);
+        // Without a version, a copy was interrupted, or this datacenter has had another primary.
+        if is_related == Some(true) && known.map_or(is_first, |known| history(known) != history(version)) {
+            note_returned_tokens(host, federation, &changes);
+        }
         changes = primary.changes_since(&host.view().store.shared_rows());
         if !changes.is_empty() {
             tracing::info!(target: LOG, "copying {} changes from the primary datacenter", changes.len());
@@ -162,27 +183,78 @@ async fn copy<H: Host>(
     if is_full || known != Some(version) {
         apply(host, restore, known, version, changes).await?;
     }
+    let mut unsigned = None;
     if let Some(roots) = roots {
-        copy_roots(host, &roots, generate).await?;
+        match copy_roots(host, &roots, generate).await {
+            Err(error) if provider::is_vault(&roots.rotation) && !matches!(error, Error::Outdated) => {
+                unsigned = Some(error)
+            }
+            result => result?,
+        }
     }
     let mut status = federation.replication();
     (status.confirmed, status.success_unix_ms) = (Some(host.now()), Some(host.unix_ms()));
     status.conflicts.clear();
-    Ok(())
+    status.returned.retain(|accessor, until| host.now() < *until && host.view().store.acl().token(*accessor).is_some());
+    Ok(unsigned)
 }
 
-/// Makes this datacenter a secondary, unless it would lose rows. A primary that was built anew is checked in the same way,
-/// because this may be the last copy of its rows.
-async fn start<H: Host>(host: &H, federation: &Federation, primary: &SharedRows, cluster: Uuid) -> Result<(), Error> {
+fn tokens(rows: &[SharedChange]) -> impl Iterator<Item = &Token> {
+    rows.iter().filter_map(|row| match row {
+        SharedChange::PutAcl(row) => {
+            row.token().map(|token| &**token).filter(|token| token.accessor != Token::ANONYMOUS)
+        }
+        _ => None,
+    })
+}
+
+/// Whether the primary's rows have a common past with those here. `None` if it has neither tokens nor a CA to tell by.
+fn is_related(own: &Store, rows: &[SharedChange], roots: Option<&Roots>) -> Option<bool> {
+    // A trust domain may be configured, and a root imported.
+    let ids = |roots: &Roots| -> BTreeSet<_> {
+        let all = roots.rotation.retired.iter().map(|retired| &retired.root).chain([&roots.active]);
+        all.map(|root| (root.trust_domain, root.id.clone())).collect()
+    };
+    let by_ca = own.roots().zip(roots).map(|(own, roots)| !ids(&own).is_disjoint(&ids(roots)));
+    let is_common =
+        |token: &Token| own.acl().token(token.accessor).is_some_and(|own| own.created_ms == token.created_ms);
+    tokens(rows).map(is_common).max().or(by_ca)
+}
+
+/// A token that is missing here, although it is older than the last copy or this leader, was probably deleted.
+fn note_returned_tokens<H: Host>(host: &H, federation: &Federation, rows: &[SharedChange]) {
+    let (view, mut status) = (host.view(), federation.replication());
+    let copied_ms = status.confirmed.map_or(u64::MAX, |at| at.unix_ms(host.now().unix_ms_at_zero(host.unix_ms())));
+    let earlier = tokens(rows).filter(|token| token.created_ms < copied_ms && !token.has_expired(host.unix_ms()));
+    let returned = earlier.filter(|token| view.store.acl().token_by(&token.digest).is_none());
+    status.returned.extend(returned.map(|token| (token.accessor, host.now() + RETURNED_TIME)));
+}
+
+/// Makes this datacenter a secondary, unless it would lose rows. A primary that is empty or has another cluster's or datacenter's data is
+/// checked in the same way, because this may be the last copy. One that was recovered, or restored from its own backup, is
+/// the same primary.
+async fn start<H: Host>(
+    host: &H,
+    federation: &Federation,
+    primary: &SharedRows,
+    offered: SharedVersion,
+    is_related: Option<bool>,
+) -> Result<(), Error> {
     if host.speakers().enabled() && !primary.has_acls() {
         return Err(Error::NoAcls);
     }
     let view = host.view();
     let known = view.store.replication().map(|replication| replication.cluster);
-    if known.is_some_and(|known| known.is_none_or(|known| known == cluster)) {
+    let is_restored =
+        offered.restore.is_some() && version(&view.store).is_none_or(|known| known.restore != offered.restore);
+    let is_related = if offered.restore.is_some_and(is_foreign) { Some(false) } else { is_related };
+    let is_same = |cluster| {
+        is_related.filter(|_| is_restored).unwrap_or_else(|| Lineage::of(cluster) == Lineage::of(offered.cluster))
+    };
+    if known.is_some_and(|known| known.is_none_or(is_same)) {
         return Ok(());
     }
-    let (conflicts, cas) = (view.store.shared_rows().lost_to(primary), Some(view.store.shared_index()));
+    let (conflicts, cas) = (view.store.shared_rows().lost_at(primary, host.unix_ms()), Some(view.store.shared_index()));
     drop(view);
     let count = conflicts.len();
     federation.replication().conflicts = conflicts;
@@ -239,7 +311,9 @@ async fn copy_roots<H: Host>(
             && (authority.not_before.saturating_sub(SKEW_MAX)..authority.not_before.midpoint(authority.not_after))
                 .contains(&(host.unix_ms() / 1000))
     };
-    let has_intermediate = view.store.intermediates().last().is_some_and(is_usable);
+    // A former primary drops its credentials for Vault with its intermediate.
+    let has_intermediate =
+        view.store.intermediates().last().is_some_and(is_usable) && view.store.ca_provider().is_none();
     if has_intermediate && view.store.roots().as_ref() == Some(&roots) {
         return Ok(());
     }
@@ -253,8 +327,13 @@ async fn copy_roots<H: Host>(
 }
 
 async fn new_intermediate<H: Host>(host: &H, primary: &Roots, key: IntermediateKey) -> Result<Intermediate, Error> {
-    let Intermediate { root, authority } =
-        request(host, |token| Request::Intermediate { key: key.public, token }).await?;
+    let for_vault = provider::is_vault(&primary.rotation).then(|| key.request());
+    let for_vault = for_vault.transpose().map_err(|error| Error::Key(error.to_string()))?;
+    let message = |token| match for_vault {
+        Some(request) => Request::VaultIntermediate { request, token },
+        None => Request::Intermediate { key: key.public, token },
+    };
+    let Intermediate { root, authority } = request(host, message).await?;
     if root != primary.active.id {
         return Err(Error::Outdated);
     }

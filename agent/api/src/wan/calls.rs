@@ -1,19 +1,17 @@
 //! Which datacenter a call is for, and forwarding it there.
 
 use super::{federated, federation, is_secondary, outgoing_token, send};
-use crate::call::{Call, Reply};
+use crate::call::{Call, Method, Params, Reply};
 use crate::forward::{RequestContext, Wait, budget_ms, given_up, pass, servers};
-use crate::host::{Attempt, Host};
+use crate::host::{Attempt, Host, Operation};
 use crate::http::options;
 use crate::http::route::{Route, ServedBy};
-use crate::http::wan::primary;
+use crate::http::wan::{MISSING, primary};
 use crate::rpc::wan::{Request, SHARED_INDEX, WanError};
 use crate::rpc::{self, Answered};
-use lictor_base::json::Object;
 use lictor_catalog::{AclCommand, Command, Index};
 use lictor_core::server::tags::ServerTags;
 use lictor_core::wan::is_federated;
-use serde_json::Value;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -72,7 +70,7 @@ pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
     let remote = federated(host).and_then(|federation| {
         let crosses = route.served_by == ServedBy::Catalog || is_among(route, &[EVENTS]);
         let in_body = (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &["/v1/coordinate/update"]))
-            .then(|| datacenter_in_body(request.call))
+            .then(|| request.call.body_field("Datacenter"))
             .flatten();
         let name = in_body.or_else(|| named.map(str::to_owned))?;
         (crosses && !is_among(route, &EVERYWHERE) && federation.knows(&name)).then_some(Destination::Datacenter(name))
@@ -80,12 +78,6 @@ pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
     let is_shared = || named.is_none() && (is_write_among(route, &MESH) || is_write_among(route, &SHARED));
     let to_primary = is_shared() && is_secondary(host, &host.view().store);
     remote.or_else(|| to_primary.then_some(Destination::Primary))
-}
-
-fn datacenter_in_body(call: &Call) -> Option<String> {
-    lictor_base::json::check_size(&call.body).ok()?;
-    let value: Value = serde_json::Deserializer::from_slice(&call.body).into_iter().next()?.ok()?;
-    Object::of(&value).ok()?.string("Datacenter").ok().filter(|name| !name.is_empty())
 }
 
 /// Whether this server takes a call that an agent otherwise serves only for its own clients.
@@ -157,6 +149,20 @@ async fn to_primary<H: Host>(host: &H, request: &RequestContext<'_>) -> Reply {
     }
 }
 
+/// Reads a path of another datacenter, without a token.
+pub(crate) async fn get<H: Host>(host: &H, datacenter: &str, path: &str, timeout: Duration) -> Result<Reply, WanError> {
+    let deadline = host.now() + timeout;
+    let message = || {
+        let call = Box::new(Call::new(Method::Get, path, Params::default()));
+        (Request::Call { call, budget_ms: budget_ms(host, deadline), shared: false }, deadline.since(host.now()))
+    };
+    let response = send(host, datacenter, Operation::Read, message).await?;
+    match rpc::decode_answered(&response).map_err(|error| WanError::Failed(error.to_string()))? {
+        Answered::Reply(reply) => Ok(reply),
+        Answered::Unserved(why) => Err(why.into()),
+    }
+}
+
 /// `shared`: the response is to say which version of the shared rows includes the write.
 async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: &str, shared: bool) -> Reply {
     let facts = host.facts();
@@ -180,6 +186,9 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
     match response.and_then(|bytes| rpc::decode_answered(&bytes).map_err(lost)) {
         Ok(Answered::Reply(reply)) => reply,
         Ok(Answered::Unserved(why)) => given_up(why),
+        Err(error @ WanError::Unreachable { .. }) => {
+            Reply::text(500, error.to_string()).with(MISSING, datacenter.to_owned())
+        }
         Err(error) => Reply::text(500, error.to_string()),
     }
 }

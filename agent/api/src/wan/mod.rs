@@ -40,6 +40,11 @@ pub(crate) fn expects_primary<H: Host>(host: &H) -> bool {
         && federation(host).is_some_and(|known| known.joins() || known.knows(&config.primary_datacenter))
 }
 
+/// Whether this server knows no other datacenter, although there should be one.
+pub(crate) fn is_unjoined<H: Host>(host: &H) -> bool {
+    (federated(host).is_none() && expects_primary(host)) || federation(host).is_some_and(Federation::has_lost_peers)
+}
+
 /// Whether the shared rows are written in the primary. A datacenter that has its own keeps them until replication starts.
 pub(crate) fn is_secondary<H: Host>(host: &H, store: &Store) -> bool {
     store.replication().is_some() || (expects_primary(host) && !store.has_shared_rows())
@@ -64,7 +69,7 @@ pub(crate) async fn send_to<H: Host>(
     response.ok_or_else(|| Failed::Refused(format!("the server at {server} serves no other datacenters: upgrade it")))
 }
 
-/// The output of `future`, or `None` as soon as this server of another datacenter stops responding to probes.
+/// The output of `future`, or `None` as soon as this server of another datacenter is silent.
 pub async fn unless_silent<H: Host, T>(host: &H, server: SocketAddr, future: impl Future<Output = T>) -> Option<T> {
     let silence = async {
         while let Some(silent_at) = federation(host).map(|known| known.silent_at(server)).filter(|at| host.now() < *at)
@@ -88,6 +93,9 @@ async fn send<H: Host>(
     while let Some(server) = federation.servers(datacenter, host.now())?.into_iter().find(|one| !tried.contains(one)) {
         tried.push(server);
         let (request, timeout) = request();
+        if timeout.is_zero() {
+            break;
+        }
         let sent = send_to(host, server, rpc::encode(&request), timeout);
         drop(request);
         match unless_silent(host, server, sent).await {

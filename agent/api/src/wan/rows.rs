@@ -5,7 +5,7 @@ use crate::acl::{May, digest};
 use crate::authorize::{self, DNS_TOKEN, Filtered};
 use crate::call::{Consistency, Read, Subject};
 use crate::forward::recent_view;
-use crate::host::{Host, Operation, sleep, unless};
+use crate::host::{Host, Operation};
 use crate::http::wire::{self, Encoded};
 use crate::rpc;
 use crate::rpc::wan::{PartRequest, Request, WanError};
@@ -14,12 +14,13 @@ use lictor_catalog::model::Failover;
 use lictor_catalog::{AllowAll, Execution, PreparedQuery, Query, Scope, Store, query};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{OUTDATED_AFTER, View};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Below the time for which resolvers wait.
 pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a prepared query waits for one datacenter before it tries the next.
+/// How long a prepared query waits for the start of one datacenter's response before it tries the next.
 const FAILOVER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Rows that a token may see, and the datacenter that they are from.
@@ -65,8 +66,20 @@ pub(crate) async fn part<H: Host>(host: &H, datacenter: &str, request: PartReque
     if datacenter == host.facts().config.datacenter {
         return own_part(host, &request).await;
     }
-    let request = Request::Part(PartRequest { token: discovery_token(host, &request.token), ..request });
-    decode(&send(host, datacenter, Operation::Read, || (request.clone(), PART_TIMEOUT)).await?)
+    let token = request.token;
+    let request = Request::Part(PartRequest { token: discovery_token(host, &token), ..request });
+    let response = send(host, datacenter, Operation::Read, || (request.clone(), PART_TIMEOUT)).await;
+    let view = host.view();
+    // A server that is starting has not learnt of other datacenters yet.
+    if response == Err(WanError::Unknown) && !view.caught_up {
+        return Err(Unserved::NotCaughtUp.into());
+    }
+    // The caller would go on with the rows that it has cached for this token.
+    if matches!(response, Err(WanError::Unreachable { .. })) && view.caught_up && view.age(host.now()) < OUTDATED_AFTER
+    {
+        authorize::identify_here(host, &view, &token).map_err(|error| WanError::Denied(error.to_string()))?;
+    }
+    decode(&response?)
 }
 
 /// A state that is at most this old. One that is older than an election is confirmed first, if that is possible.
@@ -85,21 +98,35 @@ pub(crate) async fn own_part<H: Host>(host: &H, request: &PartRequest) -> Result
     let Scope::Prepared(name) = scope else { return Ok(own) };
     let execution = Execution { name: name.clone(), ..Execution::default() };
     let Some(query) = query::failover(&view.store, &execution, &may) else { return Ok(own) };
+    let retains = finds_any(&view.store, &execution, &may);
     drop(view);
-    Ok(fail_over(host, &execution, query, token, *max_age).await.0.unwrap_or(own))
+    match fail_over(host, &execution, query, retains, token, *max_age).await.0 {
+        Ok(found) => Ok(found.unwrap_or(own)),
+        Err(missing) if missing.is_empty() => Err(WanError::Denied("another datacenter refuses the token".to_owned())),
+        Err(_) => Err(Unserved::Unreachable.into()),
+    }
 }
 
-/// The response to a prepared query that finds no instance here and fails over; `None` for any other read.
-pub(crate) async fn failover_response<H: Host>(host: &H, view: &View, read: &Read, token: &str) -> Option<Encoded> {
+/// The response to a prepared query that finds no instance here and fails over, with the datacenters that may have one;
+/// `None` for any other read.
+pub(crate) async fn failover_response<H: Host>(
+    host: &H,
+    view: &View,
+    read: &Read,
+    token: &str,
+) -> Option<(Encoded, Vec<String>)> {
     let Subject::Catalog(Query::Execute(execution)) = &read.subject else { return None };
     let query = query::failover(&view.store, execution, &read.may)?;
     let max_age = if read.consistency == Consistency::Stale { Duration::MAX } else { Duration::ZERO };
-    let (found, failovers) = fail_over(host, execution, query, token, max_age).await;
+    let (found, failovers) =
+        fail_over(host, execution, query, finds_any(&view.store, execution, &read.may), token, max_age).await;
     let (executed, datacenter) = match &found {
-        Some(part) => (query::execute(&part.rows, execution, &AllowAll)?, &part.datacenter),
-        None => (query::execute(&view.store, execution, &read.may)?, &host.facts().config.datacenter),
+        Ok(Some(part)) => (query::execute(&part.rows, execution, &AllowAll)?, &part.datacenter),
+        // As in Consul, `Failovers` counts the datacenters that did not respond.
+        Ok(None) | Err(_) => (query::execute(&view.store, execution, &read.may)?, &host.facts().config.datacenter),
     };
-    Some(wire::failed_over(&executed, datacenter, failovers, read.encoding.pretty))
+    let response = wire::failed_over(&executed, datacenter, failovers, read.encoding.pretty);
+    Some((response, found.err().unwrap_or_default()))
 }
 
 /// The datacenters to try, in order and each once. Unknown ones and peers are left out.
@@ -115,32 +142,54 @@ fn candidates(failover: &Failover, by_distance: &[String]) -> Vec<String> {
     candidates
 }
 
-/// The part of the first datacenter in which the query finds an instance, and how many were tried.
+fn finds_any(store: &Store, execution: &Execution, may: &dyn lictor_catalog::Authorizer) -> bool {
+    query::execute(store, execution, may).is_some_and(|found| !found.instances.is_empty())
+}
+
+/// The part of the first datacenter in which the query finds a healthy instance, and how many were tried. Without any, it
+/// is the first with a retained instance, unless this datacenter `retains` one. If there is no instance at all, the error
+/// lists the datacenters that have not responded. It is empty if one has refused the token instead.
 async fn fail_over<H: Host>(
     host: &H,
     execution: &Execution,
     mut query: PreparedQuery,
+    retains: bool,
     token: &str,
     max_age: Duration,
-) -> (Option<Part>, u32) {
+) -> (Result<Option<Part>, Vec<String>>, u32) {
     let known = federated(host).map(|federation| federation.by_distance()).unwrap_or_default();
     let datacenters = candidates(&query.service.failover, &known);
+    let named = query.service.failover.datacenters.clone();
     let own_token = std::mem::take(&mut query.token);
     let token = discovery_token(host, if own_token.is_empty() { token } else { &own_token });
     query.service.connect |= execution.connect;
     let request = Request::Failover { name: execution.name.clone(), query: Box::new(query), token, max_age };
-    let mut tried = 0;
+    let (mut tried, mut fallback, mut missing) = (0, None, Vec::new());
+    let mut is_denied = false;
+    if super::is_unjoined(host) {
+        missing
+            .extend(named.into_iter().chain([host.facts().config.primary_datacenter.clone()]).collect::<BTreeSet<_>>());
+    }
     for datacenter in datacenters {
         tried += 1;
-        let sent = send(host, &datacenter, Operation::Read, || (request.clone(), FAILOVER_TIMEOUT));
-        let part = unless(sleep(host, FAILOVER_TIMEOUT), sent).await.and_then(|response| decode(&response.ok()?).ok());
-        let finds =
-            |part: &Part| query::execute(&part.rows, execution, &AllowAll).is_some_and(|all| !all.instances.is_empty());
-        if part.as_ref().is_some_and(finds) {
-            return (part, tried);
+        let deadline = host.now() + FAILOVER_TIMEOUT;
+        let response = send(host, &datacenter, Operation::Read, || (request.clone(), deadline.since(host.now()))).await;
+        let part = response
+            .and_then(|response| decode(&response))
+            .inspect_err(|error| match error {
+                WanError::Denied(_) => is_denied = true,
+                _ => missing.push(datacenter),
+            })
+            .ok();
+        if part.as_ref().is_some_and(|part| query::finds_healthy(&part.rows, execution, &AllowAll)) {
+            return (Ok(part), tried);
         }
+        fallback = fallback.or_else(|| part.filter(|part| !retains && finds_any(&part.rows, execution, &AllowAll)));
     }
-    (None, tried)
+    (
+        if (is_denied || !missing.is_empty()) && !retains && fallback.is_none() { Err(missing) } else { Ok(fallback) },
+        tried,
+    )
 }
 
 /// The instances that another datacenter's prepared query selects here.

@@ -2,6 +2,7 @@
 
 use super::federation;
 use crate::authorize;
+use crate::ca::provider::{self, ProviderError};
 use crate::ca::rotation;
 use crate::forward::current;
 use crate::host::{ClusterMember, Host};
@@ -16,6 +17,8 @@ use std::time::Duration;
 
 /// How long a request waits for a change. The response also tells the secondary that it is up to date.
 pub(crate) const POLL_TIME: Duration = Duration::from_secs(2);
+const NO_KEY: &str =
+    "the primary has no key for its root: run `lictor connect ca set-config -force-without-cross-signing` there";
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The current state, if this is a primary and the token may have all its secrets. A state that a quorum has not
@@ -67,8 +70,38 @@ pub(crate) async fn intermediate<H: ClusterMember>(
     let view = authorized_view(host, token).await?;
     let root = view.store.authority().ok_or_else(|| WanError::Failed("the primary has no root yet".to_owned()))?;
     let failed = |cause| WanError::Failed(format!("no intermediate certificate can be signed: {cause}"));
+    if provider::uses_vault(&view.store) {
+        return Err(failed(format!("the root is in Vault: upgrade the servers of {datacenter}")));
+    }
     rotation::allows_intermediates(root).map_err(|error| failed(error.to_string()))?;
-    let authority = host.sign_intermediate(root, datacenter, key).map_err(failed)?;
+    let authority = host
+        .sign_intermediate(root, datacenter, key)
+        .map_err(|cause| failed(if root.key.is_empty() { NO_KEY.to_owned() } else { cause }))?;
     tracing::info!(target: "lictor_api::forward", "signed an intermediate certificate for datacenter {datacenter:?}");
     Ok(Intermediate { root: root.id.clone(), authority: Arc::new(authority) })
+}
+
+/// As [`intermediate`], for a root in Vault.
+pub(crate) async fn vault_intermediate<H: Host>(
+    host: &H,
+    datacenter: &str,
+    request: &str,
+    token: &str,
+) -> Result<Intermediate, WanError> {
+    let view = authorized_view(host, token).await?;
+    let (vault, root) =
+        host.state().and_then(|state| state.vault.as_ref()).zip(view.store.authority()).ok_or(Unserved::NotCaughtUp)?;
+    let signed = async {
+        Ok(vault.session(&provider::stored(&view.store)?).await?.sign_intermediate(root, datacenter, request).await?)
+    };
+    let failed = |error: ProviderError| WanError::Failed(format!("no intermediate certificate can be signed: {error}"));
+    Ok(Intermediate { root: root.id.clone(), authority: Arc::new(signed.await.map_err(failed)?) })
+}
+
+/// The upper half of the ID of a restore from another datacenter. The ID reaches the secondaries in every format.
+pub(crate) const FOREIGN_ID: u64 = 0xffff_ffff << 32;
+
+/// Whether the restore with this ID has brought the data of another datacenter.
+pub(crate) const fn is_foreign(id: u64) -> bool {
+    id & FOREIGN_ID == FOREIGN_ID
 }

@@ -33,6 +33,12 @@ impl Transport for Arc<Mutex<Network>> {
 
     fn spawn(&self, _: BoxFuture<'static, ()>) {}
 
+    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
+        let end = self.now() + duration;
+        self.lock().expect("unpoisoned").now = end;
+        async {}.boxed()
+    }
+
     fn now(&self) -> Instant {
         self.lock().expect("unpoisoned").now
     }
@@ -86,8 +92,8 @@ fn a_new_key_is_fetched_at_most_once_a_second_and_a_removed_one_expires() {
     fixture.publish(&old);
     assert_eq!(fixture.login(0, &old), (true, 1));
     fixture.publish(&new);
-    assert_eq!(fixture.login(0, &new), (false, 1));
-    assert_eq!(fixture.login(1, &new), (true, 2));
+    assert_eq!(fixture.login(0, &new), (true, 2));
+    assert_eq!(fixture.network().now, Instant(0) + FETCH_INTERVAL, "the login has waited");
     fixture.publish(&old);
     assert_eq!(fixture.login(29, &new), (true, 2));
     assert_eq!(fixture.login(1, &new), (false, 3));
@@ -131,4 +137,16 @@ fn token_reviews_are_limited_per_second() {
     assert_eq!((0..REVIEWS_MAX + 5).filter(|_| is_busy()).count(), 5);
     fixture.network().now = Instant(0) + Duration::from_secs(1);
     assert!(!is_busy());
+}
+
+#[test]
+fn a_login_is_as_lenient_as_in_consul() {
+    let [signer, _] = signers();
+    let trust =
+        Trust::parse(&json!({"JWTValidationPubKeys": signer.public_pem(), "BoundAudiences": "a"})).expect("valid");
+    let (validator, issuers) = (Validator::Jwt(trust.into()), Fixture::new().issuers);
+    for (audience, is_valid) in [("a", true), ("b", false)] {
+        let token = signer.sign(&json!({"iat": 1, "aud": audience})).expect("randomness") + "==\n";
+        assert_eq!(issuers.identity(&validator, &token, 1).now_or_never().expect("no I/O").is_ok(), is_valid);
+    }
 }

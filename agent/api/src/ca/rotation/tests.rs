@@ -32,10 +32,10 @@ fn accepts(root: &Authority, signer: &Authority, intermediates: &[&[u8]]) -> boo
 #[test]
 fn peers_with_only_the_old_root_accept_new_leaves_through_the_cross_signed_one() {
     let mut old = first_root();
-    for bits in [384, 521, 256] {
-        let update = updated(&old, &json!({"PrivateKeyBits": bits}), false).expect("rotated");
+    for (kind, bits) in [("ec", 384), ("ec", 521), ("rsa", 2048), ("ec", 256)] {
+        let update = updated(&old, &json!({"PrivateKeyType": kind, "PrivateKeyBits": bits}), false).expect("rotated");
         let Successor { root, cross_signed, predecessor, trust_predecessor_until_ms } = update.successor.expect("new");
-        assert_eq!((predecessor, lictor_pki::key_kind(&root.certificate)), (old.id.clone(), Some(("ec", bits))));
+        assert_eq!((predecessor, lictor_pki::key_kind(&root.certificate)), (old.id.clone(), Some((kind, bits))));
         assert_eq!(trust_predecessor_until_ms, (NOW + 2 * 72 * 3600) * 1000);
         assert!(accepts(&old, &root, &[&cross_signed]) && accepts(&root, &root, &[&cross_signed]), "{bits}");
         assert!(!accepts(&old, &root, &[]), "{bits}");
@@ -65,7 +65,7 @@ fn unusable_roots_are_refused() {
         (pair(&expired, &expired), "not valid now"),
         (json!({"RootCert": pem::certificate(&other.certificate)}), "must provide a private key"),
         (json!({"PrivateKey": "x"}), "no private key"),
-        (json!({"PrivateKeyType": "rsa", "PrivateKeyBits": 2048}), "EC keys"),
+        (json!({"PrivateKeyBits": 224}), "EC keys"),
     ] {
         let error = updated(&old, &config, false).expect_err("refused").to_string();
         assert!(error.contains(text), "{error}");

@@ -75,7 +75,8 @@ pub(super) fn find(fields: Fields, path: Vec<String>) -> Result<(Vec<Step>, &'st
 }
 
 fn unknown(fields: Fields, name: String) -> Unknown {
-    let known: Vec<&str> = fields.iter().map(|(known, _)| *known).collect();
+    // The text stays as released, without the later addition.
+    let known: Vec<&str> = fields.iter().map(|(known, _)| *known).filter(|known| *known != "Retained").collect();
     Unknown::Field { name, known: known.join(", ") }
 }
 
@@ -158,15 +159,25 @@ pub const SERVICE: Fields = &[
 ];
 
 const DEFINITION: Shape = Record(&[
+    ("AliasNode", Text),
+    ("AliasService", Text),
     ("Body", Text),
     ("DeregisterCriticalServiceAfter", Text),
+    ("DisableRedirects", Bool),
+    ("DockerContainerID", Text),
+    ("Expect", Text),
     ("GRPC", Text),
     ("GRPCUseTLS", Bool),
+    ("H2PING", Text),
+    ("H2PingUseTLS", Bool),
     ("HTTP", Text),
     ("Header", Map(&Texts)),
     ("Interval", Text),
     ("Method", Text),
     ("OSService", Text),
+    ("ScriptArgs", Texts),
+    ("SessionName", Text),
+    ("Shell", Text),
     ("TCP", Text),
     ("TCPUseTLS", Bool),
     ("TLSServerName", Text),
@@ -261,4 +272,5 @@ pub(crate) const KUBERNETES_LOGIN: Fields =
     &[("serviceaccount", Record(&[("name", Text), ("namespace", Text), ("uid", Text)]))];
 
 /// `health/service`, and `internal/ui/services`: the instances.
-pub const HEALTH: Fields = &[("Checks", Rows(CHECK)), ("Node", Record(NODE)), ("Service", Record(SERVICE))];
+pub const HEALTH: Fields =
+    &[("Checks", Rows(CHECK)), ("Node", Record(NODE)), ("Retained", Rows(CHECK)), ("Service", Record(SERVICE))];

@@ -12,6 +12,7 @@ use lictor_catalog::{Authorizer as _, Index};
 use lictor_local::checks::SpecError;
 use lictor_local::{Change, ServiceSpec};
 use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
 
 /// All services, by id.
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
@@ -56,6 +57,17 @@ pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
     let invalid = |bad: SpecError| Reply::text(400, bad.to_string());
     let mut spec = ServiceSpec::parse(&body).map_err(invalid)?.located(context.facts.config.locality.as_ref());
     let mut sidecar = spec.sidecar(&body).map_err(invalid)?;
+    if call.params.has("check-node-address") {
+        let [loopback, published] = [Ipv4Addr::LOCALHOST.into(), context.facts.config.addresses.advertise]
+            .map(|ip| SocketAddr::new(ip, spec.service.port).to_string());
+        for check in &mut spec.checks {
+            if let lictor_local::checks::Kind::Tcp(tcp) = &mut check.kind
+                && tcp.address == loopback
+            {
+                tcp.address.clone_from(&published);
+            }
+        }
+    }
     // The token of the request counts for all of it, whatever the body says.
     for spec in [&mut spec].into_iter().chain(&mut sidecar) {
         call.secret().clone_into(&mut spec.token);

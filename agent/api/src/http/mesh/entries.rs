@@ -1,6 +1,6 @@
 //! `/v1/config`: config entries.
 
-use super::{invalid, json};
+use super::{invalid, json, support};
 use crate::call::filter::{Filter, shape};
 use crate::call::{Call, Encoding, Plan, Reply, WriteAnswer};
 use crate::http::{Context, options};
@@ -34,7 +34,7 @@ pub fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
         error => undecodable(error.to_string()),
     })?;
     let cas = cas(call)?;
-    prepare(&mut entry).map_err(invalid)?;
+    prepare(&mut entry).and_then(|()| support::check(&entry)).map_err(invalid)?;
     Ok(Plan::Write(Command::Mesh(MeshCommand::Put { entry: Arc::new(entry), cas }), WriteAnswer::Boolean))
 }
 

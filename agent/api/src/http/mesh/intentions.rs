@@ -105,6 +105,9 @@ fn write(context: &Context<'_>, call: &Call, change: IntentionChange, answer: Wr
     {
         return Err(acl::denied(context.speaker, &right, Permission::ReadTersely(Resource::Intention)));
     }
+    if let IntentionChange::Put(intention) = &change {
+        super::support::check(&intention.permissions).map_err(invalid)?;
+    }
     Ok(Plan::Write(Command::Mesh(MeshCommand::Intention(change)), answer))
 }
 

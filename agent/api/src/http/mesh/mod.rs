@@ -2,6 +2,7 @@
 
 pub mod entries;
 pub mod intentions;
+pub mod support;
 
 pub use intentions::{check, matched};
 

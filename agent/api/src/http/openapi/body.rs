@@ -211,6 +211,8 @@ pub struct CheckDefinition {
     shell: Option<String>,
     header: Option<BTreeMap<String, HeaderValues>>,
     disable_redirects: Option<bool>,
+    /// A regular expression for the HTTP body or the TCP greeting.
+    expect: Option<String>,
     #[schemars(rename = "H2PING")]
     h2ping: Option<String>,
     #[schemars(rename = "H2PingUseTLS")]
@@ -379,6 +381,8 @@ struct CheckGiven {
 struct Probe {
     #[schemars(flatten)]
     target: Target,
+    #[schemars(flatten)]
+    extra: crate::http::definition::Extra,
     header: Option<BTreeMap<String, Vec<String>>>,
     deregister_critical_service_after: Option<Span>,
 }

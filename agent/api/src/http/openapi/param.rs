@@ -206,8 +206,12 @@ pub const META: &[Param] =
 /// Filters instances.
 pub const TAG: &[Param] =
     &[Param::new("tag", Text, "Only instances with this tag; if repeated, with all of them.").many()];
-pub const PASSING: &[Param] =
-    &[Param::new("passing", Switch, "Only instances whose checks all pass, including those of the node.").refused(400)];
+pub const PASSING: &[Param] = &[Param::new(
+    "passing",
+    Switch,
+    "Only instances whose checks all pass, including those of the node, and retained ones.",
+)
+.refused(400)];
 /// Of instances, also the past.
 pub const PAST: &[Param] = &[Param::new("history", Flag, "With the last 50 changes of status.")];
 pub const PARTIAL: &[Param] = &[Param::new(
@@ -215,6 +219,10 @@ pub const PARTIAL: &[Param] = &[Param::new(
     Flag,
     "Services that have not changed since `index` may be left out; `X-Lictor-Partial` then says so.",
 )];
+pub(crate) const TARGETS: &[Param] = &[
+    Param::new("service", Text, "Only the checks of this service and its nodes."),
+    Param::new("node", Text, "Only the checks on this node."),
+];
 /// Which changes are wanted.
 pub const CHANGES: &[Param] = &[
     Param::new("since", Span, "Only what has changed in this time, as in `10m`.").refused(400),
@@ -358,6 +366,7 @@ pub const DRAIN: &[Param] = &[
         .refused(400),
 ];
 pub const REGISTER: &[Param] = &[
+    Param::new("check-node-address", Flag, "TCP checks of the service's port at 127.0.0.1 go to the node's address."),
     Param::new("replace-existing-checks", Text, "Empty or `true`: checks that are not in this definition are removed."),
     Param::new("token", Text, "Stored with the service, for the agent to register it with."),
 ];

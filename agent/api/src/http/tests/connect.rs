@@ -79,7 +79,7 @@ fn certificates_are_made_by_what_was_set_last() {
     for (request, refusal) in [
         (set(""), "400 Request decode failed: EOF"),
         (set("{}"), r#"500 could not initialize provider: unknown CA provider """#),
-        (set(r#"{"Provider":"vault"}"#), r#"500 could not initialize provider: unknown CA provider "vault""#),
+        (set(r#"{"Provider":"aws-pca"}"#), r#"500 could not initialize provider: unknown CA provider "aws-pca""#),
         (config("7"), "400 Request decode failed: expected a JSON object, got a number"),
         (
             config(r#"{"LeafCertTTL":"soon"}"#),

@@ -126,7 +126,7 @@ struct WireDefinition<'a> {
     #[serde(rename = "TLSSkipVerify", skip_serializing_if = "is_false")]
     tls_skip_verify: bool,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    header: &'a BTreeMap<String, Vec<String>>,
+    header: BTreeMap<&'a String, &'a Vec<String>>,
     #[serde(skip_serializing_if = "str::is_empty")]
     method: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -143,6 +143,9 @@ struct WireDefinition<'a> {
     grpc: &'a str,
     #[serde(rename = "GRPCUseTLS", skip_serializing_if = "is_false")]
     grpc_use_tls: bool,
+    #[serde(flatten)]
+    #[schemars(with = "crate::http::definition::Extra")]
+    extra: serde_json::Map<String, serde_json::Value>,
 }
 
 impl Serialize for Definition<'_> {
@@ -172,7 +175,8 @@ impl Serialize for Definition<'_> {
             http,
             tls_server_name,
             tls_skip_verify: *tls_skip_verify,
-            header,
+            header: header.iter().filter(|(name, _)| *name != lictor_catalog::health::EXTRA_HEADER).collect(),
+            extra: definition.extra(),
             method,
             body,
             tcp,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use lictor_base::time::format_duration;
 use lictor_catalog::Authority;
 use lictor_catalog::model::{Rotation, Signing};
+use lictor_config::signing::{PROVIDER_KEY, VAULT};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -218,8 +219,9 @@ impl WireConfiguration {
         for (key, value) in config.as_object_mut().into_iter().flatten().filter(|(_, value)| !value.is_string()) {
             lives.get(key).into_iter().for_each(|text| value.clone_from(text));
         }
+        let provider = config.as_object_mut().and_then(|config| config.remove(PROVIDER_KEY));
         Self {
-            provider: "consul",
+            provider: if provider.is_some() { VAULT } else { "consul" },
             config,
             state: Some(state).filter(|state| !state.is_empty()),
             force_without_cross_signing: rotation.is_some_and(|rotation| rotation.forced),

@@ -25,6 +25,7 @@ macro_rules! shown_as {
 mod about;
 mod acl;
 mod agent;
+pub(crate) mod buckets;
 mod check;
 mod connect;
 mod coordinate;
@@ -46,6 +47,7 @@ mod state;
 mod trouble;
 mod txn;
 mod ui;
+pub(crate) mod votes;
 
 pub(super) use about::{About, Told};
 pub use acl::acl_row;
@@ -74,6 +76,7 @@ pub(super) use prepared::{WireExecuted, WireExplained, WireQuery};
 pub use rows::encode;
 pub(super) use rows::{HealthEntry, NodeList, NodeMap};
 pub(super) use service::CatalogService;
+pub(super) use service::WireService;
 pub use session::{WireId, WireSession};
 pub(super) use state::server_state;
 pub(super) use state::{WireChange, WireStanding};

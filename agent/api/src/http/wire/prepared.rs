@@ -208,6 +208,6 @@ struct HealthEntries<'a> {
 
 impl Serialize for HealthEntries<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.instances.iter().map(|instance| HealthEntry::of(instance, self.datacenter)))
+        serializer.collect_seq(self.instances.iter().map(|instance| HealthEntry::new(instance, self.datacenter, true)))
     }
 }

@@ -1,6 +1,5 @@
 //! Encodes rows.
 
-use super::acl;
 use super::check::{WireCheck, WireTransition};
 use super::coordinate::WirePlace;
 use super::kv::{WireKv, WireSequencer};
@@ -8,13 +7,13 @@ use super::node::WireNode;
 use super::prepared::{WireExecuted, WireExplained, WireQuery};
 use super::service::{CatalogService, WireService};
 use super::session::WireSession;
-use super::{Each, Encoded, connect, go, gzip, mesh, state, txn, ui};
+use super::{Each, Encoded, acl, connect, go, gzip, mesh, state, txn, ui};
 use crate::call::filter::Filter;
 use crate::call::{Encoding, Form};
 use bytes::Bytes;
 use lictor_catalog::model::{Check, KvEntry, KvRow, Service, folded};
 use lictor_catalog::query::{Instance, NodeDump, meta_match};
-use lictor_catalog::{Node, PreparedQuery, Query, Rows};
+use lictor_catalog::{Node, PreparedQuery, Query, Rows, Status};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use std::borrow::Cow;
@@ -46,10 +45,11 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
     if encoding.form == Form::Absent {
         return Encoded::json(go::to_vec(&[(); 0], pretty, 8));
     }
-    let rows = match &encoding.filter {
-        None => Cow::Borrowed(rows),
-        Some(filter) => Cow::Owned(filtered(query, rows.clone(), filter, datacenter)),
-    };
+    let select = |filter| Cow::Owned(filtered(query, rows.clone(), filter, datacenter));
+    let rows = encoding.filter.as_deref().map_or(Cow::Borrowed(rows), select);
+    if let (Rows::Instances(instances), Form::Buckets(tags)) = (&*rows, &encoding.form) {
+        return super::buckets::encode(instances, tags, datacenter);
+    }
     let body = match &*rows {
         Rows::Nodes(nodes) => {
             let nodes_shown = Each(nodes.iter().map(|node| WireNode::of(node, datacenter)));
@@ -67,7 +67,8 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
         },
         Rows::Instances(instances) if query.has_checks() => {
             let capacity = instances.iter().map(|instance| (2 + instance.checks.len()) * ROW).sum();
-            let shown = Each(instances.iter().map(|instance| HealthEntry::of(instance, datacenter)));
+            let shown =
+                Each(instances.iter().map(|instance| HealthEntry::new(instance, datacenter, query.selects_passing())));
             go::to_vec(&shown, pretty, capacity)
         }
         Rows::Instances(instances) => {
@@ -164,7 +165,7 @@ fn filtered(query: &Query, mut rows: Rows, filter: &Filter, datacenter: &str) ->
         Rows::Nodes(nodes) => nodes.retain(|node| filter.keeps(&WireNode::of(node, datacenter))),
         Rows::Node(Some((_, services))) => services.retain(|service| filter.keeps(&WireService::of(service))),
         Rows::Instances(instances) if query.has_checks() => {
-            instances.retain(|instance| filter.keeps(&HealthEntry::of(instance, datacenter)));
+            instances.retain(|instance| filter.keeps(&HealthEntry::new(instance, datacenter, query.selects_passing())));
         }
         Rows::Instances(instances) => {
             instances.retain(|instance| filter.keeps(&CatalogService::of(instance, datacenter)));
@@ -265,13 +266,39 @@ pub(super) fn service_list<S: Serializer>(services: &&[Arc<Service>], serializer
 pub(in crate::http) struct HealthEntry<'a> {
     node: WireNode<'a>,
     service: WireService<'a>,
-    checks: CheckList<'a>,
+    checks: SelectedChecks<'a>,
+    /// The failing checks of an instance that is retained. With `?passing` and in prepared queries, `Checks` omits them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retained: Option<SelectedChecks<'a>>,
 }
 
 impl<'a> HealthEntry<'a> {
     pub(super) fn of(instance: &'a Instance, datacenter: &'a str) -> Self {
+        Self::new(instance, datacenter, false)
+    }
+
+    /// `is_selected`: for its health. Clients such as consul-template filter such a list by `Checks` again.
+    pub(super) fn new(instance: &'a Instance, datacenter: &'a str, is_selected: bool) -> Self {
         let Instance { node, service, checks } = instance;
-        Self { node: WireNode::of(node, datacenter), service: WireService::of(service), checks: CheckList(checks) }
+        let retained = instance.is_retained().then_some(SelectedChecks(checks, Status::Warning..=Status::Critical));
+        let worst = if is_selected && retained.is_some() { Status::Passing } else { Status::Critical };
+        Self {
+            node: WireNode::of(node, datacenter),
+            service: WireService::of(service),
+            checks: SelectedChecks(checks, Status::Passing..=worst),
+            retained,
+        }
+    }
+}
+
+shown_as!(SelectedChecks<'_>, Vec<WireCheck<'_>>);
+
+struct SelectedChecks<'a>(&'a [Arc<Check>], std::ops::RangeInclusive<Status>);
+
+impl Serialize for SelectedChecks<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let selected = self.0.iter().filter(|check| self.1.contains(&check.status) && !check.is_marker());
+        serializer.collect_seq(selected.map(|check| WireCheck::from(&**check)))
     }
 }
 

@@ -145,7 +145,7 @@ const fn is_no_port(port: &u16) -> bool {
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Service")]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct WireService<'a> {
+pub(in crate::http) struct WireService<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     kind: &'static str,
     #[serde(rename = "ID")]
@@ -174,7 +174,7 @@ pub(super) struct WireService<'a> {
 }
 
 impl<'a> WireService<'a> {
-    pub(super) fn of(service: &'a Service) -> Self {
+    pub(in crate::http) fn of(service: &'a Service) -> Self {
         let Service {
             node: _,
             id,
@@ -218,7 +218,7 @@ impl<'a> WireService<'a> {
     }
 
     /// As in the answer to a transaction, where empty fields are `null`.
-    pub(super) fn bare(self) -> Self {
+    pub(in crate::http) fn bare(self) -> Self {
         let tags = self.tags.filter(|tags| !tags.is_empty());
         Self { tags, meta: self.meta.filter(|meta| !meta.is_empty()), ..self }
     }

@@ -41,6 +41,9 @@ pub(in crate::http) struct WireStanding<'a> {
     tags: &'a [String],
     #[schemars(with = "String")]
     status: &'static str,
+    /// Whether discovery includes it although it fails.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    retained: bool,
     /// Since when it has this status; empty if that is not known.
     since: String,
     /// The check that is worst, unless all pass.
@@ -105,6 +108,7 @@ impl<'a> WireStanding<'a> {
             port: service.port,
             tags: &service.tags,
             status: status.as_str(),
+            retained: instance.is_retained(),
             since: standing.since_ms().map(rfc3339).unwrap_or_default(),
             check: check.as_deref().filter(|check| check.status != Status::Passing).map(reason),
             history: (with_history && history.len() > 1).then(|| history.iter().map(Moment::from).collect()),

@@ -65,6 +65,9 @@ impl WireTrouble {
     pub const VISIBILITY: &str = "visibility";
     /// The condition of a service that has no usable instance because of maintenance.
     pub const MAINTENANCE: &str = "maintenance";
+    /// The condition of a service below `lictor-min-available`. Its instances are the retained ones.
+    #[doc(hidden)]
+    pub const BELOW_MINIMUM: &str = "below-minimum";
     /// The condition of a list that has nothing from the catalog.
     pub const NO_CATALOG: &str = "no-catalog";
     /// The output of a condition whose detail the reader may not see.
@@ -127,6 +130,17 @@ impl WireTrouble {
                 ..Self::default()
             },
             Cause::Agent(node, condition) => Self::of_agent(node, condition),
+            Cause::BelowMinimum { service, of_proxies, retained, passing, minimum, of } => Self {
+                kind: Self::SERVICE.to_owned(),
+                service: service.to_string(),
+                check: "Below its minimum".to_owned(),
+                output: format!("{passing} of {of} {} pass, and the minimum is {minimum}; failing ones that are retained: {}", if *of_proxies { "proxies" } else { "instances" }, retained.len()),
+                instances: instances(retained),
+                of: *of,
+                condition: Self::BELOW_MINIMUM.to_owned(),
+                remedy: "Repair the failing instances, and deregister those that are gone. One is not retained if it is in maintenance, has never passed, refuses connections, is unreachable, or has failed for 10 minutes without monitors.".to_owned(),
+                ..Self::default()
+            },
             Cause::Maintenance { service, reasons, instances: affected, of } => {
                 let reasons: Vec<&str> = reasons.iter().map(String::as_str).collect();
                 Self {

@@ -29,10 +29,6 @@ pub(crate) struct Fetches {
 }
 
 impl Fetches {
-    pub(crate) fn is_running(&self, fetch: &Fetch) -> bool {
-        self.running.contains_key(fetch)
-    }
-
     /// Charges the fetch of a name that may not exist. Returns its delay, or `None` if that would exceed `max`.
     pub(crate) fn charge(&mut self, fetch: &Fetch, now: Instant, max: Duration) -> Option<Duration> {
         let paid_at = self.paid_at(fetch);

@@ -1,6 +1,8 @@
 //! The file in which the client cache outlives the agent: magic, format number, CRC-32C of the rest, then the content.
 
+use super::budget::Entry;
 use super::history::{Confirmation, Position};
+use super::remote::{RemoteKey, RemoteRows, RemoteView};
 use super::{CachedView, Entries};
 use crate::acl::digest;
 use crate::rpc::views::History;
@@ -12,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const MAGIC: &[u8; 8] = b"lictorPT";
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Header {
@@ -30,7 +32,22 @@ struct ViewHeader {
     confirmed_unix_ms: u64,
 }
 
-/// Format 2, with the chunks of each view's store.
+#[derive(Serialize, Deserialize)]
+struct RemoteHeader {
+    key: RemoteKey,
+    datacenter: String,
+    confirmed_unix_ms: u64,
+}
+
+fn encode_stores<H>(views: Vec<(H, Arc<Store>)>) -> Vec<(H, Vec<u8>)> {
+    views.into_iter().map(|(view, store)| (view, store.chunks().flatten().collect())).collect()
+}
+
+fn decode_stores<H>(views: Vec<(H, Vec<u8>)>) -> Result<Vec<(H, Arc<Store>)>, Malformed> {
+    views.into_iter().map(|(view, chunks)| Ok((view, Arc::new(Restore::whole(&chunks).or(Err(Malformed))?)))).collect()
+}
+
+/// Format 2, with the chunks of each view's store. In format 3, the views of other datacenters follow.
 type Content = (Header, Vec<(ViewHeader, Vec<u8>)>);
 /// Format 1: the token's digest, one time of confirmation for all views, and the views.
 type FirstContent = ([u8; 32], u64, Vec<(Scope, Vec<u8>)>);
@@ -39,14 +56,14 @@ type FirstContent = ([u8; 32], u64, Vec<(Scope, Vec<u8>)>);
 pub struct Snapshot {
     header: Header,
     views: Vec<(ViewHeader, Arc<Store>)>,
+    remote: Vec<(RemoteHeader, Arc<Store>)>,
 }
 
 impl Snapshot {
     #[must_use]
     pub fn encode(self) -> Vec<u8> {
-        let views = self.views.into_iter().map(|(view, store)| (view, store.chunks().flatten().collect()));
-        let content: Content = (self.header, views.collect());
-        let content = rpc::encode(&content);
+        let content: Content = (self.header, encode_stores(self.views));
+        let content = rpc::encode(&(content, encode_stores(self.remote)));
         [&MAGIC[..], &FORMAT.to_le_bytes(), &crc32c::crc32c(&content).to_le_bytes(), &content].concat()
     }
 
@@ -56,14 +73,13 @@ impl Snapshot {
         if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
             return Err(Malformed);
         }
-        let (header, views) = match u32::from_le_bytes(*format) {
-            1 => migrate(rpc::decode(content)?),
+        let ((header, views), remote) = match u32::from_le_bytes(*format) {
+            1 => (migrate(rpc::decode(content)?), Vec::new()),
+            2 => (rpc::decode(content)?, Vec::new()),
             FORMAT => rpc::decode(content)?,
             _ => return Err(Malformed),
         };
-        let views =
-            views.into_iter().map(|(view, chunks)| Ok((view, Arc::new(Restore::whole(&chunks).or(Err(Malformed))?))));
-        Ok(Self { header, views: views.collect::<Result<_, _>>()? })
+        Ok(Self { header, views: decode_stores(views)?, remote: decode_stores(remote)? })
     }
 }
 
@@ -78,26 +94,34 @@ impl Entries {
         if !std::mem::take(&mut self.changed) {
             return None;
         }
+        let date = |age: Duration| unix_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let (mut floor, mut views) = (self.floor, Vec::new());
         for (scope, view) in self.views.iter() {
             let Some(held) = view.held(now).filter(|_| view.wanted) else {
                 floor = floor.max(view.index);
                 continue;
             };
-            let confirmed_unix_ms = unix_ms.saturating_sub(u64::try_from(held.age.as_millis()).unwrap_or(u64::MAX));
+            let confirmed_unix_ms = date(held.age);
             views.push((ViewHeader { scope: scope.clone(), index: view.index, confirmed_unix_ms }, held.store));
         }
+        let remote = self.remote.iter().filter(|(_, view)| !view.is_missing()).map(
+            |(key, RemoteView { rows, requested, .. })| {
+                let (datacenter, confirmed_unix_ms) = (rows.datacenter.to_string(), date(requested.age(now)));
+                (RemoteHeader { key: key.clone(), datacenter, confirmed_unix_ms }, Arc::clone(&rows.store))
+            },
+        );
         let (token_digest, token_expires_ms) = (digest(&self.token), self.token_expires_ms);
         Some(Snapshot {
             header: Header { token_digest, token_expires_ms, history: self.position.history, floor },
             views,
+            remote: remote.collect(),
         })
     }
 
     /// Makes [`Entries::to_save`] return a snapshot even if only the times of confirmation have changed.
     #[doc(hidden)]
-    pub const fn mark_unsaved(&mut self) {
-        self.changed |= !self.is_empty();
+    pub fn mark_unsaved(&mut self) {
+        self.changed |= !self.is_empty() || !self.remote.is_empty();
     }
 
     /// Replaces the views by those of a file, if it is for the same token.
@@ -105,14 +129,19 @@ impl Entries {
     /// # Errors
     /// [`Malformed`]: the cache is unchanged.
     pub fn restore(&mut self, bytes: &[u8], now: Instant, unix_ms: u64) -> Result<(), Malformed> {
-        let Snapshot { header, views } = Snapshot::decode(bytes)?;
+        let Snapshot { header, views, remote } = Snapshot::decode(bytes)?;
         if header.token_digest != digest(&self.token) {
             return Ok(());
         }
         self.position = Position { history: header.history, index: header.floor, ..Position::default() };
         self.forget();
+        let confirmation = |date| Confirmation::new(now, Duration::from_millis(unix_ms.saturating_sub(date)));
+        for (RemoteHeader { key, datacenter, confirmed_unix_ms }, store) in remote {
+            let rows = RemoteRows { datacenter: datacenter.into(), store, is_stale: false, duration: Duration::ZERO };
+            self.remote.insert(key, RemoteView { rows, requested: confirmation(confirmed_unix_ms), used: now });
+        }
         for (ViewHeader { scope, index, confirmed_unix_ms }, store) in views {
-            let confirmed = Confirmation::new(now, Duration::from_millis(unix_ms.saturating_sub(confirmed_unix_ms)));
+            let confirmed = confirmation(confirmed_unix_ms);
             let index = index.max(store.index());
             self.position.index = self.position.index.max(index);
             self.position.confirmed = self.position.confirmed.max(confirmed);

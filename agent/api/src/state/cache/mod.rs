@@ -71,6 +71,7 @@ pub struct Entries {
     responses: Table<ReadKey, CachedResponse>,
     refreshes: Refreshes,
     pub(crate) fetches: Fetches,
+    pub(crate) remote_fetches: remote::RemoteFetches,
     /// Whether `dns_config.near` sorts all services by distance.
     sorts_by_distance: bool,
     /// The number of evicted views that the server still watches.
@@ -259,7 +260,7 @@ impl Entries {
     /// Drops all views.
     pub fn forget(&mut self) {
         self.views = Table::default();
-        self.remote = Table::default();
+        self.changed |= !std::mem::take(&mut self.remote).is_empty();
         self.fetches.service_names = None;
         self.unwatched.clear();
         self.changed |= self.wanted > 0;

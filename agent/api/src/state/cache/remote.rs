@@ -1,11 +1,18 @@
 //! Views of other datacenters, for the DNS token.
 
 use super::budget::{BUDGET, Entry, ROW_BYTES};
+use super::history::Confirmation;
 use super::{Entries, row_count};
+use crate::rpc::wan::WanError;
+use crate::state::signal::{Listener, Signal};
 use lictor_base::time::Instant;
 use lictor_catalog::{Scope, Store};
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+
+/// Maximum number of fetches in progress.
+const FETCHES_MAX: usize = 1024;
 
 /// A datacenter and a scope.
 pub(crate) type RemoteKey = (String, Scope);
@@ -18,13 +25,63 @@ pub(crate) struct RemoteRows {
     pub(crate) store: Arc<Store>,
     /// Whether they are used only because no new ones could be had.
     pub(crate) is_stale: bool,
+    /// How long the fetch took.
+    pub(crate) duration: Duration,
 }
 
 #[derive(Debug)]
 pub(super) struct RemoteView {
-    rows: RemoteRows,
-    requested: Instant,
-    used: Instant,
+    pub(super) rows: RemoteRows,
+    pub(super) requested: Confirmation,
+    pub(super) used: Instant,
+}
+
+/// One fetch, which all queries for its view share.
+#[derive(Debug)]
+pub(crate) struct RemoteFetch {
+    pub(crate) key: RemoteKey,
+    pub(crate) max_age: Duration,
+    pub(crate) requested: Instant,
+    pub(crate) result: OnceLock<Result<RemoteRows, WanError>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct RemoteFetches {
+    running: HashMap<RemoteKey, (Arc<RemoteFetch>, Signal)>,
+    new: Vec<Arc<RemoteFetch>>,
+    more: Signal,
+}
+
+impl RemoteFetches {
+    pub(crate) fn is_running(&self, key: &RemoteKey) -> bool {
+        self.running.contains_key(key)
+    }
+
+    /// The running fetch or a new one, and a listener for its end. `None` if there are too many.
+    pub(crate) fn join(
+        &mut self,
+        key: &RemoteKey,
+        max_age: Duration,
+        now: Instant,
+    ) -> Option<(Arc<RemoteFetch>, Listener)> {
+        if !self.is_running(key) && self.running.len() < FETCHES_MAX {
+            let fetch = Arc::new(RemoteFetch { key: key.clone(), max_age, requested: now, result: OnceLock::new() });
+            self.new.push(Arc::clone(&fetch));
+            self.running.insert(key.clone(), (fetch, Signal::default()));
+            self.more = Signal::default();
+        }
+        self.running.get_mut(key).map(|(fetch, end)| (Arc::clone(fetch), end.listener()))
+    }
+
+    /// The fetches to start, and a listener for further ones.
+    pub(crate) fn take_new(&mut self) -> (Vec<Arc<RemoteFetch>>, Listener) {
+        (std::mem::take(&mut self.new), self.more.listener())
+    }
+
+    pub(crate) fn end(&mut self, fetch: &RemoteFetch, result: Result<RemoteRows, WanError>) {
+        let _ = fetch.result.set(result);
+        self.running.remove(&fetch.key);
+    }
 }
 
 impl Entry for RemoteView {
@@ -46,16 +103,15 @@ impl Entries {
     pub(crate) fn remote(&mut self, key: &RemoteKey, now: Instant) -> Option<(RemoteRows, Duration)> {
         let view = self.remote.get_mut(key)?;
         view.used = now;
-        Some((view.rows.clone(), now.since(view.requested)))
+        Some((view.rows.clone(), view.requested.age(now)))
     }
 
-    /// Caches the response to a request, unless a later one has overtaken it. `None` removes the view.
+    /// Caches the response to a request. `None` removes the view.
     pub(crate) fn admit_remote(&mut self, key: RemoteKey, rows: Option<RemoteRows>, requested: Instant) {
-        if self.remote.get(&key).is_some_and(|view| view.requested > requested) {
-            return;
-        }
+        let saved = |rows: &RemoteRows| (row_count(&rows.store) > 0).then(|| rows.store.fingerprint());
+        self.changed |= self.remote.get(&key).and_then(|view| saved(&view.rows)) != rows.as_ref().and_then(saved);
         match rows
-            .map(|rows| RemoteView { rows, requested, used: requested })
+            .map(|rows| RemoteView { rows, requested: Confirmation::new(requested, Duration::ZERO), used: requested })
             .filter(|view| view.bytes() <= BUDGET.bytes)
         {
             Some(view) => self.remote.insert(key, view),

@@ -157,8 +157,8 @@ impl Entries {
         self.responses = super::budget::Table::default();
     }
 
-    pub(crate) fn remove_responses(&mut self, token: &str) {
-        let keys: Vec<_> = self.responses.keys().filter(|key| key.token == token).cloned().collect();
+    pub(crate) fn remove_responses(&mut self, is_gone: impl Fn(&str) -> bool) {
+        let keys: Vec<_> = self.responses.keys().filter(|key| is_gone(&key.token)).cloned().collect();
         keys.iter().for_each(|key| drop(self.responses.remove(key)));
     }
 

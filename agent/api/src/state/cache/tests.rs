@@ -275,13 +275,16 @@ fn an_idle_view_is_watched_again_when_it_is_wanted() {
 }
 
 #[test]
-fn a_file_of_format_1_is_read() {
+fn files_of_formats_1_and_2_are_read() {
     let chunks: Vec<u8> = catalog(&["a", "b"]).part(&scope("web")).chunks().flatten().collect();
-    let content = rpc::encode(&(crate::acl::digest(""), 1_000_000_u64, vec![(scope("web"), chunks)]));
-    let file = [&b"lictorPT\x01\0\0\0"[..], &crc32c::crc32c(&content).to_le_bytes(), &content].concat();
-    let mut cache = Entries::default();
-    cache.restore(&file, at(20), 1_007_000).unwrap();
-    assert_eq!(Server::new(&["a"], 1).fetch(&mut cache, "web", 20), Some((2, 7)), "with its index and age");
+    let first = rpc::encode(&(crate::acl::digest(""), 1_000_000_u64, vec![(scope("web"), &chunks)]));
+    let second = rpc::encode(&(crate::acl::digest(""), [0_u8; 3], vec![(scope("web"), 0_u64, 1_000_000_u64, &chunks)]));
+    for (format, content) in [(1, first), (2, second)] {
+        let file = [&b"lictorPT"[..], &[format, 0, 0, 0], &crc32c::crc32c(&content).to_le_bytes(), &content].concat();
+        let mut cache = Entries::default();
+        cache.restore(&file, at(20), 1_007_000).unwrap();
+        assert_eq!(Server::new(&["a"], 1).fetch(&mut cache, "web", 20), Some((2, 7)), "with its index and age");
+    }
 }
 
 #[test]
@@ -330,8 +333,14 @@ fn a_response_is_replaced_only_by_a_newer_one_and_needs_the_same_permissions() {
 #[test]
 fn neither_responses_nor_missing_names_evict_the_views_of_dns() {
     let mut cache = watching(&Server::new(&["a"], 10));
-    let remote =
-        |nodes| Some(remote::RemoteRows { datacenter: "dc2".into(), store: Arc::new(catalog(nodes)), is_stale: false });
+    let remote = |nodes| {
+        Some(remote::RemoteRows {
+            datacenter: "dc2".into(),
+            store: Arc::new(catalog(nodes)),
+            is_stale: false,
+            duration: Duration::ZERO,
+        })
+    };
     let key = |name: usize| ("dc2".to_owned(), scope(name));
     cache.admit_remote(key(0), remote(&["a"]), at(10));
     for name in 1..2 * BUDGET.entries {

@@ -131,6 +131,7 @@ impl Entry for CachedView {
     }
 
     fn is_missing(&self) -> bool {
-        !self.has_existed
+        let is_empty = |store: &Store| row_count(store) + store.sizes().prepared == 0;
+        !self.has_existed || self.rows.as_ref().is_some_and(|(store, _)| is_empty(store))
     }
 }

@@ -1,0 +1,238 @@
+//! A client of Vault's PKI engine, which holds the root's key and signs intermediate CAs.
+
+use super::identity::ROOT_NAME;
+use super::{authority, pem};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use lictor_catalog::Authority;
+use lictor_catalog::mesh::or;
+use lictor_catalog::model::Secret;
+use lictor_config::signing::CaSettings;
+use lictor_config::vault::{Credentials, VaultServer, VaultSettings};
+use serde_json::{Value, json};
+use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use uuid::Uuid;
+
+/// A change of the settings needs the old login and the new one.
+const LOGINS_MAX: usize = 4;
+
+/// What the CA needs from the process.
+pub trait CaEnvironment: Debug + Send + Sync {
+    /// Returns the status and the body, within a bounded time and size. It follows no redirect.
+    fn send<'a>(
+        &'a self,
+        server: &'a VaultServer,
+        request: VaultRequest<'a>,
+    ) -> BoxFuture<'a, Result<(u16, Bytes), String>>;
+    /// A small text file.
+    fn read_file(&self, path: &str) -> Result<String, String>;
+    /// Runs work that takes seconds, without delaying other tasks.
+    fn compute(&self, work: &mut dyn FnMut());
+}
+
+/// It may hold credentials, so it is not `Debug`.
+pub struct VaultRequest<'a> {
+    /// Below `/v1/`.
+    pub path: &'a str,
+    pub namespace: &'a str,
+    pub token: &'a str,
+    /// `None` for a GET.
+    pub body: Option<Value>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VaultError {
+    #[error("must provide a Vault token or configure a Vault auth method")]
+    NoCredentials,
+    #[error("must provide a valid path to a root PKI backend")]
+    NoPath,
+    #[error("Vault at {address} cannot be reached: {cause}")]
+    Transport { address: String, cause: String },
+    #[error("the credentials for Vault cannot be read: {0}")]
+    File(String),
+    #[error("Vault responds to {path} with {status}: {reason}")]
+    Status { path: String, status: u16, reason: String },
+    #[error("Vault's response has no usable {0}: check Address and RootPKIPath")]
+    Response(&'static str),
+    #[error(
+        "Vault now has another root at {0}: make the former one its default issuer again, or accept the new one with \
+         `lictor connect ca set-config -force-without-cross-signing`"
+    )]
+    OtherRoot(String),
+}
+
+#[derive(Debug)]
+pub struct Vault {
+    pub(super) environment: Box<dyn CaEnvironment>,
+    /// The tokens of the latest logins.
+    logins: Mutex<VecDeque<(VaultServer, Credentials, Secret)>>,
+}
+
+impl Vault {
+    pub fn new(environment: impl CaEnvironment + 'static) -> Self {
+        Self { environment: Box::new(environment), logins: Mutex::default() }
+    }
+
+    fn logins(&self) -> MutexGuard<'_, VecDeque<(VaultServer, Credentials, Secret)>> {
+        self.logins.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Renews the token if that is due, and logs in if there is no valid one.
+    pub(crate) async fn session<'a>(&'a self, settings: &'a VaultSettings) -> Result<Session<'a>, VaultError> {
+        let credentials = settings.credentials.as_ref().ok_or(VaultError::NoCredentials)?;
+        if settings.root_path.is_empty() {
+            return Err(VaultError::NoPath);
+        }
+        let session = |token| Session { environment: &*self.environment, settings, token, token_life: None };
+        let (mount, parameters, files) = match credentials {
+            Credentials::Token(token) => return session(token.clone()).renewed().await,
+            Credentials::Login { mount, parameters, files } => (mount, parameters, files),
+        };
+        let cached =
+            self.logins().iter().find(|login| (&login.0, &login.1) == (&settings.server, credentials)).cloned();
+        if let Some((.., token)) = cached {
+            match session(token).renewed().await {
+                Err(VaultError::Status { status: 403, .. }) => {}
+                result => return result,
+            }
+        }
+        let mut body = json!(parameters);
+        for (parameter, path) in files {
+            let content = self.environment.read_file(path).map_err(VaultError::File)?;
+            body[parameter] = content.trim_start_matches('\u{feff}').trim().into();
+        }
+        let response = session(Secret::default()).auth(&format!("{mount}/login"), Some(body)).await?;
+        let token =
+            Secret::from(response["auth"]["client_token"].as_str().ok_or(VaultError::Response("token"))?.to_owned());
+        self.logins().push_front((settings.server.clone(), credentials.clone(), token.clone()));
+        self.logins().truncate(LOGINS_MAX);
+        session(token).renewed().await
+    }
+}
+
+/// Requests with a valid token.
+pub(crate) struct Session<'a> {
+    environment: &'a dyn CaEnvironment,
+    settings: &'a VaultSettings,
+    token: Secret,
+    /// `None` if it does not expire.
+    pub(crate) token_life: Option<Duration>,
+}
+
+impl Session<'_> {
+    /// A body that is not JSON becomes a string.
+    async fn send(&self, namespace: &str, path: String, body: Option<Value>) -> Result<Value, VaultError> {
+        let server = &self.settings.server;
+        let request =
+            VaultRequest { path: &path, namespace: or(namespace, &server.namespace), token: self.token.reveal(), body };
+        let response = self.environment.send(server, request).await;
+        let (status, body) =
+            response.map_err(|cause| VaultError::Transport { address: server.address.clone(), cause })?;
+        let body: Value = serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into());
+        if (200..300).contains(&status) {
+            return Ok(body);
+        }
+        let words = body["errors"][0].as_str().unwrap_or("no reason is given").split_whitespace();
+        Err(VaultError::Status { path, status, reason: format!("{:.300}", Vec::from_iter(words).join(" ")) })
+    }
+
+    async fn auth(&self, path: &str, body: Option<Value>) -> Result<Value, VaultError> {
+        self.send("", format!("auth/{path}"), body).await
+    }
+
+    async fn pki(&self, path: &str, body: Option<Value>) -> Result<Value, VaultError> {
+        self.send(&self.settings.root_namespace, format!("{}/{path}", self.settings.root_path), body).await
+    }
+
+    async fn renewed(self) -> Result<Self, VaultError> {
+        let token = self.auth("token/lookup-self", None).await?["data"].clone();
+        let [left, life] = ["ttl", "creation_ttl"].map(|key| token[key].as_u64().unwrap_or(0));
+        if token["renewable"] == true && left < life - life / 3 {
+            // It is valid even if this fails, and its end is reported.
+            let _ = self.auth("token/renew-self", Some(json!({}))).await;
+        }
+        Ok(Self { token_life: (life > 0).then_some(Duration::from_secs(life)), ..self })
+    }
+
+    async fn stored_root(&self, trust_domain: Uuid) -> Result<Option<Authority>, VaultError> {
+        match self.pki("ca/pem", None).await?.as_str() {
+            Some("") => Ok(None),
+            text => text
+                .and_then(|text| authority::without_key(trust_domain, text))
+                .map(Some)
+                .ok_or(VaultError::Response("root")),
+        }
+    }
+
+    /// Mounts the engine and generates a root, where these are missing.
+    pub(super) async fn root(
+        &self,
+        trust_domain: Uuid,
+        settings: &CaSettings,
+        serial: u64,
+    ) -> Result<Authority, VaultError> {
+        let life = settings.signing.root_life.as_secs().to_string();
+        match self.stored_root(trust_domain).await {
+            Ok(Some(root)) => return Ok(root),
+            Ok(None) => {}
+            Err(VaultError::Status { status: 404, .. }) => {
+                let mount = json!({"type": "pki", "config": {"max_lease_ttl": life, "default_lease_ttl": life}});
+                self.send(
+                    &self.settings.root_namespace,
+                    format!("sys/mounts/{}", self.settings.root_path),
+                    Some(mount),
+                )
+                .await?;
+            }
+            Err(error) => return Err(error),
+        }
+        let (kind, bits) = settings.key_kind.unwrap_or(("ec", 256));
+        let mut request = subject(trust_domain, &format!("Vault root {serial}"));
+        (request["key_type"], request["key_bits"], request["ttl"]) = (kind.into(), bits.into(), life.into());
+        self.pki("root/generate/internal", Some(request)).await?;
+        self.stored_root(trust_domain).await?.ok_or(VaultError::Response("root"))
+    }
+
+    /// Fails unless Vault still signs with this root.
+    pub(crate) async fn confirm(&self, root: &Authority) -> Result<(), VaultError> {
+        let is_same = self.stored_root(root.trust_domain).await?.is_some_and(|stored| stored.id == root.id);
+        is_same.then_some(()).ok_or_else(|| VaultError::OtherRoot(self.settings.root_path.clone()))
+    }
+
+    /// Only the key of `request` is used.
+    pub(crate) async fn sign_intermediate(
+        &self,
+        root: &Authority,
+        datacenter: &str,
+        request: &str,
+    ) -> Result<Authority, VaultError> {
+        let mut body = subject(root.trust_domain, &format!("datacenter {datacenter}"));
+        (body["csr"], body["ttl"]) = (request.into(), root.signing.intermediate_life.as_secs().into());
+        body["max_path_length"] = 0.into();
+        self.sign(root, "root/sign-intermediate", body).await
+    }
+
+    pub(super) async fn cross_sign(&self, root: &Authority, next: &Authority) -> Result<Bytes, VaultError> {
+        let body = json!({"certificate": pem::certificate(&next.certificate)});
+        Ok(self.sign(root, "root/sign-self-issued", body).await?.certificate)
+    }
+
+    async fn sign(&self, root: &Authority, path: &str, body: Value) -> Result<Authority, VaultError> {
+        self.confirm(root).await?;
+        let response = self.pki(path, Some(body)).await?;
+        let signed =
+            response["data"]["certificate"].as_str().and_then(|text| authority::without_key(root.trust_domain, text));
+        signed.ok_or(VaultError::Response("certificate"))
+    }
+}
+
+/// The names of a CA, as those of the built-in provider.
+fn subject(trust_domain: Uuid, unit: &str) -> Value {
+    json!({
+        "common_name": format!("{ROOT_NAME}{trust_domain}"), "exclude_cn_from_sans": true, "ou": unit,
+        "uri_sans": format!("spiffe://{}", authority::trust_domain(trust_domain)),
+    })
+}

@@ -1,0 +1,131 @@
+//! The operator's requests about the bridge to Consul. They change its phase, and the leader's task does the work.
+
+use crate::call::{Method, Reply};
+use crate::forward::consul::{Consul, ConsulError};
+use crate::forward::{RequestContext, current, proposed};
+use crate::host::{Attempt, Host};
+use crate::http::bridge::{self, Connection, Status};
+use crate::http::{self, refusal, wire};
+use crate::state::bridge::Findings;
+use lictor_base::time::Instant;
+use lictor_catalog::bridge::{Bridge, BridgeCommand, Phase};
+use lictor_catalog::{Command, Outcome, Store};
+
+const ADDRESSES_MAX: usize = 9;
+
+#[derive(Debug, thiserror::Error)]
+enum BridgeError {
+    #[error("no bridge is running: see `lictor migrate bridge status`")]
+    NotRunning,
+    #[error("the move is finishing: wait for its end")]
+    Finishing,
+    #[error("the move has finished, and this cluster has newer data than Consul")]
+    Finished,
+    #[error(
+        "this cluster has no snapshot of Consul, or has keys or sessions that the move would discard: restore a new snapshot first"
+    )]
+    OwnData,
+    #[error("this datacenter copies a primary, so it cannot copy Consul too")]
+    Secondary,
+    #[error("give the addresses of 1 to {ADDRESSES_MAX} servers of Consul")]
+    Addresses,
+    #[error("{0}: {1}")]
+    Consul(String, ConsulError),
+    #[error("{0} is not a server of Consul in the datacenter {1}")]
+    NoServer(String, String),
+    #[error("the move cannot finish: {0}")]
+    Blocked(String),
+}
+
+pub(super) async fn control<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
+    let failed = |text: String| Attempt::Done(Reply::text(500, text));
+    let view = match current(host, request.deadline).await {
+        Ok(view) => view,
+        Err(why) => return Attempt::Unserved(why),
+    };
+    let Some(state) = host.state().and_then(|state| state.bridge()) else {
+        return failed(BridgeError::NotRunning.to_string());
+    };
+    let bridge = view.store.bridge().map(|bridge| &**bridge);
+    let status = status(bridge, &state.findings(), host.now());
+    let action = request.route.pattern.template().rsplit('/').next();
+    let command = match (request.route.method, action, bridge.map(|bridge| (bridge, bridge.phase()))) {
+        (Method::Get, ..) => {
+            return Attempt::Done(Reply::json(wire::shown(&status, http::pretty(host.facts(), request.call))));
+        }
+        (_, Some("finish"), Some((_, Phase::Holding | Phase::Importing | Phase::Finished(_))))
+        | (Method::Delete, _, Some((_, Phase::Stopped | Phase::Closed))) => return Attempt::Done(Reply::empty(200)),
+        (.., Some((_, Phase::Holding | Phase::Importing))) => Err(BridgeError::Finishing),
+        (Method::Put, Some("bridge"), _) => match bridge::connection(request.call) {
+            Ok(connection) => start(host, &view.store, connection).await,
+            Err(refusal) => return Attempt::Done(refusal),
+        },
+        (Method::Delete, _, Some((bridge, Phase::Running))) => Ok(bridge.enter(Phase::Stopped)),
+        (Method::Delete, _, Some((bridge, _))) => Ok(bridge.enter(Phase::Closed)),
+        (_, Some("confirm"), Some((_, Phase::Running))) => {
+            state.findings().is_confirmed = true;
+            return Attempt::Done(Reply::empty(200));
+        }
+        // The task looks again before it imports.
+        (.., Some((bridge, Phase::Running))) => match state.findings().blockers.as_deref() {
+            Some([]) | None => Ok(bridge.enter(Phase::Holding)),
+            Some(blockers) => Err(BridgeError::Blocked(blockers.join("; "))),
+        },
+        _ => Err(BridgeError::NotRunning),
+    };
+    match command {
+        Ok(command) => proposed(host.write(command, request.deadline).await).map(|outcome| match outcome {
+            Outcome::Matched(true) => Reply::empty(200),
+            Outcome::Refused(why) => Reply::text(500, refusal::text(&why)),
+            _ => Reply::text(500, "the bridge has changed meanwhile: try again"),
+        }),
+        Err(error) => failed(error.to_string()),
+    }
+}
+
+fn status(bridge: Option<&Bridge>, findings: &Findings, now: Instant) -> Status {
+    let phase = bridge.map_or("none", |bridge| match bridge.phase() {
+        Phase::Running => "running",
+        Phase::Holding | Phase::Importing => "finishing",
+        Phase::Finished(_) => "finished",
+        Phase::Stopped | Phase::Closed if bridge.connection().reveal().is_empty() => "stopped",
+        Phase::Stopped | Phase::Closed => "stopping",
+    });
+    let unknown = || Vec::from_iter((phase == "running").then(|| "Consul's agents are not known".to_owned()));
+    Status {
+        phase: phase.to_owned(),
+        machines: findings.machines.clone(),
+        lag_ms: findings.compared.and_then(|at| now.since(at).as_millis().try_into().ok()),
+        problems: findings.all_problems(),
+        blockers: findings.blockers.clone().unwrap_or_else(unknown),
+        warning: findings.warning.clone(),
+        last_error: findings.last_error.clone(),
+    }
+}
+
+async fn start<H: Host>(host: &H, store: &Store, mut connection: Connection) -> Result<Command, BridgeError> {
+    let config = &host.facts().config;
+    match store.bridge() {
+        Some(_) if !store.defers_to_consul() => return Err(BridgeError::Finished),
+        None if !store.is_unused_since_restore() => return Err(BridgeError::OwnData),
+        _ if store.replication().is_some() => return Err(BridgeError::Secondary),
+        _ if !(1..=ADDRESSES_MAX).contains(&connection.addresses.len()) => return Err(BridgeError::Addresses),
+        _ => {}
+    }
+    for address in connection.addresses.clone() {
+        let one = Connection { addresses: vec![address.clone()], index: 0, ..connection.clone() };
+        let consul = Consul::new(host, one).ok_or(BridgeError::NotRunning)?;
+        let failed = |error| BridgeError::Consul(lictor_base::redact::url(&address), error);
+        consul.verify_access().await.map_err(failed)?;
+        // A client agent filters its members by cached permissions.
+        let agent = &consul.get("agent/self", 0).await.map_err(failed)?.0["Config"];
+        let leader = consul.get("status/leader", 0).await.map_err(failed)?.0;
+        let is_own = host.view().leader.as_ref().is_some_and(|own| leader == own.rpc.to_string());
+        if agent["Server"] != true || agent["Datacenter"] != *config.datacenter || is_own {
+            return Err(BridgeError::NoServer(lictor_base::redact::url(&address), config.datacenter.clone()));
+        }
+        connection.index = consul.index().await.map_err(failed)?;
+    }
+    let set = BridgeCommand::Set(Phase::Running, serde_json::json!(connection).to_string().into());
+    Ok(Command::Bridge(store.bridge().map(|bridge| bridge.index()), set))
+}

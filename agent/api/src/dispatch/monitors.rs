@@ -1,0 +1,74 @@
+//! A server's responses about monitors and minimums.
+
+use crate::acl::Speaker;
+use crate::call::{Call, Reply};
+use crate::host::Host;
+use crate::http::acl::FILTERED;
+use crate::rpc::monitor::{Report, Response};
+use crate::{authorize, http};
+use lictor_catalog::acl::Noting;
+use lictor_catalog::command::HEALTH_LEVEL;
+use lictor_catalog::model::{ServiceId, folded};
+use lictor_catalog::{Authorizer as _, Check};
+use lictor_core::view::LocalView;
+
+pub(crate) fn is_live(local: &LocalView, node: &str) -> bool {
+    local.members.iter().any(|member| member.is_live() && !member.is_foreign() && folded(&member.name) == node)
+}
+
+/// `node`: the caller's, if the server port has confirmed it.
+pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> Response {
+    let view = host.view();
+    let Some(state) = host.state().filter(|_| view.leading && view.caught_up) else { return Response::NotLeader };
+    let node =
+        node.map(folded).filter(|node| view.store.feature_level() >= HEALTH_LEVEL && is_live(&host.local(), node));
+    let Some(node) = node else { return Response::NotReady };
+    let caller = authorize::identify_here(host, &view, report.token.reveal());
+    let mut tally = state.monitoring().tally();
+    tally.set_epoch(view.epoch);
+    match caller {
+        Ok(caller) => tally.receive(&node.into(), &caller.may, report, host.now()),
+        // Its successor may know the token.
+        Err(_) if view.is_outdated(host.now()) => Response::NotLeader,
+        Err(error) => {
+            tally.retain_monitors(|other| other != node, host.now());
+            Response::TokenError(error.to_string())
+        }
+    }
+}
+
+/// The instances on a node whose service is below its minimum; `None` if this server may be behind, or lacks the node.
+pub(crate) fn protected<H: Host>(host: &H, node: Option<&str>) -> Option<Vec<ServiceId>> {
+    let view = Some(host.view()).filter(|view| view.caught_up && !view.is_outdated(host.now()))?;
+    let Some(node) = node.filter(|node| view.store.node(node).is_some()) else {
+        return (!view.store.has_health_settings()).then(Vec::new);
+    };
+    Some(view.store.services_of(node).filter(|one| view.store.is_protected(one)).map(|one| one.id.clone()).collect())
+}
+
+pub(super) fn list<H: Host>(host: &H, call: &Call, caller: &Speaker) -> Reply {
+    let (view, may) = (host.view(), Noting::new(&caller.may));
+    let is_named = |key, name: &str| call.params.get(key).is_none_or(|wanted| folded(wanted) == folded(name));
+    let is_service = |name: &str| is_named("service", name) && may.service_read(name);
+    let is_selected = |check: &Check| {
+        let has_service = || match &*check.service_name {
+            "" => !call.params.has("service") || view.store.services_of(&check.node).any(|one| is_service(&one.name)),
+            service => is_service(service),
+        };
+        is_named("node", &check.node) && has_service() && may.node_read(&check.node)
+    };
+    let mut polls = Vec::new();
+    if let Some(mut tally) = host.state().map(|state| state.monitoring().tally()) {
+        tally.set_epoch(view.epoch);
+        if tally.has_monitors() || view.store.expects_monitors() {
+            tally.update_targets(&host.view().store, host.now());
+            polls = tally.list(is_selected, host.now());
+        }
+    }
+    for vote in polls.iter_mut().flat_map(|poll| &mut poll.votes) {
+        let node = view.store.node(&vote.monitor).filter(|node| may.node_read(&node.name));
+        vote.monitor = node.map(|node| node.name.to_string()).unwrap_or_default();
+    }
+    let reply = Reply::json(http::wire::shown(&polls, http::pretty(host.facts(), call)));
+    if may.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
+}

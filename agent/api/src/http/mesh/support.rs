@@ -1,0 +1,236 @@
+//! What proxies make of a valid entry. Only new writes are judged, never a replay, a restore or replication.
+
+use crate::call::Reply;
+use lictor_catalog::mesh::{ConfigEntry, Invalid};
+use regex_lite::Regex;
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+/// Words in those errors of `regex_lite` that are also errors in RE2.
+const REGEX_ERRORS: [&str; 7] = [
+    "look-around",
+    "open group",
+    "without matching",
+    "no closing bracket",
+    "unclosed character class",
+    "uncounted repetition",
+    "min bigger",
+];
+const REPETITIONS_MAX: u64 = 1000;
+const RING_SIZE_MAX: u64 = 8 << 20;
+/// The keys below which users choose the names.
+const FREE_FORM: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "RequestHeaders", "ResponseHeaders"];
+
+/// A back reference, another escape, a class, or the upper count of a repetition.
+static REGEX_TOKEN: LazyLock<Regex> =
+    LazyLock::new(|| regex(r"(\\[1-9])(?:\D|$)|\\x\{|\\.|\[(?:\\.|[^\]])*\]|\{(?:\d+,)?(\d+),?\}"));
+/// A header value in which each `%` is doubled, or belongs to a variable.
+static HEADER_VALUE: LazyLock<Regex> =
+    LazyLock::new(|| regex(r"^(?:[^%\r\n\x00]|%%|%[A-Z0-9_]+(?:\(.*\))?(?::\d+)?%)*$"));
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("the pattern is a constant")
+}
+
+/// Visits each field with its key.
+fn walk(value: &Value, visit: &mut impl FnMut(&str, &Value)) {
+    value.as_array().into_iter().flatten().for_each(|item| walk(item, visit));
+    for (key, field) in value.as_object().into_iter().flatten() {
+        visit(key, field);
+        if !FREE_FORM.contains(&key.as_str()) {
+            walk(field, visit);
+        }
+    }
+}
+
+/// Refuses an entry or an intention that Envoy is known to reject.
+pub(super) fn check(document: &impl Serialize) -> Result<(), Invalid> {
+    let mut first = None;
+    walk(&json!(document), &mut |key, value| {
+        first = first.take().or_else(|| Some(format!("Envoy would reject {key}: {}", problem(key, value)?)))
+    });
+    first.map_or(Ok(()), |problem| Err(Invalid(problem)))
+}
+
+fn problem(key: &str, value: &Value) -> Option<String> {
+    match key {
+        "PathRegex" | "Regex" => {
+            regex_problem(value.as_str()?).map(|cause| format!("{value}: {cause}; use the syntax of RE2"))
+        }
+        "RequestHeaders" | "ResponseHeaders" => header_problem(value),
+        "PrefixRewrite" if value.as_str()?.contains(['\r', '\n', '\0']) => Some("write it on one line".to_owned()),
+        "ChoiceCount" if value == 1 => Some("use at least 2".to_owned()),
+        "EnforcingConsecutive5xx" | "MaxEjectionPercent" if value.as_u64()? > 100 => Some("use at most 100".to_owned()),
+        "RingHashConfig" => {
+            let (min, max) = (
+                value["MinimumRingSize"].as_u64().unwrap_or(1024),
+                value["MaximumRingSize"].as_u64().unwrap_or(RING_SIZE_MAX),
+            );
+            (!(min..=RING_SIZE_MAX).contains(&max))
+                .then(|| format!("MaximumRingSize must be between MinimumRingSize ({min}) and {RING_SIZE_MAX}"))
+        }
+        "Listeners" => value.as_array()?.iter().find_map(shared_host),
+        _ => None,
+    }
+}
+
+fn regex_problem(pattern: &str) -> Option<String> {
+    // Only RE2 knows this quotation.
+    let pattern = Some(pattern).filter(|pattern| !pattern.contains(r"\Q"))?;
+    for token in REGEX_TOKEN.captures_iter(pattern) {
+        if token.get(1).is_some() {
+            return Some("back references are not supported".to_owned());
+        }
+        if token.get(2).and_then(|count| count.as_str().parse().ok()) > Some(REPETITIONS_MAX) {
+            return Some(format!("it has more than {REPETITIONS_MAX} repetitions"));
+        }
+    }
+    // It is parsed, but not compiled.
+    let error = regex_lite::RegexBuilder::new(pattern).size_limit(0).build().err()?.to_string();
+    REGEX_ERRORS.iter().any(|words| error.contains(words)).then_some(error)
+}
+
+fn header_problem(changes: &Value) -> Option<String> {
+    let added = ["Add", "Set"].into_iter().filter_map(|key| changes[key].as_object()).flatten();
+    let added = added.filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)));
+    let removed = changes["Remove"].as_array().into_iter().flatten().filter_map(|name| Some((name.as_str()?, "")));
+    added.chain(removed).find_map(|(name, value)| {
+        if name.is_empty()
+            || name.starts_with(':')
+            || name.eq_ignore_ascii_case("host")
+            || name.contains(['\r', '\n', '\0'])
+        {
+            return Some(format!("the header {name:?} cannot be changed; remove it"));
+        }
+        (!HEADER_VALUE.is_match(value))
+            .then(|| format!("write the value of {name:?} on one line, with %% for a percent sign"))
+    })
+}
+
+/// Each host also matches with its listener's port.
+fn shared_host(listener: &Value) -> Option<String> {
+    let (port, mut owners) = (format!(":{}", listener["Port"]), BTreeMap::new());
+    for service in listener["Services"].as_array()? {
+        for host in service["Hosts"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            let name = &service["Name"];
+            if let Some(other) =
+                owners.insert(host.trim_end_matches(&port).to_ascii_lowercase(), name).filter(|other| *other != name)
+            {
+                return Some(format!("the services {other} and {name} both have the host {host:?}; give it to one"));
+            }
+        }
+    }
+    None
+}
+
+/// The extensions of this entry that no proxy applies, and whether each therefore denies.
+pub(crate) fn missing_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str, bool)> {
+    let extensions = match entry {
+        ConfigEntry::ServiceDefaults(defaults) => &defaults.envoy_extensions[..],
+        ConfigEntry::ProxyDefaults(defaults) => &defaults.envoy_extensions,
+        _ => &[],
+    };
+    extensions.iter().filter(|one| one.name != "builtin/ext-authz").map(|one| (&*one.name, one.may_restrict()))
+}
+
+/// Adds the warnings about a written entry to the response and the log.
+pub(crate) fn warn(entry: Option<&ConfigEntry>, reply: Reply) -> Reply {
+    let text = entry.filter(|_| reply.status == 200).map(|entry| warnings(entry).join("; "));
+    let Some(text) = text.filter(|text| !text.is_empty()) else { return reply };
+    tracing::warn!(entry = entry.map(ConfigEntry::name), "{text}");
+    reply.with("x-lictor-warning", text)
+}
+
+fn is_override(key: &str) -> bool {
+    matches!(
+        key,
+        "EnvoyListenerJSON"
+            | "EnvoyClusterJSON"
+            | "envoy_public_listener_json"
+            | "envoy_local_cluster_json"
+            | "envoy_listener_tracing_json"
+    )
+}
+
+fn lacks_server(extension: &Value) -> bool {
+    let arguments = extension["Arguments"].to_string().to_lowercase().replace('_', "");
+    extension["Name"] == "builtin/ext-authz" && !arguments.contains("grpcservice") && !arguments.contains("httpservice")
+}
+
+/// The settings that are accepted, but not applied. Valid entries give only ASCII.
+pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
+    use lictor_catalog::mesh::Kind::{
+        ApiGateway, ExportedServices, FileSystemCertificate, HttpRoute, InlineCertificate, JwtProvider, TcpRoute,
+    };
+    let warning = |setting: &str, denies| {
+        format!(
+            "{setting} is not supported, and {}",
+            if denies { "denies the traffic that it applies to" } else { "has no effect" }
+        )
+    };
+    if matches!(
+        entry.kind(),
+        ApiGateway | ExportedServices | FileSystemCertificate | HttpRoute | InlineCertificate | JwtProvider | TcpRoute
+    ) {
+        return vec![warning(entry.kind().as_str(), false)];
+    }
+    let mut warnings: Vec<_> = missing_extensions(entry).map(|(name, denies)| warning(name, denies)).collect();
+    let mut visit = |key: &str, value: &Value| {
+        warnings.push(match (key, value.as_str()) {
+            _ if value == false || value == "" => return,
+            ("Mode", Some("transparent")) | ("MutualTLSMode", Some("permissive")) => {
+                warning(&format!("{key} = {value}"), false)
+            }
+            ("Addresses", _) => warning("Destination", false),
+            ("OutboundListenerPort" | "DialedDirectly" | "MeshDestinationsOnly" | "PeerThroughMeshGateways", _)
+            | ("envoy_bootstrap_json_tpl", _) => warning(key, false),
+            ("Providers", _) => warning("JWT", true),
+            (_, Some(text))
+                if is_override(key)
+                    && !serde_json::from_str::<Value>(text).is_ok_and(|message| message["@type"].is_string()) =>
+            {
+                format!("{key} is no JSON object with an @type, so Envoy does not get what it configures")
+            }
+            ("EnvoyExtensions", _) if value.as_array().into_iter().flatten().any(lacks_server) => {
+                "builtin/ext-authz has no GrpcService or HttpService, and denies all traffic".to_owned()
+            }
+            ("Peer", _) => warning(key, true),
+            _ if is_override(key) && key != "envoy_listener_tracing_json" => {
+                format!("only Envoy applies {key}; the built-in proxy denies the traffic that it applies to")
+            }
+            ("Limits", _) if value.get("PassiveHealthCheck").is_some() => warning("Limits.PassiveHealthCheck", false),
+            _ => return,
+        });
+    };
+    let fields = json!(entry);
+    walk(&fields, &mut visit);
+    walk(&fields["Config"], &mut visit);
+    warnings.sort_unstable();
+    warnings.dedup();
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_envoy_rejects_is_refused() {
+        let header = |name: &str, value: &str| json!({"RequestHeaders": {"Set": {name: value}}});
+        let hosts = |second: &str| json!({"Listeners": [{"Port": 80, "Services": [{"Name": "a", "Hosts": ["h"]}, {"Name": second, "Hosts": ["H:80"]}]}]});
+        for pattern in ["/(?!a)", "(a", "a)", "[a", "*a", "a{2,1}", "a{1,2000}", r"(a)\1"] {
+            assert!(check(&json!({"Regex": pattern})).is_err(), "{pattern}");
+        }
+        for pattern in [r"\p{L}+", r"\Q(\E", "/{id}", "[a-z]{1,1000}", r"\x{2000}", r"\\1", r"\101", "[{2000}]"] {
+            assert_eq!(check(&json!({"Regex": pattern})), Ok(()), "{pattern}");
+        }
+        for bad in [header("Host", "a"), header("a", "100%"), json!({"ChoiceCount": 1}), hosts("b")] {
+            assert!(check(&bad).is_err(), "{bad}");
+        }
+        for good in [header("a", "100%% %START_TIME(%s)% %REQ(b):5%"), json!({"Meta": {"Regex": "("}}), hosts("a")] {
+            assert_eq!(check(&good), Ok(()), "{good}");
+        }
+    }
+}

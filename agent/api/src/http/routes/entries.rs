@@ -1,0 +1,37 @@
+//! The constructors of the table's entries.
+
+use crate::call::Method;
+use crate::http::route::ServedBy::{self, Agent, Catalog};
+use crate::http::route::{Body, Entry, Permission};
+use crate::http::{Handler, keyring};
+use lictor_catalog::acl::Resource;
+
+pub(super) const fn get(pattern: &'static str, permission: Permission, served_by: ServedBy, handler: Handler) -> Entry {
+    Entry { method: Method::Get, pattern, permission, body: Body::None, served_by, handler }
+}
+
+/// A PUT that the agent answers itself.
+pub(super) const fn put(pattern: &'static str, permission: Permission, body: Body, handler: Handler) -> Entry {
+    Entry { method: Method::Put, pattern, permission, body, served_by: Agent, handler }
+}
+
+/// A DELETE that the agent answers itself.
+pub(super) const fn delete(pattern: &'static str, permission: Permission, handler: Handler) -> Entry {
+    Entry { method: Method::Delete, pattern, permission, body: Body::None, served_by: Agent, handler }
+}
+
+pub(super) const fn change(
+    method: Method,
+    pattern: &'static str,
+    permission: Permission,
+    body: Body,
+    handler: Handler,
+) -> Entry {
+    Entry { method, pattern, permission, body, served_by: Catalog, handler }
+}
+
+/// A change of the keys of gossip, which any agent can have all members make.
+pub(super) const fn change_key(method: Method) -> Entry {
+    let (pattern, permission) = ("/v1/operator/keyring", Permission::Write(Resource::Keyring));
+    Entry { method, pattern, permission, body: Body::Json, served_by: Agent, handler: keyring::change }
+}

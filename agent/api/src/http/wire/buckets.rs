@@ -1,0 +1,99 @@
+//! `health/service?lictor-buckets`: only what a load balancer needs, and only where that differs from what it has.
+//!
+//! Instances are hashed into 256 buckets. The client sends the tags of those that it has, so the server keeps no state. The
+//! response has a row `Bucket` with the new tag of each one that differs, followed by its instances.
+
+use super::Encoded;
+use crate::call::subscription::PARTIAL;
+use lictor_catalog::{Instance, Status};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
+pub(crate) const PARAMETER: &str = "lictor-buckets";
+/// A tag has the bucket's number and a hash of its instances, in hexadecimal.
+const TAG_SIZE: usize = 12;
+const SLOW_START: &str = "lictor-slow-start";
+
+/// A failing check for each kind of failure that proxies tell apart.
+fn failure(instance: &Instance) -> Option<(&'static str, &'static str)> {
+    let id = if instance.checks.iter().any(|check| check.id.is_maintenance()) {
+        lictor_catalog::model::NODE_MAINTENANCE
+    } else {
+        ""
+    };
+    Some(instance.status()).filter(|status| *status != Status::Passing).map(|status| (id, status.as_str()))
+}
+
+fn row(instance @ Instance { node, service, .. }: &Instance, datacenter: &str) -> Value {
+    let is_wan = |name: &str| name.starts_with("wan");
+    let of_node: BTreeMap<_, _> = node.tagged_addresses.iter().filter(|(name, _)| is_wan(name)).collect();
+    let of_service = service.tagged_addresses.iter().filter(|(name, _)| is_wan(name));
+    let of_service: BTreeMap<_, _> =
+        of_service.map(|(name, at)| (name, json!({"Address": at.address, "Port": at.port}))).collect();
+    let mut row = json!({
+        "Node": {"Address": node.address, "Datacenter": datacenter, "TaggedAddresses": of_node},
+        "Service": {
+            "Address": service.address, "Port": service.port, "TaggedAddresses": of_service,
+            "Weights": {"Passing": service.weights.passing, "Warning": service.weights.warning},
+        },
+    });
+    service.meta.get(SLOW_START).inspect(|time| row["Service"]["Meta"] = json!({SLOW_START: time}));
+    service.extension.locality.as_ref().inspect(|place| row["Service"]["Locality"] = json!({"Zone": place.zone}));
+    failure(instance).inspect(|(id, status)| row["Checks"] = json!([{"CheckID": id, "Status": status}]));
+    if instance.is_retained() {
+        row["Retained"] = json!([]);
+    }
+    row
+}
+
+pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> Encoded {
+    let known = tags
+        .as_bytes()
+        .chunks_exact(TAG_SIZE)
+        .filter_map(|tag| Some((u8::from_str_radix(str::from_utf8(&tag[..2]).ok()?, 16).ok()?, tag)));
+    let known: BTreeMap<_, _> = known.collect();
+    let mut buckets: BTreeMap<u8, (DefaultHasher, Vec<_>)> =
+        known.keys().map(|number| (*number, Default::default())).collect();
+    for instance @ Instance { node, service, .. } in instances {
+        let mut hasher = DefaultHasher::new();
+        (&*node.name, &*service.id).hash(&mut hasher);
+        let (hasher, members) = buckets.entry(hasher.finish() as u8).or_default();
+        (
+            &node.address,
+            &node.tagged_addresses,
+            &service.address,
+            service.port,
+            failure(instance),
+            instance.is_retained(),
+        )
+            .hash(hasher);
+        (service.weights.passing, service.weights.warning, service.meta.get(SLOW_START)).hash(hasher);
+        service.tagged_addresses.iter().for_each(|(name, at)| (name, &at.address, at.port).hash(hasher));
+        service.extension.locality.as_ref().map(|place| &place.zone).hash(hasher);
+        members.push(instance);
+    }
+    let mut rows = Vec::new();
+    for (number, (hasher, members)) in buckets {
+        let tag = format!("{number:02x}{:010x}", hasher.finish() >> 24);
+        if known.get(&number) != Some(&tag.as_bytes()) {
+            rows.push(json!({"Bucket": tag}).to_string());
+            rows.extend(members.into_iter().map(|instance| row(instance, datacenter).to_string()));
+        }
+    }
+    Encoded { headers: &[(PARTIAL, "true")], ..Encoded::json(format!("[{}]", rows.join(",")).into_bytes()) }
+}
+
+/// A whole response with the buckets of a later one. `None` unless both have buckets.
+pub(crate) fn merge(whole: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
+    // Within a string, the quotes would be escaped.
+    const START: &str = r#"{"Bucket":""#;
+    let mut buckets = BTreeMap::new();
+    for body in [whole, changes] {
+        let mut parts = str::from_utf8(body).ok()?.strip_prefix('[')?.strip_suffix(']')?.split(START);
+        parts.next().filter(|before| before.is_empty())?;
+        buckets.extend(parts.map(|part| (part.get(..2), part.trim_end_matches(','))));
+    }
+    let rows: Vec<_> = buckets.into_values().map(|part| [START, part].concat()).collect();
+    Some(format!("[{}]", rows.join(",")).into_bytes())
+}

@@ -1,0 +1,51 @@
+//! The entries of `/v1/health/votes`.
+
+use lictor_catalog::Status;
+use lictor_catalog::health::Target;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// A target of monitors, with their votes.
+#[derive(Debug, JsonSchema, Serialize)]
+#[schemars(rename = "MonitoredCheck")]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct WirePoll {
+    node: String,
+    #[serde(rename = "CheckID")]
+    check_id: String,
+    #[serde(rename = "ServiceID")]
+    service_id: String,
+    service_name: String,
+    /// As the catalog has it, or `unknown`.
+    status: &'static str,
+    /// Why the status is not kept current; empty if it is.
+    problem: String,
+    pub(crate) votes: Vec<WireBallot>,
+}
+
+#[derive(Debug, JsonSchema, Serialize)]
+#[schemars(rename = "Vote")]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct WireBallot {
+    /// Its node; empty if the token may not read that.
+    pub(crate) monitor: String,
+    pub(crate) zone: String,
+    /// A check's status, or `pending`, `refused` or `ignored`.
+    pub(crate) status: &'static str,
+    pub(crate) output: String,
+}
+
+impl WirePoll {
+    pub(crate) fn new(target: &Target, problem: &str, votes: Vec<WireBallot>) -> Self {
+        let check = target.check();
+        Self {
+            node: check.node.to_string(),
+            check_id: check.id.to_string(),
+            service_id: check.service_id.to_string(),
+            service_name: check.service_name.to_string(),
+            status: target.status().map_or("unknown", Status::as_str),
+            problem: problem.to_owned(),
+            votes,
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The votes on one target, and what they decide.
+
+use crate::rpc::monitor::Finding;
+use lictor_base::time::Instant;
+use lictor_catalog::health::{Decision, Target, Test, is_refusal};
+use lictor_catalog::model::SERF_HEALTH;
+use lictor_catalog::{Status, Store};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a monitor may be silent, and how long the last one then waits before it decides alone.
+pub(super) const ABSENCE_MAX: Duration = Duration::from_secs(30);
+/// Minimum time between two writes that change only an output.
+const OUTPUT_INTERVAL: Duration = Duration::from_secs(300);
+/// How long instances stay registered after their service has reached its minimum again, beside their interval.
+pub(crate) const RECOVERY: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(super) struct ReceivedVote {
+    pub(super) finding: Finding,
+    pub(super) has_responded: bool,
+    pub(super) ended: Instant,
+    pub(super) duration: Duration,
+}
+
+/// One of the monitors of a target.
+#[derive(Debug)]
+pub(super) struct Ballot {
+    pub(super) monitor: Arc<str>,
+    pub(super) vote: Option<ReceivedVote>,
+    /// For a test of reachability: when this monitor last reached any instance of the service, by a valid vote.
+    pub(super) reached: Option<Instant>,
+}
+
+impl Ballot {
+    pub(super) fn refusal(&self) -> Option<&str> {
+        self.vote.as_ref().filter(|vote| vote.finding.status.is_none()).map(|vote| &*vote.finding.text)
+    }
+}
+
+/// How a ballot counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Choice {
+    Status(Status),
+    /// The monitor reaches no instance of the service, so the fault may be its own.
+    Ignored,
+    Refused,
+    /// There is no vote, or it has expired or needs another run.
+    Pending,
+}
+
+impl Choice {
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Status(status) => status.as_str(),
+            Self::Ignored => "ignored",
+            Self::Refused => "refused",
+            Self::Pending => "pending",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Poll {
+    pub(super) target: Target,
+    pub(super) ballots: Vec<Ballot>,
+    pub(super) needs_monitors: bool,
+    /// When a majority last agreed on a status, or the poll began.
+    decided: Instant,
+    /// When it last had more than one monitor with a vote.
+    shared: Option<Instant>,
+    written: Option<Instant>,
+    protected: Option<Instant>,
+}
+
+impl Poll {
+    pub(super) fn new(target: Target, store: &Store, now: Instant) -> Self {
+        // The last leader may have seen its service below the minimum.
+        let protected = store.has_minimum_on(&target.check().node).then_some(now);
+        Self { target, ballots: Vec::new(), needs_monitors: true, decided: now, shared: None, written: None, protected }
+    }
+
+    pub(super) fn name(&self) -> String {
+        format!("{}/{}", self.target.check().node, self.target.check().id)
+    }
+
+    pub(super) const fn is_reachability(&self) -> bool {
+        matches!(self.target.test(), Test::Connect(..))
+    }
+
+    pub(super) fn choice(&self, ballot: &Ballot, now: Instant) -> Choice {
+        let Some(vote) = &ballot.vote else { return Choice::Pending };
+        let (interval, timeout) = self.target.test().timing();
+        match (vote.finding.status, ballot.reached) {
+            (None, _) => Choice::Refused,
+            _ if now.since(vote.ended) > interval.saturating_mul(3).saturating_add(timeout) => Choice::Pending,
+            (Some(status), _) if status == Status::Passing || !self.is_reachability() => Choice::Status(status),
+            (_, None) => Choice::Ignored,
+            // It has failed twice, and has reached another instance since the first time.
+            (Some(status), Some(reached))
+                if !vote.duration.is_zero() && reached + vote.duration > vote.ended + timeout =>
+            {
+                Choice::Status(status)
+            }
+            _ => Choice::Pending,
+        }
+    }
+
+    /// What more than half of the monitors that do not refuse have chosen, and their votes.
+    fn majority(&self, now: Instant) -> Option<(Choice, impl Iterator<Item = &ReceivedVote> + Clone)> {
+        let choices = self.ballots.iter().map(|ballot| self.choice(ballot, now)).filter(|one| *one != Choice::Refused);
+        let wins = |choice: &Choice| 2 * choices.clone().filter(|one| one == choice).count() > choices.clone().count();
+        let choice = choices.clone().find(wins).filter(|choice| *choice != Choice::Pending)?;
+        Some((choice, self.ballots.iter().filter(move |one| self.choice(one, now) == choice).flat_map(|one| &one.vote)))
+    }
+
+    /// What the catalog lacks. `awaits_monitors`: others may be about to report.
+    pub(super) fn decide(&mut self, store: &Store, awaits_monitors: bool, now: Instant) -> Option<Decision> {
+        let within = |time: Option<Instant>, span| time.is_some_and(|time| now.since(time) < span);
+        let voters = self.ballots.iter().filter(|ballot| ballot.vote.is_some() && ballot.refusal().is_none()).count();
+        self.shared = if voters > 1 { Some(now) } else { self.shared };
+        let (check, recorded) = (self.target.check(), self.target.status());
+        let limit = self.target.deregister_after().filter(|_| recorded == Some(Status::Critical));
+        if limit.is_some() && store.protects_subject_of(check) {
+            self.protected = Some(now);
+        }
+        // A monitor whose look-up fails might refuse the address too.
+        let may_refuse = self.ballots.iter().any(|ballot| ballot.refusal().is_some())
+            && !self.ballots.iter().flat_map(|ballot| &ballot.vote).any(|vote| vote.has_responded);
+        let may_decide = voters > 1 || !(awaits_monitors || may_refuse || within(self.shared, ABSENCE_MAX));
+        let decision = match self.majority(now).filter(|_| may_decide) {
+            Some((Choice::Status(status), votes)) => {
+                let output = &votes.clone().next()?.finding.text;
+                let is_overdue = |vote: &&ReceivedVote| limit.is_some_and(|limit| vote.duration > limit);
+                let is_outdated = !self.is_reachability()
+                    && votes.clone().all(|vote| vote.finding.text != check.output)
+                    && (!within(self.written, OUTPUT_INTERVAL)
+                        || check.output.is_empty()
+                        || is_refusal(&check.kind, output) != is_refusal(&check.kind, &check.output));
+                if recorded != Some(status) || is_outdated {
+                    Some(Decision::Status(status, output.clone()))
+                } else {
+                    let is_protected = within(self.protected, RECOVERY.saturating_add(self.target.test().timing().0));
+                    (2 * votes.filter(is_overdue).count() > voters && !is_protected).then_some(Decision::Deregister)
+                }
+            }
+            Some(_ignored) => {
+                let is_confirmed = |status: &Status| {
+                    *status == Status::Critical
+                        && store.check(&check.node, SERF_HEALTH).is_some_and(|gossip| gossip.status == *status)
+                };
+                return recorded.filter(|status| !is_confirmed(status)).map(|_| Decision::Unknown);
+            }
+            // A failing instance stays retained only while monitors reach it.
+            None => {
+                return (self.is_reachability() && recorded == Some(Status::Passing) && self.is_stalled(now))
+                    .then_some(Decision::Unknown);
+            }
+        };
+        self.decided = now;
+        self.written = decision.as_ref().map_or(self.written, |_| Some(now));
+        decision
+    }
+
+    fn is_stalled(&self, now: Instant) -> bool {
+        now.since(self.decided) > ABSENCE_MAX.saturating_add(self.target.test().timing().1)
+    }
+
+    /// Why its status is not kept current, and whether that is because all monitors refuse it.
+    pub(super) fn problem(&self, now: Instant) -> Option<(&str, bool)> {
+        let has = |choice| self.ballots.iter().any(|ballot| self.choice(ballot, now) == choice);
+        let text = match self.ballots.first() {
+            _ if !self.target.takes_verdicts() => return None,
+            Some(first) if self.ballots.iter().all(|ballot| ballot.refusal().is_some()) => {
+                return Some((first.refusal()?, true));
+            }
+            _ if !self.is_stalled(now) => return None,
+            None => "no monitor on another node is running with the permission to write it",
+            _ if has(Choice::Ignored) => "monitors reach no instance of the service",
+            _ => "its monitors have no majority",
+        };
+        Some((text, false))
+    }
+}

@@ -1,0 +1,116 @@
+//! Runs the checks that the leader assigns to this monitor, and reports their results.
+
+use crate::conditions::Source;
+use crate::dispatch::monitors;
+use crate::host::{Host, sleep, unless};
+use crate::rpc::monitor::{MONITOR, Report, Response};
+use crate::state::State;
+use crate::state::monitoring::Worker;
+use crate::{forward, rpc};
+use futures_util::future::{FutureExt as _, join};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_config::MonitorConfig;
+use lictor_local::checks::{Outcome, Probe, Start};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often runs begin, and changed votes are sent.
+const TICK: Duration = Duration::from_millis(100);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// `probe` must connect only to what the configuration allows.
+pub async fn run<H: Host, F: Future<Output = Outcome>>(
+    host: &H,
+    state: &State,
+    probe: impl Fn(Probe, Arc<MonitorConfig>) -> F,
+) {
+    loop {
+        let (config, change) = state.monitoring().config();
+        if config.is_enabled() {
+            let checks = check(host, state, |one| probe(one, Arc::clone(&config)));
+            unless(change, Box::pin(join(checks, report(host, state, &config)))).await;
+            *state.monitoring().worker() = Worker::default();
+            state.conditions().set(Source::Monitor, None, host.now());
+        } else {
+            change.await;
+        }
+    }
+}
+
+async fn check<H: Host, F: Future<Output = Outcome>>(host: &H, state: &State, probe: impl Fn(Probe) -> F) {
+    let mut running = FuturesUnordered::new();
+    loop {
+        let starts = state.monitoring().worker().checks.start_due(host.now(), 0);
+        running.extend(
+            starts.into_iter().map(|Start { run, probe: one, .. }| probe(one).map(move |outcome| (run, outcome))),
+        );
+        let collect = async {
+            while let Some((run, outcome)) = running.next().await {
+                state.monitoring().worker().finish(run, outcome, host.now());
+            }
+            std::future::pending::<()>().await;
+        };
+        unless(sleep(host, TICK), collect).await;
+    }
+}
+
+async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
+    let (worker, mut leader, mut refusal) = (|| state.monitoring().worker(), None, None);
+    let zone = host.facts().config.locality.as_ref().map(|place| format!("{}/{}", place.region, place.zone));
+    loop {
+        let (next, token) = (host.now() + REPORT_INTERVAL, host.speakers().secret_for(config.token().reveal()).into());
+        let report = Report {
+            token,
+            zone: zone.as_deref().unwrap_or_default().trim_matches('/').to_owned(),
+            ..worker().report(host.now())
+        };
+        let response = send(host, report, &mut leader).await;
+        let is_accepted = matches!(response, Response::Accepted(_));
+        match response {
+            Response::Accepted(response) => {
+                refusal = response.is_denied.then(|| "it may write none of the targets".to_owned());
+                worker().accept(response, config, host.now());
+            }
+            Response::TokenError(error) => {
+                refusal = Some(error);
+                worker().set_targets(&BTreeSet::new());
+            }
+            Response::NotLeader | Response::NotReady => worker().resend(),
+        }
+        let token = refusal
+            .iter()
+            .map(|cause| Condition::new(ConditionKind::MonitorToken, format!("acl.tokens.monitor: {cause}")));
+        state.conditions().set(Source::Monitor, token.chain(worker().checks.condition()), host.now());
+        while host.now() < next {
+            sleep(host, TICK).await;
+            if is_accepted && worker().is_urgent() {
+                break;
+            }
+        }
+    }
+}
+
+/// Tries the last `leader` first.
+async fn send<H: Host>(host: &H, report: Report, leader: &mut Option<SocketAddr>) -> Response {
+    if host.view().leading {
+        return monitors::receive(host, Some(&host.facts().node_name), report);
+    }
+    let (mut servers, body, last) = (forward::servers(host), rpc::encode(&report), leader.take());
+    servers.sort_by_key(|server| Some(*server) != last);
+    for server in servers {
+        // After a failure the votes are older than they say, so a new report is made.
+        let Ok(response) = host.request(server, MONITOR, body.clone(), TIMEOUT).await else { break };
+        match response.and_then(|response| rpc::decode(&response).ok()) {
+            None | Some(Response::NotLeader) => {}
+            Some(response) => {
+                *leader = Some(server);
+                return response;
+            }
+        }
+    }
+    Response::NotLeader
+}

@@ -1,0 +1,60 @@
+//! Suspends `deregister_critical_service_after` for instances whose service is below its minimum, and for all while no server
+//! can tell. An agent without a critical service sends nothing.
+
+use crate::dispatch::monitors;
+use crate::host::{Host, sleep};
+use crate::rpc::monitor::PROTECTED;
+use crate::state::monitoring::RECOVERY;
+use crate::{forward, rpc};
+use bytes::Bytes;
+use lictor_catalog::Status;
+use lictor_catalog::model::ServiceId;
+use lictor_core::act::Act;
+use lictor_core::effect::Answer;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Far below the minute that a service must be critical.
+const INTERVAL: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+pub async fn run<H: Host>(host: &H) {
+    let (mut until, mut applied) = (BTreeMap::new(), Vec::new());
+    loop {
+        sleep(host, INTERVAL).await;
+        let is_critical = |check: &&std::sync::Arc<lictor_catalog::Check>| {
+            check.status == Status::Critical && !check.service_id.is_empty() && !check.id.is_maintenance()
+        };
+        let critical: Vec<_> = host.local().checks.values().filter(is_critical).cloned().collect();
+        let response = if critical.is_empty() { None } else { request(host).await };
+        let below: Option<BTreeSet<_>> = response.map(|ids| ids.iter().map(ServiceId::folded).collect());
+        until.retain(|_, until| host.now() < *until);
+        for check in critical {
+            let key = check.service_id.folded();
+            if below.as_ref().is_none_or(|below| below.contains(&key)) {
+                // The last instances to recover need another run, and after an outage the catalog may lack failures.
+                let end = until.entry(key).or_default();
+                *end = (host.now() + RECOVERY + check.interval).max(*end);
+            }
+        }
+        let protected: Vec<_> = until.keys().cloned().map(ServiceId::from).collect();
+        if protected != applied && host.act(Act::Protect(protected.clone()), host.now() + TIMEOUT).await == Answer::Done
+        {
+            applied = protected;
+        }
+    }
+}
+
+async fn request<H: Host>(host: &H) -> Option<Vec<ServiceId>> {
+    if forward::follows_log(host) {
+        return monitors::protected(host, Some(&host.facts().node_name));
+    }
+    for server in forward::servers(host) {
+        let Ok(response) = host.request(server, PROTECTED, Bytes::new(), TIMEOUT).await else { continue };
+        // With a server of an earlier release, no minimum applies.
+        if let Ok(Some(protected)) = response.map_or(Ok(Some(Vec::new())), |response| rpc::decode(&response)) {
+            return Some(protected);
+        }
+    }
+    None
+}

@@ -1,0 +1,48 @@
+//! While this server leads, writes what the monitors' votes decide, and reports the targets on which they decide nothing.
+
+use crate::conditions::Source;
+use crate::dispatch::monitors::is_live;
+use crate::forward::CALL_TIMEOUT;
+use crate::host::{Host, unless};
+use crate::state::State;
+use crate::state::monitoring::Tally;
+use lictor_catalog::Command;
+use lictor_catalog::health::HealthCommand;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL_WITHOUT_MONITORS: Duration = Duration::from_secs(5);
+/// The pause after a write, which may not have had room for all verdicts.
+const INTERVAL_AFTER_WRITE: Duration = Duration::from_millis(50);
+
+pub async fn run<H: Host>(host: &H, state: &State) {
+    loop {
+        let leadership = host.leadership();
+        let (command, mut interval, new_monitor) = {
+            let mut tally = state.monitoring().tally();
+            let command = next_write(host, &mut tally);
+            state.conditions().set(Source::Verdicts, tally.conditions(host.now()), host.now());
+            (command, if tally.has_monitors() { INTERVAL } else { INTERVAL_WITHOUT_MONITORS }, tally.signal.listener())
+        };
+        if let Some(command) = command {
+            // Verdicts that are lost are found again.
+            host.write(Command::Health(command), host.now() + CALL_TIMEOUT).await;
+            interval = INTERVAL_AFTER_WRITE;
+        }
+        unless(new_monitor, host.pause(interval, leadership)).await;
+    }
+}
+
+fn next_write<H: Host>(host: &H, tally: &mut Tally) -> Option<HealthCommand> {
+    let (view, local, now) = (host.view(), host.local(), host.now());
+    tally.set_epoch(view.epoch);
+    if !view.leading || !(tally.has_monitors() || view.store.expects_monitors()) {
+        *tally = Tally::default();
+        return None;
+    }
+    tally.retain_monitors(|node| is_live(&local, node), now);
+    tally.update_targets(&view.store, now);
+    let verdicts = tally.decide(&view.store, now);
+    (!verdicts.is_empty() || (tally.has_assignments() && !view.store.has_had_monitors()))
+        .then_some(HealthCommand::Verdicts(verdicts))
+}
