@@ -48,29 +48,33 @@ impl Folder {
         }
     }
 
-    /// The record that holds what a file of this folder holds.
+    /// The records for a file of this folder, its own first. Those of a later folder replace them.
     ///
     /// # Errors
     /// [`BadFile`].
-    pub fn convert(self, content: &[u8]) -> Result<Write, BadFile> {
+    pub fn records(self, content: &[u8]) -> Result<Vec<Write>, BadFile> {
         let mut value: Value = serde_json::from_slice(content)?;
         repair(&mut value);
         let file = Object::of(&value)?;
         match self {
             Self::Services => service(&file),
-            Self::Checks => check(&file),
-            Self::CheckStates => state(&file),
+            Self::Checks => Ok(vec![check(&file)?]),
+            Self::CheckStates => Ok(vec![state(&file)?]),
         }
     }
 }
 
-fn service(file: &Object<'_>) -> Result<Write, BadFile> {
+fn service(file: &Object<'_>) -> Result<Vec<Write>, BadFile> {
     // The oldest releases stored the service without an envelope.
     let service = read_service(&file.object("Service").ok().flatten().unwrap_or(*file))?;
     if service.id.is_empty() || service.name.is_empty() {
         return Err(BadFile::NoId);
     }
-    Ok(records::registration(service, file.string("Token")?, file.boolean("LocallyRegisteredAsSidecar")?))
+    let (token, is_sidecar) = (file.string("Token")?, file.boolean("LocallyRegisteredAsSidecar")?);
+    // Consul makes these checks at each start, and then deletes their files.
+    let mut writes = if is_sidecar { records::sidecar_checks(&service, &token)? } else { Vec::new() };
+    writes.insert(0, records::registration(service, token, is_sidecar));
+    Ok(writes)
 }
 
 /// The check counts as registered over HTTP whatever its `Source`, so a script needs `enable_script_checks`.

@@ -16,7 +16,9 @@ use serde_json::Value;
 const OF_PEERS: Reason = Reason::skipped("registrations of peers", "they belong to another cluster");
 const PEER_QUERIES: Reason = Reason::skipped("prepared queries of peers", "lictor has no cluster peering");
 const BINARY_KEYS: Reason = Reason::skipped("keys that are not UTF-8", "write their values under other keys");
-const PROXIES: Reason = Reason::changed("proxies and gateways", "they stay registered, but get no configuration");
+const API_GATEWAYS: Reason = Reason::changed("API gateways", "they stay registered, but get no configuration");
+const TRANSPARENT_PROXIES: Reason = Reason::changed("transparent proxies", "they get only their explicit upstreams");
+const PEER_UPSTREAMS: Reason = Reason::changed("proxies with upstreams in peers", "lictor has no cluster peering");
 const PEER_FAILOVERS: Reason =
     Reason::changed("prepared queries that fail over to peers", "lictor has no cluster peering");
 
@@ -63,8 +65,19 @@ fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), B
         return Ok(());
     }
     if service.kind != ServiceKind::Typical {
-        state.report.add(PROXIES, &service.name);
-        service.proxy = row.get("Proxy").and_then(without_zeros).map(|proxy| proxy.to_string()).unwrap_or_default();
+        let proxy = row.get("Proxy").and_then(without_zeros);
+        service.proxy = proxy.as_ref().map(Value::to_string).unwrap_or_default();
+        let proxy = proxy.unwrap_or_default();
+        let mut upstreams = proxy["Upstreams"].as_array().into_iter().flatten();
+        for (reason, applies) in [
+            (API_GATEWAYS, service.kind == ServiceKind::ApiGateway),
+            (TRANSPARENT_PROXIES, proxy["Mode"] == "transparent"),
+            (PEER_UPSTREAMS, upstreams.any(|upstream| upstream["DestinationPeer"].is_string())),
+        ] {
+            if applies {
+                state.report.add(reason, &service.name);
+            }
+        }
     }
     let (create_index, modify_index) = indexes(row)?;
     state.import.insert(ImportRow::Service(Service { node: node.clone(), create_index, modify_index, ..service }));
@@ -72,7 +85,7 @@ fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), B
 }
 
 /// The fields that a client may have set: a snapshot has the others too. `Config` is stored as the client wrote it.
-pub(super) fn without_zeros(value: &Value) -> Option<Value> {
+pub(crate) fn without_zeros(value: &Value) -> Option<Value> {
     let pruned = match value {
         Value::Array(items) => items.iter().map(|item| without_zeros(item).unwrap_or_default()).collect(),
         Value::Object(fields) => {

@@ -3,6 +3,7 @@
 use super::record::{self, Raw};
 use super::state::{BadRow, State, StateError, check_tenant, indexes};
 use crate::report::Reason;
+use lictor_api::http::mesh::support;
 use lictor_base::json::Object;
 use lictor_catalog::Index;
 use lictor_catalog::mesh::{ChainRequest, ConfigEntry, ConfigRow, Kind};
@@ -19,11 +20,12 @@ const BROKEN_CHAINS: Reason = Reason::skipped(
     "their discovery chains do not compile in lictor; simplify them and write them again",
 );
 const UNKNOWN_SETTINGS: Reason = Reason::changed("config entries", "lictor does not have these settings");
+const UNSUPPORTED: Reason = Reason::changed("config entries", "proxies do not apply these settings");
 const MANUAL_ADDRESSES: Reason =
     Reason::changed("virtual IP addresses", "those that were assigned by hand are dropped");
 
-/// What Consul stores with an entry, but is not part of it.
-const BOOKKEEPING: [&str; 5] = ["Kind", "Hash", "CreateIndex", "ModifyIndex", "Status"];
+/// What Consul stores with an entry, but is not part of it. It derives `Protocol` of `proxy-defaults` from `Config`.
+const BOOKKEEPING: [&str; 6] = ["Protocol", "Kind", "Hash", "CreateIndex", "ModifyIndex", "Status"];
 
 /// The sources of each destination, from intentions that are rows of their own.
 #[derive(Debug, Default)]
@@ -105,7 +107,7 @@ fn entry_json(kind: Kind, mut request: &[u8]) -> Result<Value, BadRow> {
     Ok(entry)
 }
 
-fn insert(state: &mut State, value: &Value) -> Result<(), BadRow> {
+pub(super) fn insert(state: &mut State, value: &Value) -> Result<(), BadRow> {
     let (entry, unknown) = ConfigEntry::decode_known(value)?;
     let is_default = |value: &Value| value == "default" || super::catalog::without_zeros(value).is_none();
     for setting in unknown.iter().filter(|key| !BOOKKEEPING.contains(&&*key.path) && !is_default(key.value)) {
@@ -114,6 +116,9 @@ fn insert(state: &mut State, value: &Value) -> Result<(), BadRow> {
             return Err(BadRow::Unsupported(setting.path.clone()));
         }
         state.report.add(UNKNOWN_SETTINGS, format_args!("{entry:?}: {}", setting.path));
+    }
+    for warning in support::warnings(&entry) {
+        state.report.add(UNSUPPORTED, format_args!("{entry:?}: {warning}"));
     }
     let (create_index, modify_index) = indexes(&Object::of(value)?)?;
     state.import.insert(ImportRow::ConfigEntry(ConfigRow { entry: Arc::new(entry), create_index, modify_index }));

@@ -3,12 +3,14 @@
 mod acl;
 mod authority;
 mod catalog;
+pub(crate) mod listed;
 mod mesh;
 mod record;
 mod state;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use catalog::without_zeros;
 pub use state::{State, StateError};
 
 use crate::report::Report;
@@ -31,6 +33,8 @@ pub struct Target<'a> {
 #[derive(Debug)]
 pub struct Snapshot {
     pub meta: Meta,
+    /// Where it was saved, if it says so.
+    pub datacenter: Option<String>,
     pub store: Store,
     pub census: Vec<Count>,
     /// `None` if lictor wrote the snapshot.
@@ -65,7 +69,7 @@ enum Content {
 /// # Errors
 /// [`Error`].
 pub fn unpack(input: impl Read, target: Target<'_>) -> Result<Snapshot, Error> {
-    let (meta, content) = archive::read(input, |state| {
+    let (archive::Manifest { meta, datacenter }, content) = archive::read(input, |state| {
         let mut head = Vec::new();
         (&mut *state).take(CONSUL_MAGIC.len() as u64).read_to_end(&mut head)?;
         let mut whole = head.as_slice().chain(state);
@@ -78,13 +82,13 @@ pub fn unpack(input: impl Read, target: Target<'_>) -> Result<Snapshot, Error> {
         Content::Lictor(restore) => {
             let archive::Backup { meta, store, census } = archive::Backup::new(meta, *restore)?;
             let census = census.rows().map(|(name, records, bytes)| Count { name, records, bytes }).collect();
-            Ok(Snapshot { meta, store, census, report: None })
+            Ok(Snapshot { meta, datacenter, store, census, report: None })
         }
         Content::Consul(state) => {
             let state = (*state)?;
             let census = state.census();
             let (store, report) = state.finish(Index(meta.index))?;
-            Ok(Snapshot { meta, store, census, report: Some(report) })
+            Ok(Snapshot { meta, datacenter, store, census, report: Some(report) })
         }
     }
 }

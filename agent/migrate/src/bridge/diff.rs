@@ -1,0 +1,162 @@
+//! The writes that make a node equal to its original.
+
+use super::plan::Cluster;
+use crate::SERVERS_SERVICE;
+use crate::snapshot::without_zeros;
+use lictor_api::http::bridge::service_json;
+use lictor_catalog::bridge::MIRROR;
+use lictor_catalog::model::{CheckId, SERF_HEALTH};
+use lictor_catalog::{Check, Command, Deregister, Index, Node, Register, Service, Status, Store};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A tagged address that each cluster assigns by itself.
+const VIRTUAL_ADDRESS: &str = "consul-virtual";
+
+/// What a node should have.
+pub(super) struct Rows {
+    node: Node,
+    services: Vec<Arc<Service>>,
+    checks: Vec<Arc<Check>>,
+}
+
+impl Rows {
+    /// The rows of a node with the check of its agent renamed, and without the servers' own service.
+    fn renamed(store: &Store, node: &Node, from: &str, to: &str) -> Self {
+        let checks =
+            store.checks_of(&node.name).filter(|check| *check.id != *to && *check.service_id != *SERVERS_SERVICE);
+        let rename = |check: &Arc<Check>| match *check.id == *from {
+            true => Arc::new(Check { id: CheckId::from(to), ..Check::clone(check) }),
+            false => Arc::clone(check),
+        };
+        let services =
+            store.services_of(&node.name).filter(|service| *service.id != *SERVERS_SERVICE).cloned().collect();
+        Self { node: node.clone(), services, checks: checks.map(rename).collect() }
+    }
+
+    /// A cluster removes a node that has `serfHealth` and is not in its gossip.
+    pub(super) fn mirror(store: &Store, node: &Node, is_alive: bool) -> Self {
+        let mut rows = Self::renamed(store, node, SERF_HEALTH, MIRROR);
+        rows.node.meta.insert(MIRROR.to_owned(), "true".to_owned());
+        // Consul can take a minute to give that check to an agent that has returned.
+        if is_alive && store.check(&node.name, SERF_HEALTH).is_none() {
+            let (id, name) = (CheckId::from(MIRROR), "Serf Health Status".to_owned());
+            rows.checks.push(Arc::new(Check {
+                node: node.name.clone(),
+                id,
+                name,
+                status: Status::Passing,
+                ..Check::default()
+            }));
+        }
+        rows
+    }
+
+    /// A mirror as a node of its own cluster.
+    pub(super) fn adopted(store: &Store, node: &Node) -> Self {
+        let mut rows = Self::renamed(store, node, MIRROR, SERF_HEALTH);
+        rows.node.meta.remove(MIRROR);
+        rows
+    }
+
+    /// An instance comes with its checks and those of its node, so it never passes without them. Removals come last.
+    pub(super) fn writes(&self, target: &Store, cluster: Cluster) -> Vec<Command> {
+        let Self { node, services, checks } = self;
+        let mut by_service: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for check in checks {
+            let stored = target.check(&node.name, &check.id).filter(|stored| is_same_check(check, stored, cluster));
+            by_service.entry(check.service_id.folded()).or_default().push((stored.unwrap_or(check), stored.is_none()));
+        }
+        let group = |service: &str| by_service.get(service).into_iter().flatten();
+        let differs = |service: &str| group(service).any(|(_, differs)| *differs);
+        let rows = |service: &str| Vec::from_iter(group(service).map(|(check, _)| Check::clone(check)));
+
+        let mut writes = Vec::new();
+        if differs("") || target.node(&node.name).is_none_or(|stored| !is_same_node(node, stored)) {
+            writes.push(register(node, None, rows("")));
+        }
+        for service in services {
+            let id = service.id.folded();
+            let (stored, checks) = (target.service(&node.name, &id), || [rows(""), rows(&id)].concat());
+            if stored.is_none_or(|stored| essence(stored) != essence(service)) {
+                let service = Service { proxy: service.proxy.clone(), ..essence(service) };
+                writes.push(register(node, Some(service), checks()));
+            }
+            // By themselves, in case Consul refuses the new version of the service.
+            if stored.is_some() && differs(&id) {
+                writes.push(register(node, None, checks()));
+            }
+        }
+        let services: BTreeSet<_> = services.iter().map(|service| service.id.folded()).chain(["".into()]).collect();
+        let checks: BTreeSet<_> = checks.iter().map(|check| check.id.folded()).collect();
+        for service in target.services_of(&node.name).filter(|service| !services.contains(&service.id.folded())) {
+            writes.push(Command::Deregister(Deregister::Service(node.name.clone(), service.id.clone())));
+        }
+        // lictor's monitors add checks of their own.
+        let is_own = |check: &Check| cluster == Cluster::Lictor && check.is_reachability();
+        for check in target.checks_of(&node.name).filter(|check| services.contains(&check.service_id.folded())) {
+            if !checks.contains(&check.id.folded()) && !is_own(check) {
+                writes.push(Command::Deregister(Deregister::Check(node.name.clone(), check.id.clone())));
+            }
+        }
+        writes
+    }
+}
+
+pub(super) fn register(node: &Node, service: Option<Service>, checks: Vec<Check>) -> Command {
+    Command::Register(Box::new(Register { node: node.clone(), skip_node_update: false, service, checks }))
+}
+
+fn is_same_node(wanted: &Node, stored: &Node) -> bool {
+    (wanted.id.or(stored.id), &wanted.address, &wanted.tagged_addresses, &wanted.meta)
+        == (stored.id, &stored.address, &stored.tagged_addresses, &stored.meta)
+}
+
+/// An output is copied only with a new status. lictor needs the definitions of external checks after the move.
+fn is_same_check(wanted: &Check, stored: &Check, cluster: Cluster) -> bool {
+    (wanted.status, &wanted.name, &wanted.notes, wanted.service_id.folded())
+        == (stored.status, &stored.name, &stored.notes, stored.service_id.folded())
+        && (cluster == Cluster::Consul || wanted.definition == stored.definition)
+}
+
+/// Without what differs between the clusters for one registration.
+fn essence(service: &Service) -> Service {
+    let proxy = serde_json::from_str(&service.proxy).ok().and_then(|proxy| without_zeros(&proxy));
+    let proxy = proxy.map(|proxy| proxy.to_string()).unwrap_or_default();
+    let mut service =
+        Service { node: "".into(), proxy, create_index: Index(0), modify_index: Index(0), ..service.clone() };
+    service.tagged_addresses.retain(|name, _| !name.starts_with(VIRTUAL_ADDRESS));
+    service
+}
+
+/// The path and the body of a write to Consul.
+pub(super) fn request(write: &Command) -> Option<(&'static str, Value)> {
+    let Register { node, service, checks, .. } = match write {
+        Command::Register(register) => &**register,
+        Command::Deregister(what) => {
+            let body = match what {
+                Deregister::Node(node) => json!({"Node": **node}),
+                Deregister::Service(node, id) => json!({"Node": **node, "ServiceID": **id}),
+                Deregister::Check(node, id) => json!({"Node": **node, "CheckID": **id}),
+            };
+            return Some(("catalog/deregister", body));
+        }
+        _ => return None,
+    };
+    // Older releases refuse the fields of later ones, even empty.
+    let service = service.as_ref().and_then(|service| {
+        let mut row = without_zeros(&service_json(service))?;
+        (row["Meta"], row["Tags"]) = (json!(service.meta), json!(service.tags));
+        if !service.extension.ports.is_empty() {
+            row["Port"] = Value::Null;
+        }
+        Some(row)
+    });
+    let check = |Check { id, name, status, notes, output, service_id, kind, .. }: &Check| json!({"CheckID": **id, "Name": name, "Status": status.as_str(), "Notes": notes, "Output": output, "ServiceID": **service_id, "Type": kind});
+    let body = json!({
+        "ID": node.id, "Node": *node.name, "Address": node.address, "TaggedAddresses": node.tagged_addresses,
+        "NodeMeta": node.meta, "Service": service, "Checks": Vec::from_iter(checks.iter().map(check)),
+    });
+    Some(("catalog/register", body))
+}

@@ -1,0 +1,134 @@
+//! Moves the home of keys, sessions, ACLs, config entries and queries from Consul to this cluster.
+
+use super::mirror::{Mirror, read_catalog};
+use super::plan::Side;
+use super::{BridgeError, Context, LOG, escape};
+use crate::snapshot::{self, Snapshot, Target};
+use futures_util::future::join_all;
+use lictor_api::authorize::By;
+use lictor_api::call::Method;
+use lictor_api::forward::consul::{ConsulError, TIMEOUT};
+use lictor_api::host::{Host, sleep, unless};
+use lictor_api::http::bridge::Machines;
+use lictor_api::port::restore::stage;
+use lictor_catalog::bridge::{BridgeCommand, Phase};
+use lictor_catalog::model::folded;
+use lictor_catalog::{Index, Store};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How long the requests that are under way get to complete.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
+/// Requests wait meanwhile.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How many of the keys that were last released are tested for a lock-delay, and how many in one transaction.
+const FORMER_LOCKS_MAX: usize = 8192;
+const OPERATIONS_MAX: usize = 64;
+const NAMES_MAX: usize = 10;
+/// Less than the shortest TTL of a session.
+pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(4);
+const RENEWALS_MAX: usize = 32;
+
+/// The agents that would go on using Consul.
+pub(super) fn blocker(machines: &Machines) -> Option<String> {
+    let agents: BTreeSet<_> = machines.consul.iter().chain(&machines.both).map(String::as_str).collect();
+    (!agents.is_empty()).then(|| format!("client agents are alive in Consul: {}", names(&agents)))
+}
+
+/// The programs that may. Where a machine runs both servers, a session does not show which of them its holder uses.
+pub(super) async fn warning<H: Host>(context: &Context<'_, H>, consul: &Side) -> Result<Option<String>, ConsulError> {
+    let (sessions, _) = context.consul.list("session/list", 0).await?;
+    let nodes = sessions.iter().filter_map(|session| session["Node"].as_str());
+    let servers: BTreeSet<_> = nodes.filter(|node| consul.has_live_agent(&folded(node))).collect();
+    Ok((!servers.is_empty())
+        .then(|| format!("there are sessions on {}, whose holders may use Consul's servers directly", names(&servers))))
+}
+
+pub(super) fn names(names: &BTreeSet<&str>) -> String {
+    let more = if names.len() > NAMES_MAX { format!(" and {} more", names.len() - NAMES_MAX) } else { String::new() };
+    Vec::from_iter(names.iter().copied().take(NAMES_MAX)).join(", ") + &more
+}
+
+pub(super) async fn hold<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError> {
+    context.state.findings().last_error = None;
+    sleep(context.host, DRAIN_TIME).await;
+    context.write(context.bridge.enter(Phase::Importing)).await
+}
+
+/// After a failure, the bridge runs again.
+pub(super) async fn import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError> {
+    // Their holders' renewals wait.
+    let renewals = async {
+        loop {
+            let _reported_by_the_import = renew_sessions(context, Index(u64::MAX)).await;
+            sleep(context.host, RENEWAL_INTERVAL).await;
+        }
+    };
+    let Some(Err(error)) = unless(renewals, try_import(context)).await else { return Ok(()) };
+    tracing::warn!(target: LOG, "the move from Consul has not finished: {error}");
+    context.state.findings().last_error = Some(error.to_string());
+    context.write(context.bridge.enter(Phase::Running)).await
+}
+
+async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError> {
+    let (Context { host, consul, .. }, config) = (context, &context.host.facts().config);
+    let archive =
+        consul.expect(&consul.call(Method::Get, "snapshot?consistent", &Value::Null), SNAPSHOT_TIMEOUT).await?.body;
+    let target =
+        Target { datacenter: Some(&config.datacenter), session_ttl_exact: config.http_config.session_ttl_exact };
+    let Snapshot { store, report, .. } = consul.compute(|| snapshot::unpack(&archive[..], target))?;
+    drop(archive);
+    let (id, delayed) = (host.rng().number(), delayed_keys(context, &store).await?);
+    let count = stage(*host, id, &store, By::Leader).await;
+    let count = count.map_err(|reply| BridgeError::Refused(String::from_utf8_lossy(&reply.body).into_owned()))?;
+    // This brings the last external nodes, and finds an agent that has returned meanwhile.
+    Mirror::default().pass(context, &mut read_catalog(context, 0).await?.0).await?;
+    let blockers = context.state.findings().blockers.take().ok_or(BridgeError::Outdated)?;
+    if !blockers.is_empty() {
+        return Err(BridgeError::Blocked(blockers.join("; ")));
+    }
+    for note in report.iter().flat_map(|report| &report.notes) {
+        tracing::warn!(target: LOG, "{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
+    }
+    context.step(BridgeCommand::Finish { id, count, delayed }).await
+}
+
+/// Consul names these keys before it refuses a transaction that locks them for an unknown session.
+async fn delayed_keys<H: Host>(
+    Context { host, consul, .. }: &Context<'_, H>,
+    store: &Store,
+) -> Result<Vec<String>, ConsulError> {
+    let former: BTreeSet<_> = store.former_locks().filter(|(_, key)| !key.is_empty()).collect();
+    let keys = Vec::from_iter(former.into_iter().rev().take(FORMER_LOCKS_MAX).map(|(_, key)| key));
+    let (session, mut delayed) = (host.secret(), Vec::new());
+    for keys in keys.chunks(OPERATIONS_MAX) {
+        let locks = keys.iter().map(|key| json!({"KV": {"Verb": "lock", "Key": key, "Session": session}})).collect();
+        let reply = consul.send(&consul.call(Method::Put, "txn", &locks), TIMEOUT).await?;
+        let outcome: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+        let errors = outcome["Errors"].as_array().ok_or_else(|| ConsulError::Malformed("txn".to_owned()))?;
+        let errors =
+            errors.iter().filter(|error| error["What"].as_str().is_some_and(|what| what.ends_with("lock delay")));
+        delayed.extend(
+            errors.filter_map(|error| Some((*keys.get(usize::try_from(error["OpIndex"].as_u64()?).ok()?)?).to_owned())),
+        );
+    }
+    Ok(delayed)
+}
+
+/// Keeps Consul's copies of the imported locks held, so that a program that still uses it cannot take them there.
+pub(super) async fn renew_sessions<H: Host>(
+    Context { consul, .. }: &Context<'_, H>,
+    index: Index,
+) -> Result<(), ConsulError> {
+    let (sessions, _) = consul.list("session/list", 0).await?;
+    let imported =
+        sessions.iter().filter(|session| session["TTL"] != "" && session["CreateIndex"].as_u64() <= Some(index.0));
+    let paths = Vec::from_iter(
+        imported.filter_map(|session| Some(format!("session/renew/{}", escape(session["ID"].as_str()?)))),
+    );
+    for paths in paths.chunks(RENEWALS_MAX) {
+        join_all(paths.iter().map(|path| consul.put(path, &Value::Null))).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,225 @@
+//! Reads both catalogs, and carries out the plan.
+
+use super::diff::request;
+use super::plan::{Action, Cluster, Member, Plan, Planner, Side};
+use super::{BridgeError, Context, RETRY_DELAY, escape, finish};
+use crate::snapshot::listed::{RowKind, convert};
+use futures_util::future::join;
+use futures_util::{StreamExt as _, stream};
+use lictor_api::call::Act;
+use lictor_api::forward::consul::{ConsulError, TIMEOUT};
+use lictor_api::forward::current;
+use lictor_api::host::{Host, sleep, unless};
+use lictor_catalog::model::folded;
+use lictor_catalog::{Command, Deregister, Store};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Every node with its services and checks, at one index.
+const DUMP: &str = "internal/ui/nodes";
+const MEMBERS: &str = "agent/members";
+/// The most and the least time between two comparisons. Members have no blocking query.
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+const INTERVAL_MIN: Duration = Duration::from_millis(300);
+/// Nodes that are written at once.
+const CONCURRENCY: usize = 16;
+
+/// Consul's catalog, without its members, and its index.
+pub(super) async fn read_catalog<H: Host>(context: &Context<'_, H>, index: u64) -> Result<(Side, u64), ConsulError> {
+    let (mut rows, index) = context.consul.list(DUMP, index).await?;
+    let (store, errors) = context.consul.compute(|| convert(RowKind::Node, &mut rows));
+    let name = |position: usize| folded(rows[position]["Node"].as_str().unwrap_or_default()).into();
+    let unreadable = errors.into_iter().map(|(position, cause)| (name(position), cause)).collect();
+    // It has its own servers at least.
+    if rows.is_empty() {
+        Err(ConsulError::Malformed(DUMP.to_owned()))
+    } else {
+        Ok((Side { store, unreadable, ..Side::default() }, index))
+    }
+}
+
+pub(super) async fn read_members<H: Host>(context: &Context<'_, H>) -> Result<BTreeMap<Arc<str>, Member>, ConsulError> {
+    let member = |row: &Value| {
+        // 3 has left, and 4 has failed.
+        let (name, is_alive) = (row["Name"].as_str()?, row["Status"].as_u64()? < 3);
+        Some((
+            folded(name).into(),
+            Member { name: name.to_owned(), is_alive, is_server: row["Tags"]["role"] == "consul" },
+        ))
+    };
+    let members: Option<BTreeMap<_, _>> = context.consul.list(MEMBERS, 0).await?.0.iter().map(member).collect();
+    members.filter(|members| !members.is_empty()).ok_or_else(|| ConsulError::Malformed(MEMBERS.to_owned()))
+}
+
+pub(super) async fn read_lictor<H: Host>(Context { host, bridge, .. }: &Context<'_, H>) -> Result<Side, BridgeError> {
+    let view = current(*host, host.now() + TIMEOUT)
+        .await
+        .ok()
+        .filter(|view| view.leading && view.store.bridge() == Some(bridge));
+    let (store, local) = (view.ok_or(BridgeError::Outdated)?.store.clone(), host.local());
+    // A live member takes precedence over a former one of its name.
+    let members = [false, true]
+        .into_iter()
+        .flat_map(|is_alive| local.members.iter().filter(move |one| one.is_live() == is_alive));
+    let members = members.map(|one| {
+        (one.name.folded(), Member { name: one.name.to_string(), is_alive: one.is_live(), is_server: one.is_server() })
+    });
+    Ok(Side { store, members: members.collect(), ..Side::default() })
+}
+
+pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
+    let mut mirror = Mirror::default();
+    loop {
+        if let Err(error) = mirror.follow(context).await {
+            context.state.findings().blockers = None;
+            context.report("mirror", Err(error));
+            sleep(context.host, RETRY_DELAY).await;
+        }
+        sleep(context.host, INTERVAL_MIN).await;
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Mirror {
+    planner: Planner,
+    /// Digests of the writes that Consul has accepted, with the version of the rows before. It drops fields that it lacks,
+    /// so the same write would follow forever.
+    accepted: BTreeSet<u64>,
+}
+
+impl Mirror {
+    /// Returns after a write to Consul, whose catalog must then be read anew.
+    async fn follow<H: Host>(&mut self, context: &Context<'_, H>) -> Result<(), BridgeError> {
+        let (host, (mut consul, index)) = (context.host, read_catalog(context, 0).await?);
+        let mut next = Box::pin(read_catalog(context, index));
+        while !self.pass(context, &mut consul).await? {
+            if let (Some(result), ()) =
+                join(unless(sleep(host, INTERVAL_MAX), &mut next), sleep(host, INTERVAL_MIN)).await
+            {
+                let (catalog, index) = result?;
+                (consul, next) = (catalog, Box::pin(read_catalog(context, index)));
+            }
+        }
+        Ok(())
+    }
+
+    /// One comparison. Returns whether it has written to Consul.
+    pub(super) async fn pass<H: Host>(
+        &mut self,
+        context: &Context<'_, H>,
+        consul: &mut Side,
+    ) -> Result<bool, BridgeError> {
+        let begun = context.host.now();
+        consul.members = read_members(context).await?;
+        let lictor = read_lictor(context).await?;
+        let is_confirmed = std::mem::take(&mut context.state.findings().is_confirmed);
+        let Plan { mut actions, machines, mut problems } =
+            context.consul.compute(|| self.planner.plan(consul, &lictor, begun, is_confirmed));
+        let former = std::mem::take(&mut self.accepted);
+        actions.retain_mut(|(cluster, _, action)| {
+            let (Cluster::Consul, Action::Write(writes)) = (cluster, action) else { return true };
+            writes.retain(|write| {
+                let known = digest(write, &consul.store).filter(|digest| former.contains(digest));
+                self.accepted.extend(known);
+                known.is_none()
+            });
+            !writes.is_empty()
+        });
+        let (accepted, errors) = execute(context, actions).await;
+        self.accepted.extend(accepted.iter().filter_map(|write| digest(write, &consul.store)));
+        problems.extend(errors);
+        let blockers = Vec::from_iter(finish::blocker(&machines));
+        let warning = if blockers.is_empty() { finish::warning(context, consul).await? } else { None };
+        context.report("mirror", Ok(problems));
+        let mut findings = context.state.findings();
+        (findings.machines, findings.compared, findings.blockers) = (Some(machines), Some(begun), Some(blockers));
+        findings.warning = warning;
+        Ok(!accepted.is_empty())
+    }
+}
+
+/// Only for the registration of a service that Consul has.
+fn digest(write: &Command, consul: &Store) -> Option<u64> {
+    let Command::Register(register) = write else { return None };
+    let (node, service) = (&register.node.name, register.service.as_ref()?);
+    let checks =
+        Vec::from_iter(register.checks.iter().map(|check| consul.check(node, &check.id).map(|row| row.modify_index.0)));
+    let state = (request(write)?.1.to_string(), consul.service(node, &service.id)?.modify_index.0, checks);
+    Some(BuildHasherDefault::<DefaultHasher>::new().hash_one(state))
+}
+
+/// Returns the writes that Consul has accepted, and the errors. A write that is refused holds back no other.
+pub(super) async fn execute<H: Host>(
+    context: &Context<'_, H>,
+    actions: Vec<(Cluster, Arc<str>, Action)>,
+) -> (Vec<Command>, Vec<String>) {
+    let (mut accepted, mut errors) = (Vec::new(), Vec::new());
+    let all = Vec::from_iter(actions.into_iter().map(|(cluster, name, action)| act(context, cluster, name, action)));
+    let mut results = stream::iter(all).buffer_unordered(CONCURRENCY);
+    while let Some((name, writes, error)) = results.next().await {
+        accepted.extend(writes);
+        errors.extend(error.as_ref().map(|error| format!("the mirror of {name} is not written: {error}")));
+        if error.as_ref().is_some_and(is_outage) {
+            break;
+        }
+    }
+    errors.sort_unstable();
+    (accepted, errors)
+}
+
+const fn is_outage(error: &BridgeError) -> bool {
+    matches!(error, BridgeError::Outdated | BridgeError::Consul(ConsulError::Unreachable(_)))
+}
+
+async fn act<H: Host>(
+    context: &Context<'_, H>,
+    cluster: Cluster,
+    name: Arc<str>,
+    action: Action,
+) -> (Arc<str>, Vec<Command>, Option<BridgeError>) {
+    let (Context { host, consul, .. }, mut accepted, mut error) = (context, Vec::new(), None);
+    match (cluster, action) {
+        (Cluster::Consul, Action::Prune(node)) => {
+            error = consul
+                .put(&format!("agent/force-leave/{}?prune", escape(&node)), &Value::Null)
+                .await
+                .err()
+                .map(Into::into);
+        }
+        (Cluster::Lictor, Action::Prune(node)) => {
+            drop(host.act(Act::ForceLeave { node, prune: true }, host.now() + TIMEOUT).await)
+        }
+        (_, Action::EndSessions(node)) => error = end_sessions(context, &node).await.err().map(Into::into),
+        (_, Action::Write(writes)) => {
+            for write in writes {
+                // Its successor may be what was refused.
+                if error.is_some() && matches!(write, Command::Deregister(Deregister::Check(..))) {
+                    continue;
+                }
+                let result = match (cluster == Cluster::Consul).then(|| request(&write)).flatten() {
+                    Some((path, body)) => {
+                        consul.put(path, &body).await.map(|()| accepted.push(write)).map_err(Into::into)
+                    }
+                    None => context.write(write).await,
+                };
+                error = result.err().or(error);
+                if error.as_ref().is_some_and(is_outage) {
+                    break;
+                }
+            }
+        }
+    }
+    (name, accepted, error)
+}
+
+async fn end_sessions<H: Host>(Context { consul, .. }: &Context<'_, H>, node: &str) -> Result<(), ConsulError> {
+    for session in consul.list(&format!("session/node/{}", escape(node)), 0).await?.0 {
+        consul
+            .put(&format!("session/destroy/{}", escape(session["ID"].as_str().unwrap_or_default())), &Value::Null)
+            .await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,141 @@
+//! The leader's work during a move from Consul.
+//!
+//! While the bridge runs, `mirror` keeps each side's nodes in the other, as `plan` and `diff` decide, and `copy` follows
+//! Consul's ACLs, config entries and queries. `finish` imports the rest, and `end` follows it or a stop. Each phase begins
+//! anew after an election, and reads both sides before it writes.
+
+mod copy;
+mod diff;
+mod end;
+mod finish;
+mod mirror;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use futures_util::future::join;
+use lictor_api::conditions::{Conditions, Source};
+use lictor_api::forward::CALL_TIMEOUT;
+use lictor_api::forward::consul::{Consul, ConsulError};
+use lictor_api::host::{Host, sleep, unless};
+use lictor_api::state::State;
+use lictor_api::state::bridge::{BridgeState, Findings};
+use lictor_catalog::bridge::{Bridge, BridgeCommand, Phase};
+use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_catalog::{Command, Outcome};
+use lictor_core::effect::Answer;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use std::sync::Arc;
+use std::time::Duration;
+
+const LOG: &str = "lictor_agent::runtime";
+/// How often a server without a bridge looks for one, and one with a bridge for a change of it.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Of one part of the bridge.
+const PROBLEMS_MAX: usize = 20;
+
+#[derive(Debug, thiserror::Error)]
+enum BridgeError {
+    #[error(transparent)]
+    Consul(#[from] ConsulError),
+    #[error("lictor refuses a write: {0}")]
+    Refused(String),
+    #[error("the leader or the bridge has changed")]
+    Outdated,
+    #[error("{0}")]
+    Blocked(String),
+    #[error(transparent)]
+    Snapshot(#[from] crate::snapshot::Error),
+}
+
+/// One phase at one leader.
+struct Context<'a, H> {
+    host: &'a H,
+    bridge: Arc<Bridge>,
+    consul: Consul<'a, H>,
+    state: &'a BridgeState,
+    conditions: &'a Conditions,
+}
+
+pub async fn run<H: Host>(host: &H, state: &State) {
+    let (Some(state), conditions) = (state.bridge(), state.conditions()) else { return };
+    let duty = || {
+        let view = host.view();
+        view.store
+            .bridge()
+            .filter(|_| view.leading)
+            .map(|bridge| (Arc::clone(bridge), view.epoch, view.store.last_restore()))
+    };
+    loop {
+        let (leadership, current) = (host.leadership(), duty());
+        let Some((consul, bridge)) =
+            current.clone().and_then(|(bridge, ..)| Some((Consul::of(host, &bridge)?, bridge)))
+        else {
+            host.pause(IDLE_INTERVAL, leadership).await;
+            continue;
+        };
+        let changed = async {
+            while duty() == current {
+                sleep(host, POLL_INTERVAL).await;
+            }
+        };
+        tracing::info!(target: LOG, phase = ?bridge.phase(), "this server runs the bridge to Consul");
+        let context = Context { host, bridge, consul, state, conditions };
+        // Boxed, so that a cluster without a bridge has a small task.
+        unless(changed, Box::pin(context.work())).await;
+        let mut findings = state.findings();
+        *findings = Findings { last_error: findings.last_error.take(), ..Findings::default() };
+        conditions.set(Source::Bridge, None, host.now());
+    }
+}
+
+impl<H: Host> Context<'_, H> {
+    async fn work(&self) {
+        loop {
+            let result = match self.bridge.phase() {
+                Phase::Running => return join(mirror::run(self), copy::run(self)).await.0,
+                Phase::Holding => finish::hold(self).await,
+                Phase::Importing => finish::import(self).await,
+                Phase::Finished(index) => end::watch(self, index).await,
+                Phase::Stopped | Phase::Closed => end::stop(self).await,
+            };
+            self.report("phase", result.map(|()| Vec::new()));
+            sleep(self.host, RETRY_DELAY).await;
+        }
+    }
+
+    /// Replaces the problems of one part.
+    fn report(&self, part: &str, result: Result<Vec<String>, BridgeError>) {
+        let mut problems = result.unwrap_or_else(|error| vec![error.to_string()]);
+        problems.truncate(PROBLEMS_MAX);
+        let mut findings = self.state.findings();
+        findings.problems.insert(part.to_owned(), problems);
+        let detail = Some(findings.all_problems().join("; ")).filter(|detail| !detail.is_empty());
+        self.conditions.set(
+            Source::Bridge,
+            detail.map(|detail| Condition::new(ConditionKind::Bridge, detail)),
+            self.host.now(),
+        );
+    }
+
+    async fn write(&self, command: Command) -> Result<(), BridgeError> {
+        match self.host.write(command, self.host.now() + CALL_TIMEOUT).await {
+            Answer::Applied(Outcome::Refused(why)) => Err(BridgeError::Refused(lictor_api::http::refusal::text(&why))),
+            Answer::Applied(outcome) if outcome != Outcome::Matched(false) => Ok(()),
+            _ => Err(BridgeError::Outdated),
+        }
+    }
+
+    /// It has no effect in a later phase.
+    async fn step(&self, command: BridgeCommand) -> Result<(), BridgeError> {
+        self.write(Command::Bridge(Some(self.bridge.index()), command)).await
+    }
+}
+
+/// For a segment of a path.
+fn escape(name: &str) -> impl std::fmt::Display {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
+    utf8_percent_encode(name, RESERVED)
+}

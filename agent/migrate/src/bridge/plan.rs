@@ -1,0 +1,250 @@
+//! Decides which side owns each node, and what the other side must be told.
+
+use super::diff::{Rows, register};
+use lictor_api::http::bridge::Machines;
+use lictor_base::time::Instant;
+use lictor_catalog::bridge::MIRROR;
+use lictor_catalog::model::{NodeName, SERF_HEALTH};
+use lictor_catalog::{Check, Command, Deregister, Node, Status, Store};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the mirror of an agent that has left keeps its state, in case it moves, and how long it stays at all.
+const ORPHAN_GRACE: Duration = Duration::from_secs(30);
+const ORPHAN_LIFE: Duration = Duration::from_secs(600);
+/// An agent can register before the leader's gossip knows it, so its rows are not replaced at once.
+const GOSSIP_DELAY: Duration = Duration::from_secs(3);
+/// Longer than gossip takes to miss an agent that was killed.
+const OVERLAP_MAX: Duration = Duration::from_secs(60);
+/// A loss on fewer nodes needs no confirmation.
+const MASS_LOSS_NODES: usize = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cluster {
+    Consul,
+    Lictor,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Member {
+    pub(super) name: String,
+    pub(super) is_alive: bool,
+    pub(super) is_server: bool,
+}
+
+/// One cluster, as it was read. Names are in lower case.
+#[derive(Clone, Default)]
+pub(super) struct Side {
+    pub(super) store: Store,
+    pub(super) members: BTreeMap<Arc<str>, Member>,
+    /// Nodes whose rows are not all understood, with the reason.
+    pub(super) unreadable: BTreeMap<Arc<str>, String>,
+}
+
+impl Side {
+    fn original(&self, name: &str) -> Option<&Arc<Node>> {
+        self.store.node(name).filter(|node| !node.is_mirror())
+    }
+
+    pub(super) fn has_live_member(&self, name: &str) -> bool {
+        self.members.get(name).is_some_and(|member| member.is_alive)
+    }
+
+    fn is_server(&self, name: &str) -> bool {
+        self.members.get(name).is_some_and(|member| member.is_server)
+    }
+
+    /// Only for Consul: its leader may know an agent that the asked server does not. In lictor, restored rows pass too.
+    pub(super) fn has_live_agent(&self, name: &str) -> bool {
+        self.has_live_member(name)
+            || self.store.check(name, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing)
+    }
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Action {
+    /// While gossip lists a former agent, its cluster would remove the mirror or make it critical.
+    Prune(String),
+    /// Those in Consul of a lictor agent that has left. Its mirror passes for a while longer.
+    EndSessions(String),
+    /// In order.
+    Write(Vec<Command>),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// By the name of their node. They are independent of each other.
+    pub(super) actions: Vec<(Cluster, Arc<str>, Action)>,
+    pub(super) machines: Machines,
+    pub(super) problems: Vec<String>,
+}
+
+/// What a node waits for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Wait {
+    Owner,
+    Gossip,
+    OneSide,
+    Leave,
+}
+
+#[derive(Default)]
+pub(super) struct Planner {
+    now: Instant,
+    /// Since when, in this pass and in the last.
+    waits: BTreeMap<(Arc<str>, Wait), Instant>,
+    former_waits: BTreeMap<(Arc<str>, Wait), Instant>,
+}
+
+impl Planner {
+    pub(super) fn plan(&mut self, consul: &Side, lictor: &Side, now: Instant, is_confirmed: bool) -> Plan {
+        (self.now, self.former_waits) = (now, std::mem::take(&mut self.waits));
+        let names = |side: &Side| {
+            Vec::from_iter(side.store.nodes().map(|node| node.name.folded()).chain(side.members.keys().cloned()))
+        };
+        let mut plan = Plan::default();
+        plan.problems.extend(
+            consul.unreadable.iter().map(|(name, cause)| format!("Consul's node {name} is not understood: {cause}")),
+        );
+        for name in BTreeSet::from_iter([consul, lictor].into_iter().flat_map(names)) {
+            let (in_consul, in_lictor) = (consul.has_live_agent(&name), lictor.has_live_member(&name));
+            match (in_consul && !consul.is_server(&name), in_lictor && !lictor.is_server(&name)) {
+                (true, true) => plan.machines.both.push(name.to_string()),
+                (true, false) => plan.machines.consul.push(name.to_string()),
+                (false, true) => plan.machines.lictor.push(name.to_string()),
+                (false, false) => {}
+            }
+            if consul.unreadable.contains_key(&name) || (consul.is_server(&name) && lictor.is_server(&name)) {
+                continue;
+            }
+            // Unlike a restored node, one of a lictor agent is in its gossip, or has been mirrored.
+            let is_known =
+                lictor.members.contains_key(&name) || consul.store.node(&name).is_some_and(|node| node.is_mirror());
+            let owners = match in_consul || in_lictor {
+                true => (in_consul, in_lictor),
+                false => (consul.original(&name).is_some(), lictor.original(&name).is_some() && is_known),
+            };
+            if let Some(member) = lictor.members.get(&name).filter(|_| owners == (false, false))
+                && self.waited(&name, Wait::Leave).is_zero()
+            {
+                plan.actions.push((Cluster::Consul, Arc::clone(&name), Action::EndSessions(member.name.clone())));
+            }
+            let actions = match owners {
+                (true, false) => vec![(Cluster::Lictor, self.mirror(&name, consul, lictor, Cluster::Lictor))],
+                (false, true) => vec![(Cluster::Consul, self.mirror(&name, lictor, consul, Cluster::Consul))],
+                (false, false) => vec![
+                    (Cluster::Consul, Ok(self.orphan(&name, consul))),
+                    (Cluster::Lictor, Ok(self.orphan(&name, lictor))),
+                ],
+                (true, true) if in_consul && self.waited(&name, Wait::OneSide) > OVERLAP_MAX => {
+                    vec![(Cluster::Lictor, Err("it is alive on both sides; stop one of its agents".to_owned()))]
+                }
+                (true, true) => Vec::new(),
+            };
+            for (cluster, action) in actions {
+                match action {
+                    Ok(action) => plan.actions.extend(action.map(|action| (cluster, Arc::clone(&name), action))),
+                    Err(cause) => plan.problems.push(format!("the node {name} is not mirrored: {cause}")),
+                }
+            }
+        }
+        if !is_confirmed {
+            self.withhold_mass_loss(&mut plan, Cluster::Consul, &consul.store);
+            self.withhold_mass_loss(&mut plan, Cluster::Lictor, &lictor.store);
+        }
+        plan
+    }
+
+    fn waited(&mut self, name: &Arc<str>, wait: Wait) -> Duration {
+        let key = (Arc::clone(name), wait);
+        let since = self.former_waits.get(&key).copied().unwrap_or(self.now);
+        self.waits.insert(key, since);
+        self.now.since(since)
+    }
+
+    fn mirror(
+        &mut self,
+        name: &Arc<str>,
+        owner: &Side,
+        target: &Side,
+        cluster: Cluster,
+    ) -> Result<Option<Action>, String> {
+        // Its new agent has not registered yet.
+        let Some(node) = owner.original(name) else { return Ok(self.orphan(name, target)) };
+        // The catalog would rename that node.
+        let twin = node
+            .id
+            .and_then(|id| target.store.node_by_id(id))
+            .filter(|twin| twin.name.folded() != *name && !twin.is_mirror());
+        match (twin, target.members.get(name)) {
+            (Some(twin), _) if !owner.is_server(name) => {
+                return Err(format!("{} has its ID on the other side", twin.name));
+            }
+            (_, Some(member)) if member.is_server => return Err("it is a server on the other side".to_owned()),
+            (_, Some(member)) => return Ok(Some(Action::Prune(member.name.clone()))),
+            (_, None) => {}
+        }
+        if target.original(name).is_some() && self.waited(name, Wait::Gossip) < GOSSIP_DELAY {
+            return Ok(None);
+        }
+        // A server has the ID of the one whose files it was given.
+        let node = &Node { id: node.id.filter(|_| twin.is_none()), ..Node::clone(node) };
+        let writes = Rows::mirror(&owner.store, node, owner.has_live_member(name)).writes(&target.store, cluster);
+        Ok((!writes.is_empty()).then_some(Action::Write(writes)))
+    }
+
+    /// A node that no side has registered.
+    fn orphan(&mut self, name: &Arc<str>, side: &Side) -> Option<Action> {
+        // Its own cluster looks after the node of an agent.
+        let node = side.store.node(name).filter(|_| side.store.check(name, SERF_HEALTH).is_none())?;
+        let removal = Command::Deregister(Deregister::Node(NodeName::clone(&node.name)));
+        let write = match (side.store.check(name, MIRROR), self.waited(name, Wait::Owner)) {
+            (None, waited) if node.is_mirror() || waited >= ORPHAN_GRACE => removal,
+            (Some(_), waited) if waited >= ORPHAN_LIFE => removal,
+            (Some(check), waited) if waited >= ORPHAN_GRACE && check.status != Status::Critical => {
+                let output = "No cluster has this agent".to_owned();
+                register(node, None, vec![Check { status: Status::Critical, output, ..Check::clone(check) }])
+            }
+            _ => return None,
+        };
+        Some(Action::Write(vec![write]))
+    }
+
+    /// A source that has lost its data looks like one whose services have all ended.
+    fn withhold_mass_loss(&self, plan: &mut Plan, cluster: Cluster, target: &Store) {
+        let usable = |node: &str| {
+            let is_critical = target.check(node, MIRROR).is_some_and(|check| check.status == Status::Critical);
+            if is_critical { 0 } else { target.services_of(node).count() }
+        };
+        let lost = |(to, name, action): &(Cluster, Arc<str>, Action)| match action {
+            Action::Write(_) if *to == cluster && self.waits.contains_key(&(Arc::clone(name), Wait::Owner)) => {
+                usable(name)
+            }
+            Action::Write(writes) if *to == cluster => {
+                let removed =
+                    writes.iter().filter(|write| matches!(write, Command::Deregister(Deregister::Service(..))));
+                let added =
+                    writes.iter().filter(|write| matches!(write, Command::Register(row) if row.service.is_some()));
+                removed.count().saturating_sub(added.count())
+            }
+            _ => 0,
+        };
+        let losses = Vec::from_iter(plan.actions.iter().map(lost).filter(|count| *count > 0));
+        let count: usize = losses.iter().sum();
+        let others = || target.nodes().filter(|node| node.is_mirror()).map(|node| usable(&node.name)).sum();
+        if losses.len() >= MASS_LOSS_NODES && 2 * count > others() {
+            plan.actions.retain_mut(|action| {
+                if let (true, Action::Write(writes)) = (lost(action) > 0, &mut action.2) {
+                    // The health of what remains still crosses.
+                    writes.retain(|write| !matches!(write, Command::Deregister(Deregister::Service(..))));
+                }
+                lost(action) == 0
+            });
+            let name = if cluster == Cluster::Consul { "lictor" } else { "Consul" };
+            plan.problems.insert(0, format!(
+                "most instances of {name} are gone, and their mirrors stay: if that is intended, run `lictor migrate bridge confirm`"
+            ));
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Rows of Consul's HTTP API. They have the fields of its snapshot's records, and are converted in the same way.
+
+use super::mesh::{self, LegacyIntentions};
+use super::state::{BadRow, State};
+use super::{acl, catalog};
+use crate::repair::{cause, repair};
+use lictor_catalog::Store;
+use serde_json::{Value, json};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RowKind {
+    /// With its services and checks.
+    Node,
+    Policy,
+    Role,
+    Token,
+    Query,
+    Entry,
+    /// Before 1.9.
+    Intention,
+}
+
+/// A store with these rows, and the positions of those that it lacks wholly or in part, with the reason.
+pub(crate) fn convert(kind: RowKind, rows: &mut [Value]) -> (Store, Vec<(usize, String)>) {
+    let (mut state, mut errors) = (State::default(), Vec::new());
+    for (position, row) in rows.iter_mut().enumerate() {
+        let result = match kind {
+            RowKind::Node => node(&mut state, row),
+            RowKind::Policy => acl::policy(&mut state, row),
+            RowKind::Role => acl::role(&mut state, row),
+            RowKind::Token => acl::token(&mut state, row),
+            RowKind::Query => catalog::prepared_query(&mut state, row),
+            RowKind::Entry => mesh::insert(&mut state, row),
+            RowKind::Intention => LegacyIntentions::add(&mut state, row),
+        };
+        errors.extend(result.err().map(|error| (position, cause(&error))));
+    }
+    errors.extend(LegacyIntentions::finish(&mut state).err().map(|error| (0, error.to_string())));
+    (state.import.store().clone(), errors)
+}
+
+/// Takes the services and checks out of the row.
+fn node(state: &mut State, row: &mut Value) -> Result<(), BadRow> {
+    let [id, name, address, tagged, meta] =
+        ["ID", "Node", "Address", "TaggedAddresses", "Meta"].map(|field| row[field].clone());
+    let node = json!({"ID": id, "Node": name, "Address": address, "TaggedAddresses": tagged, "NodeMeta": meta});
+    if row["PeerName"].as_str().is_some_and(|peer| !peer.is_empty()) {
+        return Ok(());
+    }
+    catalog::registration(state, &node)?;
+    for (list, field) in [("Services", "Service"), ("Checks", "Check")] {
+        let items =
+            row.get_mut(list).filter(|items| items.is_array() || items.is_null()).ok_or(BadRow::Invalid(list))?;
+        for item in items.as_array_mut().into_iter().flatten() {
+            let mut record = json!({"Node": name});
+            record[field] = item.take();
+            repair(&mut record);
+            catalog::registration(state, &record)?;
+        }
+    }
+    Ok(())
+}
