@@ -5,10 +5,13 @@ use crate::client::{Client, ClientError, Limits};
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use reqwest::Url;
-use serde::de::DeserializeOwned;
+use serde::de::{Deserialize, DeserializeOwned};
 use std::time::Duration;
 
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(15), size: 16 << 20 };
+/// The error codes by which AWS and GCE ask for a retry, with a status other than 429.
+const THROTTLING: [&str; 5] =
+    ["Throttling", "ThrottlingException", "RequestLimitExceeded", "rateLimitExceeded", "userRateLimitExceeded"];
 const PAGES_MAX: usize = 100;
 /// Maximum number of items in one list.
 const ITEMS_MAX: usize = 10_000;
@@ -27,20 +30,28 @@ impl Api {
     /// The body of a successful response.
     pub(crate) async fn send(self, client: &Client, request: Request<Bytes>) -> Result<Bytes, Error> {
         let api = self.name;
-        let response = client.send(request, LIMITS).await.map_err(|cause| Error::Request { api, cause })?;
+        let is_throttling =
+            |body: &[u8]| (self.error_code)(body).is_some_and(|code| THROTTLING.contains(&code.as_str()));
+        let response = client.send_with_backoff(request, LIMITS, is_throttling).await;
+        let response = response.map_err(|cause| Error::Request { api, cause })?;
         let http_status = response.status();
         if http_status.is_success() {
             return Ok(response.into_body());
         }
+        Err(self.refusal(http_status, response.body()))
+    }
+
+    pub(crate) fn refusal(self, http_status: StatusCode, body: &[u8]) -> Error {
+        let api = self.name;
         let is_code = |code: &String| code.len() <= 64 && code.chars().all(|c| c.is_ascii_alphabetic() || c == '.');
-        let code = (self.error_code)(response.body()).filter(is_code);
+        let code = (self.error_code)(body).filter(is_code);
         let status = code.map_or_else(|| http_status.to_string(), |code| format!("{http_status} ({code})"));
-        Err(match http_status {
+        match http_status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 Error::Denied { api, status, permissions: self.permissions }
             }
             _ => Error::Status { api, status },
-        })
+        }
     }
 
     /// Reads a JSON resource.
@@ -50,16 +61,21 @@ impl Api {
         url: &Url,
         token: Option<&str>,
     ) -> Result<T, Error> {
-        let mut request = Request::get(url.as_str()).header(header::ACCEPT, "application/json");
-        if let Some(token) = token {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
-        }
-        self.decode(&self.send(client, request.body(Bytes::new()).or(Err(ClientError::Invalid))?).await?)
+        self.decode(&self.send(client, get(url, token)?).await?)
     }
 
-    pub(crate) fn decode<T: DeserializeOwned>(self, body: &[u8]) -> Result<T, Error> {
+    pub(crate) fn decode<'a, T: Deserialize<'a>>(self, body: &'a [u8]) -> Result<T, Error> {
         serde_json::from_slice(body).or(Err(Error::Response(self.name)))
     }
+}
+
+/// A request for JSON.
+pub(crate) fn get(url: &Url, token: Option<&str>) -> Result<Request<Bytes>, ClientError> {
+    let mut request = Request::get(url.as_str()).header(header::ACCEPT, "application/json");
+    if let Some(token) = token {
+        request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+    }
+    request.body(Bytes::new()).or(Err(ClientError::Invalid))
 }
 
 /// A URL below `base`, which is HTTPS unless it names a scheme. Parameters without a value are left out.

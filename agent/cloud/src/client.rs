@@ -1,16 +1,22 @@
 //! An HTTP client for services outside the cluster, with limits on time, size and redirects.
 
 use bytes::Bytes;
+use http::header::RETRY_AFTER;
 use http::{Request, Response};
+use lictor_base::backoff::Backoff;
+use lictor_base::rng::Rng;
 use lictor_pki::{PrivateKey, ServerTrust, TrustStore, certificates};
 use reqwest::Url;
 use reqwest::redirect::{Attempt, Policy};
 use rustls::sign::SingleCertAndKey;
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::{sleep, timeout};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
 const REDIRECTS_MAX: usize = 3;
 
 /// How a [`Client`] connects. It may hold a private key, so it is not `Debug`.
@@ -24,6 +30,8 @@ pub struct Settings {
     pub insecure: bool,
     /// Follow redirects, except from HTTPS to HTTP. Only for requests without credentials.
     pub redirects: bool,
+    /// A host name, with the addresses to use for it. No proxy is used then.
+    pub resolved: Option<(String, Vec<std::net::SocketAddr>)>,
 }
 
 impl Settings {
@@ -60,6 +68,9 @@ pub enum ClientError {
     Transport(String),
     #[error("the response is larger than {0} bytes")]
     TooLarge(usize),
+    /// The request was not sent.
+    #[error("{0}")]
+    Connect(String),
 }
 
 /// Uses the proxy of the environment, except for loopback and metadata services, which a proxy cannot reach.
@@ -75,7 +86,10 @@ impl Client {
     pub fn new(settings: &Settings) -> Result<Self, ClientError> {
         let tls = settings.tls().map_err(|error| ClientError::Tls(lictor_pki::describe(&error)))?;
         let builder = || {
-            reqwest::Client::builder()
+            settings
+                .resolved
+                .iter()
+                .fold(reqwest::Client::builder(), |builder, (name, to)| builder.resolve_to_addrs(name, to).no_proxy())
                 .user_agent("lictor")
                 .connect_timeout(CONNECT_TIMEOUT)
                 .referer(false)
@@ -90,24 +104,68 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn send(&self, request: Request<Bytes>, limits: Limits) -> Result<Response<Bytes>, ClientError> {
+        read(self.open(request, limits.timeout).await?, limits.size).await
+    }
+
+    /// As [`Self::send`], but repeats a request within its timeout while the server asks for that: by the status 429,
+    /// by `Retry-After`, or by a refusal whose body `is_throttling`.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn send_with_backoff(
+        &self,
+        request: Request<Bytes>,
+        limits: Limits,
+        is_throttling: impl Fn(&[u8]) -> bool,
+    ) -> Result<Response<Bytes>, ClientError> {
+        // The other half of the time is for the requests.
+        let (mut delays_left, mut backoff) = (limits.timeout / 2, BACKOFF);
+        let mut rng = Rng::new(RandomState::new().hash_one(()));
+        let attempts = async {
+            loop {
+                let response = self.send(request.clone(), limits).await?;
+                let asked = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+                let delay = backoff.delay(&mut rng).max(Duration::from_secs(asked.unwrap_or(0)));
+                let is_throttled = || response.status() == 429 || asked.is_some() || is_throttling(response.body());
+                if response.status().is_success() || !is_throttled() || delay > delays_left {
+                    return Ok(response);
+                }
+                delays_left -= delay;
+                sleep(delay).await;
+            }
+        };
+        timeout(limits.timeout, attempts)
+            .await
+            .map_err(|_elapsed| ClientError::Transport("operation timed out".to_owned()))?
+    }
+
+    /// Sends a request, and returns the response before its body. `timeout` includes the body.
+    pub(crate) async fn open(
+        &self,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<reqwest::Response, ClientError> {
         let (head, body) = request.into_parts();
         let url = Url::parse(&head.uri.to_string()).or(Err(ClientError::Invalid))?;
         let client = if is_local(&url) { &self.direct } else { &self.proxied };
-        let request = client.request(head.method, url).headers(head.headers).timeout(limits.timeout);
+        let request = client.request(head.method, url).headers(head.headers).timeout(timeout);
         let request = if body.is_empty() { request } else { request.body(body) };
-        let mut incoming = request.send().await?;
-        let mut body = Vec::new();
-        while let Some(chunk) = incoming.chunk().await? {
-            if body.len() + chunk.len() > limits.size {
-                return Err(ClientError::TooLarge(limits.size));
-            }
-            body.extend_from_slice(&chunk);
-        }
-        let mut response = Response::new(Bytes::from(body));
-        *response.status_mut() = incoming.status();
-        *response.headers_mut() = std::mem::take(incoming.headers_mut());
-        Ok(response)
+        Ok(request.send().await?)
     }
+}
+
+async fn read(mut incoming: reqwest::Response, size_max: usize) -> Result<Response<Bytes>, ClientError> {
+    let mut body = Vec::new();
+    while let Some(chunk) = incoming.chunk().await? {
+        if body.len() + chunk.len() > size_max {
+            return Err(ClientError::TooLarge(size_max));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    let mut response = Response::new(Bytes::from(body));
+    *response.status_mut() = incoming.status();
+    *response.headers_mut() = std::mem::take(incoming.headers_mut());
+    Ok(response)
 }
 
 fn redirect(attempt: Attempt<'_>) -> reqwest::redirect::Action {
@@ -136,6 +194,7 @@ impl From<reqwest::Error> for ClientError {
         let error = error.without_url();
         let chain = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
         let cause = lictor_pki::tls_error(&error).map(lictor_pki::describe);
-        Self::Transport(cause.or_else(|| chain.last().map(ToString::to_string)).unwrap_or_default())
+        let cause = cause.or_else(|| chain.last().map(ToString::to_string)).unwrap_or_default();
+        if error.is_connect() { Self::Connect(cause) } else { Self::Transport(cause) }
     }
 }

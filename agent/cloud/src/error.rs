@@ -33,6 +33,8 @@ pub enum Error {
     Response(&'static str),
     #[error("the list has too many pages or items: select fewer machines")]
     TooLong,
+    #[error("the cluster has more than {0} objects of this kind, which is not supported")]
+    TooMany(usize),
     #[error("the search did not finish within {0:?}")]
     Timeout(Duration),
     #[error("no running machine matches and has an address")]

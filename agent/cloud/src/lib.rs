@@ -5,10 +5,11 @@
 //! Nothing is cached between calls, so a retry sees new credentials. Time, pages and sizes are bounded, and an [`Error`]
 //! never quotes a credential or a response.
 //!
+//! [`k8s::Cluster`] lists and watches objects for the catalog sync.
+//!
 //! All requests go through [`client::Client`], which logins also use to reach their identity providers. The process
 //! must have installed a default rustls provider.
 
-#[cfg(feature = "providers")]
 mod api;
 mod arguments;
 #[cfg(feature = "providers")]
@@ -17,11 +18,9 @@ pub mod client;
 mod error;
 #[cfg(feature = "providers")]
 mod gce;
-#[cfg(feature = "providers")]
-mod k8s;
+pub mod k8s;
 #[cfg(feature = "providers")]
 mod signing;
-#[cfg(feature = "providers")]
 mod system;
 
 pub use arguments::SyntaxError;
@@ -51,11 +50,10 @@ async fn search(entry: &str) -> Result<Vec<String>, Error> {
             Some("aws") => aws::discover(&arguments).await,
             #[cfg(feature = "providers")]
             Some("gce") => gce::discover(&arguments).await,
-            #[cfg(feature = "providers")]
-            Some("k8s") => k8s::discover(&arguments).await,
+            Some("k8s") => k8s::pods::discover(&arguments).await,
             #[cfg(not(feature = "providers"))]
-            Some("aws" | "gce" | "k8s") => {
-                Err(Error::Argument("this build has no cloud auto-join: build without --no-default-features"))
+            Some("aws" | "gce") => {
+                Err(Error::Argument("this build has no auto-join for AWS and GCE: build without --no-default-features"))
             }
             _ => Err(Error::Argument("provider must be aws, gce, k8s or mdns")),
         }

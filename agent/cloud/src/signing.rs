@@ -16,7 +16,15 @@ use std::time::Duration;
 use tokio::process::Command;
 
 /// Limits of a request to a metadata or token service.
-const LIMITS: Limits = Limits { timeout: Duration::from_secs(10), size: 1 << 20 };
+pub(crate) const LIMITS: Limits = Limits { timeout: Duration::from_secs(10), size: 1 << 20 };
+const IMDS_TOKEN: &str = "x-aws-ec2-metadata-token";
+/// With a hop limit of 1, the response never reaches a container.
+const IMDS_TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Whether a variable of the environment is set to `true`.
+pub(crate) fn is_true(name: &str) -> bool {
+    system::variable(name).is_some_and(|flag| flag.eq_ignore_ascii_case("true"))
+}
 
 /// A search for credentials or metadata.
 pub(crate) struct Lookup {
@@ -67,9 +75,18 @@ impl Io {
 }
 
 impl HttpSend for Io {
-    async fn http_send(&self, request: Request<Bytes>) -> reqsign_core::Result<Response<Bytes>> {
+    async fn http_send(&self, mut request: Request<Bytes>) -> reqsign_core::Result<Response<Bytes>> {
+        // reqsign falls back to IMDSv1 neither after a timeout nor for the region. So it gets an empty token, which is
+        // then not sent.
+        if request.uri().path().ends_with("/latest/api/token") && !is_true("AWS_EC2_METADATA_V1_DISABLED") {
+            let response = self.client.send(request, Limits { timeout: IMDS_TOKEN_TIMEOUT, ..LIMITS }).await;
+            return Ok(response.ok().filter(|response| response.status().is_success()).unwrap_or_default());
+        }
+        if request.headers().get(IMDS_TOKEN).is_some_and(http::HeaderValue::is_empty) {
+            request.headers_mut().remove(IMDS_TOKEN);
+        }
         let host = request.uri().host().unwrap_or_default().to_owned();
-        let response = self.client.send(request, LIMITS).await;
+        let response = self.client.send_with_backoff(request, LIMITS, |_| false).await;
         let response = response.map_err(|error| self.fail(format!("the request to {host} failed: {error}")))?;
         if !response.status().is_success() {
             self.first_failure.get_or_init(|| format!("{host} answered {}", response.status()));

@@ -1,19 +1,30 @@
-//! `provider=aws`: the region, the credentials and signed requests. The searches are in [`ec2`] and [`ecs`].
+//! `provider=aws`: the region, the endpoint and signed requests. The searches are in [`ec2`] and [`ecs`].
 
+mod credentials;
 mod ec2;
 mod ecs;
 
 use crate::api::{self, Api};
 use crate::client::{Client, ClientError, Settings};
-use crate::signing::Lookup;
-use crate::system::variable;
+use crate::signing::{LIMITS, Lookup, is_true};
+use crate::system::{self, variable};
 use crate::{Arguments, Error};
 use bytes::Bytes;
 use http::Request;
-use reqsign_aws_v4::{Credential, DefaultCredentialProvider, IMDSv2RegionProvider, RequestSigner};
-use reqsign_core::{Context, ProvideCredential as _, SignRequest as _};
+use reqsign_aws_v4::{Credential, IMDSv2RegionProvider, RequestSigner};
+use reqsign_core::{Context, SignRequest as _};
 use reqwest::Url;
 use serde_json::Value;
+
+/// The beginning of a region's name, its domain, and that for IPv4 and IPv6.
+const PARTITIONS: [(&str, &str, &str); 6] = [
+    ("cn-", "amazonaws.com.cn", "api.amazonwebservices.com.cn"),
+    ("eusc-", "amazonaws.eu", "api.amazonwebservices.eu"),
+    ("us-iso-", "c2s.ic.gov", "api.aws.ic.gov"),
+    ("us-isob-", "sc2s.sgov.gov", "api.aws.scloud"),
+    ("eu-isoe-", "cloud.adc-e.uk", "api.cloud-aws.adc-e.uk"),
+    ("us-isof-", "csp.hci.ic.gov", "api.aws.hci.ic.gov"),
+];
 
 /// The tag that members carry.
 #[derive(Clone, Copy)]
@@ -45,15 +56,21 @@ struct Service {
 
 impl Service {
     async fn new(name: &str, api: Api, arguments: &Arguments) -> Result<Self, Error> {
-        let client = Client::new(&Settings::default())?;
+        let mut settings = Settings::default();
+        if let Some(path) = variable("AWS_CA_BUNDLE") {
+            settings.ca = Some(system::read(path.as_ref()).await?);
+        }
+        let client = Client::new(&settings)?;
         let lookup = Lookup::new(&client);
         let region = lookup.require(region(&lookup, arguments).await, "AWS region", "add region=")?;
         if !region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
             return Err(Error::Argument("region must be a name such as eu-west-1"));
         }
         let remedy = "attach an IAM role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
-        let credential = lookup.require(credential(&lookup, arguments).await, "AWS credentials", remedy)?;
-        let url = api::url(&endpoint(name, &region, arguments), &[], &[])?;
+        let credential = credentials::find(&lookup.context, &region, arguments).await;
+        let credential = lookup.require(credential, "AWS credentials", remedy)?;
+        let url =
+            api::url(&arguments.get("endpoint").map_or_else(|| endpoint(name, &region), str::to_owned), &[], &[])?;
         Ok(Self { api, url, client, context: lookup.context, signer: RequestSigner::new(name, &region), credential })
     }
 
@@ -78,7 +95,7 @@ async fn region(lookup: &Lookup, arguments: &Arguments) -> reqsign_core::Result<
         return Ok(Some(region));
     }
     let Some(container) = variable("ECS_CONTAINER_METADATA_URI_V4") else {
-        return IMDSv2RegionProvider::new().resolve_region(&lookup.context).await;
+        return IMDSv2RegionProvider::new().with_timeout(LIMITS.timeout).resolve_region(&lookup.context).await;
     };
     let task = lookup.metadata(Request::get(format!("{container}/task"))).await?;
     let task: Value = task.and_then(|task| serde_json::from_str(&task).ok()).unwrap_or_default();
@@ -86,30 +103,30 @@ async fn region(lookup: &Lookup, arguments: &Arguments) -> reqsign_core::Result<
     Ok(task["TaskARN"].as_str().and_then(|arn| arn.split(':').nth(3)).map(str::to_owned))
 }
 
-async fn credential(lookup: &Lookup, arguments: &Arguments) -> reqsign_core::Result<Option<Credential>> {
-    let text = |key| arguments.get(key).map(str::to_owned);
-    match (text("access_key_id"), text("secret_access_key")) {
-        (Some(access_key_id), Some(secret_access_key)) => Ok(Some(Credential {
-            access_key_id,
-            secret_access_key,
-            session_token: text("session_token"),
-            expires_in: None,
-        })),
-        _ => DefaultCredentialProvider::new().provide_credential(&lookup.context).await,
-    }
+fn endpoint(service: &str, region: &str) -> String {
+    let configured = variable(&format!("AWS_ENDPOINT_URL_{}", service.to_uppercase()));
+    configured.or_else(|| variable("AWS_ENDPOINT_URL")).unwrap_or_else(|| {
+        default_endpoint(service, region, is_true("AWS_USE_FIPS_ENDPOINT"), is_true("AWS_USE_DUALSTACK_ENDPOINT"))
+    })
 }
 
-fn endpoint(service: &str, region: &str, arguments: &Arguments) -> String {
-    let configured = arguments.get("endpoint").map(str::to_owned);
-    let configured = configured.or_else(|| variable(&format!("AWS_ENDPOINT_URL_{}", service.to_uppercase())));
-    configured.or_else(|| variable("AWS_ENDPOINT_URL")).unwrap_or_else(|| {
-        let dual_stack = variable("AWS_USE_DUALSTACK_ENDPOINT").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
-        let domain = match (region.starts_with("cn-"), dual_stack) {
-            (false, false) => "amazonaws.com",
-            (false, true) => "api.aws",
-            (true, false) => "amazonaws.com.cn",
-            (true, true) => "api.amazonwebservices.com.cn",
-        };
-        format!("{service}.{region}.{domain}")
-    })
+fn default_endpoint(service: &str, region: &str, fips: bool, dual_stack: bool) -> String {
+    let partition = PARTITIONS.into_iter().find(|(prefix, ..)| region.starts_with(prefix));
+    let (_, domain, dual_domain) = partition.unwrap_or(("", "amazonaws.com", "api.aws"));
+    // There, the usual endpoints of EC2 and STS are those for FIPS.
+    let is_implied = region.starts_with("us-gov-") && service != "ecs" && !dual_stack;
+    let suffix = if fips && !is_implied { "-fips" } else { "" };
+    format!("https://{service}{suffix}.{region}.{}", if dual_stack { dual_domain } else { domain })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_follows_its_partition() {
+        assert_eq!(default_endpoint("ec2", "us-east-1", true, true), "https://ec2-fips.us-east-1.api.aws");
+        assert_eq!(default_endpoint("ec2", "us-gov-west-1", true, false), "https://ec2.us-gov-west-1.amazonaws.com");
+        assert_eq!(default_endpoint("ecs", "us-isob-east-1", false, false), "https://ecs.us-isob-east-1.sc2s.sgov.gov");
+    }
 }

@@ -32,7 +32,7 @@ pub(super) async fn find(kubeconfig: Option<&str>) -> Result<Access, Error> {
         return configured(&Kubeconfig::load(&paths).await?).await;
     }
     let Some((host, port)) = variable("KUBERNETES_SERVICE_HOST").zip(variable("KUBERNETES_SERVICE_PORT")) else {
-        let remedy = "add kubeconfig=, or run the agent in a pod";
+        let remedy = "name a kubeconfig file, or run this in a pod";
         return Err(Error::Missing { what: "Kubernetes cluster", cause: absent, remedy });
     };
     let directory = Path::new(SERVICE_ACCOUNT);
@@ -53,8 +53,9 @@ async fn configured(kubeconfig: &Kubeconfig) -> Result<Access, Error> {
     let identity = credentials.client_certificate_data.zip(credentials.client_key_data);
     let identity = identity.map(|(certificate, key)| format!("{certificate}\n{key}").into_bytes());
     let ca = ca.map(String::into_bytes);
-    let settings = Settings { ca, identity, insecure: cluster.insecure_skip_tls_verify, redirects: false };
-    Ok(Access { server: cluster.server.clone(), settings, token: credentials.token })
+    let settings =
+        Settings { ca, identity, insecure: cluster.insecure_skip_tls_verify == Some(true), ..Settings::default() };
+    Ok(Access { server: cluster.server.clone(), settings, token: credentials.token.filter(|token| !token.is_empty()) })
 }
 
 /// The fields are those of an `ExecCredential`'s status; certificate and key are PEM.
@@ -89,7 +90,7 @@ async fn run(exec: &Exec, server: &str, ca: Option<&str>) -> Result<Credentials,
         status: Credentials,
     }
     let mut input = json!({"apiVersion": exec.api_version, "kind": "ExecCredential", "spec": {"interactive": false}});
-    if exec.provide_cluster_info {
+    if exec.provide_cluster_info == Some(true) {
         input["spec"]["cluster"] =
             json!({"server": server, "certificate-authority-data": ca.map(|ca| STANDARD.encode(ca))});
     }
@@ -107,7 +108,7 @@ async fn run(exec: &Exec, server: &str, ca: Option<&str>) -> Result<Credentials,
 
 /// PEM that is given in base64, or else as a file.
 async fn pem(data: Option<&str>, path: Option<&Path>) -> Result<Option<String>, Error> {
-    let bytes = match (data, path) {
+    let bytes = match (data.filter(|data| !data.is_empty()), path) {
         (Some(data), _) => {
             let data: String = data.split_whitespace().collect();
             STANDARD.decode(data).or(Err(Error::Kubeconfig("has a certificate or key that is not base64")))?

@@ -19,12 +19,14 @@ struct File {
 
 #[derive(Deserialize)]
 struct Named<T> {
+    #[serde(default)]
     name: String,
     #[serde(alias = "context", alias = "cluster", alias = "user")]
     value: Option<T>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Context {
     cluster: String,
     user: Option<String>,
@@ -36,7 +38,7 @@ pub(super) struct Cluster {
     pub(super) server: String,
     pub(super) certificate_authority: Option<PathBuf>,
     pub(super) certificate_authority_data: Option<String>,
-    pub(super) insecure_skip_tls_verify: bool,
+    pub(super) insecure_skip_tls_verify: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -59,7 +61,7 @@ pub(super) struct Exec {
     pub(super) command: PathBuf,
     pub(super) args: Option<Vec<String>>,
     pub(super) env: Option<Vec<Variable>>,
-    pub(super) provide_cluster_info: bool,
+    pub(super) provide_cluster_info: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -74,10 +76,11 @@ impl Kubeconfig {
         for path in paths {
             let text = String::from_utf8_lossy(&system::read(path).await?).into_owned();
             // The parser's message quotes the file.
-            let mut file: File = serde_saphyr::from_str(&text).map_err(|error| {
+            let documents: Vec<File> = serde_saphyr::from_multiple(&text).map_err(|error| {
                 let line = error.location().map(|place| format!(" (line {})", place.line())).unwrap_or_default();
                 Error::File { path: path.clone(), cause: format!("it is not a valid kubeconfig file{line}") }
             })?;
+            let mut file = documents.into_iter().next().unwrap_or_default();
             file.resolve_paths(path.parent().unwrap_or(path));
             files.push(file);
         }
@@ -100,18 +103,22 @@ impl Kubeconfig {
 }
 
 impl File {
-    /// Relative paths start at the file's directory.
+    /// Relative paths start at the file's directory. Templates write empty ones for those that are unused.
     fn resolve_paths(&mut self, directory: &Path) {
-        let resolve = |path: &mut PathBuf| *path = directory.join(&*path);
+        let resolve = |path: &mut Option<PathBuf>| {
+            *path = path.take().filter(|path| !path.as_os_str().is_empty()).map(|path| directory.join(path));
+        };
         for cluster in self.clusters.iter_mut().flatten().filter_map(|entry| entry.value.as_mut()) {
-            cluster.certificate_authority.iter_mut().for_each(resolve);
+            resolve(&mut cluster.certificate_authority);
         }
         for user in self.users.iter_mut().flatten().filter_map(|entry| entry.value.as_mut()) {
             let files = [&mut user.token_file, &mut user.client_certificate, &mut user.client_key];
-            files.into_iter().flatten().for_each(resolve);
+            files.into_iter().for_each(resolve);
             // A bare command is looked up in PATH.
             let commands = user.exec.iter_mut().map(|exec| &mut exec.command);
-            commands.filter(|command| command.components().count() > 1).for_each(resolve);
+            commands
+                .filter(|command| command.components().count() > 1)
+                .for_each(|command| *command = directory.join(&*command));
         }
     }
 }

@@ -1,0 +1,98 @@
+//! Finds credentials. reqsign's own roles lack `credential_source`, web identities, and the region and endpoint of STS.
+
+use crate::Arguments;
+use crate::signing::is_true;
+use reqsign_aws_v4::{
+    AssumeRoleCredentialProvider, AssumeRoleWithWebIdentityCredentialProvider as WebIdentity, Credential,
+    DefaultCredentialProvider, ECSCredentialProvider, EnvCredentialProvider, IMDSv2CredentialProvider, Profile,
+    ProfileCredentialProvider, RequestSigner, SharedConfig, StaticCredentialProvider,
+};
+use reqsign_core::{Context, Error, ProvideCredential as _, Signer};
+
+/// Of a chain of roles, which may be a cycle.
+const ROLES_MAX: usize = 8;
+
+type Found = reqsign_core::Result<Option<Credential>>;
+
+pub(super) async fn find(context: &Context, region: &str, arguments: &Arguments) -> Found {
+    let text = |key| arguments.get(key).map(str::to_owned);
+    if let Some((access_key_id, secret_access_key)) = text("access_key_id").zip(text("secret_access_key")) {
+        return Ok(Some(Credential {
+            access_key_id,
+            secret_access_key,
+            session_token: text("session_token"),
+            expires_in: None,
+        }));
+    }
+    let sts = Sts { context, region };
+    match (EnvCredentialProvider::new().provide_credential(context).await?, SharedConfig::new().load(context).await) {
+        (None, Ok(profile)) if profile.get("role_arn").is_some() => sts.of_profile(&profile, ROLES_MAX).await,
+        _ => {
+            DefaultCredentialProvider::builder()
+                .web_identity(sts.web_identity())
+                .build()
+                .provide_credential(context)
+                .await
+        }
+    }
+}
+
+struct Sts<'a> {
+    context: &'a Context,
+    region: &'a str,
+}
+
+impl Sts<'_> {
+    fn web_identity(&self) -> WebIdentity {
+        let regional = WebIdentity::new().with_region(self.region.to_owned()).with_regional_sts_endpoint();
+        self.variant().into_iter().fold(regional, WebIdentity::with_sts_endpoint)
+    }
+
+    /// reqsign finds all other endpoints, also in the profile.
+    fn variant(&self) -> Option<String> {
+        (is_true("AWS_USE_FIPS_ENDPOINT") || is_true("AWS_USE_DUALSTACK_ENDPOINT"))
+            .then(|| super::endpoint("sts", self.region))
+    }
+
+    async fn of_profile(&self, profile: &Profile, roles_left: usize) -> Found {
+        let Self { context, region } = *self;
+        let Some(role) = profile.get("role_arn") else {
+            let own = DefaultCredentialProvider::builder().with_profile(profile.name());
+            return own.no_env().no_web_identity().no_ecs().no_imds().build().provide_credential(context).await;
+        };
+        let session = profile.get("role_session_name").unwrap_or("lictor").to_owned();
+        let source =
+            match ["web_identity_token_file", "credential_source", "source_profile"].map(|key| profile.get(key)) {
+                [Some(file), None, None] => {
+                    let identity = self.web_identity().with_role_arn(role).with_web_identity_token_file(file);
+                    return identity.with_role_session_name(session).provide_credential(context).await;
+                }
+                [None, Some("Ec2InstanceMetadata"), None] => {
+                    IMDSv2CredentialProvider::new().provide_credential(context).await
+                }
+                [None, Some("EcsContainer"), None] => ECSCredentialProvider::new().provide_credential(context).await,
+                [None, None, Some(name)] if name == profile.name() => {
+                    ProfileCredentialProvider::new().with_profile(name).provide_credential(context).await
+                }
+                [None, None, Some(name)] if roles_left > 0 => {
+                    let source = SharedConfig::new().with_profile(name).load(context).await?;
+                    Box::pin(self.of_profile(&source, roles_left - 1)).await
+                }
+                _ => Err(Error::config_invalid("a role needs exactly one source of credentials")),
+            };
+        let Some(source) = source? else { return Ok(None) };
+        let keys = StaticCredentialProvider::new(&source.access_key_id, &source.secret_access_key);
+        let keys = source.session_token.iter().fold(keys, |keys, token| keys.with_session_token(token));
+        let signer = Signer::new(context.clone(), keys, RequestSigner::new("sts", region));
+        let mut role = AssumeRoleCredentialProvider::new(role.to_owned(), signer).with_role_session_name(session);
+        if let Some(id) = profile.get("external_id") {
+            role = role.with_external_id(id.to_owned());
+        }
+        let regional = role.with_region(region.to_owned()).with_regional_sts_endpoint();
+        self.variant()
+            .into_iter()
+            .fold(regional, AssumeRoleCredentialProvider::with_sts_endpoint)
+            .provide_credential(context)
+            .await
+    }
+}

@@ -1,0 +1,240 @@
+//! Lists a collection, and then watches it from the version of the list.
+
+use super::access::{self, Access};
+use super::error_code;
+use crate::Error;
+use crate::api::{self, Api};
+use crate::client::{Client, ClientError};
+use bytes::Bytes;
+use http::{Request, StatusCode};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+const API: Api = Api { name: "the Kubernetes API", permissions: "list and watch in all namespaces", error_code };
+/// Objects in a page, unless they are too large for one response.
+const PAGE: usize = 200;
+const OBJECTS_MAX: usize = 200_000;
+/// etcd stores objects of up to 1.5 MiB, in a denser encoding.
+const EVENT_MAX: usize = 8 << 20;
+/// The API server ends a watch after this time, so one that lasts much longer has lost its connection.
+const WATCH_TIME: Duration = Duration::from_secs(45);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(55);
+/// A watch from a version that the server does not have yet, as after a restore of etcd, is silent.
+const LIST_INTERVAL: Duration = Duration::from_secs(300);
+/// The least time between the starts of two lists, and of two watches.
+const LIST_DELAY: Duration = Duration::from_secs(3);
+const WATCH_DELAY: Duration = Duration::from_millis(500);
+
+/// The namespace of an object, empty if its kind has none, and its name.
+pub type Key = (String, String);
+
+/// What is learnt about a collection.
+pub enum Event<T> {
+    /// All objects.
+    Listed(BTreeMap<Key, T>),
+    /// `None` if the object was deleted.
+    Changed(Key, Option<T>),
+    /// The objects are unknown until the next list.
+    Failed(Error),
+}
+
+#[derive(Deserialize)]
+struct List<'a> {
+    metadata: Metadata,
+    /// It may be null, but a document without it is no list.
+    #[serde(borrow, deserialize_with = "Option::deserialize")]
+    items: Option<Vec<&'a RawValue>>,
+}
+
+#[derive(Deserialize)]
+struct WatchEvent<'a> {
+    r#type: String,
+    #[serde(borrow)]
+    object: &'a RawValue,
+}
+
+/// Any object, or the `Status` of an error.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Object {
+    metadata: Metadata,
+    code: u16,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    namespace: String,
+    name: String,
+    resource_version: String,
+    r#continue: Option<String>,
+}
+
+/// One API server. Its credentials are read again for each list and each watch, since they expire.
+pub struct Cluster {
+    kubeconfig: Option<String>,
+    server: String,
+}
+
+impl Cluster {
+    /// The cluster of a kubeconfig file, by default that of `kubectl`, or else of this pod.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn find(kubeconfig: Option<String>) -> Result<Self, Error> {
+        Ok(Self { server: access::find(kubeconfig.as_deref()).await?.server, kubeconfig })
+    }
+
+    /// The objects of a collection, such as `api/v1/services`, that match a field selector. `decode` gets their JSON.
+    ///
+    /// # Errors
+    /// [`Error`], also if the collection cannot be watched.
+    pub async fn select<T>(&self, path: &str, fields: &str, decode: fn(&str) -> T) -> Result<BTreeMap<Key, T>, Error> {
+        let connection = self.connect(path).await?;
+        let (objects, version) = connection.list(Some(fields), decode).await?;
+        connection.open_watch(&version).await.map(|_| objects)
+    }
+
+    /// Reports the objects of a collection and their changes. Failures are reported too, and retried.
+    pub async fn watch<T>(&self, path: &str, decode: fn(&str) -> T, report: impl Fn(Event<T>)) -> Infallible {
+        loop {
+            let delay = sleep(LIST_DELAY);
+            if let Err(error) = self.list_and_watch(path, decode, &report).await {
+                report(Event::Failed(error));
+            }
+            delay.await;
+        }
+    }
+
+    /// Returns when a new list is needed.
+    async fn list_and_watch<T>(
+        &self,
+        path: &str,
+        decode: fn(&str) -> T,
+        report: &impl Fn(Event<T>),
+    ) -> Result<(), Error> {
+        let connection = self.connect(path).await?;
+        let (objects, mut version) = connection.list(None, decode).await?;
+        let mut response = connection.open_watch(&version).await?;
+        // Only now, so that a permission to list alone is a lasting failure.
+        report(Event::Listed(objects));
+        let watches = async {
+            while let Some(events) = response {
+                let delay = sleep(WATCH_DELAY);
+                let Some(last) = read_events(events, version, decode, report).await? else { break };
+                delay.await;
+                (response, version) = (self.connect(path).await?.open_watch(&last).await?, last);
+            }
+            Ok(())
+        };
+        timeout(LIST_INTERVAL, watches).await.unwrap_or(Ok(()))
+    }
+
+    async fn connect<'a>(&self, path: &'a str) -> Result<Connection<'a>, Error> {
+        let access = access::find(self.kubeconfig.as_deref()).await?;
+        if access.server != self.server {
+            return Err(Error::Kubeconfig("names another cluster than at the start: switch back, or restart"));
+        }
+        Ok(Connection { client: Client::new(&access.settings)?, access, path })
+    }
+}
+
+struct Connection<'a> {
+    access: Access,
+    client: Client,
+    path: &'a str,
+}
+
+impl Connection<'_> {
+    fn request(&self, query: &[(&str, Option<&str>)]) -> Result<Request<Bytes>, Error> {
+        let url = api::url(&self.access.server, &Vec::from_iter(self.path.split('/')), query)?;
+        Ok(api::get(&url, self.access.token.as_deref())?)
+    }
+
+    /// The objects of all pages, and their version.
+    async fn list<T>(&self, fields: Option<&str>, decode: fn(&str) -> T) -> Result<(BTreeMap<Key, T>, String), Error> {
+        let (mut objects, mut token, mut size, mut count) = (BTreeMap::new(), None::<String>, PAGE, 0);
+        while count < OBJECTS_MAX {
+            let limit = size.to_string();
+            let query = [("fieldSelector", fields), ("limit", Some(&limit)), ("continue", token.as_deref())];
+            let body = match API.send(&self.client, self.request(&query)?).await {
+                Err(Error::Request { cause: ClientError::TooLarge(_), .. }) if size > 1 => {
+                    size = size.div_ceil(4);
+                    continue;
+                }
+                result => result?,
+            };
+            let list: List<'_> = API.decode(&body)?;
+            for item in list.items.into_iter().flatten() {
+                let Object { metadata, .. } = API.decode(item.get().as_bytes())?;
+                objects.insert((metadata.namespace, metadata.name), decode(item.get()));
+            }
+            (token, count) = (list.metadata.r#continue.filter(|token| !token.is_empty()), count + size);
+            if token.is_none() {
+                return Ok((objects, list.metadata.resource_version));
+            }
+        }
+        Err(Error::TooMany(OBJECTS_MAX))
+    }
+
+    /// `None` if the version has expired.
+    async fn open_watch(&self, version: &str) -> Result<Option<reqwest::Response>, Error> {
+        let seconds = WATCH_TIME.as_secs().to_string();
+        let query = [
+            ("watch", "true"),
+            ("resourceVersion", version),
+            ("allowWatchBookmarks", "true"),
+            ("timeoutSeconds", &seconds),
+        ];
+        let request = self.request(&query.map(|(name, value)| (name, Some(value))))?;
+        let response = self.client.open(request, WATCH_TIMEOUT).await.map_err(failed)?;
+        match response.status() {
+            StatusCode::OK => Ok(Some(response)),
+            StatusCode::GONE => Ok(None),
+            status => Err(API.refusal(status, &[])),
+        }
+    }
+}
+
+fn failed(cause: impl Into<ClientError>) -> Error {
+    Error::Request { api: API.name, cause: cause.into() }
+}
+
+/// Returns the version from which to go on; `None` if it has expired.
+async fn read_events<T>(
+    mut response: reqwest::Response,
+    mut version: String,
+    decode: fn(&str) -> T,
+    report: &impl Fn(Event<T>),
+) -> Result<Option<String>, Error> {
+    let mut line = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(failed)? {
+        for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
+            line.extend_from_slice(piece);
+            if line.len() > EVENT_MAX {
+                return Err(failed(ClientError::TooLarge(EVENT_MAX)));
+            }
+            if !line.ends_with(b"\n") {
+                continue;
+            }
+            let WatchEvent { r#type, object } = API.decode(&line)?;
+            let Object { metadata, code } = API.decode(object.get().as_bytes())?;
+            let key = (metadata.namespace, metadata.name);
+            match (r#type.as_str(), StatusCode::from_u16(code)) {
+                ("ADDED" | "MODIFIED", _) => report(Event::Changed(key, Some(decode(object.get())))),
+                ("DELETED", _) => report(Event::Changed(key, None)),
+                ("BOOKMARK", _) => {}
+                ("ERROR", Ok(StatusCode::GONE)) => return Ok(None),
+                ("ERROR", Ok(status)) => return Err(API.refusal(status, object.get().as_bytes())),
+                _ => return Err(Error::Response(API.name)),
+            }
+            version = metadata.resource_version;
+            line.clear();
+        }
+    }
+    if line.is_empty() { Ok(Some(version)) } else { Err(Error::Response(API.name)) }
+}
