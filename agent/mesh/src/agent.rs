@@ -20,9 +20,18 @@ pub trait Agent {
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, AgentError>>;
 
     fn sleep(&self, span: Duration) -> impl Future<Output = ()>;
+
+    /// Rises whenever requests get another token.
+    fn token_version(&self) -> u64 {
+        0
+    }
 }
 
 impl<A: Agent> Agent for &A {
+    fn token_version(&self) -> u64 {
+        A::token_version(self)
+    }
+
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, AgentError>> {
         A::send(self, request)
     }
@@ -143,4 +152,9 @@ impl Response {
 /// A name as it stands in a path or a SPIFFE ID.
 pub(crate) fn escape(name: &str) -> impl std::fmt::Display {
     utf8_percent_encode(name, SEGMENT)
+}
+
+pub async fn knows_leader(agent: &impl Agent) -> bool {
+    let response = agent.send(Request::new(Method::GET, "/v1/status/leader", "")).await;
+    response.and_then(|response| response.success()?.json::<String>()).is_ok_and(|leader| !leader.is_empty())
 }

@@ -3,7 +3,8 @@
 use crate::agent::escape;
 use crate::intentions::Intentions;
 use lictor_catalog::mesh::{Chain, GatewayService, IngressGateway, MeshSettings, Proxy, ServiceResolver};
-use lictor_catalog::model::Secret;
+use lictor_catalog::model::{self, Secret, ServiceKind, Status};
+use lictor_catalog::query;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,14 +14,17 @@ use std::sync::Arc;
 pub enum Data {
     /// The resource does not exist.
     Missing,
-    /// The agent has refused every request so far, or another datacenter has answered none, for this reason.
+    /// The agent has refused every request so far (for intentions: lately), for this reason.
     Refused(Arc<str>),
+    /// Another datacenter has answered no request so far, for this reason.
+    Unknown(Arc<str>),
     Registration(Arc<Registration>),
     Roots(Arc<Roots>),
     Leaf(Arc<Leaf>),
     Intentions(Arc<Intentions>),
     Chain(Arc<Chain>),
     Instances(Instances),
+    Rows(Arc<[query::Instance]>),
     Query {
         service: String,
         /// Where the instances are.
@@ -128,6 +132,8 @@ pub struct Instance {
     pub host: String,
     pub port: u16,
     pub health: Health,
+    /// Whether it is used although it fails, because its service is below its minimum.
+    pub is_retained: bool,
     /// The weight for its health.
     pub weight: u16,
     pub zone: String,
@@ -146,6 +152,11 @@ pub enum Health {
 impl Instance {
     /// Whether it gets traffic. `only_passing` is that of the target's subset.
     pub fn is_usable(&self, only_passing: bool) -> bool {
+        self.is_healthy(only_passing) || (self.weight > 0 && self.is_retained)
+    }
+
+    /// Whether it would get traffic without retention.
+    pub fn is_healthy(&self, only_passing: bool) -> bool {
         self.weight > 0 && self.health <= if only_passing { Health::Passing } else { Health::Warning }
     }
 }
@@ -157,11 +168,14 @@ pub struct HealthEntry {
     node: Node,
     service: Service,
     checks: Option<Vec<Check>>,
+    retained: Option<serde::de::IgnoredAny>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Node {
+    #[serde(default)]
+    node: String,
     address: String,
     tagged_addresses: Option<BTreeMap<String, String>>,
 }
@@ -169,12 +183,23 @@ struct Node {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Service {
+    kind: String,
+    service: String,
+    tags: Option<Vec<String>>,
+    ports: Option<Vec<Port>>,
     address: String,
     port: u16,
     tagged_addresses: Option<BTreeMap<String, TaggedAddress>>,
     weights: Option<Weights>,
     meta: Option<BTreeMap<String, String>>,
     locality: Option<Locality>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Port {
+    name: String,
+    port: u16,
 }
 
 #[derive(Deserialize)]
@@ -187,21 +212,61 @@ struct Weights {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Locality {
+    region: String,
     zone: String,
 }
 
 #[derive(Deserialize)]
 struct Check {
     #[serde(rename = "CheckID")]
-    id: lictor_catalog::model::CheckId,
+    id: model::CheckId,
     #[serde(rename = "Status")]
     status: String,
 }
 
 impl HealthEntry {
+    /// The fields by which DNS chooses instances. `None` for a proxy or a gateway.
+    pub(crate) fn into_row(self) -> Option<query::Instance> {
+        let Self { node, service, checks, retained } = self;
+        let port = |Port { name, port }| model::ServicePort { name, port, default: false };
+        let service = model::Service {
+            kind: ServiceKind::parse(&service.kind).filter(|kind| *kind == ServiceKind::Typical)?,
+            name: service.service.into(),
+            tags: service.tags.unwrap_or_default(),
+            address: service.address,
+            port: service.port,
+            weights: service
+                .weights
+                .map(|Weights { passing, warning }| model::Weights { passing, warning })
+                .unwrap_or_default(),
+            extension: model::Extension {
+                locality: service.locality.map(|Locality { region, zone }| model::Locality { region, zone }),
+                ports: service.ports.into_iter().flatten().map(port).collect(),
+            },
+            ..Default::default()
+        };
+        let check = |Check { id, status }| model::Check {
+            id,
+            status: Status::parse(&status).unwrap_or(Status::Critical),
+            ..Default::default()
+        };
+        let failing = checks.into_iter().flatten().map(check).filter(|check| check.status != Status::Passing);
+        // The catalog marks a retained instance with a check, which the API hides.
+        let marker = retained.map(|_| model::Check {
+            kind: "_retained".to_owned(),
+            status: Status::Passing,
+            ..Default::default()
+        });
+        Some(query::Instance {
+            node: Arc::new(model::Node { name: node.node.into(), address: node.address, ..Default::default() }),
+            service: Arc::new(service),
+            checks: failing.chain(marker).map(Arc::new).collect(),
+        })
+    }
+
     /// Its port may be 0. As in Consul, an instance in another datacenter is reached at its tagged address `wan`.
     pub fn into_instance(self, is_remote: bool) -> Instance {
-        let Self { node, service, checks } = self;
+        let Self { node, service, checks, retained } = self;
         let wan =
             service.tagged_addresses.filter(|_| is_remote).and_then(|mut all| all.remove("wan")).unwrap_or_default();
         let node_wan = node.tagged_addresses.filter(|_| is_remote).and_then(|mut all| all.remove("wan"));
@@ -215,11 +280,14 @@ impl HealthEntry {
             _ => Health::Critical,
         });
         let health = health.max().unwrap_or(Health::Passing);
-        let weight = |weights: Weights| if health == Health::Warning { weights.warning } else { weights.passing };
+        let weight = |weights: Weights| {
+            if health == Health::Warning && retained.is_none() { weights.warning } else { weights.passing }
+        };
         Instance {
             host: host.trim_matches(['[', ']']).to_owned(),
             port,
             health,
+            is_retained: retained.is_some(),
             weight: service.weights.map_or(1, weight),
             zone: service.locality.unwrap_or_default().zone,
             meta: service.meta.unwrap_or_default(),

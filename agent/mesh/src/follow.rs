@@ -18,13 +18,31 @@ pub fn follow<W: Stream<Item = Data>>(
     source: Source,
     open: impl FnMut(&Resource) -> W,
 ) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
+    snapshots(source, open, false)
+}
+
+/// As [`follow`], for a proxy that enforces [`EXT_AUTHZ`](crate::EXT_AUTHZ).
+pub fn follow_for_envoy<W: Stream<Item = Data>>(
+    source: Source,
+    open: impl FnMut(&Resource) -> W,
+) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
+    snapshots(source, open, true)
+}
+
+fn snapshots<W: Stream<Item = Data>>(
+    source: Source,
+    open: impl FnMut(&Resource) -> W,
+    is_envoy: bool,
+) -> impl Stream<Item = Result<Snapshot, Incomplete>> {
     let (watches, data) = Default::default();
-    let mut follower = Follower { source, open, watches, data, snapshot: None, incomplete: None, is_stale: true };
+    let mut follower =
+        Follower { source, is_envoy, open, watches, data, snapshot: None, incomplete: None, is_stale: true };
     stream::poll_fn(move |context| follower.poll(context).map(Some))
 }
 
 struct Follower<F, W> {
     source: Source,
+    is_envoy: bool,
     open: F,
     watches: HashMap<Resource, Pin<Box<stream::Fuse<W>>>>,
     data: HashMap<Resource, Data>,
@@ -55,7 +73,7 @@ impl<F: FnMut(&Resource) -> W, W: Stream<Item = Data>> Follower<F, W> {
 
     fn assemble(&mut self) -> Option<Result<Snapshot, Incomplete>> {
         let mut assembly = Assembly::new(&self.data);
-        let result = assembly.snapshot(&self.source, self.snapshot.as_ref());
+        let result = assembly.snapshot(&self.source, self.is_envoy, self.snapshot.as_ref());
         let Assembly { needs, is_waiting, .. } = assembly;
         // An attempt that waits for data has not seen everything that it will need.
         if !is_waiting {

@@ -7,7 +7,7 @@
 //! follow(Source::Id(id), |resource| watch(&agent, resource.clone(), rng.split()))
 //! ```
 //!
-//! A watch keeps its last good value through every error, so a proxy works on without its agent or the servers. The
+//! A watch keeps its last good value through an outage, so a proxy works on without its agent or the servers. The
 //! crate has no I/O and needs no particular runtime. The sidecar and the commands use its types for the HTTP API too.
 
 mod agent;
@@ -21,10 +21,10 @@ mod snapshot;
 mod tests;
 mod watch;
 
-pub use agent::{Agent, AgentError, DEFAULT_POLICY_HEADER, Request, Response};
-pub use assembly::{Incomplete, Source};
+pub use agent::{Agent, AgentError, DEFAULT_POLICY_HEADER, Request, Response, knows_leader};
+pub use assembly::{EXT_AUTHZ, Incomplete, Source};
 pub use data::{Data, Health, HealthEntry, Instance, Instances, Leaf, Registration, Roots, TaggedAddress};
-pub use follow::follow;
+pub use follow::{follow, follow_for_envoy};
 pub use intentions::Intentions;
 pub use resource::{Remote, Resource};
 pub use snapshot::{

@@ -4,7 +4,7 @@ use crate::agent::{DEFAULT_POLICY_HEADER, Request, Response, escape};
 use crate::data::{Data, HealthEntry, Instances, Leaf, Registration, Roots};
 use crate::intentions::Intentions;
 use http::Method;
-use lictor_catalog::mesh::{Chain, ChainOverrides, Intention};
+use lictor_catalog::mesh::{Chain, ChainOverrides, ConfigEntry, Intention};
 use lictor_catalog::query::qualified_name;
 use lictor_notation::weak;
 use serde::Deserialize;
@@ -38,6 +38,8 @@ pub enum Resource {
         connect: bool,
         datacenter: Remote,
     },
+    /// The instances of a service as rows of the catalog, for clients outside the mesh.
+    Rows(String, Remote),
     /// A prepared query, by name or ID.
     Query(String, Remote),
     /// The names of all services.
@@ -56,9 +58,10 @@ impl Resource {
     /// The other datacenter that it is read from.
     fn remote(&self) -> Option<&String> {
         match self {
-            Self::Instances { datacenter, .. } | Self::Query(_, datacenter) | Self::MeshGateways(datacenter) => {
-                datacenter.as_ref()
-            }
+            Self::Instances { datacenter, .. }
+            | Self::Rows(_, datacenter)
+            | Self::Query(_, datacenter)
+            | Self::MeshGateways(datacenter) => datacenter.as_ref(),
             _ => None,
         }
     }
@@ -96,6 +99,7 @@ impl Resource {
                 query: (!filter.is_empty()).then(|| ("filter", filter.clone())).into_iter().collect(),
                 ..get(if *connect { "/v1/health/connect/" } else { "/v1/health/service/" }, service)
             },
+            Self::Rows(service, _) => get("/v1/health/service/", service),
             Self::Query(name, _) => get(&format!("/v1/query/{}/execute", escape(name)), "").query("connect", true),
             Self::Services => get("/v1/catalog/services", ""),
             Self::MeshGateways(_) => {
@@ -146,6 +150,9 @@ impl Resource {
                 Data::Chain(Arc::new(document::<Envelope>(body)?.chain))
             }
             Self::Instances { .. } => Data::Instances(instances(exact(body)?, self.remote().is_some())),
+            Self::Rows(..) => {
+                Data::Rows(exact::<Vec<_>>(body)?.into_iter().filter_map(HealthEntry::into_row).collect())
+            }
             Self::Query(..) => {
                 #[derive(Deserialize)]
                 #[serde(rename_all = "PascalCase")]
@@ -165,7 +172,10 @@ impl Resource {
             Self::Datacenters => Data::Names(Arc::new(exact(body)?)),
             Self::ResolverEntries => Data::ResolverEntries(document::<Vec<_>>(body)?.into()),
             Self::MeshEntry => Data::MeshEntry(Arc::new(document(body)?)),
-            Self::IngressEntry(_) => Data::IngressEntry(Arc::new(document(body)?)),
+            Self::IngressEntry(_) => match exact(body)? {
+                ConfigEntry::IngressGateway(entry) => Data::IngressEntry(entry.into()),
+                other => return Err(format!("the response is a {}", other.kind())),
+            },
             Self::ResolverEntry(_) => Data::ResolverEntry(Arc::new(document(body)?)),
             Self::GatewayServices(_) => {
                 let services: Option<Vec<serde_json::Value>> = exact(body)?;
@@ -204,7 +214,7 @@ impl fmt::Display for Resource {
             Self::Leaf(service) => write!(f, "the certificate of {service:?}"),
             Self::Intentions(service) => write!(f, "the intentions of {service:?}"),
             Self::Chain { service, .. } => write!(f, "the discovery chain of {service:?}"),
-            Self::Instances { service, .. } => write!(f, "the instances of {service:?}"),
+            Self::Instances { service, .. } | Self::Rows(service, _) => write!(f, "the instances of {service:?}"),
             Self::Query(name, _) => write!(f, "the prepared query {name:?}"),
             Self::Services => write!(f, "the list of services"),
             Self::MeshGateways(_) => write!(f, "the list of mesh gateways"),

@@ -5,7 +5,7 @@ use crate::intentions::Intentions;
 use lictor_catalog::mesh::{
     Chain, ExposePath, GatewayService, IngressGateway, MeshSettings, ServiceResolver, Upstream, UpstreamConfig,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +79,8 @@ pub struct MeshGateway {
     pub services: Arc<BTreeMap<(String, String), LocalTarget>>,
     /// The gateways of each other datacenter.
     pub datacenters: Arc<BTreeMap<String, Instances>>,
+    /// Those of them that have not responded yet.
+    pub unknown: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -103,6 +105,8 @@ pub struct Outbound {
     /// For each target of the chain, by ID: its instances, or the mesh gateways that lead to them. Unhealthy ones are
     /// included.
     pub instances: BTreeMap<String, Instances>,
+    /// The targets that have no instances only because their datacenter has not responded yet.
+    pub unknown: BTreeSet<String>,
 }
 
 /// A service behind a terminating gateway.

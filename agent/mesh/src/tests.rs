@@ -71,6 +71,22 @@ fn an_empty_list_is_believed_late_after_an_outage_or_a_restore() {
     assert_eq!(watched(&long).0, [Some(1), Some(0)]);
 }
 
+#[test]
+fn intentions_are_kept_through_refusals_only_without_a_leader() {
+    for (leader, values) in [("", 1), ("10.0.0.1:8300", 2)] {
+        let refusals = [(403, 0, Value::Null), (200, 0, leader.into())].into_iter().cycle().take(40);
+        let script = Script::default();
+        script.responses.borrow_mut().extend([(200, 1, json!({"web": []}))].into_iter().chain(refusals));
+        assert_eq!(ready(&mut pin!(watch(&script, Resource::Intentions("web".to_owned()), Rng::new(1)))).len(), values);
+    }
+    let api = Api::new();
+    api.set("health/connect/api", health(&[1]));
+    let mut snapshots = pin!(api.follow().map(summary));
+    assert_eq!(ready(&mut snapshots), [(true, vec![1])]);
+    api.0.borrow_mut().insert("/v1/connect/intentions/match".to_owned(), (403, Value::Null));
+    assert_eq!(ready(&mut snapshots), [(false, vec![1])]);
+}
+
 fn intention(source: &str, precedence: i64, rest: Value) -> Value {
     let mut intention = json!({"SourceName": source, "Precedence": precedence});
     intention.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
@@ -178,11 +194,11 @@ fn a_snapshot_waits_for_instances_but_a_new_intention_does_not() {
 }
 
 #[test]
-fn a_required_extension_denies_both_directions() {
+fn an_extension_that_may_restrict_denies_both_directions() {
     let api = Api::new();
     api.set("health/connect/api", health(&[1]));
     let upstreams = json!([{"DestinationName": "api", "LocalBindPort": 1}]);
-    api.register(json!({"Upstreams": upstreams, "EnvoyExtensions": [{"Name": "builtin/lua", "Required": true}]}));
+    api.register(json!({"Upstreams": upstreams, "EnvoyExtensions": [{"Name": "builtin/lua"}]}));
     let snapshot = ready(&mut pin!(api.follow())).remove(0);
     assert!(snapshot.as_ref().unwrap().warnings[0].contains("builtin/lua"));
     assert_eq!(summary(snapshot), (false, vec![]));
@@ -195,7 +211,7 @@ fn a_required_extension_closes_exposed_paths() {
         api.register(json!({
             "Expose": {"Paths": [path]},
             "ExposedChecks": {"Paths": [path]},
-            "EnvoyExtensions": [{"Name": "builtin/lua", "Required": required}],
+            "EnvoyExtensions": [{"Name": "builtin/otel-access-logging", "Required": required}],
         }));
         let snapshot = ready(&mut pin!(api.follow())).remove(0).unwrap();
         let Role::Sidecar(sidecar) = snapshot.role else { panic!("no sidecar") };
@@ -290,4 +306,17 @@ fn a_mesh_gateway_waits_for_no_new_service_and_keeps_a_datacenter_that_is_no_lon
     api.set("catalog/datacenters", json!(["dc1"]));
     api.set("health/connect/api", health(&[2]));
     assert_eq!(ready(&mut snapshots), [".api:2 v1.api:2 dc2:31"]);
+}
+
+#[test]
+fn rows_keep_retention_and_leave_out_proxies() {
+    let row = |kind: &str, status: &str, retained: Value| {
+        let checks = json!([{"CheckID": "c", "Status": status}]);
+        let entry = json!({"Node": {"Address": ""}, "Service": {"Kind": kind}, "Checks": checks, "Retained": retained});
+        let row = serde_json::from_value::<HealthEntry>(entry).unwrap().into_row();
+        row.map(|row| (row.status().as_str(), row.is_retained()))
+    };
+    assert_eq!(row("", "critical", json!([])), Some(("critical", true)));
+    assert_eq!(row("", "new", Value::Null), Some(("critical", false)));
+    assert_eq!(row("connect-proxy", "passing", Value::Null), None);
 }

@@ -1,6 +1,6 @@
 //! Follows one resource with blocking queries.
 
-use crate::agent::{Agent, AgentError, Request, Response};
+use crate::agent::{Agent, AgentError, Request, Response, knows_leader};
 use crate::data::Data;
 use crate::resource::Resource;
 use futures_util::future::{Either, select};
@@ -24,6 +24,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// After an outage or a restore, agents need some time to register their instances again. An empty list is ignored for
 /// this many polls.
 const RECOVERY_POLLS: u32 = 20;
+/// Refusals in a row after which intentions are no longer kept. They take about 10 s.
+const REFUSALS_MAX: u32 = 11;
 
 /// The values of a resource, each different from the one before. Errors are logged and retried; the stream never ends.
 pub fn watch<A: Agent>(agent: A, resource: Resource, rng: Rng) -> impl Stream<Item = Data> {
@@ -37,6 +39,7 @@ pub fn watch<A: Agent>(agent: A, resource: Resource, rng: Rng) -> impl Stream<It
         last: None,
         error: None,
         recovery_polls: 0,
+        refusals: 0,
     };
     stream::unfold(watch, |mut watch| async move { Some((watch.next().await, watch)) })
 }
@@ -54,6 +57,7 @@ struct Watch<A> {
     /// The error that was last logged, until a request succeeds.
     error: Option<String>,
     recovery_polls: u32,
+    refusals: u32,
 }
 
 impl<A: Agent> Watch<A> {
@@ -69,13 +73,25 @@ impl<A: Agent> Watch<A> {
                     Some(hash) => request.query("hash", hash).query("wait", WAIT),
                     None => request.query("index", index).query("wait", WAIT),
                 };
+            } else if self.reads_stale() {
+                request = request.query("stale", "");
             }
             let response = self.send(request).await.map_err(|error| error.to_string());
+            let is_refused = matches!(self.resource, Resource::Intentions(_))
+                && response.as_ref().is_ok_and(|response| response.status == 403);
+            // An agent that reaches no leader refuses valid tokens too.
+            self.refusals =
+                if is_refused && knows_leader(&self.agent).await { self.refusals.saturating_add(1) } else { 0 };
             let data = response.and_then(|response| self.accept(response)).unwrap_or_else(|error| self.fail(error));
             if let Some(data) = data.filter(|data| self.last.as_ref() != Some(data)) {
                 return self.last.insert(data).clone();
             }
         }
+    }
+
+    /// A client outside the mesh can start without a leader. Later reads need one, so that they never go back in time.
+    const fn reads_stale(&self) -> bool {
+        matches!(self.resource, Resource::Rows(..)) && !matches!(self.last, Some(Data::Rows(_)))
     }
 
     /// Whether the proxy's configuration waits for another datacenter.
@@ -94,13 +110,22 @@ impl<A: Agent> Watch<A> {
     }
 
     fn accept(&mut self, response: Response) -> Result<Option<Data>, String> {
-        let has_value = !matches!(self.last, None | Some(Data::Missing | Data::Refused(_)));
+        // The absence of an entry is a value too: without one, there is no snapshot that could deny.
+        let is_absent = self.last == Some(Data::Missing) && !matches!(self.resource, Resource::Registration(_));
+        let has_value =
+            is_absent || !matches!(self.last, None | Some(Data::Missing | Data::Refused(_) | Data::Unknown(_)));
+        // A prepared query finds nothing while the datacenter of its instances is away.
+        if let Some(missing) = response.header("x-lictor-missing-datacenters").filter(|_| response.status == 200)
+            && !matches!(&self.last, Some(Data::Query { datacenter, .. }) if missing.split(',').all(|name| name != datacenter))
+        {
+            return Err(format!("there is no response from {missing}"));
+        }
         let data = match response.status {
             200 => self.resource.decode(&response)?,
             // A proxy that has been deregistered still has its listeners, so it must still get its intentions.
             404 if has_value && matches!(self.resource, Resource::Registration(_)) => return Err(response.reason()),
             404 => Data::Missing,
-            400 | 403 if !has_value => {
+            400 | 403 if !has_value || self.refusals >= REFUSALS_MAX => {
                 self.cursor.fail(&mut self.rng);
                 return Ok(Some(Data::Refused(response.reason().into())));
             }
@@ -116,6 +141,8 @@ impl<A: Agent> Watch<A> {
                 // Hashes have no order, so the cursor gets a constant.
                 (self.hash.is_some() && data != Data::Missing).then_some(1)
             }
+            // That server may have applied old permissions, whose change would wake no query.
+            _ if self.reads_stale() => None,
             _ => response.index(),
         };
         if self.cursor.advance(index) {
@@ -123,6 +150,7 @@ impl<A: Agent> Watch<A> {
         }
         let is_emptied = match (&data, &self.last) {
             (Data::Instances(new), Some(Data::Instances(old))) => new.is_empty() && !old.is_empty(),
+            (Data::Rows(new), Some(Data::Rows(old))) => new.is_empty() && !old.is_empty(),
             (Data::Names(new), Some(Data::Names(old))) => new.is_empty() && !old.is_empty(),
             _ => false,
         };
@@ -141,7 +169,7 @@ impl<A: Agent> Watch<A> {
     }
 
     fn fail(&mut self, error: String) -> Option<Data> {
-        let refusal = self.is_awaited().then(|| Data::Refused(error.as_str().into()));
+        let refusal = self.is_awaited().then(|| Data::Unknown(error.as_str().into()));
         if self.error.as_ref() != Some(&error) {
             tracing::warn!("reading {} fails and is retried: {error}", self.resource);
             self.error = Some(error);

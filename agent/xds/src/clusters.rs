@@ -8,7 +8,7 @@ use crate::proto::cluster::{
     RingHashLbConfig, Thresholds, UpstreamHttpOptions,
 };
 use crate::proto::core::{Address, ConfigSource, Percent};
-use crate::resources::Kind;
+use crate::resources::{Encoded, Kind};
 use lictor_catalog::mesh::{Chain, ChainNode, ChainResolver, LoadBalancer, PassiveHealthCheck, UpstreamLimits};
 use lictor_mesh::{Instance, Leaf, Outbound};
 use std::net::IpAddr;
@@ -17,10 +17,10 @@ use std::time::Duration;
 pub(crate) const STATIC: i32 = 0;
 pub(crate) const STRICT_DNS: i32 = 1;
 const LOGICAL_DNS: i32 = 2;
-const EDS: i32 = 3;
+pub(crate) const EDS: i32 = 3;
 const DNS_V4_PREFERRED: i32 = 3;
 const CLUSTER_PROVIDED: i32 = 6;
-const HEALTHY: i32 = 1;
+pub(crate) const HEALTHY: i32 = 1;
 const UNHEALTHY: i32 = 2;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,6 +30,16 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Protection {
     pub(crate) limits: UpstreamLimits,
     pub(crate) passive_check: PassiveHealthCheck,
+    pub(crate) failures: FailureCounts,
+}
+
+/// The fields that [`PassiveHealthCheck`] lacks.
+#[derive(Default, PartialEq, serde::Deserialize)]
+#[serde(default)]
+pub(crate) struct FailureCounts {
+    consecutive_5xx: Option<u32>,
+    consecutive_gateway_failure: Option<u32>,
+    enforcing_consecutive_gateway_failure: Option<u32>,
 }
 
 impl Generator<'_> {
@@ -70,24 +80,49 @@ impl Generator<'_> {
     ) {
         let mut targets = ids.iter().map(|id| outbound.chain.targets.get(*id).zip(outbound.instances.get(*id)));
         let Some((target, instances)) = targets.next().flatten() else { return };
-        let can_leave_datacenter = targets.flatten().any(|(other, instances)| {
-            other.datacenter != target.datacenter
-                && instances.iter().any(|one| one.is_usable(other.subset.only_passing))
-        });
-        let mut cluster = Cluster::new(name, target.connect_timeout.get());
+        let mut healthy = targets
+            .flatten()
+            .filter(|(other, instances)| instances.iter().any(|one| one.is_healthy(other.subset.only_passing)))
+            .peekable();
+        let can_fail_over = healthy.peek().is_some();
+        let can_leave_datacenter = healthy.any(|(other, _)| other.datacenter != target.datacenter);
+        self.origin = format!("the service-resolver {:?} or this proxy's limits for it", target.service);
+        let mut cluster = Cluster::new(name.clone(), target.connect_timeout.get());
         cluster.transport_socket = Some(self.outbound_tls(leaf, target));
         cluster.balance(node.load_balancer.as_ref());
         cluster.protect(protection);
-        if can_leave_datacenter && protection.passive_check == PassiveHealthCheck::default() {
+        if can_leave_datacenter
+            && protection.passive_check == PassiveHealthCheck::default()
+            && protection.failures == FailureCounts::default()
+        {
             cluster.eject_all_unreachable();
         }
         cluster.speak(&outbound.chain.protocol);
-        self.add_eds_cluster(cluster, instances, target.subset.only_passing);
+        let only_passing = target.subset.only_passing;
+        if outbound.unknown.contains(ids[0]) {
+            self.add_eds_cluster(cluster, instances, only_passing);
+            return self.resources.mark_provisional(&name);
+        }
+        // Failover comes before retention.
+        if can_fail_over && !instances.iter().any(|one| one.is_healthy(only_passing)) {
+            let released: Vec<_> = instances.iter().map(|one| Instance { is_retained: false, ..one.clone() }).collect();
+            return self.add_eds_cluster(cluster, &released, only_passing);
+        }
+        self.add_eds_cluster(cluster, instances, only_passing);
+    }
+
+    pub(crate) fn failure_counts(&mut self, check: &serde_json::Value) -> FailureCounts {
+        let counts = lictor_notation::weak::decode(check).map(|(counts, _)| counts);
+        counts
+            .inspect_err(|error| self.warn(format!("a part of a PassiveHealthCheck is ignored: {}", error.cause)))
+            .unwrap_or_default()
     }
 
     pub(crate) fn add_cluster(&mut self, cluster: &Cluster) {
         let endpoints = cluster.eds_cluster_config.iter().map(|_| cluster.name.clone()).collect();
-        self.resources.add(Kind::Cluster, &cluster.name, cluster, endpoints);
+        let mut encoded = Encoded::new(cluster);
+        encoded.children = endpoints;
+        self.add(Kind::Cluster, &cluster.name, encoded);
     }
 
     /// The instances may have host names.
@@ -108,13 +143,17 @@ impl Generator<'_> {
         cluster.eds_cluster_config =
             Some(EdsClusterConfig { eds_config: Some(ConfigSource::ads(self.fetch_timeout())) });
         self.add_cluster(&cluster);
+        self.add_endpoints(&cluster.name, instances, only_passing);
+    }
+
+    pub(crate) fn add_endpoints(&mut self, name: &str, instances: &[Instance], only_passing: bool) {
         // One host name would make Envoy reject the whole list.
         let (addressed, named): (Vec<_>, Vec<_>) = instances.iter().partition(|instance| is_ip(&instance.host));
         if let Some(Instance { host, .. }) = named.first() {
             self.warn(format!("the instance at {host:?} gets no traffic: register it with an IP address"));
         }
         let endpoints = addressed.into_iter().map(|instance| endpoint(instance, only_passing)).collect();
-        self.resources.add(Kind::Endpoints, &cluster.name, &assignment(&cluster.name, endpoints), Vec::new());
+        self.add(Kind::Endpoints, name, Encoded::new(&assignment(name, endpoints)));
     }
 }
 
@@ -157,7 +196,7 @@ impl Cluster {
         });
     }
 
-    pub(crate) fn protect(&mut self, Protection { limits, passive_check: check }: &Protection) {
+    pub(crate) fn protect(&mut self, Protection { limits, passive_check: check, failures }: &Protection) {
         let limit = |limit: Option<i64>| limit.map(|limit| u32::try_from(limit.max(0)).unwrap_or(u32::MAX));
         let thresholds = Thresholds {
             max_connections: limit(limits.max_connections),
@@ -166,12 +205,14 @@ impl Cluster {
         };
         self.circuit_breakers = given(thresholds).map(|thresholds| CircuitBreakers { thresholds: vec![thresholds] });
         self.outlier_detection = Some(OutlierDetection {
-            consecutive_5xx: given(check.max_failures),
+            consecutive_5xx: failures.consecutive_5xx.or_else(|| given(check.max_failures)),
+            consecutive_gateway_failure: failures.consecutive_gateway_failure,
             interval: check.interval.get().map(Into::into),
             base_ejection_time: check.base_ejection_time.and_then(|time| time.get()).map(Into::into),
             max_ejection_percent: check.max_ejection_percent,
             enforcing_consecutive_5xx: check.enforcing_consecutive_5xx,
-            enforcing_consecutive_gateway_failure: None,
+            enforcing_consecutive_gateway_failure: failures.enforcing_consecutive_gateway_failure,
+            ..OutlierDetection::default()
         });
     }
 
@@ -224,5 +265,8 @@ fn endpoint(instance: &Instance, only_passing: bool) -> LbEndpoint {
 }
 
 fn assignment(cluster: &str, lb_endpoints: Vec<LbEndpoint>) -> ClusterLoadAssignment {
-    ClusterLoadAssignment { cluster_name: cluster.to_owned(), endpoints: vec![LocalityLbEndpoints { lb_endpoints }] }
+    ClusterLoadAssignment {
+        cluster_name: cluster.to_owned(),
+        endpoints: vec![LocalityLbEndpoints { lb_endpoints, ..Default::default() }],
+    }
 }

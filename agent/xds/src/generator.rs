@@ -1,13 +1,20 @@
 //! Turns a snapshot into resources. The modules beside this one add the parts.
 
-use crate::resources::{Kind, Resources};
+use crate::overrides;
+use crate::proto::core::Percent;
+use crate::proto::listener::Tracing;
+use crate::resources::{Encoded, Kind, Resources};
 use lictor_catalog::mesh::or;
 use lictor_mesh::{Role, Snapshot, TaggedAddress};
 use lictor_notation::weak;
+use prost::Message;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+const TRACING: &str = "envoy_listener_tracing_json";
+pub(crate) const OWN_SETTINGS: &str = "the proxy's registration, service-defaults or proxy-defaults";
 
 /// The keys of `Proxy.Config` that concern xDS.
 #[derive(Default, Deserialize)]
@@ -20,6 +27,7 @@ pub(crate) struct Settings {
     pub(crate) local_request_timeout_ms: Option<u64>,
     pub(crate) local_idle_timeout_ms: Option<u64>,
     pub(crate) max_inbound_connections: u32,
+    pub(crate) max_request_headers_kb: u32,
     pub(crate) balance_inbound_connections: String,
     pub(crate) xds_fetch_timeout_ms: Option<u64>,
     pub(crate) envoy_public_listener_json: String,
@@ -30,29 +38,44 @@ pub(crate) struct Settings {
     pub(crate) envoy_gateway_bind_tagged_addresses: bool,
     pub(crate) envoy_gateway_bind_addresses: BTreeMap<String, TaggedAddress>,
     pub(crate) envoy_gateway_no_default_bind: bool,
+    // Older names of those three.
+    envoy_mesh_gateway_bind_tagged_addresses: bool,
+    envoy_mesh_gateway_bind_addresses: BTreeMap<String, TaggedAddress>,
+    envoy_mesh_gateway_no_default_bind: bool,
 }
 
 pub(crate) struct Generator<'a> {
     pub(crate) snapshot: &'a Snapshot,
     pub(crate) settings: &'a Settings,
-    /// All CA certificates.
-    pub(crate) roots_pem: String,
+    /// The config entries of the resources that are being added.
+    pub(crate) origin: String,
     pub(crate) resources: Resources,
+    /// Of all HTTP listeners, encoded.
+    pub(crate) tracing: bytes::Bytes,
 }
 
 impl Resources {
     /// The configuration of a proxy.
     pub fn of(snapshot: &Snapshot) -> Self {
         let mut resources = Self::generate(snapshot);
-        if snapshot.registration.proxy.access_logs.enabled {
+        let proxy = &snapshot.registration.proxy;
+        if proxy.access_logs.enabled || proxy.config.contains_key(TRACING) {
             let mut silent = snapshot.clone();
             Arc::make_mut(&mut silent.registration).proxy.access_logs.enabled = false;
+            Arc::make_mut(&mut silent.registration).proxy.config.remove(TRACING);
             let silent = Self::generate(&silent);
-            for (name, variant) in &mut resources.inbound {
-                *variant = silent.all(Kind::Listener).get(name).cloned();
+            for (name, variant) in silent.all(Kind::Listener) {
+                if let Some(listener) = resources.get_mut(Kind::Listener, name) {
+                    listener.fallbacks.push(("gets it without access logs or tracing", variant.message.clone()));
+                }
             }
         }
         resources
+    }
+
+    pub(crate) fn deny(&mut self, warning: String) {
+        self.warnings.insert(warning.clone());
+        self.denials.insert(warning);
     }
 
     fn generate(snapshot: &Snapshot) -> Self {
@@ -63,16 +86,22 @@ impl Resources {
             Ok((settings, _)) => settings,
             Err(weak::Error { path, cause }) => {
                 let key = path.unwrap_or_default();
-                resources
-                    .warnings
-                    .insert(format!("the proxy gets no listeners until Proxy.Config.{key} is valid: {cause}"));
+                resources.deny(format!("the proxy gets no listeners until Proxy.Config.{key} is valid: {cause}"));
                 return resources;
             }
         };
         settings.protocol.make_ascii_lowercase();
-        let mut generator = Generator { snapshot, settings: &settings, roots_pem: snapshot.roots.pem(), resources };
-        if !settings.envoy_listener_tracing_json.is_empty() {
-            generator.warn("envoy_listener_tracing_json is not supported, and is ignored");
+        settings.envoy_gateway_bind_tagged_addresses |= settings.envoy_mesh_gateway_bind_tagged_addresses;
+        settings.envoy_gateway_bind_addresses.append(&mut settings.envoy_mesh_gateway_bind_addresses);
+        settings.envoy_gateway_no_default_bind |= settings.envoy_mesh_gateway_no_default_bind;
+        // Traces are continued, but never started.
+        let tracing = Tracing { random_sampling: Some(Percent::default()) }.encode_to_vec().into();
+        let mut generator =
+            Generator { snapshot, settings: &settings, origin: OWN_SETTINGS.to_owned(), resources, tracing };
+        match given(&*settings.envoy_listener_tracing_json).map(overrides::tracing) {
+            Some(Ok(tracing)) => generator.tracing = tracing,
+            Some(Err(error)) => generator.warn(format!("envoy_listener_tracing_json is ignored: {error}")),
+            None => {}
         }
         match &snapshot.role {
             Role::Sidecar(sidecar) => generator.sidecar(sidecar),
@@ -87,6 +116,11 @@ impl Resources {
 impl<'a> Generator<'a> {
     pub(crate) fn warn(&mut self, warning: impl Into<String>) {
         self.resources.warnings.insert(warning.into());
+    }
+
+    pub(crate) fn add(&mut self, kind: Kind, name: &str, mut encoded: Encoded) -> &mut Encoded {
+        encoded.origin.clone_from(&self.origin);
+        self.resources.add(kind, name, encoded)
     }
 
     pub(crate) fn fetch_timeout(&self) -> Option<Duration> {

@@ -1,16 +1,16 @@
 //! The resources of an ingress gateway.
 
-use crate::clusters::Protection;
+use crate::clusters::{FailureCounts, Protection};
 use crate::generator::{Generator, given};
 use crate::listeners::{OUTBOUND, upstream_stats};
 use crate::proto::listener::{FilterChain, FilterChainMatch};
 use crate::proto::route::{RouteAction, VirtualHost};
-use crate::proto::tls::TransportSocket;
+use crate::proto::tls::{SdsSecretConfig, TransportSocket};
 use crate::routes::{chain_routes, modify_headers, only_cluster};
 use crate::tls;
 use lictor_catalog::mesh::{
     IngressDefaults, IngressListener, IngressService, PassiveHealthCheck, SdsSource, TlsParameters, UpstreamLimits,
-    WILDCARD, is_http, or,
+    WILDCARD, additions, is_http, or,
 };
 use lictor_mesh::{Ingress, Outbound};
 use std::collections::BTreeSet;
@@ -22,16 +22,35 @@ struct Offer<'a> {
     outbound: &'a Outbound,
 }
 
+impl Offer<'_> {
+    /// Whether its routes have nothing that Envoy could reject.
+    fn is_plain(&self) -> bool {
+        self.outbound.chain.nodes.values().all(|node| node.resolver.is_some() && node.load_balancer.is_none())
+            && self.definition.request_headers.is_none()
+            && self.definition.response_headers.is_none()
+    }
+}
+
 impl Generator<'_> {
     pub(crate) fn ingress(&mut self, ingress: &Ingress) {
         let hosts: BTreeSet<&str> = self.gateway_addresses().into_iter().map(|(_, host, _)| host).collect();
-        for definition in &ingress.entry.listeners {
+        for (number, definition) in ingress.entry.listeners.iter().enumerate() {
             let offers = offers(ingress, definition);
             let Some(first) = offers.first() else { continue };
             for offer in &offers {
-                let protection = protection(offer.definition, ingress.entry.defaults.clone().unwrap_or_default());
+                let own = definition.services.iter().position(|one| one.name == offer.definition.name);
+                let parents = ["/Defaults".to_owned()]
+                    .into_iter()
+                    .chain(own.map(|at| format!("/Listeners/{number}/Services/{at}")));
+                let counts = parents.flat_map(|parent| {
+                    additions::numbers(&ingress.entry.meta, &format!("{parent}/PassiveHealthCheck"))
+                });
+                let defaults = ingress.entry.defaults.clone().unwrap_or_default();
+                let protection = protection(offer.definition, defaults, self.failure_counts(&counts.collect()));
                 self.chain_clusters(offer.outbound, &ingress.leaf, &protection);
             }
+            self.origin =
+                format!("the ingress-gateway {:?}, or the routers and splitters of its services", ingress.entry.name);
             let (name, chains, routes) = if is_http(&definition.protocol) {
                 let (chains, routes) = self.http_chains(ingress, definition, &offers);
                 (&*definition.protocol, chains, routes)
@@ -39,43 +58,60 @@ impl Generator<'_> {
                 let Some(cluster) = only_cluster(&first.outbound.chain) else { continue };
                 let stats = upstream_stats(first.name, &first.outbound.chain.datacenter);
                 let mut chain = FilterChain::of(self.tcp_proxy(&stats, RouteAction::to(cluster)));
-                chain.transport_socket = transport(ingress, definition, own_certificate(first));
-                (first.name, vec![chain], Vec::new())
+                chain.transport_socket =
+                    transport(self.add_leaf(&ingress.leaf), ingress, definition, own_certificate(first));
+                (first.name, vec![(first.name, chain)], Vec::new())
             };
+            let (separate, shared): (Vec<_>, Vec<_>) =
+                chains.into_iter().partition(|(_, chain)| chain.filter_chain_match.is_some());
             for host in &hosts {
                 let mut listener = self.listener(name, host, definition.port, OUTBOUND);
-                if chains.iter().any(|chain| chain.filter_chain_match.is_some()) {
+                if !separate.is_empty() {
                     listener.inspect_tls();
                 }
-                listener.filter_chains.clone_from(&chains);
-                self.add_listener(&listener, routes.clone());
+                listener.filter_chains.extend(shared.iter().map(|(_, chain)| chain.clone()));
+                self.add_shared_listener(&listener, &separate, routes.clone());
             }
         }
     }
 
     /// A chain for each service with its own certificate, and one for the rest, with the names of their routes.
-    fn http_chains(
+    fn http_chains<'a>(
         &mut self,
         ingress: &Ingress,
         definition: &IngressListener,
-        offers: &[Offer<'_>],
-    ) -> (Vec<FilterChain>, Vec<String>) {
+        offers: &[Offer<'a>],
+    ) -> (Vec<(&'a str, FilterChain)>, Vec<String>) {
         let port = definition.port;
         let (separate, shared): (Vec<_>, Vec<_>) = offers.iter().partition(|offer| own_certificate(offer).is_some());
         let groups = separate.into_iter().map(|offer| (format!("{port}_{}", offer.name), Some(offer), vec![offer]));
         let groups = groups.chain((!shared.is_empty()).then(|| (port.to_string(), None, shared)));
-        let chain = |(routes, owner, offers): (String, Option<&Offer<'_>>, Vec<&Offer<'_>>)| {
-            self.add_routes(&routes, offers.into_iter().map(|offer| virtual_host(offer, port)).collect());
-            let filter = self.http_filter(&format!("ingress_upstream_{routes}"), &definition.protocol, &routes);
+        let chain = |(routes, owner, offers): (String, Option<&Offer<'a>>, Vec<&Offer<'_>>)| {
+            let (mut domains, mut plain, mut optional) = (BTreeSet::new(), Vec::new(), Vec::new());
+            for offer in offers {
+                let mut host = virtual_host(offer, port);
+                // Envoy would reject all hosts for a repeated domain.
+                host.domains.retain(|domain| domains.insert(domain.to_ascii_lowercase()));
+                let hosts = if offer.is_plain() { &mut plain } else { &mut optional };
+                hosts.extend((!host.domains.is_empty()).then_some(host));
+            }
+            self.add_routes(&routes, plain, &optional);
+            let filter =
+                self.routed_manager(&format!("ingress_upstream_{routes}"), &definition.protocol, &routes).into_filter();
             let chain = FilterChain {
                 filter_chain_match: owner.map(|offer| FilterChainMatch {
                     server_names: offer.definition.hosts().to_vec(),
                     ..Default::default()
                 }),
-                transport_socket: transport(ingress, definition, owner.and_then(own_certificate)),
+                transport_socket: transport(
+                    self.add_leaf(&ingress.leaf),
+                    ingress,
+                    definition,
+                    owner.and_then(own_certificate),
+                ),
                 filters: vec![filter],
             };
-            (chain, routes)
+            ((owner.map_or("", |offer| offer.name), chain), routes)
         };
         groups.map(chain).unzip()
     }
@@ -100,8 +136,7 @@ fn virtual_host(offer: &Offer<'_>, port: u16) -> VirtualHost {
         given(offer.definition.hosts().to_vec()).unwrap_or_else(|| vec![format!("{}.ingress.*", offer.name)]);
     // Clients name the port in `Host` unless it is the default.
     let with_port = domains.iter().filter(|domain| !domain.contains(':')).map(|domain| format!("{domain}:{port}"));
-    let with_port: Vec<String> = with_port.filter(|domain| !domains.contains(domain)).collect();
-    domains.extend(with_port);
+    domains.extend(Vec::from_iter(with_port));
     let routes = chain_routes(&offer.outbound.chain);
     let mut host = VirtualHost { name: offer.name.to_owned(), domains, routes, ..VirtualHost::default() };
     modify_headers!(host, offer.definition);
@@ -113,7 +148,12 @@ fn own_certificate<'a>(offer: &Offer<'a>) -> Option<&'a SdsSource> {
 }
 
 /// Each setting comes from the service, the listener or the gateway, whichever has it first.
-fn transport(ingress: &Ingress, listener: &IngressListener, service: Option<&SdsSource>) -> Option<TransportSocket> {
+fn transport(
+    leaf: SdsSecretConfig,
+    ingress: &Ingress,
+    listener: &IngressListener,
+    service: Option<&SdsSource>,
+) -> Option<TransportSocket> {
     let (own, common) = (listener.tls.clone().unwrap_or_default(), &ingress.entry.tls);
     let sources = [service, own.sds.as_ref(), common.sds.as_ref()];
     let first =
@@ -128,10 +168,10 @@ fn transport(ingress: &Ingress, listener: &IngressListener, service: Option<&Sds
         cipher_suites: given(own.cipher_suites.clone()).unwrap_or_else(|| common.cipher_suites.clone()),
     };
     (sds.is_some() || own.enabled || common.enabled)
-        .then(|| tls::ingress(&ingress.leaf, sds.as_ref(), &limits, &listener.protocol))
+        .then(|| tls::ingress(leaf, sds.as_ref(), &limits, &listener.protocol))
 }
 
-fn protection(service: &IngressService, defaults: IngressDefaults) -> Protection {
+fn protection(service: &IngressService, defaults: IngressDefaults, failures: FailureCounts) -> Protection {
     let limit = |own: u32, default: u32| given(own).or_else(|| given(default)).map(i64::from);
     let limits = UpstreamLimits {
         max_connections: limit(service.max_connections, defaults.max_connections),
@@ -147,5 +187,5 @@ fn protection(service: &IngressService, defaults: IngressDefaults) -> Protection
         max_ejection_percent: own.max_ejection_percent.or(common.max_ejection_percent),
         base_ejection_time: own.base_ejection_time.or(common.base_ejection_time),
     };
-    Protection { limits, passive_check }
+    Protection { limits, passive_check, failures }
 }

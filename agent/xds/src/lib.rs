@@ -5,15 +5,20 @@
 //! [`Session::response`] returns.
 //!
 //! Resources have Consul's names, since they appear in Envoy's metrics.
+//!
+//! [`discovery`] serves clients outside the mesh, by the state-of-the-world protocol.
 
 mod access_log;
 mod clusters;
+pub mod discovery;
+mod ext_authz;
 mod generator;
 mod ingress;
 mod listeners;
 #[cfg(feature = "malformed")]
 pub mod malformed;
 mod mesh_gateway;
+mod overrides;
 mod proto;
 mod rbac;
 mod request;

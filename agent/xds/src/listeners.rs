@@ -2,17 +2,19 @@
 
 use crate::generator::{Generator, given, is_http2};
 use crate::proto::Named;
-use crate::proto::core::{Address, Any, ConfigSource, Percent};
+use crate::proto::core::{Address, Any, ConfigSource};
 use crate::proto::listener::{
-    ConnectionBalanceConfig, Filter, FilterChain, GrpcStats, HttpConnectionManager, HttpProtocolOptions, Listener,
-    ListenerFilter, Rds, SetCurrentClientCertDetails, TcpProxy, Tracing, UpgradeConfig,
+    ConnectionBalanceConfig, ExtensionConfigSource, Filter, FilterChain, GrpcStats, HttpConnectionManager,
+    HttpProtocolOptions, Listener, ListenerFilter, Rds, SetCurrentClientCertDetails, TcpProxy, TypedExtensionConfig,
+    UpgradeConfig,
 };
-use crate::proto::rbac::{HttpRbac, NetworkRbac};
+use crate::proto::rbac::{HttpRbac, NetworkRbac, Rules};
 use crate::proto::route::{Route, RouteAction, RouteConfiguration, VirtualHost};
-use crate::resources::Kind;
+use crate::resources::{Encoded, Kind};
 use crate::{access_log, rbac};
 use lictor_catalog::mesh::is_http;
-use lictor_mesh::Inbound;
+use lictor_mesh::{EXT_AUTHZ, Inbound, Intentions};
+use std::sync::Arc;
 
 pub(crate) const INBOUND: i32 = 1;
 pub(crate) const OUTBOUND: i32 = 2;
@@ -30,7 +32,19 @@ const UNDERSCORES: [&str; 3] = ["ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
 impl Filter {
     pub(crate) fn new(name: &str, config: Any) -> Self {
-        Self { name: format!("envoy.filters.{name}"), typed_config: Some(config) }
+        Self { name: format!("envoy.filters.{name}"), typed_config: Some(config), config_discovery: None }
+    }
+
+    pub(crate) fn router() -> Self {
+        Self::new("http.router", Any::empty("envoy.extensions.filters.http.router.v3.Router"))
+    }
+
+    /// Gets its rules by ECDS, so that they apply to the next request on open connections. Without any, it denies.
+    fn discovered_rbac(name: String) -> Self {
+        let denial = HttpRbac { rules: Some(Rules::default()) }.pack();
+        let (config_source, type_urls) = (Some(ConfigSource::ads(None)), vec![denial.type_url.clone()]);
+        let config_discovery = Some(ExtensionConfigSource { config_source, type_urls, default_config: Some(denial) });
+        Self { name, typed_config: None, config_discovery }
     }
 }
 
@@ -45,10 +59,11 @@ impl HttpConnectionManager {
         Filter::new("network.http_connection_manager", self.pack())
     }
 
-    /// Gives it one route directly, instead of by RDS.
+    /// Gives it one route directly, instead of by RDS. A rejected cluster must not get the listener rejected.
     pub(crate) fn with_route(self, route: Route) -> Self {
         let virtual_hosts = vec![VirtualHost::for_any_domain(&self.stat_prefix, vec![route])];
-        let routes = RouteConfiguration { name: self.stat_prefix.clone(), virtual_hosts, validate_clusters: None };
+        let routes =
+            RouteConfiguration { name: self.stat_prefix.clone(), virtual_hosts, validate_clusters: Some(false) };
         Self { route_config: Some(routes), ..self }
     }
 }
@@ -79,11 +94,23 @@ impl Generator<'_> {
     }
 
     /// `routes` are the names that it requests by RDS.
-    pub(crate) fn add_listener(&mut self, listener: &Listener, routes: Vec<String>) {
-        if listener.traffic_direction == INBOUND {
-            self.resources.inbound.insert(listener.name.clone(), None);
-        }
-        self.resources.add(Kind::Listener, &listener.name, listener, routes);
+    pub(crate) fn add_listener(&mut self, listener: &Listener, routes: Vec<String>) -> &mut Encoded {
+        self.add_shared_listener(listener, &[], routes)
+    }
+
+    /// Each of the `optional` chains, named by its service, is left out if Envoy rejects it.
+    pub(crate) fn add_shared_listener(
+        &mut self,
+        listener: &Listener,
+        optional: &[(&str, FilterChain)],
+        routes: Vec<String>,
+    ) -> &mut Encoded {
+        let parts = optional
+            .iter()
+            .map(|(service, chain)| (*service, Listener { filter_chains: vec![chain.clone()], ..Listener::default() }));
+        let mut encoded = Encoded::with_parts(listener, parts);
+        (encoded.children, encoded.restricts) = (routes, true);
+        self.add(Kind::Listener, &listener.name, encoded)
     }
 
     pub(crate) fn tcp_proxy(&self, stat_prefix: &str, action: RouteAction) -> Filter {
@@ -104,12 +131,12 @@ impl Generator<'_> {
             http_filters.push(Filter::new("http.grpc_stats", GrpcStats { stats_for_all_methods: Some(true) }.pack()));
             http_filters.push(Filter::new("http.grpc_http1_bridge", bridge));
         }
-        http_filters.push(Filter::new("http.router", Any::empty("envoy.extensions.filters.http.router.v3.Router")));
+        http_filters.push(Filter::router());
         HttpConnectionManager {
             stat_prefix: stat_name(stat_prefix),
             http_filters,
-            // Traces are continued, but never started.
-            tracing: Some(Tracing { random_sampling: Some(Percent::default()) }),
+            tracing: Some(self.tracing.clone()),
+            max_request_headers_kb: given(self.settings.max_request_headers_kb),
             http2_protocol_options: is_http2(protocol).then_some(()),
             upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned() }],
             access_log: access_log::of_filter(&self.snapshot.registration.proxy.access_logs),
@@ -117,11 +144,11 @@ impl Generator<'_> {
         }
     }
 
-    /// A filter that gets the routes of this name by RDS.
-    pub(crate) fn http_filter(&self, stat_prefix: &str, protocol: &str, routes: &str) -> Filter {
+    /// One that gets the routes of this name by RDS.
+    pub(crate) fn routed_manager(&self, stat_prefix: &str, protocol: &str, routes: &str) -> HttpConnectionManager {
         let config_source = Some(ConfigSource::ads(self.fetch_timeout()));
         let rds = Some(Rds { config_source, route_config_name: routes.to_owned() });
-        HttpConnectionManager { rds, ..self.http_manager(stat_prefix, protocol) }.into_filter()
+        HttpConnectionManager { rds, ..self.http_manager(stat_prefix, protocol) }
     }
 
     /// Terminates mutual TLS, enforces intentions, and passes the rest on.
@@ -132,33 +159,75 @@ impl Generator<'_> {
         inbound: &Inbound,
         action: RouteAction,
     ) -> FilterChain {
-        for intention in &inbound.intentions.by_source {
-            let (source, destination) = (&intention.source_name, &intention.destination_name);
-            let problem = match rbac::invalid_regex(intention) {
-                Some(regex) => format!("{regex:?} is not a supported regular expression"),
-                None if !intention.permissions.is_empty() && !is_http(protocol) => {
-                    "it has permissions, and the proxy's protocol is not HTTP".to_owned()
-                }
-                None => continue,
-            };
-            self.warn(format!("the intention from {source:?} to {destination:?} denies everything: {problem}"));
-        }
-        let rules = Some(rbac::rules(&inbound.intentions, &self.snapshot.roots, is_http(protocol)));
         let filters = if is_http(protocol) {
             let mut manager = self.http_manager(name, protocol).with_route(Route::for_any_path(action));
-            let before_router = manager.http_filters.len() - 1;
-            manager.http_filters.insert(before_router, Filter::new("http.rbac", HttpRbac { rules }.pack()));
+            self.guard_inbound(&mut manager.http_filters, &manager.stat_prefix, true, inbound);
             self.apply_mesh_entry(&mut manager, protocol);
             vec![manager.into_filter()]
         } else {
-            let rbac = NetworkRbac { rules, stat_prefix: "connect_authz".to_owned() };
-            vec![Filter::new("network.rbac", rbac.pack()), self.tcp_proxy(name, action)]
+            let mut filters = vec![self.tcp_proxy(name, action)];
+            self.guard_inbound(&mut filters, name, false, inbound);
+            filters
         };
         FilterChain {
             filters,
             transport_socket: Some(self.inbound_tls(&inbound.leaf, protocol)),
             filter_chain_match: None,
         }
+    }
+
+    /// Inserts the filters for intentions and external authorization before the last one.
+    pub(crate) fn guard_inbound(&mut self, filters: &mut Vec<Filter>, name: &str, is_http: bool, inbound: &Inbound) {
+        for intention in &inbound.intentions.by_source {
+            let (source, destination) = (&intention.source_name, &intention.destination_name);
+            let problem = match rbac::invalid_regex(intention) {
+                Some(regex) => format!("{regex:?} is not a supported regular expression"),
+                None if !intention.permissions.is_empty() && !is_http => {
+                    "it has permissions, and the proxy's protocol is not HTTP, or its custom listener hides requests"
+                        .to_owned()
+                }
+                None => continue,
+            };
+            self.warn(format!("the intention from {source:?} to {destination:?} denies everything: {problem}"));
+        }
+        let rbac = format!("envoy.filters.http.rbac.{name}");
+        if is_http {
+            filters.insert(filters.len() - 1, Filter::discovered_rbac(rbac.clone()));
+        }
+        let intentions = match self.add_authorization(filters, "inbound", is_http) {
+            Ok(()) => Arc::clone(&inbound.intentions),
+            Err(error) => {
+                self.resources.deny(format!("all clients are denied, as {EXT_AUTHZ} is invalid: {error}"));
+                Arc::default()
+            }
+        };
+        if is_http {
+            return self.add_http_intentions(&rbac, &intentions);
+        }
+        let rules = Some(rbac::rules(&intentions, &self.snapshot.roots, false));
+        filters.insert(
+            0,
+            Filter::new("network.rbac", NetworkRbac { rules, stat_prefix: "connect_authz".to_owned() }.pack()),
+        );
+    }
+
+    fn add_http_intentions(&mut self, name: &str, intentions: &Intentions) {
+        let roots = &self.snapshot.roots;
+        let config = |intentions: &Intentions| TypedExtensionConfig {
+            name: name.to_owned(),
+            typed_config: Some(HttpRbac { rules: Some(rbac::rules(intentions, roots, true)) }.pack()),
+        };
+        let encoded = self.add(Kind::Filter, name, Encoded::new(&config(intentions)));
+        if let Some(first) = intentions.by_source.iter().find(|intention| rbac::regexes(intention).next().is_some()) {
+            let mut simpler = intentions.clone();
+            for intention in simpler.by_source.iter_mut().filter(|intention| rbac::regexes(intention).next().is_some())
+            {
+                (intention.action, intention.permissions) = ("deny".to_owned(), Vec::new());
+            }
+            encoded.origin = format!("the service-intentions {:?}", first.destination_name);
+            encoded.fallbacks.push(("denies the sources that have regular expressions", config(&simpler).pack()));
+        }
+        encoded.fallbacks.push(("denies all clients", config(&Intentions::default()).pack()));
     }
 
     fn apply_mesh_entry(&self, manager: &mut HttpConnectionManager, protocol: &str) {
@@ -173,9 +242,13 @@ impl Generator<'_> {
                 chain: true,
             });
         }
+        self.normalize_requests(manager);
+    }
+
+    pub(crate) fn normalize_requests(&self, manager: &mut HttpConnectionManager) {
         let number =
             |values: &[&str], name: &str| (0..).zip(values).find(|known| *known.1 == name).map_or(0, |known| known.0);
-        let normalization = mesh.request_normalization().cloned().unwrap_or_default();
+        let normalization = self.snapshot.mesh.request_normalization().cloned().unwrap_or_default();
         // Without it, `/x/../admin` would pass an intention that denies `/admin`.
         manager.normalize_path = Some(!normalization.insecure_disable_path_normalization);
         manager.merge_slashes = normalization.merge_slashes;

@@ -1,10 +1,10 @@
 //! Malformed requests of proxies: see `lictor_agent::malformed`.
 
 use crate::proto::TYPE_PREFIX;
-use crate::proto::discovery::{DeltaDiscoveryRequest, Node, Status};
+use crate::proto::discovery::{ClientNode, DeltaDiscoveryRequest, DiscoveryRequest, Metadata, Node, Status, Text};
 use crate::request::frame;
 use crate::resources::Kind;
-use crate::{Decoder, Resources, Session};
+use crate::{Decoder, Resources, Session, discovery};
 use lictor_base::malformed::{Seeds, Verdict};
 
 /// The bytes of a stream. A request survives encoding, and is followed by at most one response of each type.
@@ -42,4 +42,33 @@ pub fn seeds() -> Seeds {
         },
     ];
     vec![("reconnect", requests.iter().flat_map(frame).collect())]
+}
+
+/// The bytes of a state-of-the-world stream. Any name can be parsed, and the responses end.
+pub fn discovery_stream(bytes: &[u8]) -> Verdict {
+    let (mut session, settings) = (discovery::Session::default(), lictor_dns::Settings::default());
+    session.receive(bytes).map_err(|error| error.to_string())?;
+    session.token().ok_or("no complete request")?;
+    let names: Vec<_> = session.names().map(str::to_owned).collect();
+    for name in &names {
+        assert!(lictor_dns::Target::parse(name, &settings).is_none_or(|target| target.service().len() <= name.len()));
+        session.update(name, Some(discovery::Endpoints::default()));
+    }
+    assert!(std::iter::from_fn(|| session.response()).nth(names.len() + 2).is_none());
+    Ok(())
+}
+
+/// A gRPC client with a token.
+pub fn discovery_seeds() -> Seeds {
+    let fields = [("token".to_owned(), Text { string_value: Some("secret".to_owned()) })].into();
+    let node = ClientNode { metadata: Some(Metadata { fields }), ..Default::default() };
+    let requests = [Kind::Listener, Kind::Cluster, Kind::Endpoints].map(|kind| DiscoveryRequest {
+        version_info: String::new(),
+        node: Some(node.clone()),
+        resource_names: vec!["web:80".to_owned(), "v1.web.service.dc2.consul".to_owned()],
+        type_url: format!("{TYPE_PREFIX}{}", kind.name()),
+        response_nonce: "1".to_owned(),
+        error_detail: Some(Status { message: "refused".to_owned() }),
+    });
+    vec![("client", requests.iter().flat_map(frame).collect())]
 }

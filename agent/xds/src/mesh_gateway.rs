@@ -12,7 +12,7 @@ use std::time::Duration;
 const NO_DIRECTION: i32 = 0;
 
 impl Generator<'_> {
-    pub(crate) fn mesh_gateway(&mut self, MeshGateway { services, datacenters }: &MeshGateway) {
+    pub(crate) fn mesh_gateway(&mut self, MeshGateway { services, datacenters, unknown }: &MeshGateway) {
         let snapshot = self.snapshot;
         let domain = |datacenter: &str| format!("{datacenter}.internal.{}", snapshot.roots.trust_domain);
         let own = domain(&snapshot.registration.datacenter);
@@ -26,6 +26,9 @@ impl Generator<'_> {
         for (datacenter, gateways) in datacenters.iter() {
             let cluster = self.plain_cluster(domain(datacenter), None);
             self.add_gateway_cluster(cluster, gateways, false);
+            if unknown.contains(datacenter) {
+                self.resources.mark_provisional(&domain(datacenter));
+            }
         }
         for (name, host, port) in self.gateway_addresses() {
             let mut listener = self.listener(name, host, port, NO_DIRECTION);

@@ -8,7 +8,7 @@ use crate::proto::rbac::{
     Authenticated, PathMatcher, Permission, PermissionSet, Policy, Principal, PrincipalSet, Rules,
 };
 use crate::routes::header_matchers;
-use lictor_catalog::mesh::{self, Intention, WILDCARD};
+use lictor_catalog::mesh::{self, HeaderMatch, Intention, WILDCARD};
 use lictor_mesh::{Intentions, Roots};
 
 const ALLOW: i32 = 0;
@@ -43,11 +43,15 @@ pub(crate) fn rules(intentions: &Intentions, roots: &Roots, is_http: bool) -> Ru
     Rules { action: ALLOW, policies: policies.collect() }
 }
 
-/// Envoy would reject the whole listener for it, and go on with the previous intentions.
-pub(crate) fn invalid_regex(intention: &Intention) -> Option<&String> {
+pub(crate) fn regexes(intention: &Intention) -> impl Iterator<Item = &String> {
     let conditions = intention.permissions.iter().filter_map(|permission| permission.http.as_ref());
-    let mut all = conditions.flat_map(|http| http.header.iter().map(|header| &header.regex).chain([&http.path_regex]));
-    all.find(|regex| !regex.is_empty() && regex_lite::Regex::new(regex).is_err())
+    let all = conditions.flat_map(|http| http.header.iter().map(|header| &header.regex).chain([&http.path_regex]));
+    all.filter(|regex| !regex.is_empty())
+}
+
+/// Envoy would reject all intentions of the service for it.
+pub(crate) fn invalid_regex(intention: &Intention) -> Option<&String> {
+    regexes(intention).find(|regex| regex_lite::Regex::new(regex).is_err())
 }
 
 /// A service in any datacenter.
@@ -80,11 +84,29 @@ fn requests(permission: &mesh::Permission) -> Permission {
     let path = path.or_else(|| given(http.path_regex.clone()).map(StringMatcher::regex));
     let path = path.or_else(|| given(StringMatcher { prefix: given(http.path_prefix.clone()), ..Default::default() }));
     let path = path.map(|path| Permission { url_path: Some(PathMatcher { path: Some(path) }), ..Default::default() });
-    let headers = header_matchers(&http.header, &http.methods).into_iter();
+    let widen = |header| {
+        (permission.action != "allow").then(|| in_any_line(header)).flatten().unwrap_or_else(|| header.clone())
+    };
+    let headers = header_matchers(&Vec::from_iter(http.header.iter().map(widen)), &http.methods).into_iter();
     all(path
         .into_iter()
         .chain(headers.map(|header| Permission { header: Some(header), ..Default::default() }))
         .collect())
+}
+
+/// Envoy 1.36 matches the lines of a repeated header only joined by commas, so a second line would defeat a denial.
+fn in_any_line(header: &HeaderMatch) -> Option<HeaderMatch> {
+    let HeaderMatch { name, exact, prefix, suffix, regex, .. } = header;
+    let literal = |text| format!("(?{}:{})", if header.ignore_case { "i" } else { "" }, regex_lite::escape(text));
+    let line = match () {
+        () if header.invert || name.starts_with(':') => return None,
+        () if !exact.is_empty() => literal(exact),
+        () if !prefix.is_empty() => literal(prefix) + r"\C*",
+        () if !suffix.is_empty() => r"\C*".to_owned() + &literal(suffix),
+        () if regex.ends_with(r"\$") => regex.trim_start_matches('^').to_owned(),
+        () => given(regex.trim_start_matches('^').trim_end_matches('$').to_owned())?,
+    };
+    Some(HeaderMatch { name: name.clone(), regex: format!(r"(?:\C*,)?(?:{line})(?:,\C*)?"), ..HeaderMatch::default() })
 }
 
 fn any() -> Permission {

@@ -1,6 +1,7 @@
 //! Decodes the requests of a stream from gRPC's framing.
 
 use crate::proto::discovery::DeltaDiscoveryRequest;
+use crate::resources::enforces_intentions;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use prost::Message;
 
@@ -16,12 +17,16 @@ pub enum BadRequest {
     Compressed,
     #[error("a request of {0} bytes is larger than the limit of {REQUEST_MAX}")]
     TooLarge(usize),
-    #[error("the request is no DeltaDiscoveryRequest: {0}")]
+    #[error("the request is no discovery request of this method: {0}")]
     Undecodable(String),
     #[error("type URL is required for ADS")]
     NoType,
     #[error("the stream subscribes to more than {0} resources of one type")]
     TooManyNames(usize),
+    #[error("a resource name is longer than {0} bytes; use the name of a service")]
+    LongName(usize),
+    #[error("node.metadata.token is not a string; set it to the token's secret")]
+    TokenType,
 }
 
 /// A request of a proxy.
@@ -29,6 +34,21 @@ pub enum BadRequest {
 pub struct Request(pub(crate) DeltaDiscoveryRequest);
 
 impl Request {
+    /// Only what [`Session::close_to_clients`](crate::Session::close_to_clients) needs, for a proxy that is not authorized.
+    #[must_use]
+    pub fn restricted(self) -> Self {
+        const LISTENERS_MAX: usize = 16;
+        let DeltaDiscoveryRequest { type_url, response_nonce, initial_resource_versions: versions, .. } = self.0;
+        let listeners = versions.into_iter().filter(|(name, version)| enforces_intentions(name, version));
+        let initial_resource_versions = listeners.take(LISTENERS_MAX).collect();
+        Self(DeltaDiscoveryRequest { type_url, response_nonce, initial_resource_versions, ..Default::default() })
+    }
+
+    /// Whether the proxy has a configuration from an earlier stream.
+    pub fn is_reconnection(&self) -> bool {
+        !self.0.initial_resource_versions.is_empty()
+    }
+
     /// The service ID of the proxy. Only the first request of a stream must have it.
     pub fn proxy_id(&self) -> Option<&str> {
         self.0.node.as_ref().map(|node| node.id.as_str()).filter(|id| !id.is_empty())
@@ -47,6 +67,13 @@ impl Decoder {
 
     /// The next request, once it is complete.
     pub fn request(&mut self) -> Result<Option<Request>, BadRequest> {
+        match self.message::<DeltaDiscoveryRequest>()? {
+            Some(request) if request.type_url.is_empty() => Err(BadRequest::NoType),
+            request => Ok(request.map(Request)),
+        }
+    }
+
+    pub(crate) fn message<M: Message + Default>(&mut self) -> Result<Option<M>, BadRequest> {
         let Some(&[compressed, length @ ..]) = self.0.first_chunk::<PREFIX>() else { return Ok(None) };
         let length = u32::from_be_bytes(length) as usize;
         if compressed != 0 {
@@ -56,17 +83,13 @@ impl Decoder {
         } else if self.0.len() < PREFIX + length {
             return Ok(None);
         }
-        let decoded = DeltaDiscoveryRequest::decode(&self.0[PREFIX..PREFIX + length]);
+        let decoded = M::decode(&self.0[PREFIX..PREFIX + length]);
         self.0.advance(PREFIX + length);
         if self.0.is_empty() {
             // Envoy's first request is far larger than the later ones.
             self.0 = BytesMut::new();
         }
-        match decoded {
-            Ok(request) if request.type_url.is_empty() => Err(BadRequest::NoType),
-            Ok(request) => Ok(Some(Request(request))),
-            Err(error) => Err(BadRequest::Undecodable(error.to_string())),
-        }
+        decoded.map(Some).map_err(|error| BadRequest::Undecodable(error.to_string()))
     }
 }
 

@@ -3,11 +3,23 @@
 use crate::proto::cluster::{Cluster, ClusterLoadAssignment};
 use crate::proto::core::Any;
 use crate::proto::discovery::Resource;
-use crate::proto::listener::Listener;
+use crate::proto::listener::{Listener, TypedExtensionConfig};
 use crate::proto::route::RouteConfiguration;
+use crate::proto::tls::Secret;
 use crate::proto::{Named, TYPE_PREFIX};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher as _};
+use std::ops::Range;
+
+/// Begins the version of a listener with intentions, by which it is known when its proxy reconnects.
+const INTENTIONS_MARK: char = 'i';
+/// How many choices of one or two parts are left out in turn, before all parts are.
+const OMISSIONS_MAX: usize = 256;
+
+/// Earlier releases have marked no version.
+pub(crate) fn enforces_intentions(name: &str, version: &str) -> bool {
+    version.starts_with(INTENTIONS_MARK) || name.starts_with("public_listener:")
+}
 
 /// A type of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,10 +28,13 @@ pub(crate) enum Kind {
     Endpoints,
     Listener,
     Routes,
+    Secret,
+    Filter,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 4] = [Self::Cluster, Self::Endpoints, Self::Listener, Self::Routes];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Cluster, Self::Endpoints, Self::Listener, Self::Routes, Self::Secret, Self::Filter];
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
@@ -27,6 +42,8 @@ impl Kind {
             Self::Endpoints => ClusterLoadAssignment::NAME,
             Self::Listener => Listener::NAME,
             Self::Routes => RouteConfiguration::NAME,
+            Self::Secret => Secret::NAME,
+            Self::Filter => TypedExtensionConfig::NAME,
         }
     }
 
@@ -39,32 +56,108 @@ impl Kind {
         match self {
             Self::Cluster => Some(Self::Endpoints),
             Self::Listener => Some(Self::Routes),
-            Self::Endpoints | Self::Routes => None,
+            Self::Endpoints | Self::Routes | Self::Secret | Self::Filter => None,
         }
     }
 }
 
-#[derive(Clone)]
+/// A resource. Its variant 0 is the whole message, and each further one is sent if Envoy rejects the one before.
+#[derive(Clone, Default)]
 pub(crate) struct Encoded {
     /// A hash of the message, which is the same after a restart.
     pub(crate) version: String,
     pub(crate) message: Any,
     /// The names of its endpoints or routes.
     pub(crate) children: Vec<String>,
+    /// The config entries to correct if it is rejected.
+    pub(crate) origin: String,
+    /// Whether it is removed once all variants are rejected, as its last version may allow more.
+    pub(crate) restricts: bool,
+    /// Whether the proxy keeps a version from an earlier stream instead, as this one is made without knowing the instances.
+    pub(crate) is_provisional: bool,
+    /// The bytes of each service that the others work without.
+    parts: Vec<(String, Range<usize>)>,
+    /// With their effects.
+    pub(crate) fallbacks: Vec<(&'static str, Any)>,
 }
 
 impl Encoded {
-    pub(crate) fn resource(&self, name: &str) -> Resource {
-        Resource { name: name.to_owned(), version: self.version.clone(), resource: Some(self.message.clone()) }
+    pub(crate) fn new(message: &impl Named) -> Self {
+        Self::with_parts(message, [])
+    }
+
+    /// Each part is a message that adds to the lists of the first: protobuf merges what is concatenated.
+    pub(crate) fn with_parts<'a, M: Named>(common: &M, parts: impl IntoIterator<Item = (&'a str, M)>) -> Self {
+        let mut value = common.encode_to_vec();
+        let append = |(service, part): (&str, M)| {
+            let start = value.len();
+            value.extend(part.encode_to_vec());
+            (service.to_owned(), start..value.len())
+        };
+        let parts = parts.into_iter().map(append).collect();
+        Self { parts, ..Self::raw(M::NAME, value) }
+    }
+
+    /// An encoded message of this type.
+    pub(crate) fn raw(name: &str, value: Vec<u8>) -> Self {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&value);
+        Self {
+            version: format!("{:016x}", hasher.finish()),
+            message: Any { value: value.into(), ..Any::empty(name) },
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn mark_intentions(&mut self) {
+        self.version.insert(0, INTENTIONS_MARK);
+    }
+
+    /// The parts that a variant after the fallbacks leaves out.
+    fn omission(&self, variant: usize) -> Option<Vec<usize>> {
+        let count = self.parts.len();
+        let pairs = (0..count).flat_map(|second| (0..second).map(move |first| vec![first, second]));
+        let few = (0..count).map(|part| vec![part]).chain(pairs).take(OMISSIONS_MAX);
+        few.chain((count > 2).then(|| (0..count).collect())).nth(variant.checked_sub(1 + self.fallbacks.len())?)
+    }
+
+    fn fallback(&self, variant: usize) -> Option<&(&'static str, Any)> {
+        self.fallbacks.get(variant.checked_sub(1)?)
+    }
+
+    pub(crate) fn version_of(&self, variant: usize) -> String {
+        if variant == 0 { self.version.clone() } else { format!("{}-{variant}", self.version) }
+    }
+
+    pub(crate) fn resource(&self, name: &str, variant: usize) -> Option<Resource> {
+        let message = match self.omission(variant) {
+            Some(omitted) => {
+                let mut value = self.message.value.to_vec();
+                omitted.into_iter().rev().for_each(|part| drop(value.drain(self.parts[part].1.clone())));
+                Any { value: value.into(), ..self.message.clone() }
+            }
+            None if variant == 0 => self.message.clone(),
+            None => self.fallback(variant)?.1.clone(),
+        };
+        Some(Resource { name: name.to_owned(), version: self.version_of(variant), resource: Some(message) })
+    }
+
+    pub(crate) fn effect(&self, variant: usize) -> String {
+        let Some(omitted) = self.omission(variant) else {
+            let last = if self.restricts { "it is removed" } else { "keeps its previous version" };
+            return self.fallback(variant).map_or(last, |(effect, _)| effect).to_owned();
+        };
+        let services: Vec<_> = omitted.into_iter().map(|part| &self.parts[part].0).collect();
+        format!("gets it without the services {services:?}")
     }
 }
 
-/// The clusters, endpoints, listeners and routes of one proxy. It has no `Debug`, as it contains private keys.
+/// All resources of one proxy. It has no `Debug`, as it contains private keys.
 #[derive(Clone, Default)]
 pub struct Resources {
-    by_kind: [BTreeMap<String, Encoded>; 4],
-    /// The listeners that accept clients, each with a variant without access logs if it has any.
-    pub(crate) inbound: BTreeMap<String, Option<Encoded>>,
+    by_kind: [BTreeMap<String, Encoded>; Kind::ALL.len()],
+    /// Those of the warnings that deny traffic.
+    pub(crate) denials: BTreeSet<String>,
     pub(crate) warnings: BTreeSet<String>,
 }
 
@@ -74,17 +167,27 @@ impl Resources {
         &self.warnings
     }
 
+    /// The settings that deny traffic because they cannot be applied.
+    pub const fn denials(&self) -> &BTreeSet<String> {
+        &self.denials
+    }
+
     pub(crate) const fn all(&self, kind: Kind) -> &BTreeMap<String, Encoded> {
         &self.by_kind[kind as usize]
     }
 
     /// Of several resources with one name, the first stays.
-    pub(crate) fn add(&mut self, kind: Kind, name: &str, message: &impl Named, children: Vec<String>) {
-        self.by_kind[kind as usize].entry(name.to_owned()).or_insert_with(|| {
-            let message = message.pack();
-            let mut hasher = DefaultHasher::new();
-            hasher.write(&message.value);
-            Encoded { version: format!("{:016x}", hasher.finish()), message, children }
-        });
+    pub(crate) fn add(&mut self, kind: Kind, name: &str, encoded: Encoded) -> &mut Encoded {
+        self.by_kind[kind as usize].entry(name.to_owned()).or_insert(encoded)
+    }
+
+    pub(crate) fn mark_provisional(&mut self, cluster: &str) {
+        for kind in [Kind::Cluster, Kind::Endpoints] {
+            self.get_mut(kind, cluster).into_iter().for_each(|encoded| encoded.is_provisional = true);
+        }
+    }
+
+    pub(crate) fn get_mut(&mut self, kind: Kind, name: &str) -> Option<&mut Encoded> {
+        self.by_kind[kind as usize].get_mut(name)
     }
 }

@@ -2,18 +2,20 @@
 
 use crate::clusters::cluster_name;
 use crate::generator::{Generator, given};
-use crate::proto::core::{Duration, RegexMatcher, StringMatcher};
+use crate::proto::core::{Duration, HeaderValue, RegexMatcher, StringMatcher};
 use crate::proto::route::{
-    ClusterWeight, ConnectionProperties, Cookie, HashPolicy, HashedName, HeaderMatcher, HeaderValue, HeaderValueOption,
+    ClusterWeight, ConnectionProperties, Cookie, HashPolicy, HashedName, HeaderMatcher, HeaderValueOption,
     QueryParameterMatcher, RetryPolicy, Route, RouteAction, RouteConfiguration, RouteMatch, VirtualHost,
     WeightedCluster,
 };
-use crate::resources::Kind;
+use crate::resources::{Encoded, Kind};
 use lictor_catalog::mesh::{
     self, Chain, ChainNode, HeaderMatch, HeaderModifiers, HttpMatch, LoadBalancer, QueryMatch, RouteDestination,
     SignedDuration,
 };
 
+/// Envoy's, for a request.
+const DEFAULT_TIMEOUT_NS: u64 = 15_000_000_000;
 const APPEND: i32 = 0;
 const OVERWRITE: i32 = 2;
 
@@ -29,10 +31,14 @@ macro_rules! modify_headers {
 pub(crate) use modify_headers;
 
 impl Generator<'_> {
-    pub(crate) fn add_routes(&mut self, name: &str, virtual_hosts: Vec<VirtualHost>) {
+    /// Each of the `optional` hosts is left out if Envoy rejects it.
+    pub(crate) fn add_routes(&mut self, name: &str, virtual_hosts: Vec<VirtualHost>, optional: &[VirtualHost]) {
         let validate_clusters = given(self.snapshot.mesh.validate_clusters);
         let routes = RouteConfiguration { name: name.to_owned(), virtual_hosts, validate_clusters };
-        self.resources.add(Kind::Routes, name, &routes, Vec::new());
+        let parts = optional
+            .iter()
+            .map(|host| (&*host.name, RouteConfiguration { virtual_hosts: vec![host.clone()], ..Default::default() }));
+        self.add(Kind::Routes, name, Encoded::with_parts(&routes, parts));
     }
 }
 
@@ -77,9 +83,14 @@ pub(crate) fn chain_routes(chain: &Chain) -> Vec<Route> {
     routes.collect()
 }
 
-/// The cluster of a chain that is used without HTTP, which has only a resolver.
+/// The cluster of a chain that is used without routes: that of its default route, and of its largest split.
 pub(crate) fn only_cluster(chain: &Chain) -> Option<String> {
-    Some(cluster_name(chain, chain.nodes.get(&chain.start_node)?.resolver.as_ref()?))
+    let mut nodes = std::iter::successors(chain.nodes.get(&chain.start_node), |node| {
+        let largest = || node.splits.iter().max_by_key(|split| split.weight.0).map(|split| &split.next_node);
+        chain.nodes.get(node.routes.last().map(|route| &route.next_node).or_else(largest)?)
+    })
+    .take(chain.nodes.len());
+    Some(cluster_name(chain, nodes.find_map(|node| node.resolver.as_ref())?))
 }
 
 /// The action that leads to a splitter or a resolver.
@@ -97,7 +108,12 @@ fn action(chain: &Chain, node: &ChainNode) -> RouteAction {
         Some(cluster)
     });
     let weighted_clusters = Some(WeightedCluster { clusters: clusters.collect() });
-    RouteAction { weighted_clusters, hash_policy, ..RouteAction::default() }
+    // A route has one timeout, so the longest applies. A negative one is none.
+    let resolvers = node.splits.iter().filter_map(|split| chain.nodes.get(&split.next_node)?.resolver.as_ref());
+    let length =
+        |timeout: &SignedDuration<_>| if timeout.0 == 0 { DEFAULT_TIMEOUT_NS } else { timeout.0.cast_unsigned() };
+    let timeout = resolvers.map(|resolver| resolver.request_timeout).max_by_key(length).and_then(timeout);
+    RouteAction { weighted_clusters, timeout, hash_policy, ..RouteAction::default() }
 }
 
 /// Zero leaves Envoy's default, and a negative value turns the timeout off.

@@ -1,8 +1,9 @@
 //! The resources of a `connect-proxy`.
 
 use crate::clusters::{Protection, STATIC, STRICT_DNS, is_ip};
-use crate::generator::{Generator, given, is_http2};
+use crate::generator::{Generator, OWN_SETTINGS, given, is_http2};
 use crate::listeners::{INBOUND, OUTBOUND, upstream_stats};
+use crate::overrides::OverrideError;
 use crate::proto::Named as _;
 use crate::proto::cluster::{
     CircuitBreakers, Cluster, Endpoint, HttpVersions, LbEndpoint, Thresholds, UpstreamHttpOptions,
@@ -12,8 +13,7 @@ use crate::proto::listener::{CidrRange, ConnectionLimit, Filter, FilterChain, Fi
 use crate::proto::route::{Route, RouteAction, RouteMatch, VirtualHost};
 use crate::routes::{chain_routes, only_cluster};
 use lictor_catalog::mesh::{ExposePath, Upstream, UpstreamConfig, is_http, or};
-use lictor_mesh::{ExposedPath, Inbound, Leaf, Network, Outbound, Sidecar};
-use std::sync::Arc;
+use lictor_mesh::{EXT_AUTHZ, ExposedPath, Inbound, Leaf, Network, Outbound, Sidecar};
 use std::time::Duration;
 
 const LOCAL_APP: &str = "local_app";
@@ -21,20 +21,16 @@ const PUBLIC_LISTENER: &str = "public_listener";
 
 impl<'a> Generator<'a> {
     pub(crate) fn sidecar(&mut self, Sidecar { inbound, upstreams, exposed }: &Sidecar) {
-        let settings = self.settings;
-        if settings.envoy_public_listener_json.is_empty() && settings.envoy_local_cluster_json.is_empty() {
-            self.public_listener(inbound);
-        } else {
-            self.warn(
-                "envoy_public_listener_json and envoy_local_cluster_json are not supported and may restrict traffic, \
-                 so all clients are denied; remove them",
-            );
-            self.public_listener(&Inbound { intentions: Arc::default(), ..inbound.clone() });
-        }
-        for (upstream, config, outbound) in upstreams.iter() {
-            self.upstream(upstream, config, outbound, &inbound.leaf);
+        if let Err(error) = self.inbound(inbound) {
+            self.resources.deny(format!("all clients are denied, as envoy_public_listener_json or envoy_local_cluster_json cannot be applied: {error}"));
         }
         exposed.iter().for_each(|path| self.expose(path));
+        for (upstream, config, outbound) in upstreams.iter() {
+            if let Err(error) = self.upstream(upstream, config, outbound, &inbound.leaf) {
+                let name = upstream_name(upstream);
+                self.resources.deny(format!("the upstream {name:?} has no listener, as envoy_listener_json or envoy_cluster_json cannot be applied: {error}"));
+            }
+        }
     }
 
     fn public_host(&self) -> &'a str {
@@ -55,6 +51,31 @@ impl<'a> Generator<'a> {
         cluster
     }
 
+    fn inbound(&mut self, inbound: &Inbound) -> Result<(), OverrideError> {
+        let listener = given(&*self.settings.envoy_public_listener_json);
+        match given(&*self.settings.envoy_local_cluster_json) {
+            Some(text) => self.custom_cluster(text, listener.is_none().then(|| LOCAL_APP.to_owned()), None)?,
+            None => self.local_app(),
+        }
+        match listener {
+            Some(text) => self.custom_listener(text, Some(inbound))?.mark_intentions(),
+            None => self.public_listener(inbound),
+        }
+        Ok(())
+    }
+
+    fn local_app(&mut self) {
+        let mut cluster = self.local_cluster(LOCAL_APP.to_owned(), self.snapshot.registration.proxy.local_service_port);
+        if is_http2(&self.settings.protocol) {
+            let both = HttpVersions { http_protocol_options: Some(()), http2_protocol_options: Some(()) };
+            cluster.set_http(&UpstreamHttpOptions { use_downstream_protocol_config: Some(both), ..Default::default() });
+        }
+        let thresholds = |max| vec![Thresholds { max_connections: Some(max), ..Thresholds::default() }];
+        cluster.circuit_breakers =
+            given(self.settings.max_inbound_connections).map(|max| CircuitBreakers { thresholds: thresholds(max) });
+        self.add_cluster(&cluster);
+    }
+
     fn public_listener(&mut self, inbound: &Inbound) {
         let (settings, own) = (self.settings, &self.snapshot.registration);
         let timeout = |ms: Option<u64>| ms.map(|ms| Duration::from_millis(ms).into());
@@ -64,48 +85,78 @@ impl<'a> Generator<'a> {
             ..RouteAction::to(LOCAL_APP.to_owned())
         };
         let mut chain = self.inbound_chain(PUBLIC_LISTENER, &settings.protocol, inbound, action);
-        let mut cluster = self.local_cluster(LOCAL_APP.to_owned(), own.proxy.local_service_port);
-        if is_http2(&settings.protocol) {
-            let both = HttpVersions { http_protocol_options: Some(()), http2_protocol_options: Some(()) };
-            cluster.set_http(&UpstreamHttpOptions { use_downstream_protocol_config: Some(both), ..Default::default() });
-        }
         if let Some(max) = given(settings.max_inbound_connections) {
             let stat_prefix = "inbound_connection_limit".to_owned();
             let limit = ConnectionLimit { stat_prefix, max_connections: Some(max.into()) };
             chain.filters.insert(0, Filter::new("network.connection_limit", limit.pack()));
-            let thresholds = vec![Thresholds { max_connections: Some(max), ..Thresholds::default() }];
-            cluster.circuit_breakers = Some(CircuitBreakers { thresholds });
         }
         let port = given(settings.bind_port).unwrap_or(own.port);
         let mut listener = self.listener(PUBLIC_LISTENER, self.public_host(), port, INBOUND);
         listener.filter_chains.push(chain);
         listener.balance(&settings.balance_inbound_connections);
-        self.add_cluster(&cluster);
-        self.add_listener(&listener, Vec::new());
+        self.add_listener(&listener, Vec::new()).mark_intentions();
     }
 
-    fn upstream(&mut self, upstream: &Upstream, config: &UpstreamConfig, outbound: &Outbound, leaf: &Leaf) {
+    fn upstream(
+        &mut self,
+        upstream: &Upstream,
+        config: &UpstreamConfig,
+        outbound: &Outbound,
+        leaf: &Leaf,
+    ) -> Result<(), OverrideError> {
         let (name, chain) = (upstream_name(upstream), &outbound.chain);
-        if !config.envoy_listener_json.is_empty() || !config.envoy_cluster_json.is_empty() {
-            return self.warn(format!(
-                "envoy_listener_json and envoy_cluster_json are not supported and may restrict traffic, so the \
-                 upstream {name:?} has no listener; remove them"
-            ));
+        let (listener, mut cluster) = (given(&*config.envoy_listener_json), given(&*config.envoy_cluster_json));
+        if listener.is_some() && chain.nodes.len().max(chain.targets.len()) > 1 {
+            return Err(OverrideError::Chain);
         }
-        if upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() {
-            return self.warn(format!("the upstream {name:?} has no listener: set its LocalBindPort"));
+        if cluster.take_if(|_| listener.is_none() && upstream.is_service() && !chain.default).is_some() {
+            self.warn(format!("envoy_cluster_json of the upstream {name:?} is ignored: {}", OverrideError::Chain));
         }
-        let limits = config.limits.clone().unwrap_or_default();
-        let passive_check = config.passive_health_check.clone().unwrap_or_default();
-        self.chain_clusters(outbound, leaf, &Protection { limits, passive_check });
+        if listener.is_none() && upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() {
+            self.warn(format!("the upstream {name:?} has no listener: set its LocalBindPort"));
+            return Ok(());
+        }
+        if let Some(text) = cluster {
+            self.custom_cluster(text, only_cluster(chain).filter(|_| listener.is_none()), Some((outbound, leaf)))?;
+        } else {
+            let limits = config.limits.clone().unwrap_or_default();
+            let passive_check = config.passive_health_check.clone().unwrap_or_default();
+            let failures =
+                upstream.config.get("passive_health_check").map(|check| self.failure_counts(check)).unwrap_or_default();
+            self.chain_clusters(outbound, leaf, &Protection { limits, passive_check, failures });
+        }
+        if is_http(&chain.protocol) {
+            self.origin = format!("the service-router or service-splitter {:?}", chain.service_name);
+            self.add_routes(&name, vec![VirtualHost::for_any_domain(&name, chain_routes(chain))], &[]);
+        }
+        match listener {
+            Some(text) => _ = self.custom_listener(text, None)?,
+            None => self.upstream_listener(upstream, config, outbound),
+        }
+        Ok(())
+    }
+
+    fn upstream_listener(&mut self, upstream: &Upstream, config: &UpstreamConfig, outbound: &Outbound) {
+        let (name, chain) = (upstream_name(upstream), &outbound.chain);
         let stats = upstream_stats(&upstream.destination_name, &chain.datacenter);
-        let (filter, routes) = if is_http(&chain.protocol) {
-            self.add_routes(&name, vec![VirtualHost::for_any_domain(&name, chain_routes(chain))]);
-            (self.http_filter(&stats, &chain.protocol, &name), vec![name.clone()])
+        let (authorized, filters, routes) = if is_http(&chain.protocol) {
+            let mut manager = self.routed_manager(&stats, &chain.protocol, &name);
+            (
+                self.add_authorization(&mut manager.http_filters, "outbound", true),
+                vec![manager.into_filter()],
+                vec![name.clone()],
+            )
         } else {
             let Some(cluster) = only_cluster(chain) else { return };
-            (self.tcp_proxy(&stats, RouteAction::to(cluster)), Vec::new())
+            let mut filters = vec![self.tcp_proxy(&stats, RouteAction::to(cluster))];
+            (self.add_authorization(&mut filters, "outbound", false), filters, Vec::new())
         };
+        if let Err(error) = authorized {
+            return self
+                .resources
+                .deny(format!("the upstream {name:?} has no listener, as {EXT_AUTHZ} is invalid: {error}"));
+        }
+        OWN_SETTINGS.clone_into(&mut self.origin);
         let host = or(&upstream.local_bind_address, "127.0.0.1");
         let mut listener = self.listener(&name, host, upstream.local_bind_port, OUTBOUND);
         if upstream.local_bind_port == 0 {
@@ -116,7 +167,7 @@ impl<'a> Generator<'a> {
             };
             (listener.name, listener.address) = (format!("{name}:{path}"), Some(Address::pipe(path, mode)));
         }
-        listener.filter_chains.push(FilterChain::of(filter));
+        listener.filter_chains.push(FilterChain { filters, ..FilterChain::default() });
         listener.balance(&config.balance_outbound_connections);
         self.add_listener(&listener, routes);
     }

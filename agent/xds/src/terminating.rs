@@ -6,6 +6,7 @@ use crate::listeners::{INBOUND, upstream_stats};
 use crate::proto::cluster::Cluster;
 use crate::proto::listener::{FilterChain, FilterChainMatch};
 use crate::proto::route::RouteAction;
+use crate::resources::Kind;
 use crate::routes::{hash_policies, timeout};
 use crate::tls;
 use lictor_mesh::{Instance, Linked};
@@ -14,8 +15,10 @@ use std::collections::BTreeSet;
 impl Generator<'_> {
     pub(crate) fn terminating(&mut self, services: &[Linked]) {
         let (mut chains, mut names) = (Vec::new(), BTreeSet::new());
+        let entry = format!("the terminating-gateway {:?}", self.snapshot.registration.service);
         for service in services {
             let (name, datacenter) = (&service.link.service.name, service.inbound.leaf.datacenter());
+            self.origin = format!("{entry}, or the entries of {name:?}");
             for (subset, instances) in &service.instances {
                 let dot = if subset.is_empty() { "" } else { "." };
                 let sni =
@@ -34,28 +37,35 @@ impl Generator<'_> {
                 };
                 let chain =
                     self.inbound_chain(&upstream_stats(name, datacenter), &service.protocol, &service.inbound, action);
-                chains.push(FilterChain {
-                    filter_chain_match: Some(FilterChainMatch { server_names: vec![sni], ..Default::default() }),
-                    ..chain
-                });
+                chains.push((
+                    &**name,
+                    FilterChain {
+                        filter_chain_match: Some(FilterChainMatch { server_names: vec![sni], ..Default::default() }),
+                        ..chain
+                    },
+                ));
             }
         }
-        // It closes all other connections, and keeps the listener valid while there is no service.
-        chains.push(FilterChain::default());
+        self.origin = entry;
         for (name, host, port) in self.gateway_addresses() {
             let mut listener = self.listener(name, host, port, INBOUND);
             listener.inspect_tls();
-            listener.filter_chains.clone_from(&chains);
-            self.add_listener(&listener, Vec::new());
+            // It closes all other connections, and keeps the listener valid while there is no service.
+            listener.filter_chains.push(FilterChain::default());
+            self.add_shared_listener(&listener, &chains, Vec::new()).mark_intentions();
         }
     }
 
     fn linked_cluster(&mut self, name: String, service: &Linked, instances: &[Instance], only_passing: bool) {
-        let mut cluster = Cluster::new(name, service.resolver.connect_timeout.get().or_else(|| self.connect_timeout()));
+        let mut cluster =
+            Cluster::new(name.clone(), service.resolver.connect_timeout.get().or_else(|| self.connect_timeout()));
         cluster.transport_socket = tls::external(&service.link);
         cluster.balance(service.resolver.load_balancer.as_ref());
         cluster.protect(&Protection::default());
         cluster.speak(&service.protocol);
         self.add_gateway_cluster(cluster, instances, only_passing);
+        if let Some(encoded) = self.resources.get_mut(Kind::Cluster, &name) {
+            encoded.restricts = !service.link.ca_file.is_empty();
+        }
     }
 }

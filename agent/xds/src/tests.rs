@@ -1,4 +1,4 @@
-//! What resources mean, as Envoy would evaluate them. Real Envoys run in `agent/tests/whole/envoy.rs`.
+//! What resources mean, as Envoy would evaluate them. Real Envoys run in `agent/tests/whole/envoy/`.
 
 use crate::proto::cluster::{Cluster, ClusterLoadAssignment};
 use crate::proto::core::StringMatcher;
@@ -130,7 +130,11 @@ fn snapshot_failing_over_to(datacenter: &str, config: &Value, upstream: Value, i
     });
     let instances = ["v1", "v2"].map(|id| (id.to_owned(), instances.into())).into();
     let definition = Upstream { destination_name: "api".to_owned(), local_bind_port: 5000, ..Upstream::default() };
-    let upstream = (definition, parse::<UpstreamConfig>(upstream), Outbound { chain: parse(chain), instances });
+    let upstream = (
+        definition,
+        parse::<UpstreamConfig>(upstream),
+        Outbound { chain: parse(chain), instances, unknown: [].into() },
+    );
     let leaf = parse(json!({"CertPEM": "c", "PrivateKeyPEM": "k", "ServiceURI": ""}));
     let inbound = Inbound { leaf, intentions: Arc::new(Intentions::new(Vec::new(), true)) };
     Snapshot {
@@ -172,7 +176,15 @@ fn a_chain_becomes_routes_to_its_clusters() {
 }
 
 fn instance(host: &str, health: Health, weight: u16) -> Instance {
-    Instance { host: host.to_owned(), port: 1, health, weight, zone: String::new(), meta: [].into() }
+    Instance {
+        host: host.to_owned(),
+        port: 1,
+        health,
+        is_retained: false,
+        weight,
+        zone: String::new(),
+        meta: [].into(),
+    }
 }
 
 #[test]
@@ -197,6 +209,7 @@ fn drained_instances_stay_listed_and_host_names_are_left_out() {
         instance("10.0.0.2", Health::Warning, 2),
         instance("10.0.0.3", Health::Warning, 0),
         instance("10.0.0.4", Health::Maintenance, 1),
+        Instance { is_retained: true, ..instance("10.0.0.5", Health::Critical, 5) },
         instance("api.example", Health::Passing, 1),
     ];
     let resources = Resources::of(&snapshot(&json!({}), json!({}), &instances));
@@ -204,8 +217,8 @@ fn drained_instances_stay_listed_and_host_names_are_left_out() {
         let list = resources.decode::<ClusterLoadAssignment>(Kind::Endpoints, name).endpoints.remove(0).lb_endpoints;
         list.iter().map(|one| (one.health_status == 1, one.load_balancing_weight.unwrap())).collect::<Vec<_>>()
     };
-    assert_eq!(states("failover-target~0~h~v1"), [(true, 300), (true, 2), (false, 1), (false, 1)]);
-    assert_eq!(states("h~v2"), [(true, 300), (false, 2), (false, 1), (false, 1)]);
+    assert_eq!(states("failover-target~0~h~v1"), [(true, 300), (true, 2), (false, 1), (false, 1), (true, 5)]);
+    assert_eq!(states("h~v2"), [(true, 300), (false, 2), (false, 1), (false, 1), (true, 5)]);
     assert!(resources.warnings().iter().any(|warning| warning.contains("api.example")));
 }
 
@@ -218,9 +231,12 @@ fn settings_that_are_not_applied_deny() {
     };
     assert!(is_open(&Resources::of(&snapshot(&json!({}), json!({}), &[]))));
     let custom =
-        Resources::of(&snapshot(&json!({"envoy_public_listener_json": "{}"}), json!({"EnvoyClusterJSON": "{}"}), &[]));
-    assert!(!is_open(&custom));
-    assert_eq!((custom.names(Kind::Listener).len(), custom.warnings().len()), (1, 2));
+        Resources::of(&snapshot(&json!({"envoy_public_listener_json": "{}"}), json!({"EnvoyListenerJSON": "{}"}), &[]));
+    assert_eq!((custom.names(Kind::Listener).len(), custom.denials().len()), (0, 2));
+    // As in Consul, a chain replaces a custom cluster.
+    let routed = Resources::of(&snapshot(&json!({}), json!({"EnvoyClusterJSON": "{}"}), &[]));
+    assert_eq!((routed.names(Kind::Listener).len(), routed.denials().len()), (2, 0));
+    assert!(routed.warnings().iter().any(|warning| warning.contains("envoy_cluster_json")));
     let invalid = Resources::of(&snapshot(&json!({"max_inbound_connections": "few"}), json!({}), &[]));
     assert!(invalid.names(Kind::Listener).is_empty());
     assert!(invalid.warnings().first().unwrap().contains("max_inbound_connections"));

@@ -3,10 +3,11 @@
 use crate::generator::Generator;
 use crate::proto::core::{ApiConfigSource, ConfigSource, DataSource, EnvoyGrpc, GrpcService, StringMatcher};
 use crate::proto::tls::{
-    CertificateValidationContext, CommonTlsContext, DownstreamTlsContext, SdsSecretConfig, SubjectAltNameMatcher,
-    TlsCertificate, TlsParameters, TransportSocket, UpstreamTlsContext,
+    CertificateValidationContext, CombinedValidationContext, CommonTlsContext, DownstreamTlsContext, SdsSecretConfig,
+    Secret, SubjectAltNameMatcher, TlsCertificate, TlsParameters, TransportSocket, UpstreamTlsContext,
 };
 use crate::proto::{API_V3, Named};
+use crate::resources::{Encoded, Kind};
 use lictor_catalog::mesh::{self, ChainTarget, GatewayService, SdsSource};
 use lictor_mesh::Leaf;
 use std::net::IpAddr;
@@ -21,49 +22,73 @@ const SDS_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Generator<'_> {
     /// For a listener that accepts the services of the mesh.
-    pub(crate) fn inbound_tls(&self, leaf: &Leaf, protocol: &str) -> TransportSocket {
+    pub(crate) fn inbound_tls(&mut self, leaf: &Leaf, protocol: &str) -> TransportSocket {
         // The CA also signs for agents, with DNS names of their choice, which RBAC would take for a principal.
         let prefix = format!("spiffe://{}/ns/", self.snapshot.roots.trust_domain);
         let services = StringMatcher { prefix: Some(prefix), ..StringMatcher::default() };
         let limits = self.snapshot.mesh.tls.as_ref().and_then(|tls| tls.incoming.as_ref());
-        let context = CommonTlsContext { alpn_protocols: alpn(protocol), ..self.mutual(leaf, services, limits) };
+        let roots =
+            CertificateValidationContext { trusted_ca: inline(&self.snapshot.roots.pem()), ..Default::default() };
+        let roots =
+            self.add_secret("roots".to_owned(), || Secret { validation_context: Some(roots), ..Secret::default() });
+        let combined_validation_context = Some(CombinedValidationContext {
+            default_validation_context: Some(validation(None, services)),
+            validation_context_sds_secret_config: Some(roots),
+        });
+        let context = CommonTlsContext {
+            alpn_protocols: alpn(protocol),
+            combined_validation_context,
+            ..self.mutual(leaf, limits)
+        };
         socket(&DownstreamTlsContext { common_tls_context: Some(context), require_client_certificate: Some(true) })
     }
 
     /// For the cluster of a target.
-    pub(crate) fn outbound_tls(&self, leaf: &Leaf, target: &ChainTarget) -> TransportSocket {
+    pub(crate) fn outbound_tls(&mut self, leaf: &Leaf, target: &ChainTarget) -> TransportSocket {
         let identity = StringMatcher::equal_to(self.snapshot.roots.spiffe_id(&target.datacenter, &target.service));
         let limits = self.snapshot.mesh.tls.as_ref().and_then(|tls| tls.outgoing.as_ref());
-        let context = self.mutual(leaf, identity, limits);
+        // The roots are inline, as in Consul: the change of a cluster ends no connection.
+        let validation_context = Some(validation(inline(&self.snapshot.roots.pem()), identity));
+        let context = CommonTlsContext { validation_context, ..self.mutual(leaf, limits) };
         socket(&UpstreamTlsContext { common_tls_context: Some(context), sni: target.sni.clone() })
     }
 
-    fn mutual(&self, leaf: &Leaf, peer: StringMatcher, limits: Option<&mesh::TlsParameters>) -> CommonTlsContext {
+    fn mutual(&mut self, leaf: &Leaf, limits: Option<&mesh::TlsParameters>) -> CommonTlsContext {
         CommonTlsContext {
             tls_params: Some(parameters(&limits.cloned().unwrap_or_default())),
-            tls_certificates: vec![certificate(leaf)],
-            validation_context: Some(CertificateValidationContext {
-                trusted_ca: inline(&self.roots_pem),
-                match_typed_subject_alt_names: vec![SubjectAltNameMatcher { san_type: SAN_URI, matcher: Some(peer) }],
-            }),
+            tls_certificate_sds_secret_configs: vec![self.add_leaf(leaf)],
             ..CommonTlsContext::default()
         }
+    }
+
+    pub(crate) fn add_leaf(&mut self, leaf: &Leaf) -> SdsSecretConfig {
+        let name = format!("leaf.{}", leaf.uri.rsplit('/').next().unwrap_or_default());
+        self.add_secret(name, || Secret { tls_certificate: Some(certificate(leaf)), ..Secret::default() })
+    }
+
+    /// Unlike a change of a listener, that of a secret ends no connection.
+    fn add_secret(&mut self, name: String, secret: impl FnOnce() -> Secret) -> SdsSecretConfig {
+        if !self.resources.all(Kind::Secret).contains_key(&name) {
+            let encoded = Encoded::new(&Secret { name: name.clone(), ..secret() });
+            "the CA's configuration".clone_into(&mut self.add(Kind::Secret, &name, encoded).origin);
+        }
+        // With another source, Envoy would forget the secret without requesting it again.
+        SdsSecretConfig { name, sds_config: Some(ConfigSource::ads(None)) }
     }
 }
 
 /// For a listener of an ingress gateway: with a certificate from an SDS server, or else with the gateway's own.
 pub(crate) fn ingress(
-    leaf: &Leaf,
+    leaf: SdsSecretConfig,
     sds: Option<&SdsSource>,
     limits: &mesh::TlsParameters,
     protocol: &str,
 ) -> TransportSocket {
     let context = CommonTlsContext {
         tls_params: Some(parameters(limits)),
-        tls_certificates: sds.is_none().then(|| certificate(leaf)).into_iter().collect(),
-        tls_certificate_sds_secret_configs: sds.map(secret).into_iter().collect(),
+        tls_certificate_sds_secret_configs: vec![sds.map_or(leaf, secret)],
         alpn_protocols: alpn(protocol),
-        validation_context: None,
+        ..CommonTlsContext::default()
     };
     socket(&DownstreamTlsContext { common_tls_context: Some(context), require_client_certificate: None })
 }
@@ -88,6 +113,11 @@ pub(crate) fn external(link: &GatewayService) -> Option<TransportSocket> {
     Some(socket(&UpstreamTlsContext { common_tls_context: Some(context), sni: link.sni.clone() }))
 }
 
+fn validation(trusted_ca: Option<DataSource>, peer: StringMatcher) -> CertificateValidationContext {
+    let match_typed_subject_alt_names = vec![SubjectAltNameMatcher { san_type: SAN_URI, matcher: Some(peer) }];
+    CertificateValidationContext { trusted_ca, match_typed_subject_alt_names }
+}
+
 fn socket(context: &impl Named) -> TransportSocket {
     TransportSocket { name: "tls".to_owned(), typed_config: Some(context.pack()) }
 }
@@ -104,8 +134,8 @@ fn certificate(leaf: &Leaf) -> TlsCertificate {
 }
 
 fn secret(sds: &SdsSource) -> SdsSecretConfig {
-    let envoy_grpc = Some(EnvoyGrpc { cluster_name: sds.cluster_name.clone() });
-    let grpc_services = vec![GrpcService { envoy_grpc, timeout: Some(SDS_TIMEOUT.into()) }];
+    let envoy_grpc = Some(EnvoyGrpc { cluster_name: sds.cluster_name.clone(), ..EnvoyGrpc::default() });
+    let grpc_services = vec![GrpcService { envoy_grpc, timeout: Some(SDS_TIMEOUT.into()), ..GrpcService::default() }];
     let api_config_source = Some(ApiConfigSource { api_type: API_GRPC, grpc_services, transport_api_version: API_V3 });
     let source = ConfigSource { api_config_source, resource_api_version: API_V3, ..ConfigSource::default() };
     SdsSecretConfig { name: sds.cert_resource.clone(), sds_config: Some(source) }

@@ -32,8 +32,10 @@ impl Assembly<'_> {
 
     pub(super) fn mesh_gateway(&mut self, own: &str, previous: Option<&Role>) -> Result<MeshGateway, Failure> {
         let previous = if let Some(Role::MeshGateway(previous)) = previous { Some(previous) } else { None };
-        let (services, datacenters) = (self.local_targets(previous), self.other_datacenters(own, previous));
-        Ok(MeshGateway { services: Arc::new(services?), datacenters: Arc::new(datacenters?) })
+        let mut unknown = BTreeSet::new();
+        let (services, datacenters) =
+            (self.local_targets(previous), self.other_datacenters(own, previous, &mut unknown));
+        Ok(MeshGateway { services: Arc::new(services?), datacenters: Arc::new(datacenters?), unknown })
     }
 
     fn local_targets(
@@ -67,26 +69,41 @@ impl Assembly<'_> {
         &mut self,
         own: &str,
         previous: Option<&MeshGateway>,
+        unknown: &mut BTreeSet<String>,
     ) -> Result<BTreeMap<String, Instances>, Failure> {
         let listed = self.names(Resource::Datacenters)?;
         // A server that has just started lists no other datacenter until it has joined the WAN again.
         let known = previous.iter().flat_map(|previous| &*previous.datacenters);
         let known = known.filter(|(_, gateways)| !gateways.is_empty()).map(|(name, _)| name);
         let names: BTreeSet<_> = listed.iter().chain(known).filter(|name| *name != own).collect();
-        all(names.into_iter().map(|name| match (self.gateways(Some(name)), previous) {
-            (Err(_), Some(previous)) => Ok((name.clone(), previous.datacenters.get(name).cloned().unwrap_or_default())),
-            (gateways, _) => Ok((name.clone(), gateways?)),
+        all(names.into_iter().map(|name| {
+            match (self.noting(name, unknown, |this| this.gateways(Some(name))), previous) {
+                (Err(_), Some(previous)) => {
+                    unknown.extend(previous.unknown.get(name).cloned());
+                    Ok((name.clone(), previous.datacenters.get(name).cloned().unwrap_or_default()))
+                }
+                (gateways, _) => Ok((name.clone(), gateways?)),
+            }
         }))
     }
 }
 
 /// Gateways count as critical while the target behind them is not served, so that the proxy fails over.
-pub(super) fn in_place_of_target(gateways: &[Instance], is_served: bool) -> Instances {
+pub(super) fn in_place_of_target(gateways: &[Instance], target: &[Instance], only_passing: bool) -> Instances {
+    let is_served = target.iter().any(|instance| instance.is_healthy(only_passing));
+    let is_usable = target.iter().any(|instance| instance.is_usable(only_passing));
     let health = |gateway: &Instance| match gateway.health {
         _ if !is_served => Health::Critical,
         // A subset's `OnlyPassing` is about its own instances.
         Health::Warning => Health::Passing,
         health => health,
     };
-    gateways.iter().map(|gateway| Instance { health: health(gateway), ..gateway.clone() }).collect()
+    gateways
+        .iter()
+        .map(|gateway| Instance {
+            health: health(gateway),
+            is_retained: is_usable && gateway.is_usable(false) && health(gateway) != Health::Passing,
+            ..gateway.clone()
+        })
+        .collect()
 }

@@ -8,9 +8,12 @@ use lictor_catalog::mesh::{
     GatewayService, Proxy, SignedDuration, Upstream, UpstreamConfig, or,
 };
 use lictor_catalog::model::ServiceKind;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
+
+/// The only extension that is implemented, and only for Envoy as a sidecar.
+pub const EXT_AUTHZ: &str = "builtin/ext-authz";
 
 /// Where a proxy's registration comes from.
 #[derive(Clone, Debug)]
@@ -54,6 +57,8 @@ pub(crate) struct Assembly<'a> {
     /// Whether something that it has read has not arrived yet.
     pub(crate) is_waiting: bool,
     warnings: Vec<String>,
+    /// How often it has read [`Data::Unknown`].
+    unknown_reads: usize,
 }
 
 /// What all upstreams of a proxy depend on.
@@ -71,13 +76,14 @@ impl Origin<'_> {
 
 impl<'a> Assembly<'a> {
     pub(crate) fn new(data: &'a HashMap<Resource, Data>) -> Self {
-        Self { data, needs: HashSet::new(), is_waiting: false, warnings: Vec::new() }
+        Self { data, needs: HashSet::new(), is_waiting: false, warnings: Vec::new(), unknown_reads: 0 }
     }
 
     fn read<T>(&mut self, resource: Resource, value: impl FnOnce(&Data) -> Option<T>) -> Result<T, Failure> {
         let result = match self.data.get(&resource) {
             None => Err(None),
-            Some(Data::Refused(reason)) => {
+            Some(data @ (Data::Refused(reason) | Data::Unknown(reason))) => {
+                self.unknown_reads += usize::from(matches!(data, Data::Unknown(_)));
                 Err(Some(Incomplete::Refused { resource: resource.clone(), reason: Arc::clone(reason) }))
             }
             Some(data) => value(data).ok_or_else(|| Some(Incomplete::Missing(resource.clone()))),
@@ -85,6 +91,14 @@ impl<'a> Assembly<'a> {
         self.is_waiting |= matches!(result, Err(None));
         self.needs.insert(resource);
         result
+    }
+
+    /// Adds `name` to `unknown` if `read` depends on a datacenter that has not responded.
+    fn noting<T>(&mut self, name: &str, unknown: &mut BTreeSet<String>, read: impl FnOnce(&mut Self) -> T) -> T {
+        let before = self.unknown_reads;
+        let value = read(self);
+        unknown.extend((self.unknown_reads > before).then(|| name.to_owned()));
+        value
     }
 
     /// Turns a refusal into a warning, for what the rest of the proxy works without.
@@ -98,20 +112,30 @@ impl<'a> Assembly<'a> {
         }
     }
 
-    pub(crate) fn snapshot(&mut self, source: &Source, previous: Option<&Snapshot>) -> Result<Snapshot, Failure> {
+    pub(crate) fn snapshot(
+        &mut self,
+        source: &Source,
+        is_envoy: bool,
+        previous: Option<&Snapshot>,
+    ) -> Result<Snapshot, Failure> {
         let registration = match source {
             Source::Id(id) => read!(self, Resource::Registration(id.clone()), Registration)?,
             Source::Value(registration) => Arc::clone(registration),
         };
         let roots = read!(self, Resource::Roots, Roots);
         let mesh = or_default(read!(self, Resource::MeshEntry, MeshEntry));
-        let is_denied = self.is_denied_by(&registration.proxy.envoy_extensions);
+        let is_sidecar = registration.kind == ServiceKind::ConnectProxy.as_str();
+        // Gateways inherit those of `proxy-defaults`, which are meant for sidecars.
+        let is_missing = |one: &&EnvoyExtension| {
+            if is_sidecar { !is_envoy || one.name != EXT_AUTHZ } else { !one.is_for_sidecars() }
+        };
+        let is_denied = self.is_denied_by(registration.proxy.envoy_extensions.iter().filter(is_missing));
         let previous = previous.map(|snapshot| &snapshot.role);
         let role = match ServiceKind::parse(&registration.kind) {
             Some(ServiceKind::ConnectProxy) => Role::Sidecar(self.sidecar(&registration, is_denied, previous)?),
             Some(ServiceKind::IngressGateway) => Role::Ingress(self.ingress(&registration.service, is_denied)?),
             Some(ServiceKind::TerminatingGateway) => {
-                Role::Terminating(self.terminating(&registration.service, is_denied, previous)?)
+                Role::Terminating(self.terminating(&registration, is_denied, previous)?)
             }
             Some(ServiceKind::MeshGateway) if is_denied => Role::MeshGateway(MeshGateway::default()),
             Some(ServiceKind::MeshGateway) => Role::MeshGateway(self.mesh_gateway(&registration.datacenter, previous)?),
@@ -121,18 +145,22 @@ impl<'a> Assembly<'a> {
         Ok(Snapshot { registration, roots: roots?, mesh: mesh?, role, warnings })
     }
 
-    fn is_denied_by(&mut self, extensions: &[EnvoyExtension]) -> bool {
-        for EnvoyExtension { name, required, .. } in extensions {
-            let effect = if *required { "is required, so all traffic is denied; remove it" } else { "is ignored" };
-            self.warnings.push(format!("Envoy extensions are not supported, and {name:?} {effect}"));
+    fn is_denied_by<'e>(&mut self, extensions: impl IntoIterator<Item = &'e EnvoyExtension>) -> bool {
+        let mut is_denied = false;
+        for extension in extensions {
+            let effect = if extension.may_restrict() { "all traffic is denied; remove it" } else { "it is ignored" };
+            self.warnings.push(format!("this proxy cannot apply the extension {:?}, so {effect}", extension.name));
+            is_denied |= extension.may_restrict();
         }
-        extensions.iter().any(|extension| extension.required)
+        is_denied
     }
 
-    fn inbound(&mut self, service: &str, is_denied: bool) -> Result<Inbound, Failure> {
+    fn inbound(&mut self, service: &str, is_denied: bool, is_running: bool) -> Result<Inbound, Failure> {
         let leaf = read!(self, Resource::Leaf(service.to_owned()), Leaf);
         let intentions = read!(self, Resource::Intentions(service.to_owned()), Intentions);
-        let (leaf, intentions) = (leaf?, intentions?);
+        // A running proxy would go on with its last intentions.
+        let (leaf, intentions) =
+            (leaf?, if is_running { self.tolerate(intentions)?.unwrap_or_default() } else { intentions? });
         if intentions.requires_jwt {
             self.warnings.push(format!("JWTs are not verified, so the intentions of {service:?} that need one deny"));
         }
@@ -140,7 +168,7 @@ impl<'a> Assembly<'a> {
     }
 
     fn sidecar(&mut self, own: &Registration, is_denied: bool, previous: Option<&Role>) -> Result<Sidecar, Failure> {
-        let inbound = self.inbound(own.identity(), is_denied)?;
+        let inbound = self.inbound(own.identity(), is_denied, previous.is_some())?;
         let roots = read!(self, Resource::Roots, Roots)?;
         if own.proxy.mode == "transparent" {
             self.warnings.push("transparent proxying is not supported; list the upstreams of the proxy".to_owned());
@@ -179,16 +207,22 @@ impl<'a> Assembly<'a> {
             let overrides = ChainOverrides { mesh_gateway: upstream.mesh_gateway.clone(), protocol, connect_timeout };
             self.outbound(name, overrides, remote, origin)?
         } else {
-            let result = self.read(Resource::Query(name.clone(), remote), |data| match data {
-                Data::Query { service, datacenter, instances } => {
-                    Some((service.clone(), datacenter.clone(), Arc::clone(instances)))
-                }
-                _ => None,
+            let (cluster, mut unknown) = (format!("{name}.{DEFAULT}.{datacenter}.query.{domain}"), BTreeSet::new());
+            let result = self.noting(&cluster, &mut unknown, |this| {
+                this.read(Resource::Query(name.clone(), remote), |data| match data {
+                    Data::Query { service, datacenter: found_in, instances } => Some(direct(
+                        service,
+                        cluster.clone(),
+                        &settings,
+                        Arc::clone(instances),
+                        or(found_in, datacenter),
+                    )),
+                    _ => None,
+                })
             });
-            self.tolerate(result)?.filter(|_| !origin.is_denied).map(|(service, found_in, instances)| {
-                let cluster = format!("{name}.{DEFAULT}.{datacenter}.query.{domain}");
-                direct(&service, cluster, &settings, instances, or(&found_in, datacenter))
-            })
+            let empty = direct(name, cluster, &settings, Instances::default(), datacenter);
+            let provisional = (!unknown.is_empty()).then_some(Outbound { unknown, ..empty });
+            self.tolerate(result)?.or(provisional).filter(|_| !origin.is_denied)
         };
         let outbound = found.unwrap_or_else(|| {
             let cluster = format!("{name}.{DEFAULT}.{datacenter}.unreachable.{domain}");
@@ -207,8 +241,12 @@ impl<'a> Assembly<'a> {
     ) -> Result<Option<Outbound>, Failure> {
         let chain = read!(self, Resource::Chain { service: service.to_owned(), overrides, datacenter }, Chain);
         let Some(chain) = self.tolerate(chain)? else { return Ok(None) };
-        let instances = all(chain.targets.iter().map(|(id, target)| Ok((id.clone(), self.target(target, origin)?))))?;
-        Ok(Some(Outbound { chain, instances }))
+        let mut unknown = BTreeSet::new();
+        let instances = all(chain
+            .targets
+            .iter()
+            .map(|(id, target)| Ok((id.clone(), self.noting(id, &mut unknown, |this| this.target(target, origin))?))))?;
+        Ok(Some(Outbound { chain, instances, unknown }))
     }
 
     /// What a proxy connects to for this target.
@@ -231,8 +269,7 @@ impl<'a> Assembly<'a> {
                 self.refuse(target, &format!("no {mode} mesh gateway is registered, or the token may not read it"))
             );
         }
-        let is_served = instances.iter().any(|instance| instance.is_usable(target.subset.only_passing));
-        Ok(gateways::in_place_of_target(&gateways, is_served))
+        Ok(gateways::in_place_of_target(&gateways, &instances, target.subset.only_passing))
     }
 
     fn refuse(&mut self, target: &ChainTarget, reason: &str) -> Instances {
@@ -247,8 +284,13 @@ impl<'a> Assembly<'a> {
         connect: bool,
         datacenter: Remote,
     ) -> Result<Instances, Failure> {
-        let resource =
-            Resource::Instances { service: service.to_owned(), filter: filter.to_owned(), connect, datacenter };
+        // A terminating gateway applies the filter itself, to the instances behind it.
+        let filter = if connect && !filter.is_empty() {
+            format!(r#"Service.Kind == "terminating-gateway" or ({filter})"#)
+        } else {
+            filter.to_owned()
+        };
+        let resource = Resource::Instances { service: service.to_owned(), filter, connect, datacenter };
         let instances = read!(self, resource, Instances);
         Ok(self.tolerate(instances)?.unwrap_or_default())
     }
@@ -270,13 +312,13 @@ impl<'a> Assembly<'a> {
 
     fn terminating(
         &mut self,
-        gateway: &str,
+        gateway: &Registration,
         is_denied: bool,
         previous: Option<&Role>,
     ) -> Result<Arc<[Linked]>, Failure> {
-        let links = read!(self, Resource::GatewayServices(gateway.to_owned()), GatewayServices)?;
+        let links = read!(self, Resource::GatewayServices(gateway.service.clone()), GatewayServices)?;
         let links = links.iter().filter(|link| link.gateway_kind == ServiceKind::TerminatingGateway.as_str());
-        let services = links.map(|link| match (self.linked(link, is_denied), previous) {
+        let services = links.map(|link| match (self.linked(link, &gateway.proxy, is_denied), previous) {
             // The other services must not wait for this one.
             (Err(None), Some(Role::Terminating(previous))) => {
                 Ok(previous.iter().find(|known| known.link.service == link.service).cloned())
@@ -286,13 +328,17 @@ impl<'a> Assembly<'a> {
         Ok(all::<_, Vec<_>>(services)?.into_iter().flatten().collect())
     }
 
-    fn linked(&mut self, link: &GatewayService, is_denied: bool) -> Result<Linked, Failure> {
+    fn linked(&mut self, link: &GatewayService, gateway: &Proxy, is_denied: bool) -> Result<Linked, Failure> {
         let service = &link.service.name;
         let overrides = ChainOverrides::default();
         let chain = read!(self, Resource::Chain { service: service.clone(), overrides, datacenter: None }, Chain);
         let resolver = or_default(read!(self, Resource::ResolverEntry(service.clone()), ResolverEntry));
-        let is_denied = chain.as_ref().is_ok_and(|chain| self.is_denied_by(&chain.envoy_extensions)) || is_denied;
-        let inbound = self.inbound(service, is_denied);
+        // A chain also has those of `proxy-defaults`, which were judged with the gateway's.
+        let is_own = |extension: &&EnvoyExtension| !gateway.envoy_extensions.contains(extension);
+        let is_denied =
+            chain.as_ref().is_ok_and(|chain| self.is_denied_by(chain.envoy_extensions.iter().filter(is_own)))
+                || is_denied;
+        let inbound = self.inbound(service, is_denied, false);
         let resolver = resolver?;
         let subsets = resolver.subsets.iter().map(|(name, subset)| (name.as_str(), subset.filter.as_str()));
         let instances = subsets.chain([("", "")]).map(|(name, filter)| {
@@ -352,5 +398,5 @@ fn direct(service: &str, name: String, settings: &UpstreamConfig, instances: Ins
         targets: BTreeMap::from([(name.clone(), target)]),
         ..Chain::default()
     };
-    Outbound { chain: Arc::new(chain), instances: BTreeMap::from([(name, instances)]) }
+    Outbound { chain: Arc::new(chain), instances: BTreeMap::from([(name, instances)]), unknown: BTreeSet::new() }
 }

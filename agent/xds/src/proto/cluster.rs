@@ -117,8 +117,18 @@ pub(crate) struct OutlierDetection {
     pub(crate) max_ejection_percent: Option<u32>,
     #[prost(message, optional, tag = "5")]
     pub(crate) enforcing_consecutive_5xx: Option<u32>,
+    #[prost(message, optional, tag = "6")]
+    pub(crate) enforcing_success_rate: Option<u32>,
+    #[prost(message, optional, tag = "10")]
+    pub(crate) consecutive_gateway_failure: Option<u32>,
     #[prost(message, optional, tag = "11")]
     pub(crate) enforcing_consecutive_gateway_failure: Option<u32>,
+    #[prost(message, optional, tag = "17")]
+    pub(crate) enforcing_failure_percentage: Option<u32>,
+    #[prost(message, optional, tag = "19")]
+    pub(crate) failure_percentage_minimum_hosts: Option<u32>,
+    #[prost(message, optional, tag = "20")]
+    pub(crate) failure_percentage_request_volume: Option<u32>,
 }
 
 /// `envoy.extensions.clusters.aggregate.v3.ClusterConfig`
@@ -170,8 +180,14 @@ impl Named for ClusterLoadAssignment {
 /// `envoy.config.endpoint.v3.LocalityLbEndpoints`
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct LocalityLbEndpoints {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) locality: Option<Locality>,
     #[prost(message, repeated, tag = "2")]
     pub(crate) lb_endpoints: Vec<LbEndpoint>,
+    #[prost(message, optional, tag = "3")]
+    pub(crate) load_balancing_weight: Option<u32>,
+    #[prost(uint32, tag = "5")]
+    pub(crate) priority: u32,
 }
 
 /// `envoy.config.endpoint.v3.LbEndpoint`
@@ -190,4 +206,15 @@ pub(crate) struct LbEndpoint {
 pub(crate) struct Endpoint {
     #[prost(message, optional, tag = "1")]
     pub(crate) address: Option<Address>,
+}
+
+/// `envoy.config.core.v3.Locality`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Locality {
+    #[prost(string, tag = "1")]
+    pub(crate) region: String,
+    #[prost(string, tag = "2")]
+    pub(crate) zone: String,
+    #[prost(string, tag = "3")]
+    pub(crate) sub_zone: String,
 }

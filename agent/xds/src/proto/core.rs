@@ -98,6 +98,8 @@ pub(crate) struct GrpcService {
     pub(crate) envoy_grpc: Option<EnvoyGrpc>,
     #[prost(message, optional, tag = "3")]
     pub(crate) timeout: Option<Duration>,
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) initial_metadata: Vec<HeaderValue>,
 }
 
 /// `envoy.config.core.v3.GrpcService.EnvoyGrpc`
@@ -105,6 +107,8 @@ pub(crate) struct GrpcService {
 pub(crate) struct EnvoyGrpc {
     #[prost(string, tag = "1")]
     pub(crate) cluster_name: String,
+    #[prost(string, tag = "2")]
+    pub(crate) authority: String,
 }
 
 /// `envoy.config.core.v3.DataSource`
@@ -145,4 +149,14 @@ pub(crate) struct RegexMatcher {
 pub(crate) struct Percent {
     #[prost(double, tag = "1")]
     pub(crate) value: f64,
+}
+
+/// `envoy.config.core.v3.HeaderValue`
+#[derive(Clone, PartialEq, Message, serde::Deserialize)]
+#[serde(default)]
+pub(crate) struct HeaderValue {
+    #[prost(string, tag = "1")]
+    pub(crate) key: String,
+    #[prost(string, tag = "2")]
+    pub(crate) value: String,
 }

@@ -1,4 +1,4 @@
-//! The messages of a delta xDS stream.
+//! The messages of xDS streams: delta, and state of the world.
 
 use super::core::Any;
 use prost::Message;
@@ -59,4 +59,57 @@ pub(crate) struct Resource {
     pub(crate) resource: Option<Any>,
     #[prost(string, tag = "3")]
     pub(crate) name: String,
+}
+
+/// `envoy.service.discovery.v3.DiscoveryRequest`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct DiscoveryRequest {
+    #[prost(string, tag = "1")]
+    pub(crate) version_info: String,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) node: Option<ClientNode>,
+    #[prost(string, repeated, tag = "3")]
+    pub(crate) resource_names: Vec<String>,
+    #[prost(string, tag = "4")]
+    pub(crate) type_url: String,
+    #[prost(string, tag = "5")]
+    pub(crate) response_nonce: String,
+    #[prost(message, optional, tag = "6")]
+    pub(crate) error_detail: Option<Status>,
+}
+
+/// `envoy.config.core.v3.Node`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ClientNode {
+    #[prost(message, optional, tag = "3")]
+    pub(crate) metadata: Option<Metadata>,
+    #[prost(string, tag = "6")]
+    pub(crate) user_agent_name: String,
+}
+
+/// `google.protobuf.Struct`, without its nested values.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Metadata {
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub(crate) fields: BTreeMap<String, Text>,
+}
+
+/// `google.protobuf.Value`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Text {
+    #[prost(string, optional, tag = "3")]
+    pub(crate) string_value: Option<String>,
+}
+
+/// `envoy.service.discovery.v3.DiscoveryResponse`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct DiscoveryResponse {
+    #[prost(string, tag = "1")]
+    pub(crate) version_info: String,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) resources: Vec<Any>,
+    #[prost(string, tag = "4")]
+    pub(crate) type_url: String,
+    #[prost(string, tag = "5")]
+    pub(crate) nonce: String,
 }

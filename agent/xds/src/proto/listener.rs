@@ -20,6 +20,8 @@ pub(crate) struct Listener {
     pub(crate) listener_filters: Vec<ListenerFilter>,
     #[prost(int32, tag = "16")]
     pub(crate) traffic_direction: i32,
+    #[prost(message, optional, tag = "19")]
+    pub(crate) api_listener: Option<ApiListener>,
     #[prost(message, optional, tag = "20")]
     pub(crate) connection_balance_config: Option<ConnectionBalanceConfig>,
     #[prost(message, repeated, tag = "22")]
@@ -28,6 +30,13 @@ pub(crate) struct Listener {
 
 impl Named for Listener {
     const NAME: &str = "envoy.config.listener.v3.Listener";
+}
+
+/// `envoy.config.listener.v3.ApiListener`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ApiListener {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) api_listener: Option<Any>,
 }
 
 /// `envoy.config.listener.v3.Listener.ConnectionBalanceConfig`
@@ -82,6 +91,32 @@ pub(crate) struct Filter {
     pub(crate) name: String,
     #[prost(message, optional, tag = "4")]
     pub(crate) typed_config: Option<Any>,
+    #[prost(message, optional, tag = "5")]
+    pub(crate) config_discovery: Option<ExtensionConfigSource>,
+}
+
+/// `envoy.config.core.v3.ExtensionConfigSource`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ExtensionConfigSource {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) config_source: Option<ConfigSource>,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) default_config: Option<Any>,
+    #[prost(string, repeated, tag = "4")]
+    pub(crate) type_urls: Vec<String>,
+}
+
+/// `envoy.config.core.v3.TypedExtensionConfig`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct TypedExtensionConfig {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) typed_config: Option<Any>,
+}
+
+impl Named for TypedExtensionConfig {
+    const NAME: &str = "envoy.config.core.v3.TypedExtensionConfig";
 }
 
 /// `envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy`
@@ -125,8 +160,9 @@ pub(crate) struct HttpConnectionManager {
     pub(crate) route_config: Option<RouteConfiguration>,
     #[prost(message, repeated, tag = "5")]
     pub(crate) http_filters: Vec<Filter>,
-    #[prost(message, optional, tag = "7")]
-    pub(crate) tracing: Option<Tracing>,
+    /// An encoded [`Tracing`].
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub(crate) tracing: Option<bytes::Bytes>,
     #[prost(message, optional, tag = "9")]
     pub(crate) http2_protocol_options: Option<()>,
     #[prost(message, repeated, tag = "13")]
@@ -137,6 +173,8 @@ pub(crate) struct HttpConnectionManager {
     pub(crate) set_current_client_cert_details: Option<SetCurrentClientCertDetails>,
     #[prost(message, repeated, tag = "23")]
     pub(crate) upgrade_configs: Vec<UpgradeConfig>,
+    #[prost(message, optional, tag = "29")]
+    pub(crate) max_request_headers_kb: Option<u32>,
     #[prost(message, optional, tag = "30")]
     pub(crate) normalize_path: Option<bool>,
     #[prost(bool, tag = "33")]

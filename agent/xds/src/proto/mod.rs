@@ -7,6 +7,7 @@ pub(crate) mod access_log;
 pub(crate) mod cluster;
 pub(crate) mod core;
 pub(crate) mod discovery;
+pub(crate) mod ext_authz;
 pub(crate) mod listener;
 pub(crate) mod rbac;
 pub(crate) mod route;

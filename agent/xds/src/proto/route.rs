@@ -1,7 +1,7 @@
 //! HTTP routes.
 
 use super::Named;
-use super::core::{Duration, RegexMatcher, StringMatcher};
+use super::core::{Duration, HeaderValue, RegexMatcher, StringMatcher};
 use prost::Message;
 
 /// `envoy.config.route.v3.RouteConfiguration`
@@ -199,13 +199,4 @@ pub(crate) struct HeaderValueOption {
     pub(crate) header: Option<HeaderValue>,
     #[prost(int32, tag = "3")]
     pub(crate) append_action: i32,
-}
-
-/// `envoy.config.core.v3.HeaderValue`
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct HeaderValue {
-    #[prost(string, tag = "1")]
-    pub(crate) key: String,
-    #[prost(string, tag = "2")]
-    pub(crate) value: String,
 }

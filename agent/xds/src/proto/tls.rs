@@ -52,6 +52,8 @@ pub(crate) struct CommonTlsContext {
     pub(crate) alpn_protocols: Vec<String>,
     #[prost(message, repeated, tag = "6")]
     pub(crate) tls_certificate_sds_secret_configs: Vec<SdsSecretConfig>,
+    #[prost(message, optional, tag = "8")]
+    pub(crate) combined_validation_context: Option<CombinedValidationContext>,
 }
 
 /// `envoy.extensions.transport_sockets.tls.v3.TlsParameters`
@@ -99,4 +101,28 @@ pub(crate) struct SubjectAltNameMatcher {
     pub(crate) san_type: i32,
     #[prost(message, optional, tag = "2")]
     pub(crate) matcher: Option<StringMatcher>,
+}
+
+/// `envoy.extensions.transport_sockets.tls.v3.CommonTlsContext.CombinedCertificateValidationContext`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct CombinedValidationContext {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) default_validation_context: Option<CertificateValidationContext>,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) validation_context_sds_secret_config: Option<SdsSecretConfig>,
+}
+
+/// `envoy.extensions.transport_sockets.tls.v3.Secret`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Secret {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) tls_certificate: Option<TlsCertificate>,
+    #[prost(message, optional, tag = "4")]
+    pub(crate) validation_context: Option<CertificateValidationContext>,
+}
+
+impl Named for Secret {
+    const NAME: &str = "envoy.extensions.transport_sockets.tls.v3.Secret";
 }

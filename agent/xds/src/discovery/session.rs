@@ -1,0 +1,177 @@
+//! What one client has requested, and what it has been sent.
+
+use super::resources::{self, Endpoints};
+use crate::proto::TYPE_PREFIX;
+use crate::proto::core::Any;
+use crate::proto::discovery::{DiscoveryRequest, DiscoveryResponse};
+use crate::request::{BadRequest, Decoder, frame};
+use crate::resources::Kind;
+use bytes::Bytes;
+use lictor_catalog::model::Secret;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+
+/// For each type.
+pub(super) const NAMES_MAX: usize = 1024;
+/// In bytes: a domain name and a port.
+pub(super) const NAME_MAX: usize = 260;
+/// In characters.
+const REASON_MAX: usize = 400;
+
+#[derive(Default)]
+struct Subscription {
+    /// Only for endpoints, while they are known and not sent. Listeners and clusters follow from their names.
+    content: Option<Any>,
+    /// Of the known endpoints, which are not kept for each stream.
+    digest: Option<u64>,
+    /// Whether it is a listener that grpc-java has from an earlier stream. It may be closed, so it waits for the endpoints.
+    is_resumed: bool,
+    /// Whether the last known endpoints close the listener of this name.
+    closes_listener: bool,
+    /// The nonce under which the present content was sent.
+    sent: Option<u64>,
+    rejection: Option<Arc<str>>,
+}
+
+type Subscriptions = BTreeMap<String, Subscription>;
+
+/// The state of one stream.
+#[derive(Default)]
+pub struct Session {
+    decoder: Decoder,
+    token: Option<Secret>,
+    /// grpc-java goes on calling its old instances when it is sent none, so its listener is closed too.
+    is_java: bool,
+    listeners: Subscriptions,
+    clusters: Subscriptions,
+    endpoints: Subscriptions,
+    nonce: u64,
+    hasher: BuildHasherDefault<DefaultHasher>,
+}
+
+impl Session {
+    /// Takes the next bytes of the stream. Returns whether [`Self::names`] has changed, all of which then need an update.
+    pub fn receive(&mut self, bytes: &[u8]) -> Result<bool, BadRequest> {
+        self.decoder.push(bytes);
+        let mut has_changed = false;
+        while let Some(request) = self.decoder.message()? {
+            has_changed |= self.request(request)?;
+        }
+        Ok(has_changed)
+    }
+
+    fn request(&mut self, request: DiscoveryRequest) -> Result<bool, BadRequest> {
+        let DiscoveryRequest { version_info, node, resource_names: names, type_url, response_nonce, error_detail } =
+            request;
+        if type_url.is_empty() {
+            return Err(BadRequest::NoType);
+        } else if names.len() > NAMES_MAX {
+            return Err(BadRequest::TooManyNames(NAMES_MAX));
+        } else if names.iter().any(|name| name.len() > NAME_MAX) {
+            return Err(BadRequest::LongName(NAME_MAX));
+        }
+        if self.token.is_none() {
+            self.is_java = node.as_ref().is_some_and(|node| node.user_agent_name == "gRPC Java");
+            let value = node.and_then(|node| node.metadata?.fields.remove("token"));
+            let token = value.map(|value| value.string_value.ok_or(BadRequest::TokenType)).transpose()?;
+            self.token = Some(token.unwrap_or_default().into());
+        }
+        let kind = Kind::of(&type_url);
+        let subscriptions = match kind {
+            Some(Kind::Listener) => &mut self.listeners,
+            Some(Kind::Cluster) => &mut self.clusters,
+            Some(Kind::Endpoints) => &mut self.endpoints,
+            _ => return Ok(false),
+        };
+        if let (Some(error), Ok(nonce)) = (error_detail, response_nonce.parse()) {
+            let reason: Arc<str> = error.message.chars().take(REASON_MAX).collect::<String>().into();
+            for rejected in subscriptions.values_mut().filter(|one| one.sent == Some(nonce)) {
+                rejected.rejection = Some(Arc::clone(&reason));
+            }
+        }
+        let names = BTreeSet::from_iter(names);
+        if names.iter().eq(subscriptions.keys()) {
+            return Ok(false);
+        }
+        let is_resumed =
+            self.is_java && subscriptions.is_empty() && response_nonce.is_empty() && !version_info.is_empty();
+        subscriptions.retain(|name, _| names.contains(name));
+        for name in names {
+            let subscription =
+                subscriptions.entry(name).or_insert_with(|| Subscription { is_resumed, ..Default::default() });
+            (subscription.sent, subscription.digest) = (None, None);
+        }
+        Ok(kind == Some(Kind::Endpoints))
+    }
+
+    /// `node.metadata.token`, which may be empty. `None` before the first request.
+    pub const fn token(&self) -> Option<&Secret> {
+        self.token.as_ref()
+    }
+
+    /// Those whose endpoints are requested.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.endpoints.keys().map(String::as_str)
+    }
+
+    /// With `None` they are unknown: nothing is sent, and the client keeps what it has.
+    pub fn update(&mut self, name: &str, endpoints: Option<Endpoints>) {
+        let Some(old) = self.endpoints.get_mut(name) else { return };
+        let closes_listener =
+            endpoints.as_ref().map_or(old.closes_listener, |new| self.is_java && new.groups.is_empty());
+        if let Some(listener) = self.listeners.get_mut(name).filter(|_| closes_listener != old.closes_listener) {
+            listener.sent = None;
+        }
+        let content = endpoints.map(|endpoints| endpoints.pack(name));
+        let digest = content.as_ref().map(|content| self.hasher.hash_one(&content.value));
+        if digest.is_none() || digest != old.digest {
+            *old = Subscription { content, digest, closes_listener, ..Default::default() };
+        }
+    }
+
+    /// The next response, in gRPC's framing.
+    pub fn response(&mut self) -> Option<Bytes> {
+        let nonce = self.nonce + 1;
+        // Endpoints come first, so that a listener never reopens to old ones.
+        let due = self.endpoints.values_mut().find(|one| one.sent.is_none() && one.content.is_some());
+        let (kind, resources) = if let Some(due) = due {
+            // One service in each response, so that its size or its rejection affects no other.
+            (due.sent, due.rejection) = (Some(nonce), None);
+            (Kind::Endpoints, due.content.take().into_iter().collect())
+        } else if let Some(all) = whole(&mut self.clusters, nonce, resources::cluster) {
+            (Kind::Cluster, all)
+        } else {
+            let is_known = |name: &String| self.endpoints.get(name).is_some_and(|one| one.digest.is_some());
+            if self.listeners.iter().any(|(name, one)| one.is_resumed && !is_known(name)) {
+                return None;
+            }
+            let is_closed = |name: &str| self.endpoints.get(name).is_some_and(|one| one.closes_listener);
+            (Kind::Listener, whole(&mut self.listeners, nonce, |name| resources::listener(name, is_closed(name)))?)
+        };
+        self.nonce = nonce;
+        let type_url = format!("{TYPE_PREFIX}{}", kind.name());
+        Some(frame(&DiscoveryResponse {
+            version_info: nonce.to_string(),
+            resources,
+            type_url,
+            nonce: nonce.to_string(),
+        }))
+    }
+
+    /// The names whose present content the client has rejected, with its reasons.
+    pub fn rejections(&self) -> impl Iterator<Item = (&str, &str)> {
+        let all = [&self.listeners, &self.clusters, &self.endpoints].into_iter().flatten();
+        all.filter_map(|(name, subscription)| Some((name.as_str(), subscription.rejection.as_deref()?)))
+    }
+}
+
+/// All resources, if any is due: a client deletes the listeners and clusters that a response omits.
+fn whole(subscriptions: &mut Subscriptions, nonce: u64, resource: impl Fn(&str) -> Any) -> Option<Vec<Any>> {
+    subscriptions.values().any(|one| one.sent.is_none()).then(|| {
+        subscriptions
+            .values_mut()
+            .for_each(|one| (one.sent, one.rejection, one.is_resumed) = (Some(nonce), None, false));
+        subscriptions.keys().map(|name| resource(name)).collect()
+    })
+}

@@ -1,0 +1,139 @@
+//! The server's side of one delta ADS stream.
+//!
+//! Updates make before they break: clusters, their endpoints, listeners and their routes are sent in this order, and a
+//! cluster is removed only after the proxy has responded to listeners and routes without it. Certificates and HTTP
+//! intentions wait for nothing.
+
+#[cfg(test)]
+mod model;
+mod subscription;
+#[cfg(test)]
+mod tests;
+
+use crate::proto::TYPE_PREFIX;
+use crate::proto::discovery::DeltaDiscoveryResponse;
+use crate::request::{BadRequest, Request, frame};
+use crate::resources::{Kind, Resources};
+use bytes::Bytes;
+use subscription::{Scope, Subscription};
+
+/// The proxy has refused a resource.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Envoy rejected {name:?} from {origin}, and {effect}: {reason}")]
+pub struct Rejection {
+    name: String,
+    origin: String,
+    effect: String,
+    reason: String,
+}
+
+/// The state of one stream.
+#[derive(Default)]
+pub struct Session {
+    subscriptions: [Subscription; Kind::ALL.len()],
+    /// Nothing is sent before the first update, so that a proxy that reconnects keeps what it has.
+    resources: Option<Resources>,
+    responses: u64,
+}
+
+impl Session {
+    /// Applies a request of the proxy, and returns a rejection if it is new. Requests for other types are ignored.
+    pub fn receive(&mut self, Request(request): Request) -> Result<Option<Rejection>, BadRequest> {
+        let Some(kind) = Kind::of(&request.type_url) else { return Ok(None) };
+        let subscription = &mut self.subscriptions[kind as usize];
+        let current = self.resources.as_ref().map(|resources| resources.all(kind));
+        let rejection = subscription.acknowledge(&request, current);
+        subscription.subscribe(kind, request)?;
+        Ok(rejection)
+    }
+
+    /// Sets the configuration that the proxy should have.
+    pub fn update(&mut self, resources: Resources) {
+        for kind in Kind::ALL {
+            self.subscriptions[kind as usize].update(resources.all(kind));
+        }
+        self.resources = Some(resources);
+    }
+
+    /// Call it every few seconds. Rejected resources are sent again after a growing number of calls.
+    pub fn tick(&mut self) {
+        self.subscriptions.iter_mut().for_each(Subscription::tick);
+    }
+
+    /// Those that last.
+    pub fn rejections(&self) -> impl Iterator<Item = &Rejection> {
+        self.subscriptions.iter().flat_map(Subscription::rejections)
+    }
+
+    /// Whether the proxy is known to have no listener that enforces intentions.
+    pub fn is_closed_to_clients(&self) -> bool {
+        let listeners = &self.subscriptions[Kind::Listener as usize];
+        listeners.is_started() && listeners.is_idle() && listeners.with_intentions().is_empty()
+    }
+
+    /// The response that removes those listeners. It has only names that the proxy has sent.
+    pub fn close_to_clients(&mut self) -> Bytes {
+        let removed_resources = self.subscriptions[Kind::Listener as usize].with_intentions();
+        frame(&self.respond(Kind::Listener, DeltaDiscoveryResponse { removed_resources, ..Default::default() }))
+    }
+
+    /// The next response in gRPC's framing. Call it after each request, update and tick until it returns `None`.
+    pub fn response(&mut self) -> Option<Bytes> {
+        self.next().as_ref().map(frame)
+    }
+
+    fn next(&mut self) -> Option<DeltaDiscoveryResponse> {
+        // Envoy acknowledges a cluster only once it has its endpoints and certificates, so these must not wait for that.
+        let first = [
+            (Kind::Secret, Scope::All),
+            (Kind::Filter, Scope::Changes),
+            (Kind::Cluster, Scope::Changes),
+            (Kind::Endpoints, Scope::Changes),
+        ];
+        if let Some(response) = first.into_iter().find_map(|(kind, scope)| self.send(kind, scope)) {
+            return Some(response);
+        }
+        if !self.is_settled(Kind::Cluster) {
+            return None;
+        }
+        // A listener is removed at once, since a new one may need its port.
+        if let Some(response) = self.send(Kind::Listener, Scope::All).or_else(|| self.send(Kind::Routes, Scope::All)) {
+            return Some(response);
+        }
+        if !self.subscriptions[Kind::Listener as usize].is_started() || !self.is_settled(Kind::Listener) {
+            return None;
+        }
+        [Kind::Cluster, Kind::Endpoints, Kind::Filter].into_iter().find_map(|kind| self.send(kind, Scope::All))
+    }
+
+    /// Whether the proxy has answered everything about these resources and their children.
+    fn is_settled(&self, kind: Kind) -> bool {
+        let (Some(resources), Some(child)) = (&self.resources, kind.child()) else { return false };
+        let (parents, children) = (&self.subscriptions[kind as usize], &self.subscriptions[child as usize]);
+        // The children of a rejected resource are never requested.
+        let accepted =
+            resources.all(kind).iter().filter(|(name, _)| parents.wants(name) && !parents.has_rejected(name));
+        parents.is_idle()
+            && children.is_idle()
+            && accepted.flat_map(|(_, one)| &one.children).all(|name| children.wants(name))
+    }
+
+    fn send(&mut self, kind: Kind, scope: Scope) -> Option<DeltaDiscoveryResponse> {
+        let current = self.resources.as_ref()?.all(kind);
+        let response = self.subscriptions[kind as usize].differences(current, scope)?;
+        // Envoy creates a changed resource anew, and waits for its children without requesting them.
+        if let Some(child) = kind.child() {
+            for name in response.resources.iter().flat_map(|sent| &current[&sent.name].children) {
+                self.subscriptions[child as usize].send_again(name);
+            }
+        }
+        Some(self.respond(kind, response))
+    }
+
+    fn respond(&mut self, kind: Kind, mut response: DeltaDiscoveryResponse) -> DeltaDiscoveryResponse {
+        self.responses += 1;
+        (response.nonce, response.type_url) = (self.responses.to_string(), format!("{TYPE_PREFIX}{}", kind.name()));
+        self.subscriptions[kind as usize].sent(&response);
+        response
+    }
+}

@@ -1,0 +1,248 @@
+//! What a proxy wants, has and rejects of one type.
+//!
+//! A rejection does not say which resource of a response is wrong, and the others may or may not apply. So each is sent
+//! again alone. One that is rejected alone is followed by its fallbacks, and is tried again with backoff.
+
+use super::Rejection;
+use crate::proto::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
+use crate::request::BadRequest;
+use crate::resources::{Encoded, Kind, enforces_intentions};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Bounds the memory of a stream, together with [`NAME_MAX`].
+pub(super) const NAMES_MAX: usize = 4096;
+/// In bytes. Longer names and versions are ignored: no resource has one.
+const NAME_MAX: usize = 1024;
+const RETRY_TICKS_MAX: u32 = 8;
+/// The version of a resource that must be sent or removed, whatever the proxy has.
+const UNKNOWN: String = String::new();
+
+type Current = BTreeMap<String, Encoded>;
+
+/// Which differences may be sent now.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// All but the removal of what may still be in use.
+    Changes,
+    All,
+}
+
+/// A response that the proxy has not answered yet.
+struct InFlight {
+    nonce: String,
+    /// The name of each resource, with the version that was sent, or `None` for a removal.
+    changes: Vec<(String, Option<String>)>,
+}
+
+/// A resource that was in a rejected response, and has not been accepted whole since.
+#[derive(Default)]
+struct Suspect {
+    /// That of its full variant.
+    version: String,
+    /// The variant to send.
+    variant: usize,
+    ticks: u32,
+    /// With the last variant that has been tried.
+    rejection: Option<(Rejection, usize)>,
+}
+
+#[derive(Default)]
+pub(super) struct Subscription {
+    is_started: bool,
+    is_wildcard: bool,
+    /// Envoy waits for a first response to a wildcard, even an empty one.
+    is_answered: bool,
+    names: BTreeSet<String>,
+    /// The version that was last sent of each resource.
+    versions: BTreeMap<String, String>,
+    /// What the proxy has from an earlier stream, and does not wait for.
+    inherited: BTreeSet<String>,
+    in_flight: Option<InFlight>,
+    suspects: BTreeMap<String, Suspect>,
+}
+
+impl Subscription {
+    pub(super) const fn is_started(&self) -> bool {
+        self.is_started
+    }
+
+    pub(super) const fn is_idle(&self) -> bool {
+        self.in_flight.is_none()
+    }
+
+    #[cfg(test)]
+    pub(super) fn nonce(&self) -> String {
+        self.in_flight.as_ref().expect("a response was sent").nonce.clone()
+    }
+
+    pub(super) fn wants(&self, name: &str) -> bool {
+        self.is_wildcard || self.names.contains(name)
+    }
+
+    pub(super) fn has_rejected(&self, name: &str) -> bool {
+        self.suspects.contains_key(name)
+    }
+
+    pub(super) fn rejections(&self) -> impl Iterator<Item = &Rejection> {
+        self.suspects.values().filter_map(|suspect| Some(&suspect.rejection.as_ref()?.0))
+    }
+
+    pub(super) fn with_intentions(&self) -> Vec<String> {
+        self.versions
+            .iter()
+            .filter(|(name, version)| enforces_intentions(name, version))
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    pub(super) fn send_again(&mut self, name: &str) {
+        self.inherited.remove(name);
+        if self.wants(name) {
+            self.versions.insert(name.to_owned(), UNKNOWN);
+            self.suspects.get_mut(name).into_iter().for_each(|suspect| suspect.variant = 0);
+        }
+    }
+
+    pub(super) fn subscribe(&mut self, kind: Kind, request: DeltaDiscoveryRequest) -> Result<(), BadRequest> {
+        // Children are always sent again: a parent from the last stream may still wait for them.
+        let is_first = !std::mem::replace(&mut self.is_started, true);
+        let is_first_of_parents = is_first && kind.child().is_some();
+        self.is_wildcard |= is_first_of_parents && request.resource_names_subscribe.is_empty();
+        for name in request.resource_names_unsubscribe {
+            self.is_wildcard &= name != "*";
+            self.names.remove(&name);
+            self.versions.remove(&name);
+            self.suspects.remove(&name);
+        }
+        for name in request.resource_names_subscribe.into_iter().filter(|name| name.len() <= NAME_MAX) {
+            self.is_wildcard |= name == "*";
+            if name != "*" {
+                self.names.insert(name.clone());
+                self.send_again(&name);
+            }
+        }
+        if self.names.len().max(request.initial_resource_versions.len()) > NAMES_MAX {
+            return Err(BadRequest::TooManyNames(NAMES_MAX));
+        }
+        self.inherited.extend(
+            request.initial_resource_versions.keys().filter(|name| is_first && name.len() <= NAME_MAX).cloned(),
+        );
+        let initial = request.initial_resource_versions.into_iter().filter(|_| is_first_of_parents);
+        self.versions.extend(initial.filter(|(name, version)| name.len().max(version.len()) <= NAME_MAX));
+        Ok(())
+    }
+
+    /// Returns a rejection whose effect is new.
+    pub(super) fn acknowledge(
+        &mut self,
+        request: &DeltaDiscoveryRequest,
+        current: Option<&Current>,
+    ) -> Option<Rejection> {
+        let (changes, current) =
+            (self.in_flight.take_if(|sent| sent.nonce == request.response_nonce)?.changes, current?);
+        let Some(error) = &request.error_detail else {
+            let (name, version) = changes.first()?;
+            if version.as_ref() == Some(&self.suspects.get(name)?.version) {
+                self.suspects.remove(name);
+            }
+            return None;
+        };
+        // Removals alone have nothing to correct.
+        changes.iter().find(|(_, version)| version.is_some())?;
+        for (name, _) in &changes {
+            if self.wants(name) {
+                self.versions.insert(name.clone(), UNKNOWN);
+            }
+            if let Some(Encoded { version, .. }) = current.get(name).filter(|_| self.wants(name)) {
+                self.suspects
+                    .entry(name.clone())
+                    .or_insert_with(|| Suspect { version: version.clone(), ..Suspect::default() });
+            }
+        }
+        let [(name, Some(version))] = &changes[..] else { return None };
+        let (suspect, encoded) = (self.suspects.get_mut(name)?, current.get(name)?);
+        (*version == encoded.version_of(suspect.variant)).then(|| suspect.reject(name, encoded, &error.message))?
+    }
+
+    pub(super) fn update(&mut self, current: &Current) {
+        self.suspects.retain(|name, suspect| {
+            let Some(Encoded { version, .. }) = current.get(name) else { return false };
+            if suspect.version != *version {
+                *suspect = Suspect { version: version.clone(), ..Suspect::default() };
+            }
+            true
+        });
+    }
+
+    pub(super) fn tick(&mut self) {
+        // A search through the variants is not interrupted.
+        for suspect in self.suspects.values_mut().filter(|_| self.in_flight.is_none()) {
+            suspect.ticks = suspect.ticks.wrapping_add(1);
+            if suspect.ticks.is_power_of_two() || suspect.ticks.is_multiple_of(RETRY_TICKS_MAX) {
+                suspect.variant = 0;
+            }
+        }
+    }
+
+    /// The next response, if there is a difference and the previous response has been answered.
+    pub(super) fn differences(&self, current: &Current, scope: Scope) -> Option<DeltaDiscoveryResponse> {
+        if !self.is_idle() {
+            return None;
+        }
+        let (mut response, mut suspect) = (DeltaDiscoveryResponse::default(), None);
+        for (name, encoded) in current.iter().filter(|(name, _)| self.wants(name)) {
+            let (known, variant) = (self.versions.get(name), self.suspects.get(name).map(|suspect| suspect.variant));
+            match variant {
+                None if known == Some(&encoded.version) => {}
+                None if encoded.is_provisional && self.inherited.contains(name) => {}
+                None => response.resources.extend(encoded.resource(name, 0)),
+                Some(variant @ 1..) if known == Some(&encoded.version_of(variant)) => {}
+                Some(variant) => match encoded.resource(name, variant) {
+                    Some(resource) => suspect = suspect.or(Some(resource)),
+                    None if encoded.restricts && known.is_some() => response.removed_resources.push(name.clone()),
+                    None => {}
+                },
+            }
+        }
+        let is_due = |name, version: &String| scope == Scope::All || (*version == UNKNOWN && self.names.contains(name));
+        let gone =
+            self.versions.iter().filter(|(name, version)| is_due(*name, version) && !current.contains_key(*name));
+        response.removed_resources.extend(gone.map(|(name, _)| name.clone()));
+        if response == DeltaDiscoveryResponse::default() && (self.is_answered || !self.is_wildcard) {
+            response.resources.push(suspect?);
+        }
+        Some(response)
+    }
+
+    pub(super) fn sent(&mut self, response: &DeltaDiscoveryResponse) {
+        let added = response.resources.iter().map(|resource| (resource.name.clone(), Some(resource.version.clone())));
+        let changes: Vec<_> = added.chain(response.removed_resources.iter().map(|name| (name.clone(), None))).collect();
+        for (name, version) in &changes {
+            self.inherited.remove(name);
+            match version {
+                Some(version) => self.versions.insert(name.clone(), version.clone()),
+                None => self.versions.remove(name),
+            };
+        }
+        (self.is_answered, self.in_flight) = (true, Some(InFlight { nonce: response.nonce.clone(), changes }));
+    }
+}
+
+impl Suspect {
+    fn reject(&mut self, name: &str, encoded: &Encoded, message: &str) -> Option<Rejection> {
+        self.variant += 1;
+        if self.rejection.as_ref().is_some_and(|(_, variant)| *variant >= self.variant) {
+            return None;
+        }
+        // A failed validation quotes the whole resource before its cause.
+        let cause = message.rfind("Proto constraint validation failed").map_or(message, |start| &message[start..]);
+        let reason = cause.lines().next().unwrap_or_default().chars().take(NAME_MAX).collect();
+        let rejection = Rejection {
+            name: name.to_owned(),
+            origin: encoded.origin.clone(),
+            effect: encoded.effect(self.variant),
+            reason,
+        };
+        Some(self.rejection.insert((rejection, self.variant)).0.clone())
+    }
+}

@@ -1,0 +1,172 @@
+use super::subscription::NAMES_MAX;
+use super::*;
+use crate::proto::discovery::{DeltaDiscoveryRequest, Status};
+use crate::proto::route::RouteConfiguration;
+use crate::resources::Encoded;
+use Kind::{Cluster, Endpoints, Listener, Routes};
+
+/// One listener with routes, and these clusters. The numbers stand for the contents of a cluster and its endpoints.
+fn resources(clusters: &[(&str, u8, u8)]) -> Resources {
+    let content = |name: String| RouteConfiguration { name, ..Default::default() };
+    let mut resources = Resources::default();
+    for (name, cluster, endpoints) in clusters {
+        resources.add(Cluster, name, Encoded::new(&content(cluster.to_string()))).children = vec![(*name).to_owned()];
+        resources.add(Endpoints, name, Encoded::new(&content(endpoints.to_string())));
+    }
+    resources.add(Listener, "l", Encoded::new(&content(String::new()))).children = vec!["r".to_owned()];
+    resources.add(Routes, "r", Encoded::new(&content(clusters.iter().map(|cluster| cluster.0).collect())));
+    resources
+}
+
+pub(super) fn request(kind: Kind, names: &[&str]) -> DeltaDiscoveryRequest {
+    DeltaDiscoveryRequest {
+        type_url: format!("{TYPE_PREFIX}{}", kind.name()),
+        resource_names_subscribe: names.iter().map(|name| (*name).to_owned()).collect(),
+        ..Default::default()
+    }
+}
+
+impl Session {
+    fn subscribe(&mut self, kind: Kind, names: &[&str]) {
+        assert_eq!(self.receive(Request(request(kind, names))), Ok(None));
+    }
+
+    fn answer(&mut self, kind: Kind, error: Option<&str>) -> Option<Rejection> {
+        let response_nonce = self.subscriptions[kind as usize].nonce();
+        let error_detail = error.map(|message| Status { message: message.to_owned() });
+        self.receive(Request(DeltaDiscoveryRequest { response_nonce, error_detail, ..request(kind, &[]) })).unwrap()
+    }
+
+    fn accept(&mut self, kinds: &[Kind]) {
+        kinds.iter().for_each(|kind| assert_eq!(self.answer(*kind, None), None));
+    }
+
+    /// All responses that are due, such as `Cluster +a -b`.
+    fn sent(&mut self) -> Vec<String> {
+        let show = |response: DeltaDiscoveryResponse| {
+            let added = response.resources.iter().map(|resource| format!(" +{}", resource.name));
+            let removed = response.removed_resources.iter().map(|name| format!(" -{name}"));
+            format!("{:?}{}", Kind::of(&response.type_url).unwrap(), added.chain(removed).collect::<String>())
+        };
+        std::iter::from_fn(|| self.next()).map(show).collect()
+    }
+}
+
+/// A proxy that has accepted the clusters `a` and `b`.
+fn running() -> Session {
+    let mut session = Session::default();
+    session.subscribe(Cluster, &[]);
+    session.subscribe(Listener, &[]);
+    assert!(session.sent().is_empty(), "nothing is known yet");
+    session.update(resources(&[("a", 1, 1), ("b", 1, 1)]));
+    assert_eq!(session.sent(), ["Cluster +a +b"]);
+    session.subscribe(Endpoints, &["a", "b"]);
+    assert_eq!(session.sent(), ["Endpoints +a +b"]);
+    session.accept(&[Cluster, Endpoints]);
+    assert_eq!(session.sent(), ["Listener +l"]);
+    session.subscribe(Routes, &["r"]);
+    assert_eq!(session.sent(), ["Routes +r"]);
+    session.accept(&[Listener, Routes]);
+    assert!(session.sent().is_empty());
+    session
+}
+
+#[test]
+fn a_change_of_instances_sends_only_their_endpoints_and_one_response_at_a_time() {
+    let mut session = running();
+    session.update(resources(&[("a", 1, 2), ("b", 1, 1)]));
+    assert_eq!(session.sent(), ["Endpoints +a"]);
+    session.update(resources(&[("a", 1, 2), ("b", 1, 2)]));
+    assert!(session.sent().is_empty());
+    session.accept(&[Endpoints]);
+    assert_eq!(session.sent(), ["Endpoints +b"]);
+}
+
+#[test]
+fn endpoints_are_sent_again_for_a_changed_cluster_or_a_repeated_subscription() {
+    let mut session = running();
+    session.update(resources(&[("a", 2, 1), ("b", 1, 1)]));
+    assert_eq!(session.sent(), ["Cluster +a", "Endpoints +a"]);
+    session.accept(&[Cluster, Endpoints]);
+    session.subscribe(Endpoints, &["b"]);
+    assert_eq!(session.sent(), ["Endpoints +b"]);
+}
+
+#[test]
+fn routes_move_only_to_a_cluster_with_endpoints_and_the_old_one_goes_last() {
+    let mut session = running();
+    session.update(resources(&[("a", 1, 1), ("c", 1, 1)]));
+    assert_eq!(session.sent(), ["Cluster +c"]);
+    session.accept(&[Cluster]);
+    assert!(session.sent().is_empty());
+    session.subscribe(Endpoints, &["c"]);
+    assert_eq!(session.sent(), ["Endpoints +c"]);
+    session.accept(&[Endpoints]);
+    assert_eq!(session.sent(), ["Routes +r"]);
+    session.accept(&[Routes]);
+    assert_eq!(session.sent(), ["Cluster -b"]);
+    session.accept(&[Cluster]);
+    assert_eq!(session.sent(), ["Endpoints -b"]);
+}
+
+#[test]
+fn a_rejected_cluster_does_not_hold_back_listeners() {
+    let mut session = running();
+    session.update(resources(&[("a", 1, 1), ("b", 1, 1), ("c", 1, 1)]));
+    assert_eq!(session.sent(), ["Cluster +c"]);
+    assert!(session.answer(Cluster, Some("bad")).is_some());
+    assert_eq!(session.sent(), ["Routes +r"]);
+}
+
+#[test]
+fn a_proxy_that_reconnects_gets_no_unchanged_cluster() {
+    let (old, mut session) = (running().resources.unwrap(), Session::default());
+    session.update(resources(&[("a", 1, 1), ("b", 1, 2)]));
+    for (kind, names) in [(Cluster, &[][..]), (Endpoints, &["a", "b"])] {
+        let initial_resource_versions =
+            old.all(kind).iter().map(|(name, one)| (name.clone(), one.version.clone())).collect();
+        let request = DeltaDiscoveryRequest { initial_resource_versions, ..request(kind, names) };
+        session.receive(Request(request)).unwrap();
+    }
+    assert_eq!(session.sent(), ["Cluster", "Endpoints +a +b"]);
+}
+
+#[test]
+fn subscriptions_are_bounded() {
+    let names: Vec<String> = (0..=NAMES_MAX).map(|number| number.to_string()).collect();
+    let request = DeltaDiscoveryRequest { resource_names_subscribe: names, ..request(Endpoints, &[]) };
+    assert_eq!(Session::default().receive(Request(request)), Err(BadRequest::TooManyNames(NAMES_MAX)));
+}
+
+#[test]
+fn rejected_routes_hold_back_no_removal_and_are_sent_again_with_backoff() {
+    let mut session = running();
+    session.update(resources(&[("a", 1, 1)]));
+    assert_eq!(session.sent(), ["Routes +r"]);
+    assert!(session.answer(Routes, Some("bad regex")).unwrap().to_string().ends_with("bad regex"));
+    assert_eq!(session.sent(), ["Cluster -b"]);
+    session.accept(&[Cluster]);
+    assert_eq!(session.sent(), ["Endpoints -b"]);
+    session.accept(&[Endpoints]);
+    let retries = (1..30).filter(|_| {
+        session.tick();
+        session.sent() == ["Routes +r"] && session.answer(Routes, Some("bad regex")).is_none()
+    });
+    assert_eq!(Vec::from_iter(retries), [1, 2, 4, 8, 16, 24]);
+}
+
+#[test]
+fn provisional_resources_replace_none_from_an_earlier_stream() {
+    let (mut session, mut unknown) = (Session::default(), resources(&[("a", 1, 0), ("b", 1, 0)]));
+    for (kind, names) in [(Cluster, &[][..]), (Endpoints, &["a", "b"])] {
+        let initial_resource_versions = [("a".to_owned(), "earlier".to_owned())].into();
+        session.receive(Request(DeltaDiscoveryRequest { initial_resource_versions, ..request(kind, names) })).unwrap();
+    }
+    unknown.mark_provisional("a");
+    unknown.mark_provisional("b");
+    session.update(unknown);
+    assert_eq!(session.sent(), ["Cluster +b", "Endpoints +b"]);
+    session.accept(&[Cluster, Endpoints]);
+    session.update(resources(&[("a", 1, 0), ("b", 1, 0)]));
+    assert_eq!(session.sent(), ["Cluster +a", "Endpoints +a"]);
+}
