@@ -24,6 +24,16 @@
  * @property {string[]} Tags
  * @property {Pick<Check, 'CheckID' | 'Name' | 'ServiceID' | 'Output'>} [Check] The worst check, unless all pass.
  *   Its output is truncated.
+ * @property {boolean} [Retained] Whether discovery includes it although it fails.
+ */
+
+/**
+ * @typedef {object} MonitoredCheck
+ * @property {string} Node
+ * @property {string} CheckID
+ * @property {Status | 'unknown'} Status
+ * @property {string} Problem
+ * @property {{Monitor: string, Status: string, Output: string}[]} Votes
  */
 
 /** @typedef {InstanceAddress & InstanceDetails & StatusHistory} Instance */

@@ -31,6 +31,7 @@ export function instanceTable(instances, field) {
       compare: byName,
       cell: (instance) => [
         rowLink(instanceUrl(instance), instance[field]),
+        instance.Retained && [' ', html('span.tag', { title: 'Its service is below its minimum.' }, 'retained')],
         instance.ID !== instance.Service && mutedParagraph(instance.ID),
       ],
     },

@@ -11,6 +11,7 @@ import { endSessionButton } from '../components/sessions.js';
 import { notFound } from '../components/sign-in.js';
 import { nodeStatuses, statusBadge } from '../components/status.js';
 import { troubleCard } from '../components/trouble.js';
+import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
 import { pageUrl } from '../router.js';
 import { dnsSuffix, instancesOn, store } from '../store.js';
@@ -46,6 +47,7 @@ export function nodeView(name) {
     ),
     troubleList,
     instances.length > 0 && instanceTable(instances, 'Service'),
+    voteSection('node', name),
     html(
       'div.split',
       html(

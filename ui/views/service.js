@@ -18,6 +18,7 @@ import { intentionDecision, intentionLink } from '../components/intention-table.
 import { routeDiagram } from '../components/routes.js';
 import { notFound } from '../components/sign-in.js';
 import { STATUSES, statusIcon, worstStatus } from '../components/status.js';
+import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
 import { pluralize } from '../format.js';
 import { pageUrl, withQuery } from '../router.js';
@@ -56,6 +57,7 @@ export function serviceView(name) {
       'Node',
     ),
     routeDiagram(name),
+    voteSection('service', name),
     intentions(name),
     html('div.split.even', recentChanges(name), dependencies(name)),
   ];

@@ -17,6 +17,7 @@ use crate::net::dns::Rows;
 use crate::net::gossip::{self, Answers};
 use crate::net::issuers::HttpTransport;
 use crate::net::sockets::Sockets;
+use crate::net::vault;
 use crate::net::wan::Wan;
 use crate::os::limits::OpenFiles;
 use crate::os::{clock, manager};
@@ -33,10 +34,13 @@ use crate::telemetry::monitor::Monitor;
 use crate::telemetry::{meter, statsd};
 use lictor_api::acl::Issuers;
 use lictor_api::ca::intermediate;
+use lictor_api::ca::vault::Vault;
 use lictor_api::dispatch::leaves;
 use lictor_api::hub::Thresholds;
 use lictor_api::state::State;
-use lictor_api::tasks::{Task, join, mesh, registration, replication, wan};
+use lictor_api::tasks::{
+    Task, join, mesh, monitor, protection, refresh, registration, replication, secondaries, verdicts, wan,
+};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::Node;
@@ -209,7 +213,7 @@ pub(crate) async fn start(
     let mut tasks = JoinSet::new();
     start_tasks(&mut tasks, config, &mesh, &dispatcher, &live.tls, (&remembered, &endings));
     serve(&mut tasks, sockets, &live, &dispatcher, &answers)?;
-    grpc.serve(&mut tasks, &dispatcher, &live.tls);
+    grpc.serve(&mut tasks, &dispatcher, &live.tls, &live.dns);
     wan.map(|wan| wan.serve(&mut tasks, &dispatcher, &answers)).transpose()?;
     threads.push(start_core(agent, world, &handle, endings)?);
     tasks.spawn(manager::show_life(Arc::clone(&handle)));
@@ -217,7 +221,11 @@ pub(crate) async fn start(
 }
 
 pub(crate) fn state(options: Options, wan: &WanConfig) -> Arc<State> {
-    Arc::new(State::new(options, wan, Thresholds::DEFAULT, Some(Issuers::new(HttpTransport::default()))))
+    Arc::new(
+        State::new(options, wan, Thresholds::DEFAULT, Some(Issuers::new(HttpTransport::default())))
+            .with_vault(Vault::new(vault::Process))
+            .with_bridge(crate::net::consul::ConsulTransport::default()),
+    )
 }
 
 /// Opens the log store, and starts the server's role from it.
@@ -467,6 +475,17 @@ fn start_tasks(
                 let entries = mesh.entries.clone();
                 tasks.spawn(async move { mesh::bootstrap(&*host, entries).await })
             }
+            Task::Monitor => {
+                let prober = Prober::new(None, config.check_config.agent_tls.then_some(tls));
+                tasks.spawn(async move {
+                    monitor::run(&*host, &host.state, |probe, config| prober.monitor(probe, config)).await
+                })
+            }
+            Task::Verdicts => tasks.spawn(async move { verdicts::run(&*host, &host.state).await }),
+            Task::Bridge => tasks.spawn(async move { lictor_migrate::bridge::run(&*host, &host.state).await }),
+            Task::Protection => tasks.spawn(async move { protection::run(&*host).await }),
+            Task::RemoteViews => tasks.spawn(async move { refresh::remote_views(&*host, host.state.cache()).await }),
+            Task::Secondaries => tasks.spawn(async move { secondaries::run(&*host, &host.state).await }),
             Task::WanProbes => tasks.spawn(async move { wan::probe(&*host).await }),
             Task::Replication => tasks.spawn(async move { replication::run(&*host, intermediate::generate).await }),
         };

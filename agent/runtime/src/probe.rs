@@ -3,11 +3,13 @@
 //! Every probe ends with an outcome, within its timeout and a short grace period, and keeps no more output than
 //! requested. A lack of resources in the agent itself is never reported as a failure of the checked service.
 
+mod dialogue;
 mod docker;
 mod http;
 mod http2;
 #[cfg(feature = "malformed")]
 pub mod malformed;
+mod ping;
 mod proxy;
 mod script;
 mod stream;
@@ -17,16 +19,19 @@ use self::proxy::Proxies;
 use super::tls::Tls;
 use crate::net::dial;
 use crate::net::lookup::lookup_address;
-use crate::os::clock;
 use crate::os::lack::{self, Seldom};
 use crate::os::limits::OpenFiles;
+use crate::os::{clock, task};
 use lictor_base::cause::cause;
 use lictor_base::time::format_duration;
+use lictor_config::MonitorConfig;
+use lictor_local::checks::monitored::Unsupported;
+use lictor_local::checks::protocol::{InvalidProtocol, Pattern};
 use lictor_local::checks::{Captured, Outcome, Probe, Run};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -43,6 +48,7 @@ struct Shared {
     /// The agent's certificates, if checks use them.
     agent_tls: Option<Arc<Tls>>,
     running: Mutex<BTreeMap<Run, oneshot::Sender<()>>>,
+    docker: docker::Unfinished,
     told: Seldom,
 }
 
@@ -54,6 +60,7 @@ impl Prober {
             programs,
             agent_tls,
             running: Mutex::default(),
+            docker: docker::Unfinished::default(),
             told: Seldom::new(),
         }))
     }
@@ -64,10 +71,19 @@ impl Prober {
         let (stop, stopped) = oneshot::channel();
         self.0.running.lock().unwrap_or_else(PoisonError::into_inner).insert(run, stop);
         let mut under_way = UnderWay { shared: Arc::clone(&self.0), run, done: Some(done) };
-        tokio::spawn(async move {
-            let outcome = under_way.shared.execute(probe, stopped).await;
+        task::spawn(async move {
+            let outcome = under_way.shared.run(probe, None, stopped).await;
             under_way.pass_on(outcome);
         });
+    }
+
+    /// Executes a probe whose address someone else has chosen.
+    pub(crate) async fn monitor(&self, probe: Probe, config: Arc<MonitorConfig>) -> Outcome {
+        let shared = Arc::clone(&self.0);
+        // Dropping the set cancels the probe.
+        let mut tasks = tokio::task::JoinSet::new();
+        tasks.spawn(Box::pin(async move { shared.run(probe, Some(&config), oneshot::channel().1).await }));
+        tasks.join_next().await.and_then(Result::ok).unwrap_or(Outcome::Stopped)
     }
 
     /// Cancels a run. Its outcome still arrives, soon.
@@ -108,21 +124,55 @@ impl<F: FnOnce(Run, Outcome)> Drop for UnderWay<F> {
     }
 }
 
+/// One run of a probe.
+struct Execution<'a> {
+    shared: &'a Shared,
+    /// Set for the probes of a monitor.
+    monitor: Option<&'a MonitorConfig>,
+    pattern: Option<Pattern>,
+    /// The days that a peer's certificate has left, if it expires soon.
+    expiring: OnceLock<u64>,
+}
+
+/// Why a monitor does not connect.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is not in monitor.allow")]
+struct NotAllowed(String);
+
 impl Shared {
+    async fn run(&self, probe: Probe, monitor: Option<&MonitorConfig>, stopped: oneshot::Receiver<()>) -> Outcome {
+        let (probe, pattern) = match probe {
+            Probe::Expect { probe, pattern } => match Pattern::new(&pattern) {
+                Ok(pattern) => (*probe, Some(pattern)),
+                Err(invalid) => return Outcome::Failed(invalid.to_string()),
+            },
+            other => (other, None),
+        };
+        let execution = Execution { shared: self, monitor, pattern, expiring: OnceLock::new() };
+        match (execution.execute(probe, stopped).await, execution.expiring.get()) {
+            (outcome @ (Outcome::Connected | Outcome::Answered { .. } | Outcome::Failed(_)), Some(&days)) => {
+                Outcome::Expiring { outcome: Box::new(outcome), days }
+            }
+            (outcome, _) => outcome,
+        }
+    }
+}
+
+impl Execution<'_> {
     async fn execute(&self, probe: Probe, stopped: oneshot::Receiver<()>) -> Outcome {
         match probe {
+            Probe::Script { .. } | Probe::Docker { .. } | Probe::Udp { .. } if self.monitor.is_some() => {
+                Outcome::Forbidden(Unsupported::Kind.to_string())
+            }
             Probe::Script { args, timeout, output_max } => {
-                script::run(&args, timeout, output_max, stopped, self.programs).await
+                script::run(&args, timeout, output_max, stopped, self.shared.programs).await
             }
             Probe::Tcp { address, tls, timeout } => {
                 let late = timed_out(&format!("dial tcp {address}"), timeout);
-                let connect = async {
-                    match self.dial(&address, tls.as_ref(), &[], timeout / 2).await {
-                        Ok(_) => Outcome::Connected,
-                        Err(outcome) => outcome,
-                    }
-                };
-                within(timeout, late, stopped, connect).await
+                within(timeout, late, stopped, self.ask_tcp(&address, tls, timeout)).await
+            }
+            Probe::Ping { host, timeout } => {
+                within(timeout, timed_out("ping", timeout), stopped, self.ping(&host, timeout / 2)).await
             }
             Probe::Grpc { address, service, tls, timeout } => {
                 let late = timed_out(&format!("gRPC check {address}"), timeout);
@@ -130,7 +180,13 @@ impl Shared {
             }
             Probe::Docker { container, args, timeout, output_max } => {
                 let late = Outcome::TimedOut { output: Captured::default() };
-                within(timeout, late, stopped, docker::run(&docker::host(), &container, &args, output_max)).await
+                within(
+                    timeout,
+                    late,
+                    stopped,
+                    docker::run(&self.shared.docker, &docker::host(), &container, &args, output_max),
+                )
+                .await
             }
             Probe::H2ping { address, tls, timeout } => {
                 let late = timed_out("HTTP2 ping failed", timeout);
@@ -138,6 +194,7 @@ impl Shared {
             }
             // It needs no socket of its own: `World` looks into the catalog.
             Probe::Alias { .. } => Outcome::Stopped,
+            Probe::Expect { .. } => Outcome::Failed(InvalidProtocol::Unexpected.to_string()),
             // Most healthy UDP services do not answer, so silence until the timeout is a success.
             Probe::Udp { address, timeout } => {
                 within(timeout, Outcome::Connected, stopped, self.ask_udp(&address, timeout / 2)).await
@@ -145,7 +202,17 @@ impl Shared {
             Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max } => {
                 let what = http::name(&method, &url);
                 let until = clock::now() + timeout;
-                let ask = Ask { url, method, headers, body, tls, follow_redirects, output_max, until };
+                let ask = Ask {
+                    url,
+                    method,
+                    headers,
+                    body,
+                    tls,
+                    follow_redirects,
+                    output_max,
+                    until,
+                    pattern: self.pattern.as_ref(),
+                };
                 within(timeout, timed_out(&what, timeout), stopped, self.ask_http(ask, timeout / 2)).await
             }
         }
@@ -176,6 +243,9 @@ impl Shared {
 /// The outcome of a probe that failed before there was an answer, in Go's words. Only the innermost cause is shown.
 /// `call` names the system call, and is added to `what` if the system reported the error.
 fn failed(what: &str, call: &str, error: &(dyn Error + 'static)) -> Outcome {
+    if let Some(refusal) = error.downcast_ref().and_then(io::Error::get_ref).filter(|cause| cause.is::<NotAllowed>()) {
+        return Outcome::Forbidden(refusal.to_string());
+    }
     if let Some(lack) = lack::of(error) {
         return Outcome::Lacking(format!("{what}: the agent lacks {lack}"));
     }

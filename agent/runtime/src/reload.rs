@@ -149,6 +149,7 @@ impl Live {
         self.staleness.store(Arc::new(Staleness::of(&config.dns_config)));
         self.dispatcher.followed.lock().configure(&config.dns_config);
         self.connections.limit(config.limits.http_max_conns_per_client);
+        self.dispatcher.state.monitoring().configure(options.monitor().clone());
         self.dispatcher.rates.set(config.limits.rates);
         // Where metrics are sent, and what their names begin with, stays until the next start.
         let telemetry = Telemetry {

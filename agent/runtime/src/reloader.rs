@@ -5,7 +5,7 @@ use crate::http::local::LocalApi;
 use crate::os::clock;
 use crate::tls::files_below;
 use lictor_base::time::Instant;
-use lictor_config::{Resolved, TlsConfig};
+use lictor_config::{Options, Resolved, TlsConfig};
 use lictor_core::order::Reloaded;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -82,6 +82,10 @@ impl Configured for Reloader {
 
     fn complete(&mut self, given: String) -> Result<Resolved, String> {
         self.sources.complete(given)
+    }
+
+    fn options(&self, config: &Resolved) -> Options {
+        self.sources.options(config)
     }
 
     fn started(&mut self, config: &Resolved, api: LocalApi) {

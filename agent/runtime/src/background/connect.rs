@@ -2,6 +2,7 @@
 //! catalog, and certificates for services, whose private keys never leave the agent that was asked for them.
 
 use crate::driver::dispatch::Dispatcher;
+use crate::net::vault::blocking;
 use crate::os::clock;
 use lictor_api::ca::authority::FIRST_SERIAL;
 use lictor_api::ca::rotation;
@@ -30,7 +31,9 @@ pub(crate) async fn keep_with(dispatcher: Arc<Dispatcher>, founding: Founding, s
     let plain = CaSettings { signing: founding.signing, ..CaSettings::default() };
     let generate = || {
         let trust_domain = founding.trust_domain.unwrap_or_else(|| dispatcher.rng().uuid());
-        rotation::root(trust_domain, settings.as_ref().unwrap_or(&plain), FIRST_SERIAL, clock::unix_ms() / 1000)
+        blocking(|| {
+            rotation::root(trust_domain, settings.as_ref().unwrap_or(&plain), FIRST_SERIAL, clock::unix_ms() / 1000)
+        })
     };
     tasks::ca::maintain(&*dispatcher, settings.as_ref(), generate).await;
 }

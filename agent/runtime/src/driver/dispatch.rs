@@ -22,7 +22,7 @@ use crate::telemetry::throttle::throttled;
 use bytes::Bytes;
 use lictor_api::acl::{ANYONE, Speakers};
 use lictor_api::authorize::{self, By};
-use lictor_api::ca::{authority, ingress};
+use lictor_api::ca::{authority, ingress, intermediate};
 use lictor_api::cache::lookup;
 use lictor_api::call::{Act, Call, Certify, LeafRead, Method, Read, Reply, Subject, Survey};
 use lictor_api::dispatch;
@@ -430,11 +430,14 @@ impl Host for Dispatcher {
     }
 
     fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply> {
-        let Some(root) = view.store.signer() else { return Attempt::Unserved(Unserved::NotCaughtUp) };
+        let Some(root) = view.store.signer() else {
+            return Attempt::Unserved(Unserved::NotCaughtUp);
+        };
         let (Certify { service, key }, now) = (request, clock::unix_ms() / 1000);
         let config = &self.handle.facts.config;
+        let root = intermediate::limited(root, &view.store, now);
         let names = ingress::dns_names(&view.store, config, service);
-        let signed = authority::certify_with_names(root, &config.datacenter, (service, &names), key, now);
+        let signed = authority::certify_with_names(&root, &config.datacenter, (service, &names), key, now);
         let reply = match signed {
             Ok(certificate) => http::connect::signed_with(
                 &certificate,

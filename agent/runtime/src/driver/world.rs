@@ -7,7 +7,7 @@ use super::hub::Hub;
 use super::mailbox::Lane;
 use crate::net::claims;
 use crate::net::gossip::{self, Answers};
-use crate::os::clock;
+use crate::os::{clock, task};
 use crate::probe::Prober;
 use crate::rpc::client::Client;
 use crate::storage::files::Files;
@@ -62,7 +62,7 @@ impl World {
                 self.handle.meter.count(Figure::UdpSent, bytes.len());
             }
             Effect::Dial { to, dial, body } => {
-                tokio::spawn(gossip::dial(to, dial, body, Arc::clone(&self.handle)));
+                task::spawn(gossip::dial(to, dial, body, Arc::clone(&self.handle)));
             }
             Effect::GossipAnswer { ticket, body } => self.answers.give(ticket, body),
             Effect::Envelope { to, address: None, .. } => {
@@ -71,7 +71,7 @@ impl World {
             Effect::Envelope { to, address: Some(address), envelope, state } => {
                 let (client, handle) = (Arc::clone(&self.client), Arc::clone(&self.handle));
                 match state {
-                    Some(store) => drop(tokio::spawn(client.state(handle, to, address, envelope, store))),
+                    Some(store) => drop(task::spawn(client.state(handle, to, address, envelope, store))),
                     None => client.envelope(&handle, to, address, envelope),
                 }
             }
@@ -89,7 +89,7 @@ impl World {
             Effect::Retire(store) => drop(tokio::task::spawn_blocking(move || drop(store))),
             Effect::Probe { run, probe: Probe::Alias { node, service, token } } => {
                 let dispatcher = Arc::clone(&self.dispatcher);
-                tokio::spawn(async move {
+                task::spawn(async move {
                     let outcome = rows::aliased(&*dispatcher, (&node, &service), token).await;
                     let _ = dispatcher.handle.mailbox.push(Lane::Probes, Event::Probed { run, outcome });
                 });
@@ -131,7 +131,7 @@ impl World {
 
     fn bootstrap(&self, address: SocketAddr, message: BootstrapMessage) {
         let client = Arc::clone(&self.client);
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Err(failed) = client.bootstrap(address, &message).await {
                 tracing::debug!("a bootstrap message to {address} was lost: {failed:?}");
             }
@@ -140,7 +140,7 @@ impl World {
 
     fn report(&self, address: SocketAddr, report: &ReplicaReport) {
         let (client, body) = (Arc::clone(&self.client), rpc::encode(report));
-        tokio::spawn(async move { client.request(address, rpc::REPLICA, body, REPORT_TIMEOUT).await });
+        task::spawn(async move { client.request(address, rpc::REPLICA, body, REPORT_TIMEOUT).await });
     }
 
     fn digest(&self, store: Store) {
@@ -151,7 +151,7 @@ impl World {
     }
 
     fn confirm_server(&self, claim: ServerClaim) {
-        tokio::spawn(claims::confirm(claim, Arc::clone(&self.client), Arc::clone(&self.handle)));
+        task::spawn(claims::confirm(claim, Arc::clone(&self.client), Arc::clone(&self.handle)));
     }
 
     /// The hub first: a client that has seen the new view must find the hub at least as new.
@@ -220,7 +220,7 @@ impl World {
 
     fn push(&self, ticket: SyncTicket, command: Command, credential: Credential) {
         let dispatcher = Arc::clone(&self.dispatcher);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let tell = |event| {
                 let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
             };
@@ -232,7 +232,7 @@ impl World {
 
     fn fetch(&self, ticket: SyncTicket, known: Option<u64>) {
         let dispatcher = Arc::clone(&self.dispatcher);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let tell = |event| {
                 let _ = dispatcher.handle.mailbox.push(Lane::Probes, event);
             };

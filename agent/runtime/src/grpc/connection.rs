@@ -1,12 +1,15 @@
 //! Accepts gRPC connections, and routes their calls.
 
+use super::discovery::DiscoveryStream;
 use super::status::{Code, Status};
 use super::stream::XdsStream;
 use super::watches::Watches;
 use crate::driver::dispatch::Dispatcher;
 use crate::net::listener;
+use crate::os::task;
 use crate::telemetry::throttle::throttled;
 use crate::tls::{Stream, Tls};
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::{FutureExt as _, stream};
 use http::{HeaderValue, Request, Response, header};
@@ -15,7 +18,7 @@ use http_body_util::{BodyExt as _, Empty, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_config::GrpcConfig;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,7 +27,8 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const ADS: &str = "envoy.service.discovery.v3.AggregatedDiscoveryService";
-/// Each proxy needs one connection and one stream.
+const DELTA: &str = "DeltaAggregatedResources";
+/// Each proxy, and each target of a gRPC client, needs one connection and one stream.
 const CONNECTIONS_MAX: usize = 4096;
 const STREAMS_MAX: usize = 4096;
 const STREAMS_PER_CONNECTION: u32 = 16;
@@ -37,25 +41,45 @@ const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 type Permit = Arc<OwnedSemaphorePermit>;
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
+enum Protocol {
+    Delta(Box<XdsStream>),
+    StateOfTheWorld(Box<DiscoveryStream>),
+}
+
+impl Protocol {
+    async fn response(&mut self) -> Result<Bytes, Status> {
+        match self {
+            Self::Delta(stream) => stream.response().await,
+            Self::StateOfTheWorld(stream) => stream.response().await,
+        }
+    }
+}
+
 /// What all gRPC ports of an agent share.
 pub(super) struct Server {
     watches: Arc<Watches>,
-    http2: http2::Builder<TokioExecutor>,
+    dns: Arc<ArcSwap<lictor_dns::Settings>>,
+    http2: http2::Builder<task::Executor>,
     handshake_timeout: Duration,
     connections: Arc<Semaphore>,
     streams: Arc<Semaphore>,
 }
 
 impl Server {
-    pub(super) fn new(dispatcher: Arc<Dispatcher>, config: &GrpcConfig) -> Self {
+    pub(super) fn new(
+        dispatcher: Arc<Dispatcher>,
+        dns: Arc<ArcSwap<lictor_dns::Settings>>,
+        config: &GrpcConfig,
+    ) -> Self {
         let (interval, timeout) = config.keepalive();
-        let mut http2 = http2::Builder::new(TokioExecutor::new());
+        let mut http2 = http2::Builder::new(task::Executor);
         http2.timer(TokioTimer::new()).keep_alive_interval(interval).keep_alive_timeout(timeout);
         http2.max_concurrent_streams(STREAMS_PER_CONNECTION).max_header_list_size(BUFFER);
         http2.initial_stream_window_size(BUFFER);
         Self {
             handshake_timeout: dispatcher.handle.facts.config.limits.https_handshake,
             watches: Arc::new(Watches::new(dispatcher)),
+            dns,
             http2,
             connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
@@ -68,7 +92,7 @@ impl Server {
             let Some(permit) = self.admit() else { continue };
             let _ = stream.set_nodelay(true);
             let (server, tls) = (Arc::clone(&self), tls.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let Some(tls) = tls else { return server.serve(Box::new(stream), permit).await };
                 if let Some((stream, session)) = tls.accept_grpc(stream, server.handshake_timeout).await {
                     tokio::select! {
@@ -84,7 +108,7 @@ impl Server {
         loop {
             let (stream, _) = listener::next_client(|| listener.accept()).await;
             if let Some(permit) = self.admit() {
-                tokio::spawn(Arc::clone(&self).serve(Box::new(stream), permit));
+                task::spawn(Arc::clone(&self).serve(Box::new(stream), permit));
             }
         }
     }
@@ -136,9 +160,7 @@ impl Server {
     fn route(&self, path: &str) -> Result<OwnedSemaphorePermit, Status> {
         let path = path.trim_start_matches('/');
         match path.split_once('/').unwrap_or((path, "")) {
-            (ADS, "DeltaAggregatedResources") => {}
-            // Consul's response to the state-of-the-world protocol.
-            (ADS, "StreamAggregatedResources") => return Err(Status::new(Code::Unknown, "not implemented")),
+            (ADS, DELTA | "StreamAggregatedResources") => {}
             (ADS, method) => return Err(Status::new(Code::Unimplemented, format!("unknown method {method}"))),
             (service, _) => return Err(Status::new(Code::Unimplemented, format!("unknown service {service}"))),
         }
@@ -151,7 +173,17 @@ impl Server {
     fn stream(&self, request: Request<Incoming>, permits: [Permit; 2]) -> Body {
         let token = request.headers().get("x-consul-token").map_or(&[][..], HeaderValue::as_bytes);
         let token = String::from_utf8_lossy(token).into_owned().into();
-        let stream = XdsStream::new(Arc::clone(&self.watches), token, request.into_body());
+        let watches = Arc::clone(&self.watches);
+        let stream = if request.uri().path().ends_with(DELTA) {
+            Protocol::Delta(Box::new(XdsStream::new(watches, token, request.into_body())))
+        } else {
+            Protocol::StateOfTheWorld(Box::new(DiscoveryStream::new(
+                watches,
+                Arc::clone(&self.dns),
+                token,
+                request.into_body(),
+            )))
+        };
         // hyper polls the body only while the proxy reads it, and drops it when the proxy is gone.
         let frames =
             stream::unfold(Some((stream, permits)), async |mut open| match open.as_mut()?.0.response().await {

@@ -1,9 +1,10 @@
-//! The gRPC ports, on which Envoy proxies get their configuration.
+//! The gRPC ports, on which Envoy proxies and gRPC clients get their configuration.
 //!
-//! [`Listeners`] binds and serves the ports. Each xDS stream (`stream`) reads the HTTP API with its own token, through
-//! watches that streams with the same token share (`watches`).
+//! [`Listeners`] binds and serves the ports. Each xDS stream (`stream` in the mesh, `discovery` outside it) reads the HTTP
+//! API with its own token, through watches that streams with the same token share (`watches`).
 
 mod connection;
+mod discovery;
 mod status;
 mod stream;
 mod watches;
@@ -11,6 +12,7 @@ mod watches;
 use crate::driver::dispatch::Dispatcher;
 use crate::net::sockets::{self, BindError};
 use crate::tls::Tls;
+use arc_swap::ArcSwap;
 use connection::Server;
 use lictor_config::facts::Facts;
 use lictor_config::{GrpcConfig, HttpAddr, Resolved};
@@ -79,10 +81,16 @@ impl Listeners {
         (self, Arc::new(facts))
     }
 
-    pub(crate) fn serve(self, tasks: &mut JoinSet<()>, dispatcher: &Arc<Dispatcher>, tls: &Arc<Tls>) {
+    pub(crate) fn serve(
+        self,
+        tasks: &mut JoinSet<()>,
+        dispatcher: &Arc<Dispatcher>,
+        tls: &Arc<Tls>,
+        dns: &Arc<ArcSwap<lictor_dns::Settings>>,
+    ) {
         let started = &dispatcher.handle.facts.config;
         configure_tls(started, &self.config, tls);
-        let server = Arc::new(Server::new(Arc::clone(dispatcher), &self.config));
+        let server = Arc::new(Server::new(Arc::clone(dispatcher), Arc::clone(dns), &self.config));
         let encrypted = self.encrypted.into_iter().map(|listener| (listener, Some(Arc::clone(tls))));
         for (listener, tls) in self.plain.into_iter().map(|listener| (listener, None)).chain(encrypted) {
             match listener {

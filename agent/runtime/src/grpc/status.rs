@@ -9,7 +9,6 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Code {
     Ok = 0,
-    Unknown = 2,
     InvalidArgument = 3,
     DeadlineExceeded = 4,
     NotFound = 5,

@@ -9,25 +9,45 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use lictor_api::authorize;
+use lictor_api::acl::Who;
 use lictor_api::host::Host as _;
+use lictor_api::{authorize, conditions};
 use lictor_base::time::Instant;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::mesh::Proxy;
-use lictor_catalog::model::Secret;
+use lictor_catalog::model::{Condition, ConditionKind, Secret};
 use lictor_mesh::{Incomplete, Role, Snapshot, Source};
 use lictor_xds::{BadRequest, Decoder, Request, Resources, Session};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 /// How often the token is checked again. It is also the time allowed for the first request.
 const AUTHORIZE_INTERVAL: Duration = Duration::from_secs(3);
 
+/// The checks in a row after which a proxy that is refused its intentions loses the listeners that have the old ones.
+const REFUSALS_MAX: u32 = 3;
+
+/// The streams that stay open without authorization. Other proxies get their turn when they reconnect.
+static REFUSED: Semaphore = Semaphore::const_new(64);
+pub(super) static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+
 pub(super) struct XdsStream {
+    /// Identifies its conditions.
+    number: u64,
+    /// Set while a proxy that has reconnected is not authorized. It is sent nothing but removals.
+    refusal: Option<(Status, SemaphorePermit<'static>)>,
+    /// Whether the token was last judged by the servers, and not by `down_policy`.
+    is_token_resolved: bool,
+    lacks_intentions: bool,
+    refusals: u32,
+    /// The first setting that denies traffic.
+    denial: Option<String>,
     watches: Arc<Watches>,
     token: Secret,
     body: Incoming,
@@ -50,10 +70,13 @@ pub(super) struct XdsStream {
 impl XdsStream {
     pub(super) fn new(watches: Arc<Watches>, token: Secret, body: Incoming) -> Self {
         watches.dispatcher.handle.meter.xds_streams.fetch_add(1, Relaxed);
-        let mut ticks = interval(AUTHORIZE_INTERVAL);
-        ticks.reset();
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
+            number: NEXT_NUMBER.fetch_add(1, Relaxed),
+            refusal: None,
+            is_token_resolved: false,
+            lacks_intentions: false,
+            refusals: 0,
+            denial: None,
             watches,
             token,
             body,
@@ -63,7 +86,7 @@ impl XdsStream {
             snapshot: None,
             denied: BTreeSet::new(),
             snapshots: stream::pending().boxed(),
-            ticks,
+            ticks: ticks(),
             warnings: BTreeSet::new(),
             opened: Some(clock::now()),
         }
@@ -92,6 +115,11 @@ impl XdsStream {
             if let Some(response) = self.session.response() {
                 return Ok(response);
             }
+            if let Some((status, _)) =
+                self.refusal.take_if(|_| self.session.is_closed_to_clients() || self.refusals > REFUSALS_MAX)
+            {
+                return Err(status);
+            }
             tokio::select! {
                 frame = self.body.frame() => match frame {
                     Some(Ok(frame)) => self.decoder.push(&frame.into_data().unwrap_or_default()),
@@ -99,27 +127,76 @@ impl XdsStream {
                 },
                 Some(snapshot) = self.snapshots.next() => self.update(snapshot).await?,
                 _ = self.ticks.tick() => {
-                    let before = self.denied.clone();
-                    self.authorize().await?;
-                    if self.denied != before {
-                        self.generate();
+                    self.tick().await?;
+                    if self.refusals == REFUSALS_MAX && !self.session.is_closed_to_clients() {
+                        tracing::warn!(proxy = self.proxy, "the proxy may not read its intentions, so it is closed to clients");
+                        return Ok(self.session.close_to_clients());
                     }
                 }
             }
         }
     }
 
+    async fn tick(&mut self) -> Result<(), Status> {
+        self.report();
+        self.session.tick();
+        let before = self.denied.clone();
+        match (self.authorize().await, self.refusal.take()) {
+            (Err(status), Some((_, permit))) if self.is_refused() => self.refusal = Some((status, permit)),
+            // It needs a new stream, since its subscriptions were ignored.
+            (Err(status), _) | (Ok(()), Some((status, _))) => return Err(status),
+            (Ok(()), None) if self.denied != before => self.generate(),
+            (Ok(()), None) => {}
+        }
+        let is_refused = self.refusal.is_some() || (self.lacks_intentions && self.is_token_resolved);
+        self.refusals = if is_refused { self.refusals.saturating_add(1) } else { 0 };
+        Ok(())
+    }
+
+    /// Whether a failed authorization concerns a proxy of this agent, and is not due to an outage.
+    fn is_refused(&self) -> bool {
+        self.is_token_resolved
+            && self.proxy.as_deref().and_then(|id| self.watches.dispatcher.local().services.get(id).map(drop)).is_some()
+    }
+
+    fn report(&self) {
+        let proxy = self.proxy.as_deref().unwrap_or_default();
+        let rejections: Vec<_> = self.session.rejections().map(ToString::to_string).collect();
+        let rejections = (!rejections.is_empty()).then(|| rejections.join("; "));
+        let found = [(ConditionKind::EnvoyRejection, &rejections), (ConditionKind::MeshDenial, &self.denial)];
+        let conditions = found
+            .into_iter()
+            .filter_map(|(kind, text)| Some(Condition::new(kind, format!("proxy {proxy:?}: {}", text.as_ref()?))));
+        self.watches.dispatcher.state.conditions().set(
+            conditions::Source::Proxy(self.number),
+            conditions,
+            clock::now(),
+        );
+    }
+
+    fn follow(&mut self) {
+        let (watches, token) = (Arc::clone(&self.watches), self.token.clone());
+        let subscribe = move |resource: &_| watches.subscribe(&token, resource, None);
+        self.snapshots =
+            lictor_mesh::follow_for_envoy(Source::Id(self.proxy.clone().unwrap_or_default()), subscribe).boxed();
+    }
+
     async fn receive(&mut self, request: Request) -> Result<(), Status> {
         if self.proxy.is_none() {
             let missing =
                 || Status::new(Code::InvalidArgument, "node.id is required: set it to the proxy's service ID");
-            let id = request.proxy_id().ok_or_else(missing)?.to_owned();
-            self.proxy = Some(id.clone());
-            self.authorize().await?;
-            let (watches, token) = (Arc::clone(&self.watches), self.token.clone());
-            let subscribe = move |resource: &_| watches.subscribe(&token, resource);
-            self.snapshots = lictor_mesh::follow(Source::Id(id), subscribe).boxed();
+            self.proxy = Some(request.proxy_id().ok_or_else(missing)?.to_owned());
+            match self.authorize().await {
+                Ok(()) => self.follow(),
+                Err(status) => match REFUSED.try_acquire() {
+                    Ok(permit) if request.is_reconnection() && self.is_refused() => {
+                        self.refusal = Some((status, permit))
+                    }
+                    _ => return Err(status),
+                },
+            }
         }
+        let request = if self.refusal.is_some() { request.restricted() } else { request };
         if let Some(rejection) = self.session.receive(request).map_err(invalid)? {
             throttled!(error, proxy = self.proxy, "{rejection}");
         }
@@ -127,6 +204,8 @@ impl XdsStream {
     }
 
     async fn update(&mut self, snapshot: Result<Snapshot, Incomplete>) -> Result<(), Status> {
+        self.lacks_intentions =
+            matches!(snapshot, Err(Incomplete::Refused { resource: lictor_mesh::Resource::Intentions(_), .. }));
         match snapshot {
             Ok(snapshot) => {
                 // Shared watches may still hold what the token could read earlier.
@@ -151,6 +230,7 @@ impl XdsStream {
         let resources = Resources::of(&snapshot);
         let denials = self.denied.iter().map(|name| format!("{name:?} is not served: the token lacks service:write"));
         self.warn(&denials.chain(resources.warnings().iter().cloned()).collect());
+        self.denial = resources.denials().first().cloned();
         self.session.update(resources);
     }
 
@@ -170,6 +250,8 @@ impl XdsStream {
         }
         let secret = dispatcher.speakers.secret_for(self.token.reveal());
         let caller = authorize::identify(dispatcher, &dispatcher.view(), &secret).await;
+        self.is_token_resolved =
+            caller.as_ref().map_or(true, |caller| matches!(caller.who, Who::Token(accessor) if !accessor.is_nil()));
         let caller = caller.map_err(|error| Status::new(Code::Unauthenticated, format!("unauthenticated: {error}")))?;
         // A token that lacks the permission gets no snapshot, from which the name could be taken.
         let registered = || {
@@ -191,10 +273,19 @@ impl XdsStream {
 
 impl Drop for XdsStream {
     fn drop(&mut self) {
+        self.watches.dispatcher.state.conditions().set(conditions::Source::Proxy(self.number), None, clock::now());
         self.watches.dispatcher.handle.meter.xds_streams.fetch_sub(1, Relaxed);
     }
 }
 
-fn invalid(error: BadRequest) -> Status {
+/// When a stream checks its token.
+pub(super) fn ticks() -> Interval {
+    let mut ticks = interval(AUTHORIZE_INTERVAL);
+    ticks.reset();
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+pub(super) fn invalid(error: BadRequest) -> Status {
     Status::new(Code::InvalidArgument, error)
 }

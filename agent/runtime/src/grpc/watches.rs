@@ -1,7 +1,9 @@
 //! Blocking queries against this agent's own API, shared by the streams that have the same token.
 
 use crate::driver::dispatch::Dispatcher;
+use crate::os::task;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
+use lictor_api::acl::May;
 use lictor_api::call::{Call, Method, Params};
 use lictor_api::host::Host as _;
 use lictor_catalog::model::Secret;
@@ -34,8 +36,8 @@ impl Agent for Api {
     }
 }
 
-/// A token and what it reads.
-type Key = (String, Resource);
+/// A token, what it reads, and its permissions if a change of them must cause a new read.
+type Key = (String, Resource, Option<May>);
 
 /// The running watches. Each ends with its last subscriber.
 pub(super) struct Watches {
@@ -53,13 +55,18 @@ impl Watches {
     }
 
     /// The present value of a resource, and then its changes. A slow subscriber skips to the latest.
-    pub(super) fn subscribe(self: &Arc<Self>, token: &Secret, resource: &Resource) -> BoxStream<'static, Data> {
+    pub(super) fn subscribe(
+        self: &Arc<Self>,
+        token: &Secret,
+        resource: &Resource,
+        may: Option<May>,
+    ) -> BoxStream<'static, Data> {
         let mut receiver = self
             .running()
-            .entry((token.reveal().to_owned(), resource.clone()))
+            .entry((token.reveal().to_owned(), resource.clone(), may))
             .or_insert_with_key(|key| {
                 let sender = watch::Sender::new(None);
-                tokio::spawn(Arc::clone(self).run(key.clone(), sender.clone()));
+                task::spawn(Arc::clone(self).run(key.clone(), sender.clone()));
                 sender
             })
             .subscribe();

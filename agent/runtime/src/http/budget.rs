@@ -1,5 +1,6 @@
 //! Limits the memory of large responses that are in progress. A response that does not fit waits for its turn.
 
+use crate::os::task;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,7 @@ impl Reservation {
     pub(crate) fn cover(self, body: Bytes) -> Bytes {
         let Some(permit) = self.0.and_then(|mut all| all.split(body.len().min(all.num_permits()))) else { return body };
         let (alive, dropped) = oneshot::channel();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let _ = tokio::time::timeout(HOLD_MAX, dropped).await;
             drop(permit);
         });

@@ -3,6 +3,7 @@
 
 use crate::driver::dispatch::Dispatcher;
 use crate::http::server;
+use crate::os::task;
 use hyper_util::rt::TokioIo;
 use reqwest::{Body, Request, Response};
 use std::io;
@@ -34,7 +35,7 @@ impl LocalApi {
         let request = http::Request::<Body>::try_from(request).map_err(io::Error::other)?;
         let handshake = hyper::client::conn::http1::handshake(TokioIo::new(self.connect())).await;
         let (mut sender, connection) = handshake.map_err(io::Error::other)?;
-        tokio::spawn(connection);
+        task::spawn(connection);
         Ok(sender.send_request(request).await.map_err(io::Error::other)?.map(Body::wrap).into())
     }
 

@@ -53,6 +53,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "components/status.js",
     "components/table.js",
     "components/trouble.js",
+    "components/votes.js",
     "dom.js",
     "format.js",
     "page.css",

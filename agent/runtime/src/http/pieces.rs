@@ -1,6 +1,7 @@
 //! Bodies that a thread writes or reads while they are transferred: the bridge between blocking code and hyper, with a
 //! bounded queue in between.
 
+use crate::os::task;
 use crate::rpc::{BadBody, Frames};
 use bytes::{Buf as _, Bytes};
 use http_body_util::BodyExt as _;
@@ -55,7 +56,7 @@ impl Pieces {
     /// A body of everything that follows the frames of another one.
     pub fn relayed(mut frames: Frames<Incoming>) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE);
-        tokio::spawn(async move {
+        task::spawn(async move {
             loop {
                 let piece = match tokio::time::timeout(SILENCE, frames.rest()).await {
                     Ok(Ok(piece)) => Ok(piece),
@@ -150,7 +151,7 @@ pub async fn read<T: Send + 'static>(
 ) -> io::Result<T> {
     let (sender, queue) = mpsc::channel(QUEUE);
     let taken = tokio::task::spawn_blocking(move || take(Reader { queue, piece: Bytes::new(), ended: false }));
-    tokio::spawn(feed(body, max, sender));
+    task::spawn(feed(body, max, sender));
     taken.await.map_err(io::Error::other)
 }
 

@@ -2,29 +2,28 @@
 //! sockets, for HTTP/1.1 and HTTP/2. It does not interpret calls.
 
 use crate::driver::dispatch::Dispatcher;
-use crate::http::HEADERS_MAX;
 use crate::http::guarded::Guarded;
 use crate::http::linger::{self, DISCARD_MAX, DISCARD_TIME};
-use crate::http::page;
 use crate::http::quota::Permit;
 use crate::http::silence::unless_silent;
 use crate::http::slices::Slices;
 use crate::http::typed::AsTyped;
-use crate::http::watch;
+use crate::http::{HEADERS_MAX, page, watch};
 use crate::net::listener;
+use crate::os::task;
 use crate::rpc::{BadBody, whole};
 use crate::telemetry::figures::Figures;
 use crate::telemetry::throttle::throttled;
 use crate::tls::{Stream, Tls, begins_tls};
 use bytes::Bytes;
-use http::header::{HeaderName, HeaderValue};
+use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
-use http::{Request, Response, StatusCode, header};
+use http::{Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Either};
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use lictor_api::call::{Call, Method, Params, Reply, Source};
 use lictor_api::http::route::Body;
@@ -125,7 +124,7 @@ pub async fn serve_tcp(
         };
         let _ = stream.set_nodelay(true);
         let (dispatcher, tls) = (Arc::clone(&dispatcher), tls.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             match tls {
                 None => {
                     if let Some(settings) = heard(&stream).await {
@@ -144,7 +143,7 @@ pub async fn serve_tcp(
 fn refuse_connection(mut stream: TcpStream, tls: Option<Arc<Tls>>) {
     static REFUSALS: Semaphore = Semaphore::const_new(REFUSALS_MAX);
     let Ok(permit) = REFUSALS.try_acquire() else { return };
-    tokio::spawn(tokio::time::timeout(DISCARD_TIME, async move {
+    task::spawn(tokio::time::timeout(DISCARD_TIME, async move {
         let _permit = permit;
         if let Some(tls) = tls {
             let mut secured = tls.accept(stream, DISCARD_TIME).await?;
@@ -185,7 +184,7 @@ async fn secure(mut stream: TcpStream, tls: &Tls, from: IpAddr, dispatcher: Arc<
 pub async fn serve_unix(listener: UnixListener, dispatcher: Arc<Dispatcher>) {
     loop {
         let (stream, _) = listener::next_client(|| listener.accept()).await;
-        tokio::spawn(connection(Box::new(stream) as Box<dyn Stream>, &ANY, None, Arc::clone(&dispatcher)));
+        task::spawn(connection(Box::new(stream) as Box<dyn Stream>, &ANY, None, Arc::clone(&dispatcher)));
     }
 }
 
@@ -195,7 +194,7 @@ pub(super) async fn serve_local(stream: DuplexStream, dispatcher: Arc<Dispatcher
 }
 
 /// How connections are served. Shared by all, since thousands may be open.
-type Settings = auto::Builder<TokioExecutor>;
+type Settings = auto::Builder<task::Executor>;
 
 /// For connections that may be of either version.
 static ANY: LazyLock<Settings> = LazyLock::new(settings);
@@ -212,7 +211,7 @@ async fn heard(stream: &TcpStream) -> Option<&'static Settings> {
 }
 
 fn settings() -> Settings {
-    let mut builder = auto::Builder::new(TokioExecutor::new());
+    let mut builder = auto::Builder::new(task::Executor);
     // hyper's `pipeline_flush` stays off: it delays an answer while unread bytes follow, and so loses every refusal of
     // a request that is broken in its middle.
     builder

@@ -3,6 +3,7 @@
 use super::listener;
 use crate::driver::handle::Handle;
 use crate::driver::mailbox::Lane;
+use crate::os::task;
 use crate::telemetry::meter::Event as Figure;
 use bytes::Bytes;
 use lictor_core::event::{Event, WanEvent};
@@ -114,7 +115,7 @@ pub(crate) async fn serve_in(pool: Pool, listener: TcpListener, handle: Arc<Hand
         let (stream, _) = listener::next(|| listener.accept()).await;
         handle.meter.count(Figure::TcpAccept, 1);
         let (handle, answers) = (Arc::clone(&handle), Arc::clone(&answers));
-        tokio::spawn(async move {
+        task::spawn(async move {
             let _ = tokio::time::timeout(TIMEOUT, request(pool, stream, &handle, &answers)).await;
             drop(place);
         });

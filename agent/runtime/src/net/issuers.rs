@@ -1,6 +1,6 @@
 //! HTTP requests to the issuers of auth methods.
 
-use crate::os::clock;
+use crate::os::{clock, task};
 use crate::telemetry::throttle::throttled;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -10,6 +10,7 @@ use lictor_base::time::Instant;
 use lictor_cloud::client::{Client, ClientError, Limits, Settings};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 const LIMITS: Limits = Limits { timeout: REQUEST_TIMEOUT, size: RESPONSE_MAX };
 /// Maximum number of cached clients; beyond it, all are dropped.
@@ -45,7 +46,8 @@ impl HttpTransport {
             request = request.method(Method::POST).header(header::CONTENT_TYPE, "application/json");
         }
         let body = body.map(|body| Bytes::from(body.reveal().to_owned())).unwrap_or_default();
-        let response = client.send(request.body(body).or(Err(ClientError::Invalid))?, LIMITS).await?;
+        let request = request.body(body).or(Err(ClientError::Invalid))?;
+        let response = client.send_with_backoff(request, LIMITS, |_| false).await?;
         Ok((response.status().as_u16(), response.into_body()))
     }
 }
@@ -67,7 +69,11 @@ impl Transport for HttpTransport {
     }
 
     fn spawn(&self, task: BoxFuture<'static, ()>) {
-        tokio::spawn(task);
+        task::spawn(task);
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(tokio::time::sleep(duration))
     }
 
     fn now(&self) -> Instant {

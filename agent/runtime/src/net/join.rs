@@ -2,8 +2,10 @@
 
 use super::lookup::lookup;
 use super::mdns::Neighbours;
+use crate::os::clock;
 use crate::os::process::Group;
 use futures_util::future::join_all;
+use lictor_base::rng::Rng;
 use lictor_config::dial::split;
 use lictor_config::facts::Facts;
 use std::net::SocketAddr;
@@ -113,7 +115,11 @@ pub async fn resolve(names: &[String], port: u16) -> Result<Vec<SocketAddr>, Str
             }
         }
     }
-    found.truncate(ADDRESSES_MAX);
+    if found.len() > ADDRESSES_MAX {
+        // Each attempt tries others, since most may run no agent yet.
+        Rng::new(clock::now().0).shuffle(&mut found);
+        found.truncate(ADDRESSES_MAX);
+    }
     if found.is_empty() { Err(problems.join("; ")) } else { Ok(found) }
 }
 

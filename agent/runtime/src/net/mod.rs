@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 pub(crate) mod claims;
+pub(crate) mod consul;
 pub mod dial;
 pub mod dns;
 pub mod gossip;
@@ -11,4 +12,5 @@ pub mod listener;
 pub(crate) mod lookup;
 pub mod mdns;
 pub mod sockets;
+pub(crate) mod vault;
 pub(crate) mod wan;

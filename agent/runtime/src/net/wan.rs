@@ -4,7 +4,7 @@ use super::gossip::{self, Answers, Pool};
 use super::sockets;
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::world::World;
-use crate::os::clock;
+use crate::os::{clock, task};
 use crate::storage::{datadir, wan_peers};
 use lictor_api::tasks::join;
 use lictor_base::rng::Rng;
@@ -24,6 +24,7 @@ pub(crate) struct Wan {
     tcp: TcpListener,
     udp: UdpSocket,
     config: WanConfig,
+    has_lost_peers: bool,
 }
 
 impl Wan {
@@ -45,9 +46,11 @@ impl Wan {
         let pool = WanPool::new(Arc::clone(facts), GossipConfig { keys, ..config.gossip(nonce_seed) }, me, rng, now);
         let mut pool = pool.map_err(|bad| format!("encrypt: {bad}"))?;
         pool.allow_plaintext(plaintext);
-        pool.remember(facts.config.data_dir.as_deref().map(wan_peers::read).unwrap_or_default(), now);
+        let peers = facts.config.data_dir.as_deref().map(wan_peers::read);
+        let has_lost_peers = matches!(peers, Some(None));
+        pool.remember(peers.flatten().unwrap_or_default(), now);
         agent.set_wan(pool, now);
-        Ok(Some(Self { tcp, udp, config }))
+        Ok(Some(Self { tcp, udp, config, has_lost_peers }))
     }
 
     /// Serves the port, and joins the other datacenters.
@@ -58,7 +61,10 @@ impl Wan {
         answers: &Arc<Answers>,
     ) -> Result<(), String> {
         let unusable = |error: std::io::Error| format!("a socket cannot be used: {error}");
-        let (Self { tcp, udp, config }, handle) = (self, &dispatcher.handle);
+        let (Self { tcp, udp, config, has_lost_peers }, handle) = (self, &dispatcher.handle);
+        if has_lost_peers {
+            dispatcher.state.federation().lose_peers();
+        }
         let _ = handle.wan.set(WanPort(udp.try_clone().map_err(unusable)?));
         let udp = tokio::net::UdpSocket::from_std(udp).map_err(unusable)?;
         let tcp = tokio::net::TcpListener::from_std(tcp).map_err(unusable)?;
@@ -81,7 +87,7 @@ impl WanPort {
         match effect {
             WanEffect::Packet { to, bytes } => gossip::send(&self.0, &bytes, to),
             WanEffect::Dial { to, dial, body } => {
-                tokio::spawn(gossip::dial_in(Pool::Wan, to, dial, body, Arc::clone(&world.handle)));
+                task::spawn(gossip::dial_in(Pool::Wan, to, dial, body, Arc::clone(&world.handle)));
             }
             WanEffect::Response { ticket, body } => world.answers.give(ticket, body),
             WanEffect::Publish(view) => {

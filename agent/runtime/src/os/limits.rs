@@ -73,7 +73,7 @@ pub(super) fn own_path() -> io::Result<PathBuf> {
 }
 
 /// A command that starts a program with this process's standard streams, and with the original limits if they were
-/// raised. On Linux, the program gets SIGTERM when the thread that starts it ends.
+/// raised. On Linux, a program without its own process group gets SIGTERM when the thread that starts it ends.
 ///
 /// # Errors
 /// When the limits or the path of lictor are unknown.
@@ -84,6 +84,12 @@ pub fn supervised(original: Option<OpenFiles>, program: &str, arguments: &[Strin
     command.args([mode, &std::process::id().to_string(), &soft.to_string(), &hard.to_string()]);
     command.arg(program).args(arguments);
     Ok(command)
+}
+
+/// Whether systemd has passed listening sockets to this process (`sd_listen_fds`).
+#[must_use]
+pub fn has_sockets_from_systemd(process: u32) -> bool {
+    std::env::var("LISTEN_PID").is_ok_and(|pid| pid.parse() == Ok(process))
 }
 
 /// Why a program could not be started. Known when its process has ended.
@@ -107,6 +113,7 @@ pub fn become_another() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     match arguments.next()?.to_str()? {
         BECOME => become_script(arguments),
+        super::watchdog::ARGUMENT => super::watchdog::run(arguments),
         BECOME_SUPERVISED => become_supervised(arguments),
         BECOME_SUPERVISED_JSON => {
             console::use_json();
@@ -132,9 +139,15 @@ fn exec(files: OpenFiles, command: &mut Command) -> io::Error {
 fn become_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let parent: u32 = arguments.next()?.to_str()?.parse().ok()?;
     let (files, mut command) = target(arguments)?;
+    if has_sockets_from_systemd(parent) {
+        command.env("LISTEN_PID", std::process::id().to_string());
+    }
     // Otherwise the program of a killed sidecar would keep its port, and the next sidecar could not start.
+    // A program with its own group has a watchdog, and may take a second signal as an order to abort.
     #[cfg(target_os = "linux")]
-    let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM);
+    if nix::unistd::getpgrp() != nix::unistd::getpid() {
+        let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM);
+    }
     if std::os::unix::process::parent_id() == parent {
         let (error, program) = (cause(&exec(files, &mut command)), command.get_program());
         let message = format!("the program {program:?} cannot be run: {error}; check its format and interpreter");

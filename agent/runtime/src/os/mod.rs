@@ -8,3 +8,5 @@ pub mod machine;
 pub mod manager;
 pub mod process;
 pub mod signals;
+pub(crate) mod task;
+pub mod watchdog;

@@ -19,6 +19,18 @@ pub fn is_ignored(signal: Signal) -> bool {
 /// # Errors
 /// When a handler cannot be installed.
 pub fn survive_harmless() -> io::Result<()> {
+    survive(|_| true)
+}
+
+/// As [`survive_harmless`], but what is ignored stays so for child processes, as under `nohup`.
+///
+/// # Errors
+/// When a handler cannot be installed.
+pub fn survive_harmless_unless_ignored() -> io::Result<()> {
+    survive(|signal| !Signal::try_from(*signal).is_ok_and(is_ignored))
+}
+
+fn survive(is_selected: fn(&i32) -> bool) -> io::Result<()> {
     use Signal::{SIGALRM, SIGHUP, SIGIO, SIGPROF, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
     // Rust ignores SIGPIPE already.
     let signals =
@@ -28,7 +40,7 @@ pub fn survive_harmless() -> io::Result<()> {
     // Handlers outlive the runtime that installs them.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let _context = runtime.enter();
-    for signal in signals {
+    for signal in signals.into_iter().filter(is_selected) {
         drop(unix::signal(SignalKind::from_raw(signal))?);
     }
     Ok(())

@@ -9,12 +9,15 @@ use lictor_local::checks::{Captured, Outcome, Tail};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
 use serde_json::{Value, json};
+use std::collections::VecDeque;
 use std::error::Error;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Maximum size of an answer about a program in bytes.
 const ANSWER_MAX: usize = 1 << 20;
 /// Length of the header before each part of an output: the stream, three zeros, and the length of the part.
 const HEADER: usize = 8;
+const UNFINISHED_MAX: usize = 1024;
 
 type Failed = Box<dyn Error + Send + Sync>;
 
@@ -24,9 +27,45 @@ pub(super) fn host() -> String {
     host.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned())
 }
 
+/// The programs whose run has ended before them, oldest first. Docker does not end one when its client hangs up.
+#[derive(Debug, Default)]
+pub(super) struct Unfinished(Mutex<VecDeque<Program>>);
+
+#[derive(Debug)]
+struct Program {
+    /// Its container and its arguments.
+    command: (String, Vec<String>),
+    id: String,
+}
+
+impl Unfinished {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Program>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Records its program, if it still has one when it is dropped.
+struct RunGuard<'a>(&'a Unfinished, Option<Program>);
+
+impl Drop for RunGuard<'_> {
+    fn drop(&mut self) {
+        let mut programs = self.0.lock();
+        programs.extend(self.1.take());
+        if programs.len() > UNFINISHED_MAX {
+            programs.pop_front();
+        }
+    }
+}
+
 /// Runs a program in a container, to its end.
-pub(super) async fn run(host: &str, container: &str, args: &[String], output_max: usize) -> Outcome {
-    match exec(host, container, args, output_max).await {
+pub(super) async fn run(
+    unfinished: &Unfinished,
+    host: &str,
+    container: &str,
+    args: &[String],
+    output_max: usize,
+) -> Outcome {
+    match exec(unfinished, host, container, args, output_max).await {
         Ok((code, output)) => Outcome::Exited { code, output },
         Err(error) => {
             let place = unix_path(host).map_or_else(|| lictor_base::redact::url(host), str::to_owned);
@@ -36,22 +75,34 @@ pub(super) async fn run(host: &str, container: &str, args: &[String], output_max
 }
 
 async fn exec(
+    unfinished: &Unfinished,
     host: &str,
     container: &str,
     args: &[String],
     output_max: usize,
 ) -> Result<(Option<i32>, Captured), Failed> {
     let docker = Docker::new(host)?;
-    let command = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": args});
-    let made = docker.ask(Method::POST, &format!("/containers/{container}/exec"), &command).await?;
+    let command = (container.to_owned(), args.to_vec());
+    let earlier = unfinished.lock().iter().find(|program| program.command == command).map(|program| program.id.clone());
+    if let Some(id) = earlier {
+        let response = docker.ask(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?;
+        if response.status() != 404 && answer(response).await?["Running"] == true {
+            return Err("the program of an earlier run has timed out and still runs: end it in the container".into());
+        }
+        unfinished.lock().retain(|program| program.id != id);
+    }
+    let request = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": args});
+    let made = docker.ask(Method::POST, &format!("/containers/{container}/exec"), &request).await?;
     let made = answer(made).await?;
     let id = made["Id"].as_str().ok_or("the answer names no program")?;
+    let mut guard = RunGuard(unfinished, Some(Program { command, id: id.to_owned() }));
     let started = docker.ask(Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
     if !started.status().is_success() {
         answer(started).await?;
         return Err("the program was not started".into());
     }
     let output = read(reqwest::Body::from(started), output_max).await?;
+    guard.1 = None;
     let ended = answer(docker.ask(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
     let code = ended["ExitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
     Ok((code, output))
@@ -154,6 +205,9 @@ mod tests {
             }
             "/exec/e1/start" => (200, b"\x01\0\0\0\0\0\0\x04slow\x02\0\0\0\0\0\0\x05 disk"[..].into()),
             "/exec/e1/json" => (200, r#"{"ExitCode": 1, "Running": false}"#.into()),
+            "/containers/stuck/exec" => (201, r#"{"Id": "e2"}"#.into()),
+            "/exec/e2/start" => (500, Bytes::new()),
+            "/exec/e2/json" => (200, r#"{"Running": true}"#.into()),
             _ => (404, r#"{"message": "No such container: gone"}"#.into()),
         };
         Ok(Response::builder().status(status).body(Full::new(body)).unwrap())
@@ -169,9 +223,12 @@ mod tests {
                 tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
             }
         });
+        let unfinished = Unfinished::default();
         let args = ["check".to_owned(), "it".to_owned()];
-        assert!(matches!(run(&host, "web", &args, 100).await, Outcome::Exited { code: Some(1), .. }));
-        let Outcome::Failed(why) = run("ssh://a", "web", &args, 100).await else { panic!("not supported") };
+        assert!(matches!(run(&unfinished, &host, "web", &args, 100).await, Outcome::Exited { code: Some(1), .. }));
+        let Outcome::Failed(why) = run(&unfinished, "ssh://a", "web", &args, 100).await else {
+            panic!("not supported")
+        };
         assert!(why.contains("DOCKER_HOST must be"), "{why}");
     }
 
@@ -186,16 +243,25 @@ mod tests {
                 tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
             }
         });
+        let unfinished = Unfinished::default();
         let args = ["check".to_owned(), "it".to_owned()];
         let output = Captured { tail: b"slow disk".to_vec(), total: 9 };
-        assert_eq!(run(&host, "web", &args, 100).await, Outcome::Exited { code: Some(1), output });
-        let Outcome::Failed(why) = run(&host, "gone", &args, 100).await else { panic!("no such container") };
+        assert_eq!(run(&unfinished, &host, "web", &args, 100).await, Outcome::Exited { code: Some(1), output });
+        let Outcome::Failed(why) = run(&unfinished, &host, "gone", &args, 100).await else {
+            panic!("no such container")
+        };
         assert!(why.ends_with(": 404 Not Found: No such container: gone"), "{why}");
-        let Outcome::Failed(why) = run(&host, "a/../web", &args, 100).await else { panic!("not a name") };
+        let Outcome::Failed(why) = run(&unfinished, &host, "a/../web", &args, 100).await else { panic!("not a name") };
         assert!(why.ends_with("name is invalid"), "{why}");
+        for is_second in [false, true] {
+            let Outcome::Failed(why) = run(&unfinished, &host, "stuck", &args, 100).await else {
+                panic!("it never ends")
+            };
+            assert_eq!(why.contains("still runs"), is_second, "{why}");
+        }
         server.abort();
         std::fs::remove_file(&socket).unwrap();
-        let Outcome::Failed(why) = run(&host, "web", &args, 100).await else { panic!("no Docker") };
+        let Outcome::Failed(why) = run(&unfinished, &host, "web", &args, 100).await else { panic!("no Docker") };
         assert!(why.starts_with("Docker at ") && why.ends_with(": no such file or directory"), "{why}");
     }
 }

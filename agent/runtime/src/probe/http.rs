@@ -1,26 +1,31 @@
 //! HTTP checks. The result is the status, with the part of the body that arrives soon.
 
-use super::{Shared, failed, refusal};
+use super::{Execution, failed, refusal};
 use crate::http::HEADERS_MAX;
 use crate::net::dial;
-use crate::net::lookup::{ReqwestResolver, lookup_address};
-use crate::os::clock;
+use crate::net::lookup::ReqwestResolver;
+use crate::os::{clock, task};
 use crate::tls::Stream;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::TokioIo;
 use lictor_base::time::Instant;
 use lictor_config::dial::with_host;
+use lictor_local::checks::protocol::{Pattern, RESPONSE_MAX};
 use lictor_local::checks::{Outcome, Tail, TlsOptions};
 use lictor_pki::client;
+use percent_encoding::percent_decode_str;
 use reqwest::header::{
     ACCEPT, AUTHORIZATION, CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, LOCATION, USER_AGENT,
 };
 use reqwest::redirect::Policy;
 use reqwest::{Body, Client, Method, Proxy, Response, Url};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::pin::pin;
@@ -39,7 +44,7 @@ const HEADER_LIST_MAX: u32 = 400 << 10;
 const SPARE: Duration = Duration::from_millis(10);
 
 /// An HTTP request to make.
-pub(super) struct Ask {
+pub(super) struct Ask<'a> {
     pub(super) url: String,
     pub(super) method: String,
     pub(super) headers: BTreeMap<String, Vec<String>>,
@@ -49,18 +54,20 @@ pub(super) struct Ask {
     pub(super) output_max: usize,
     /// When the check times out.
     pub(super) until: Instant,
+    pub(super) pattern: Option<&'a Pattern>,
 }
 
 /// What a request has led to.
 enum Answered {
     Done(Outcome),
-    Redirected(Url),
+    /// With whether the method and the body stay.
+    Redirected(Url, bool),
 }
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-impl Shared {
-    pub(super) async fn ask_http(&self, ask: Ask, limit: Duration) -> Outcome {
+impl Execution<'_> {
+    pub(super) async fn ask_http(&self, ask: Ask<'_>, limit: Duration) -> Outcome {
         let mut what = name(&ask.method, &ask.url);
         self.try_http(ask, limit, &mut what).await.unwrap_or_else(|error| failed(&what, ": connect", &*error))
     }
@@ -72,13 +79,12 @@ impl Shared {
         url: &Url,
         method: Method,
         mut headers: HeaderMap,
-        ask: &Ask,
+        ask: &Ask<'_>,
         limit: Duration,
         what: &mut String,
     ) -> Result<Answered, Failure> {
         let host = url.host_str().unwrap_or_default();
-        let peers =
-            lookup_address(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
+        let peers = self.resolve(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
         let connected = dial::any(&peers).await;
         if let (Err(_), Some(peer)) = (&connected, peers.first()) {
             what.push_str(&format!(": dial tcp {peer}"));
@@ -105,7 +111,7 @@ impl Shared {
     }
 
     /// A client for proxies, credentials and redirects.
-    fn http_client(&self, ask: &Ask, headers: &HeaderMap) -> reqwest::ClientBuilder {
+    fn http_client(&self, ask: &Ask<'_>, headers: &HeaderMap) -> reqwest::ClientBuilder {
         let redirects = if ask.follow_redirects { Policy::limited(REDIRECTS_MAX) } else { Policy::none() };
         // Over HTTP/2, reqwest would send the URL's host beside a different `Host`, which servers may refuse.
         let protocols = if headers.contains_key(HOST) { &["http/1.1"] } else { client::HTTP };
@@ -113,38 +119,36 @@ impl Shared {
             .redirect(redirects)
             .pool_max_idle_per_host(0)
             .referer(false)
+            .tls_info(true)
             .http1_max_headers(HEADERS_MAX)
             .http2_max_header_list_size(HEADER_LIST_MAX)
             .tls_backend_preconfigured(self.tls_config(&ask.tls, protocols))
     }
 
     /// If connecting fails, `what` gets the address.
-    async fn try_http(&self, ask: Ask, limit: Duration, what: &mut String) -> Result<Outcome, Failure> {
+    async fn try_http(&self, ask: Ask<'_>, limit: Duration, what: &mut String) -> Result<Outcome, Failure> {
         let mut url = Url::parse(&with_host(&ask.url))?;
         let method = Method::from_bytes(ask.method.as_bytes())?;
         let mut headers = headers(&ask.headers)?;
+        if self.monitor.is_some() {
+            return self.ask_as_monitor(url, method, headers, ask, limit, what).await;
+        }
         // A redirect of another method may change the method, which is left to the client below.
         let followed = !ask.follow_redirects || method.is_safe();
         let anonymous = url.username().is_empty() && url.password().is_none();
-        if followed && anonymous && matches!(url.scheme(), "http" | "https") && self.proxies.of(&url).is_none() {
+        if followed && anonymous && matches!(url.scheme(), "http" | "https") && self.shared.proxies.of(&url).is_none() {
             let next = match self.ask_directly(&url, method.clone(), headers.clone(), &ask, limit, what).await? {
                 Answered::Done(outcome) => return Ok(outcome),
-                Answered::Redirected(next) => next,
+                Answered::Redirected(next, _) => next,
             };
-            if authority(&next) != authority(&url) || (url.scheme(), next.scheme()) == ("https", "http") {
-                // These are meant for the first host alone, and must not lose the protection of TLS.
-                for name in [AUTHORIZATION, COOKIE, HOST] {
-                    headers.remove(name);
-                }
-            }
-            url = next;
+            follow(&mut url, next, &mut headers);
         }
         let mut peers = Vec::new();
         let server_name = Some(&ask.tls.server_name).filter(|name| url.scheme() == "https" && !name.is_empty());
-        if server_name.is_some() || self.proxies.of(&url).is_none() {
+        if server_name.is_some() || self.shared.proxies.of(&url).is_none() {
             let host = url.host_str().unwrap_or_default().to_owned();
             let port = url.port_or_known_default().unwrap_or_default();
-            peers = lookup_address(&format!("{host}:{port}"), limit).await?;
+            peers = self.resolve(&format!("{host}:{port}"), limit).await?;
             if let Some(name) = server_name {
                 // The client takes the name to request and to verify from the URL. So the name replaces the host in the
                 // URL, is resolved to the address of that host, and the Host header stays unchanged.
@@ -160,7 +164,7 @@ impl Shared {
             // A proxy would resolve the name itself.
             client.no_proxy()
         } else {
-            let proxies = Arc::clone(&self.proxies);
+            let proxies = Arc::clone(&self.shared.proxies);
             client.proxy(Proxy::custom(move |url| proxies.of(url)))
         };
         let sent = client.build()?.request(method, url).headers(headers).body(ask.body.clone()).send().await;
@@ -170,15 +174,59 @@ impl Shared {
         {
             what.push_str(&format!(": dial tcp {peer}"));
         }
-        Ok(answered(sent?, &ask).await)
+        let response = sent?;
+        self.note_certificate(response.extensions().get().and_then(reqwest::tls::TlsInfo::peer_certificate));
+        Ok(answered(response, &ask).await)
     }
+
+    /// Follows redirects itself, so that `monitor.allow` applies to every connection.
+    async fn ask_as_monitor(
+        &self,
+        mut url: Url,
+        mut method: Method,
+        mut headers: HeaderMap,
+        mut ask: Ask<'_>,
+        limit: Duration,
+        what: &mut String,
+    ) -> Result<Outcome, Failure> {
+        if !url.username().is_empty() || url.password().is_some() {
+            let credentials = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+            let credentials = BASE64_STANDARD.encode(Cow::from(percent_decode_str(&credentials)));
+            headers.entry(AUTHORIZATION).or_insert(format!("Basic {credentials}").parse()?);
+        }
+        for _ in 0..=REDIRECTS_MAX {
+            if !matches!(url.scheme(), "http" | "https") {
+                return Ok(Outcome::Forbidden("monitors request only http and https URLs".to_owned()));
+            }
+            let (next, repeats) =
+                match self.ask_directly(&url, method.clone(), headers.clone(), &ask, limit, what).await? {
+                    Answered::Done(outcome) => return Ok(outcome),
+                    Answered::Redirected(next, repeats) => (next, repeats),
+                };
+            if !repeats && method != Method::HEAD {
+                (method, ask.body) = (Method::GET, String::new());
+            }
+            follow(&mut url, next, &mut headers);
+        }
+        Err("too many redirects".into())
+    }
+}
+
+fn follow(url: &mut Url, next: Url, headers: &mut HeaderMap) {
+    if authority(&next) != authority(url) || (url.scheme(), next.scheme()) == ("https", "http") {
+        // These are meant for the first host alone, and must not lose the protection of TLS.
+        for name in [AUTHORIZATION, COOKIE, HOST] {
+            headers.remove(name);
+        }
+    }
+    *url = next;
 }
 
 async fn over_http1(
     stream: impl Stream + 'static,
     request: Request<Full<Bytes>>,
     url: &Url,
-    ask: &Ask,
+    ask: &Ask<'_>,
 ) -> Result<Answered, Failure> {
     let (mut sender, connection) =
         http1::Builder::new().max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await?;
@@ -189,11 +237,11 @@ async fn over_http2(
     stream: impl Stream + 'static,
     mut request: Request<Full<Bytes>>,
     url: &Url,
-    ask: &Ask,
+    ask: &Ask<'_>,
 ) -> Result<Answered, Failure> {
     let host = request.headers_mut().remove(HOST).ok_or("the request has no host")?;
     *request.uri_mut() = format!("https://{}{}", host.to_str()?, request.uri()).parse()?;
-    let mut builder = http2::Builder::new(TokioExecutor::new());
+    let mut builder = http2::Builder::new(task::Executor);
     let (mut sender, connection) =
         builder.max_header_list_size(HEADER_LIST_MAX).handshake(TokioIo::new(stream)).await?;
     receive(sender.send_request(request), connection, url, ask).await
@@ -203,12 +251,12 @@ async fn receive(
     response: impl Future<Output = hyper::Result<hyper::Response<Incoming>>>,
     connection: impl Future,
     url: &Url,
-    ask: &Ask,
+    ask: &Ask<'_>,
 ) -> Result<Answered, Failure> {
     let mut answer = pin!(async {
         let response: Response = response.await?.map(Body::wrap).into();
         Ok(match redirect(url, &response).filter(|_| ask.follow_redirects) {
-            Some(next) => Answered::Redirected(next),
+            Some(next) => Answered::Redirected(next, matches!(response.status().as_u16(), 307 | 308)),
             None => Answered::Done(answered(response, ask).await),
         })
     });
@@ -221,13 +269,14 @@ async fn receive(
 }
 
 /// The outcome of an answer, with what soon comes of its body.
-async fn answered(mut response: Response, ask: &Ask) -> Outcome {
+async fn answered(mut response: Response, ask: &Ask<'_>) -> Outcome {
     let code = response.status();
     let reason = match response.extensions().get::<hyper::ext::ReasonPhrase>() {
         Some(phrase) => String::from_utf8_lossy(phrase.as_bytes()).into_owned(),
         None => code.canonical_reason().unwrap_or_default().to_owned(),
     };
     let mut body = Tail::new(ask.output_max);
+    let (pattern, mut start) = (ask.pattern.filter(|_| code.is_success()), Vec::new());
     let rest = async {
         let mut size = 0;
         while size < BODY_MAX
@@ -235,9 +284,24 @@ async fn answered(mut response: Response, ask: &Ask) -> Outcome {
         {
             size += chunk.len();
             body.push(&chunk);
+            if pattern.is_some() {
+                start.extend_from_slice(&chunk);
+                if start.len() >= RESPONSE_MAX {
+                    break;
+                }
+            }
         }
     };
-    let _whole = timeout(ask.until.since(clock::now()).saturating_sub(SPARE).min(BODY_TIME), rest).await;
+    let left = ask.until.since(clock::now()).saturating_sub(SPARE);
+    let _whole = timeout(if pattern.is_some() { left } else { left.min(BODY_TIME) }, rest).await;
+    if let Some(pattern) = pattern.filter(|pattern| !pattern.matches(&start)) {
+        let (url, pattern, body) = (lictor_base::redact::url(&ask.url), pattern.as_str(), body.finish().text());
+        return Outcome::Failed(format!(
+            "HTTP {} {url}: {} {reason}, but the body does not match expect {pattern:?}. Output: {body}",
+            ask.method,
+            code.as_u16()
+        ));
+    }
     Outcome::Answered { code: code.as_u16(), reason, body: body.finish() }
 }
 

@@ -1,7 +1,7 @@
 //! gRPC health checks and HTTP/2 pings.
 
 use super::stream::authority;
-use super::{Shared, failed};
+use super::{Execution, failed};
 use h2::{Ping, RecvStream};
 use http::{HeaderMap, Request};
 use lictor_local::checks::{Outcome, TlsOptions};
@@ -36,7 +36,7 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-impl Shared {
+impl Execution<'_> {
     pub(super) async fn ping_http2(&self, address: &str, tls: Option<&TlsOptions>, limit: Duration) -> Outcome {
         let stream = match self.dial(address, tls, &["h2"], limit).await {
             Ok(stream) => stream,

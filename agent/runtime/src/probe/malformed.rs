@@ -30,3 +30,15 @@ pub fn grpc_health(bytes: &[u8]) -> Verdict {
         _ => Ok(()),
     }
 }
+
+/// A response of PostgreSQL or Redis. More bytes never change a result.
+pub fn database_response(bytes: &[u8]) -> Verdict {
+    let results = ["postgres://db", "redis://db"].map(|url| {
+        let database = lictor_local::checks::protocol::Database::parse(url).ok().flatten().expect("a database");
+        let (start, whole) = (database.judge(&bytes[..bytes.len() / 2]), database.judge(bytes));
+        assert!(start.is_none() || start == whole);
+        whole.unwrap_or_else(|| Err("incomplete".to_owned()))
+    });
+    let [postgres, redis] = results;
+    postgres.or(redis)
+}

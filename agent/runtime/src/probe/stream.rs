@@ -1,27 +1,44 @@
 //! Connections of checks, with or without TLS.
 
-use super::{Shared, failed};
+use super::{Execution, NotAllowed, failed};
 use crate::net::dial;
 use crate::net::lookup::lookup_address;
 use crate::tls::{Stream, Tls};
 use lictor_config::dial::{unix_path, with_host};
+use lictor_local::checks::monitored::Unsupported;
 use lictor_local::checks::{Outcome, TlsOptions};
 use lictor_pki::{ServerTrust, TrustStore, client};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+/// A certificate with more days left is not reported, however long its life.
+const EXPIRY_DAYS_MAX: u64 = 30;
+
 /// The `host:port` by which a server at this address is named in TLS and HTTP.
 pub(super) fn authority(address: &str) -> String {
     if unix_path(address).is_some() { "localhost".to_owned() } else { with_host(address).into_owned() }
 }
 
-impl Shared {
+impl Execution<'_> {
+    /// The addresses of `host:port` that this probe may connect to.
+    pub(super) async fn resolve(&self, address: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
+        self.allowed(lookup_address(address, limit).await?, true)
+    }
+
+    pub(super) fn allowed(&self, mut peers: Vec<SocketAddr>, has_port: bool) -> io::Result<Vec<SocketAddr>> {
+        let Some((monitor, first)) = self.monitor.zip(peers.iter().min().copied()) else { return Ok(peers) };
+        peers.retain(|peer| monitor.allows(peer.ip(), has_port.then(|| peer.port())));
+        let refusal = || NotAllowed(if has_port { first.to_string() } else { first.ip().to_string() });
+        if peers.is_empty() { Err(io::Error::other(refusal())) } else { Ok(peers) }
+    }
+
     /// Connects to `host:port` or a unix socket, and offers `protocols` over TLS. An error is the outcome of the check.
     pub(super) async fn dial(
         &self,
@@ -31,11 +48,14 @@ impl Shared {
         limit: Duration,
     ) -> Result<Box<dyn Stream>, Outcome> {
         let path = unix_path(address);
+        if path.is_some() && self.monitor.is_some() {
+            return Err(Outcome::Forbidden(Unsupported::Kind.to_string()));
+        }
         let what = path.map_or_else(|| format!("dial tcp {address}"), |path| format!("dial unix {path}"));
         let connect = async {
             Ok(match path {
                 Some(path) => Box::new(UnixStream::connect(path).await?) as Box<dyn Stream>,
-                None => Box::new(dial::any(&lookup_address(address, limit).await?).await?),
+                None => Box::new(dial::any(&self.resolve(address, limit).await?).await?),
             })
         };
         let stream = connect.await.map_err(|error: io::Error| failed(&what, ": connect", &error))?;
@@ -55,17 +75,31 @@ impl Shared {
     ) -> io::Result<TlsStream<S>> {
         let name = if tls.server_name.is_empty() { host.trim_matches(['[', ']']) } else { &tls.server_name };
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
-        TlsConnector::from(Arc::new(self.tls_config(tls, protocols))).connect(name, stream).await
+        let stream = TlsConnector::from(Arc::new(self.tls_config(tls, protocols))).connect(name, stream).await?;
+        self.note_certificate(stream.get_ref().1.peer_certificates().and_then(|chain| Some(&**chain.first()?)));
+        Ok(stream)
+    }
+
+    pub(super) fn note_certificate(&self, certificate: Option<&[u8]>) {
+        let now = crate::os::clock::unix_ms() / 1000;
+        let dates = certificate
+            .and_then(lictor_pki::validity)
+            .filter(|dates| dates.1 <= now || crate::tls::expires_soon(*dates, now));
+        if let Some(days) =
+            dates.map(|(_, end)| end.saturating_sub(now).div_ceil(86_400)).filter(|days| *days <= EXPIRY_DAYS_MAX)
+        {
+            let _first_stays = self.expiring.set(days);
+        }
     }
 
     /// With `enable_agent_tls_for_checks`, the agent's certificate is presented, and its CAs replace the machine's.
     pub(super) fn tls_config(&self, tls: &TlsOptions, protocols: &[&str]) -> ClientConfig {
-        let (authorities, identity) = self.agent_tls.as_deref().map(Tls::as_client).unwrap_or_default();
+        let (authorities, identity) = self.shared.agent_tls.as_deref().map(Tls::as_client).unwrap_or_default();
         let trust = match (tls.skip_verify, authorities.is_empty()) {
             (true, _) => ServerTrust::Anyone,
             (false, true) => ServerTrust::System,
             (false, false) => ServerTrust::Named(TrustStore::new(&authorities)),
         };
-        client::config(trust, identity, protocols)
+        client::config(trust, identity.filter(|_| self.monitor.is_none()), protocols)
     }
 }

@@ -390,3 +390,40 @@ async fn what_speaks_no_http2_fails() {
     let grpc = run(Probe::Grpc { address, service: String::new(), tls: None, timeout: LIMIT }).await;
     assert!(matches!(&grpc, Outcome::Failed(why) if why.starts_with("gRPC check: ")), "{grpc:?}");
 }
+
+#[tokio::test]
+async fn a_monitor_connects_only_to_what_it_allows_also_by_name_and_redirect() {
+    let outside = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = outside.local_addr().unwrap().port();
+    let redirect = |to: &str| format!("HTTP/1.1 302 Found\r\nlocation: {to}\r\ncontent-length: 0\r\n\r\n");
+    let (inside, requests) = server(vec![redirect("/next"), redirect(&format!("http://127.0.0.1:{port}/"))]).await;
+    let config = Arc::new(MonitorConfig::new(&["0.0.0.0/0", &inside.to_string()], String::new().into()));
+    let tcp = |address| Probe::Tcp { address, tls: None, timeout: LIMIT };
+    for probe in [
+        http(format!("http://a:b@{inside}/")),
+        http(format!("http://localhost:{port}/")),
+        tcp(format!("0.0.0.0:{port}")),
+        tcp(format!("redis://127.0.0.1:{port}")),
+        tcp("unix:///nonexistent".to_owned()),
+        Probe::H2ping { address: format!(":{port}"), tls: None, timeout: LIMIT },
+        Probe::Ping { host: "127.0.0.2".to_owned(), timeout: LIMIT },
+        sh("true", LIMIT),
+    ] {
+        let outcome = Prober::new(None, None).monitor(probe.clone(), Arc::clone(&config)).await;
+        assert!(matches!(outcome, Outcome::Forbidden(_)), "{probe:?}: {outcome:?}");
+    }
+    assert!(requests.await.unwrap()[1].contains("authorization: basic ytpi"));
+    outside.set_nonblocking(true).unwrap();
+    assert!(outside.accept().is_err());
+}
+
+#[tokio::test]
+async fn expect_sees_more_than_the_output_keeps() {
+    for (pattern, passes) in [("^hello", true), ("bye", false)] {
+        let (address, _task) =
+            server(vec!["HTTP/1.1 200 OK\r\ncontent-length: 12\r\n\r\nhello, world".to_owned()]).await;
+        let outcome =
+            run(Probe::Expect { probe: http(format!("http://{address}")).into(), pattern: pattern.into() }).await;
+        assert_eq!(matches!(outcome, Outcome::Answered { .. }), passes, "{outcome:?}");
+    }
+}

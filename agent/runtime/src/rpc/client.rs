@@ -3,6 +3,7 @@
 
 use super::batch::Batches;
 use super::lines::{CALLS_MAX, Class, Lines, Link};
+use super::pacing::{self, Pacer};
 use super::revocable::RevocableStream;
 use super::{Frames, frame, read_into, whole};
 use crate::driver::handle::Handle;
@@ -10,7 +11,7 @@ use crate::driver::mailbox::Lane;
 use crate::http::budget::Budget;
 use crate::http::pieces::Pieces;
 use crate::http::slices::SLICE_MAX;
-use crate::os::clock;
+use crate::os::{clock, task};
 use crate::tls::{self, Tls};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Body, Frame, Incoming};
 use hyper::client::conn::http2::SendRequest;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_api::forward::CALL_TIMEOUT;
 use lictor_api::hub::BULK;
 use lictor_api::port::MESSAGE_MAX;
@@ -29,6 +30,7 @@ use lictor_api::rpc::{
     Saved, Signature, Submission, Submitted, Told,
 };
 use lictor_api::state::State;
+use lictor_api::state::federation::SILENCE_MAX;
 use lictor_catalog::Store;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope, News};
@@ -55,6 +57,8 @@ const GIVING_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How often the connection of a waiting call is probed, to notice a silent loss.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
+/// A ping waits behind what the kernel and TLS have accepted of an upload.
+const REMOTE_PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number and total size of messages queued for a slow peer; further ones are dropped, as a network would.
 const ENVELOPES_MAX: usize = 4096;
 const ENVELOPES_BYTES_MAX: usize = 128 << 20;
@@ -183,7 +187,7 @@ impl Client {
     }
 
     pub(super) async fn connect(&self, to: SocketAddr) -> Result<Link, Failed> {
-        let mut sender = self.open(self.tls.connect_from(self.source, to, false)).await?;
+        let mut sender = self.open(Class::Short, self.tls.connect_from(self.source, to, false)).await?;
         let mut hello = request("/hello", full(rpc::encode(&self.hello())));
         let lineage = self.state.get().filter(|_| self.engine().is_none()).and_then(|state| state.servers().lineage());
         if let Some(lineage) = lineage.and_then(|lineage| lineage.to_string().try_into().ok()) {
@@ -191,26 +195,26 @@ impl Client {
         }
         let answer = asked_early(&mut sender, hello, CONNECT_TIMEOUT).await;
         let answer = answer.inspect_err(|_why| self.hello_failed.notify_one())?;
-        Ok(Link { sender, paths: Arc::new(Paths::read(&answer)) })
+        Ok(Link { sender, paths: Arc::new(Paths::read(&answer)), pacer: None })
     }
 
     /// Connects to a server of another datacenter.
     async fn connect_remote(&self, to: SocketAddr) -> Result<Link, Failed> {
         let datacenter =
             self.state.get().and_then(|state| state.federation().datacenter_at(to)).ok_or(Failed::NotSent)?;
-        let mut sender = self.open(self.tls.connect_remote(self.source, to, &datacenter)).await?;
+        let mut sender = self.open(Class::Remote, self.tls.connect_remote(self.source, to, &datacenter)).await?;
         let greeting = rpc::encode(&Greeting { from: self.hello(), to: datacenter });
-        let answer = asked_early(&mut sender, request(wan::HELLO, full(greeting)), CONNECT_TIMEOUT).await?;
-        Ok(Link { sender, paths: Arc::new(Paths::read(&answer)) })
+        let answer = asked_early(&mut sender, request(wan::HELLO, full(greeting)), SILENCE_MAX).await?;
+        Ok(Link { sender, paths: Arc::new(Paths::read(&answer)), pacer: Some(Pacer::default()) })
     }
 
     async fn connect_for(&self, to: SocketAddr, class: Class) -> Result<Link, Failed> {
-        if class == Class::Remote { self.connect_remote(to).await } else { self.connect(to).await }
+        if class.is_remote() { self.connect_remote(to).await } else { self.connect(to).await }
     }
 
     /// Whether a new connection carries the greeting, but no message that fills a packet.
     pub(crate) async fn loses_large_packets(&self, to: SocketAddr) -> bool {
-        let Ok(Link { mut sender, paths }) = self.connect(to).await else { return false };
+        let Ok(Link { mut sender, paths, .. }) = self.connect(to).await else { return false };
         let echo = async {
             whole(post(&mut sender, rpc::ECHO, full(vec![0; MESSAGE_MAX].into())).await.ok()?.into_body(), MESSAGE_MAX)
                 .await
@@ -224,7 +228,7 @@ impl Client {
     /// # Errors
     /// [`Failed`].
     pub async fn certificate(&self, to: SocketAddr, asked: &AskedCertificate) -> Result<Bytes, Failed> {
-        let mut sender = self.open(self.tls.connect_from(self.source, to, true)).await?;
+        let mut sender = self.open(Class::Short, self.tls.connect_from(self.source, to, true)).await?;
         asked_early(&mut sender, request("/certificate", full(rpc::encode(asked))), GIVING_TIMEOUT).await
     }
 
@@ -247,38 +251,44 @@ impl Client {
         if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
             request.headers_mut().insert(rpc::MACHINE, machine);
         }
-        let answer =
-            asked_early(&mut self.open(self.tls.connect_from(self.source, to, true)).await?, request, GIVING_TIMEOUT)
-                .await?;
+        let answer = asked_early(
+            &mut self.open(Class::Short, self.tls.connect_from(self.source, to, true)).await?,
+            request,
+            GIVING_TIMEOUT,
+        )
+        .await?;
         String::from_utf8(answer.into()).or(Err(Failed::Lost))
     }
 
     /// Begins HTTP/2 on a new connection.
     async fn open(
         &self,
+        class: Class,
         connect: impl Future<Output = Result<Option<Box<dyn tls::Stream>>, String>>,
     ) -> Result<Sender, Failed> {
         let permit = Arc::downgrade(&self.permit.load());
-        let stream = match tokio::time::timeout(CONNECT_TIMEOUT, connect).await {
+        let (timeout, frame_max) =
+            if class == Class::Remote { (SILENCE_MAX, pacing::SLICE) } else { (CONNECT_TIMEOUT, SLICE_MAX) };
+        let stream = match tokio::time::timeout(timeout, connect).await {
             Ok(Ok(Some(stream))) => stream,
             Ok(Ok(None)) | Err(_) => return Err(Failed::NotSent),
             Ok(Err(distrust)) => return Err(Failed::Refused(distrust)),
         };
-        let handshake = hyper::client::conn::http2::Builder::new(TokioExecutor::new())
+        let handshake = hyper::client::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_timeout(if class.is_remote() { REMOTE_PING_TIMEOUT } else { KEEP_ALIVE })
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
-            .max_frame_size(u32::try_from(SLICE_MAX).ok())
+            .max_frame_size(u32::try_from(frame_max).ok())
             // Many callers may give up at once; answers that still arrive for them are no fault of the server.
             .max_concurrent_reset_streams(CALLS_MAX)
             .max_local_error_reset_streams(None)
             .handshake(TokioIo::new(RevocableStream { stream, permit }))
             .await;
         let Ok((sender, connection)) = handshake else { return Err(Failed::NotSent) };
-        tokio::spawn(connection);
+        task::spawn(connection);
         Ok(sender)
     }
 
@@ -317,7 +327,7 @@ impl Client {
         let line = self.lines.line(to, class);
         // Boxed, since it is rare and large.
         let link = line.get_or_init(|| Box::pin(self.connect_for(to, class))).await;
-        let Link { mut sender, paths: served } = link.clone().inspect_err(note)?;
+        let Link { mut sender, paths: served, pacer } = link.clone().inspect_err(note)?;
         let Some((path, body)) = requests.iter().find(|(path, _)| served.serve(path)) else {
             let paths: Vec<_> = requests.iter().map(|(path, _)| *path).collect();
             return Err(Failed::Refused(format!(
@@ -327,13 +337,17 @@ impl Client {
         };
         sender.ready().await.or(Err(Failed::NotSent)).inspect_err(note)?;
         let asked = async {
-            let response = post(&mut sender, path, full(body())).await.map_err(|error| failure(&error))?;
+            let body = match pacer {
+                Some(pacer) => Payload::new(pacer.pace([body(), Bytes::new()])),
+                None => full(body()),
+            };
+            let response = post(&mut sender, path, body).await.map_err(|error| failure(&error))?;
             if response.status() != StatusCode::OK {
                 return Err(refusal(response).await);
             }
             let leader = response.headers().get(rpc::LEADER).and_then(|leader| leader.to_str().ok()?.parse().ok());
             if let Some(state) = self.state.get()
-                && class != Class::Remote
+                && !class.is_remote()
             {
                 state.servers().responded(to, leader);
             }
@@ -343,8 +357,8 @@ impl Client {
     }
 
     /// Reads the response to a call. A very large one first waits for memory, while flow control holds it at the server.
-    async fn receive(&self, body: Incoming) -> Result<Bytes, Failed> {
-        let length = usize::try_from(body.size_hint().lower()).ok().filter(|length| *length <= CALL_MAX);
+    async fn receive(&self, length: u64, body: impl Body<Data = Bytes>) -> Result<Bytes, Failed> {
+        let length = usize::try_from(length).ok().filter(|length| *length <= CALL_MAX);
         let length = length.ok_or(Failed::Lost)?;
         let reservation = self.responses.reserve(if length < BULK { 0 } else { length }).await;
         let body = read_into(Vec::with_capacity(length), body, CALL_MAX).await.or(Err(Failed::Lost))?;
@@ -365,9 +379,34 @@ impl Client {
             return Ok(None);
         }
         let requests: [Asked<'_>; 1] = [(path, &|| body.clone())];
-        match class {
-            Class::Remote => self.exchange(to, class, &requests, timeout, |body| self.receive(body)).await.map(Some),
-            _ => self.ask(to, class, &requests, timeout).await.map(Some),
+        if class != Class::Remote {
+            return self.ask(to, class, &requests, timeout).await.map(Some);
+        }
+        // The body has no timeout: the caller gives up when the server is silent.
+        let body = tokio::select! {
+            response = self.exchange(to, class, &requests, timeout, async |body| Ok(body)) => response?,
+            never = async { Box::pin(self.probe_separately(to)).await }, if body.len() > pacing::SLICE => match never {},
+        };
+        let length = body.size_hint().lower();
+        let body = body.map_frame(|frame| {
+            self.received_from(to);
+            frame
+        });
+        self.receive(length, body).await.map(Some)
+    }
+
+    fn received_from(&self, server: SocketAddr) {
+        self.state.get().into_iter().for_each(|state| state.federation().received_from(server, clock::now()));
+    }
+
+    /// A server sends nothing while it receives an upload, and the usual probes wait behind that.
+    async fn probe_separately(&self, to: SocketAddr) -> Infallible {
+        let probe: [Asked<'_>; 1] = [(wan::REQUEST, &|| rpc::encode(&wan::Request::Probe))];
+        loop {
+            tokio::time::sleep(SILENCE_MAX / 6).await;
+            if self.ask(to, Class::RemoteProbe, &probe, SILENCE_MAX).await.is_ok() {
+                self.received_from(to);
+            }
         }
     }
 
@@ -379,7 +418,9 @@ impl Client {
         let class = if blocking { Class::Waiting } else { Class::Short };
         let timeout = Duration::from_millis(forwarded.budget_ms);
         let answer = self
-            .exchange(to, class, &[("/call", &|| rpc::encode(forwarded))], timeout, |body| self.receive(body))
+            .exchange(to, class, &[("/call", &|| rpc::encode(forwarded))], timeout, |body| {
+                self.receive(body.size_hint().lower(), body)
+            })
             .await?;
         rpc::decode_answered(&answer).or(Err(Failed::Lost))
     }
@@ -415,7 +456,7 @@ impl Client {
         asked: &AskedToSave,
         token: &str,
     ) -> Result<Result<(Saved, Pieces), Unserved>, Failed> {
-        let Link { sender, paths } = self.connect(to).await?;
+        let Link { sender, paths, .. } = self.connect(to).await?;
         let (path, body) = if paths.serve("/save/2") {
             ("/save/2", rpc::encode(&(asked, token)))
         } else {
@@ -468,7 +509,7 @@ impl Client {
         let queue = Envelopes { first: Some(frame(&self.signature(to))), queue, left: Arc::clone(&stream.left) };
         stream.push(envelope);
         envelopes.insert(way, stream);
-        tokio::spawn(Arc::clone(self).carry(Arc::clone(handle), way, number, address, queue));
+        task::spawn(Arc::clone(self).carry(Arc::clone(handle), way, number, address, queue));
     }
 
     /// Sends messages to one peer until the stream breaks; the next message then opens a new one.

@@ -20,7 +20,7 @@ async fn server() -> (SocketAddr, mpsc::UnboundedReceiver<()>) {
                 return;
             }
             let greet = service_fn(async |_: Request<Incoming>| Ok::<_, Infallible>(Response::new(full(Bytes::new()))));
-            let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+            let serving = hyper::server::conn::http2::Builder::new(task::Executor);
             tokio::spawn(serving.serve_connection(TokioIo::new(stream), greet));
         }
     });
@@ -155,7 +155,7 @@ async fn batch_server() -> (SocketAddr, mpsc::UnboundedReceiver<String>) {
     });
     tokio::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
-        let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        let serving = hyper::server::conn::http2::Builder::new(task::Executor);
         serving.serve_connection(TokioIo::new(stream), serve).await
     });
     (address, seen)
@@ -221,7 +221,7 @@ async fn a_large_response_of_another_datacenter_waits_for_memory_and_a_small_one
     });
     tokio::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
-        let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        let serving = hyper::server::conn::http2::Builder::new(task::Executor);
         serving.serve_connection(TokioIo::new(stream), serve).await
     });
     let client = client();

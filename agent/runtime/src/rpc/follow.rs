@@ -7,6 +7,7 @@ use super::lines::Link;
 use super::subscription::{ClientEnd, ServerEnd, TIMEOUT};
 use crate::driver::dispatch::Dispatcher;
 use crate::http::pieces::Pieces;
+use crate::os::task;
 use bytes::Bytes;
 use hyper::body::Incoming;
 use lictor_api::cache::views::{self, WATCHES_MAX};
@@ -142,7 +143,7 @@ impl Duplex<Vec<Request>, (Update, Store)> for FeedAdapter {
 /// Tells an agent what changes, for as long as it listens.
 pub(super) async fn feed(body: Incoming, dispatcher: &Arc<Dispatcher>) -> Result<Pieces, BadBody> {
     let (stream, token, response) = ServerEnd::accept(body).await?;
-    tokio::spawn(tell(stream, Arc::from(token), Arc::clone(dispatcher)));
+    task::spawn(tell(stream, Arc::from(token), Arc::clone(dispatcher)));
     Ok(response)
 }
 

@@ -19,6 +19,14 @@ pub(super) enum Class {
     Waiting,
     /// To another datacenter. Probes and calls share it, so that a probe shows whether calls get through.
     Remote,
+    /// Further probes, while an upload may delay those.
+    RemoteProbe,
+}
+
+impl Class {
+    pub(super) const fn is_remote(self) -> bool {
+        matches!(self, Self::Remote | Self::RemoteProbe)
+    }
 }
 
 /// An open connection, and what the server at its end serves.
@@ -26,6 +34,8 @@ pub(super) enum Class {
 pub(super) struct Link {
     pub(super) sender: Sender,
     pub(super) paths: Arc<Paths>,
+    /// Only to another datacenter.
+    pub(super) pacer: Option<super::pacing::Pacer>,
 }
 
 /// A connection, or the attempt to open one. Each call holds a reference until it is answered, so the references count

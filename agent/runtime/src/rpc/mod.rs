@@ -4,6 +4,7 @@ mod batch;
 pub mod client;
 pub mod follow;
 mod lines;
+pub(crate) mod pacing;
 mod revocable;
 pub mod server;
 mod subscription;

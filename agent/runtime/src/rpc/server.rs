@@ -1,5 +1,6 @@
 //! The server port: accepts connections, greets, and passes requests to the agent.
 
+use super::pacing::{self, PacedBody, Pacer};
 use super::{BadBody, Frames, batch, follow, frame, subscription, whole};
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::mailbox::Lane;
@@ -7,16 +8,18 @@ use crate::http::pieces::Pieces;
 use crate::http::silence::unless_silent;
 use crate::http::slices::Slices;
 use crate::net::listener;
+use crate::os::task;
 use crate::telemetry::meter::Event as Figure;
 use crate::telemetry::throttle::throttled;
 use crate::tls::Tls;
 use crate::tls::session::{CHECK_INTERVAL, Session};
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_api::port::enrol::{self, NotEnrolled};
 use lictor_api::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
 use lictor_api::rpc::wan::Greeting;
@@ -31,6 +34,7 @@ use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
 use lictor_gossip::Lineage;
 use serde::de::DeserializeOwned;
+use socket2::{SockRef, Socket};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -68,6 +72,9 @@ pub(super) struct Connection {
     bytes: Arc<Semaphore>,
     /// Room for calls in batches.
     pub(super) batched: Arc<Semaphore>,
+    /// Held until the greeting shows whether the caller is of another datacenter.
+    socket: ArcSwapOption<Socket>,
+    pacer: Pacer,
 }
 
 /// Serves the port until the task is dropped, or the agent is about to stop.
@@ -84,7 +91,7 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
         let stopping = stopping.clone();
         dispatcher.handle.meter.count(Figure::RpcAccept, 1);
         let (dispatcher, tls, bytes) = (Arc::clone(&dispatcher), Arc::clone(&tls), Arc::clone(&bytes));
-        tokio::spawn(async move {
+        task::spawn(async move {
             connection(stream, dispatcher, &tls, bytes, stopping).await;
             drop(place);
         });
@@ -99,11 +106,13 @@ async fn connection(
     mut stopping: watch::Receiver<()>,
 ) {
     let _ = stream.set_nodelay(true);
+    let socket = ArcSwapOption::from_pointee(SockRef::from(&stream).try_clone().ok());
     let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
     let caller = Caller::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
-    let connection = Arc::new(Connection { dispatcher, caller, session, bytes, batched });
+    let connection =
+        Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer: Pacer::default() });
     let Connection { caller, session, .. } = &*connection;
     let service = service_fn({
         let connection = Arc::clone(&connection);
@@ -116,7 +125,7 @@ async fn connection(
         }
     });
     let mut serving = pin!(
-        hyper::server::conn::http2::Builder::new(TokioExecutor::new())
+        hyper::server::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
@@ -192,7 +201,7 @@ impl Connection {
 
     /// A response that names this server's leader.
     fn with_leader(&self, body: Either<Slices, Pieces>) -> Answer {
-        let mut response = Response::new(body);
+        let mut response = Response::new(Either::Left(body));
         let leader = self.dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc.to_string());
         if let Some(leader) = leader.and_then(|leader| leader.try_into().ok()) {
             response.headers_mut().insert(LEADER, leader);
@@ -201,10 +210,14 @@ impl Connection {
     }
 }
 
-type Answer = Response<Either<Slices, Pieces>>;
+type Answer = Response<Either<Either<Slices, Pieces>, PacedBody>>;
+
+fn streamed(body: Pieces) -> Answer {
+    Response::new(Either::Left(Either::Right(body)))
+}
 
 fn reply(status: StatusCode, body: impl Into<Bytes>) -> Answer {
-    let mut response = Response::new(Either::Left(Slices::from(body.into())));
+    let mut response = Response::new(Either::Left(Either::Left(Slices::from(body.into()))));
     *response.status_mut() = status;
     response
 }
@@ -225,11 +238,13 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
             Box::pin(settings(connection.message(body, ENROLMENT_MAX).await?, machine, dispatcher)).await
         }
         Endpoint::Hello => {
+            connection.socket.store(None);
             let greeted = caller.greet(&dispatcher.client.hello(), connection.message(body, MESSAGE_MAX).await?);
             greeted.inspect_err(|refusal| throttled!(warn, "refused an RPC connection: {refusal}"))?;
             reply(StatusCode::OK, Paths::of_this_release())
         }
         Endpoint::RemoteHello => {
+            connection.socket.swap(None).iter().for_each(|socket| pacing::limit_unsent(socket));
             let greeting: Greeting = connection.message(body, MESSAGE_MAX).await?;
             let is_server = connection.session.is_server_of(&greeting.from.datacenter);
             let greeted = caller.greet_remote(&dispatcher.handle.facts.config.datacenter, greeting, is_server);
@@ -244,14 +259,15 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
                 Err(failure) => reply(StatusCode::FORBIDDEN, failure.body),
             }
         }
+        Endpoint::Unary(Unary::Remote) => {
+            Response::new(Either::Right(connection.pacer.pace(connection.unary(Unary::Remote, body).await?.0)))
+        }
         Endpoint::Unary(request) => {
             connection.with_leader(Either::Left(Slices(connection.unary(request, body).await?.0)))
         }
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
-        Endpoint::Follow => Response::new(Either::Right(follow::feed(body, dispatcher).await?)),
-        Endpoint::Subscribe(format) => {
-            Response::new(Either::Right(subscription::serve(body, format, dispatcher).await?))
-        }
+        Endpoint::Follow => streamed(follow::feed(body, dispatcher).await?),
+        Endpoint::Subscribe(format) => streamed(subscription::serve(body, format, dispatcher).await?),
         Endpoint::Save { token } => save(body, token, connection).await?,
         Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
         Endpoint::State => state(body, dispatcher, caller).await?,
@@ -311,7 +327,7 @@ fn backup_head(head: Result<Saved, Unserved>) -> Bytes {
 }
 
 fn archive((saved, archive): (Saved, Pieces)) -> Answer {
-    Response::new(Either::Right(archive.after(backup_head(Ok(saved)))))
+    streamed(archive.after(backup_head(Ok(saved))))
 }
 
 async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<Answer, PortError> {

@@ -7,6 +7,7 @@ use super::lines::Link;
 use super::{BadBody, Frames, frame};
 use crate::driver::dispatch::Dispatcher;
 use crate::http::pieces::{Piece, Pieces};
+use crate::os::task;
 use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::BodyExt as _;
@@ -132,7 +133,7 @@ pub(super) async fn serve(
     let (stream, token, response) = ServerEnd::accept(body).await?;
     let dispatcher = Arc::clone(dispatcher);
     // Cooperative scheduling would suspend watches that are ready, and let a heartbeat overtake them.
-    tokio::spawn(tokio::task::unconstrained(
+    task::spawn(tokio::task::unconstrained(
         async move { views::subscription(&*dispatcher, &token, format, stream).await },
     ));
     Ok(response)

@@ -39,9 +39,9 @@ pub(crate) fn registrations(data_dir: &Path, records: &mut Records) -> Result<Fo
             let mut content = Vec::new();
             let read = File::open(&path).and_then(|file| file.take(FILE_MAX).read_to_end(&mut content));
             read.map_err(|error| TakeoverError::Read(path.clone(), error))?;
-            match folder.convert(&content) {
-                Ok(write) => {
-                    writes.push(write);
+            match folder.records(&content) {
+                Ok(converted) => {
+                    writes.extend(converted);
                     *count += 1;
                 }
                 Err(bad) => tracing::warn!("Consul's file {} is not taken over: {bad}", path.display()),

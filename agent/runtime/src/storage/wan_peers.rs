@@ -27,13 +27,16 @@ struct Server {
     tags: BTreeMap<String, String>,
 }
 
-/// They count as failed. A file that cannot be read only costs the need to join again.
-pub(crate) fn read(dir: &Path) -> Vec<Member> {
+/// They count as failed. `None` if the file cannot be read.
+pub(crate) fn read(dir: &Path) -> Option<Vec<Member>> {
     let path = dir.join(FILE);
-    let Ok(bytes) = fs::read(&path) else { return Vec::new() };
+    if !path.exists() {
+        return Some(Vec::new());
+    }
+    let bytes = fs::read(&path).unwrap_or_default();
     let Ok(File { format: FORMAT, servers }) = serde_json::from_slice(&bytes) else {
         tracing::warn!("{} is damaged or of another release, and is ignored", path.display());
-        return Vec::new();
+        return None;
     };
     let member = |Server { id, name, address, tags }| Member {
         id,
@@ -42,7 +45,7 @@ pub(crate) fn read(dir: &Path) -> Vec<Member> {
         status: MemberStatus::Dead,
         tags: Arc::new(tags),
     };
-    servers.into_iter().map(member).collect()
+    Some(servers.into_iter().map(member).collect())
 }
 
 pub(crate) fn write(dir: &Path, members: Vec<Member>) -> io::Result<()> {

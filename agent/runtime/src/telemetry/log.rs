@@ -169,7 +169,8 @@ pub fn start(config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
 /// # Errors
 /// As [`start`].
 pub fn start_on_stderr(config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {
-    start_on(BoxMakeWriter::new(std::io::stderr), config)
+    let queue = super::queue::Queue::start().map_err(|error| format!("cannot start the log: {}", cause(&error)))?;
+    start_on(BoxMakeWriter::new(move || queue.clone()), config)
 }
 
 fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<(Arc<Monitor>, SetLevel), String> {

@@ -12,6 +12,7 @@ use lictor_api::http::route::Route;
 use lictor_api::http::routes::ROUTES;
 use lictor_api::http::usage::Usage;
 use lictor_base::metrics::{Counts, INTERVAL, Report, Row, Sample};
+use lictor_base::time::Instant;
 use lictor_core::view::{CONSUL_LEVEL, View};
 use lictor_gossip::MemberStatus;
 use std::sync::atomic::AtomicUsize;
@@ -369,12 +370,7 @@ impl Meter {
             datacenter(Row::new("members.servers", alive("consul") as f64)),
             datacenter(Row::new("members.clients", alive("node") as f64)),
         ];
-        if let Some(wan) = self.state.get().map(|state| state.federation().status(*now)) {
-            gauges.extend(wan.datacenters.iter().map(|(name, error)| {
-                Row::new("lictor.wan.reachable", f64::from(u8::from(error.is_none()))).with("datacenter", name.clone())
-            }));
-            gauges.extend(wan.replication.lag(*now).map(|lag| Row::new("lictor.replication.lag", lag.as_secs_f64())));
-        }
+        gauges.extend(self.state.get().into_iter().flat_map(|state| peer_gauges(state, *now)));
         let active = self.state.get().map(|state| state.conditions().active(*now)).unwrap_or_default();
         gauges.push(Row::new("lictor.conditions.active", active.len() as f64));
         gauges.extend(active.iter().map(|one| Row::new("lictor.condition", 1.0).with("condition", one.kind.name())));
@@ -417,6 +413,7 @@ impl Meter {
                 // Only the leader expires sessions, so only it reports their number, as in Consul.
                 Row::new("session_ttl.active", if view.leading { sizes.mortal_sessions as f64 } else { 0.0 }),
                 datacenter(Row::new("lictor.state.checks", sizes.checks as f64)),
+                datacenter(Row::new("lictor.state.retained_instances", view.store.retained_count() as f64)),
                 datacenter(Row::new("lictor.state.sessions", sizes.sessions as f64)),
                 datacenter(Row::new("lictor.state.prepared_queries", sizes.prepared as f64)),
             ]);
@@ -507,6 +504,19 @@ pub async fn run(handle: Arc<crate::driver::handle::Handle>) {
             handle.meter.turn(next * length);
         }
     }
+}
+
+/// Those of other datacenters and of monitors.
+fn peer_gauges(state: &lictor_api::state::State, now: Instant) -> impl Iterator<Item = Row<f64>> {
+    let wan = state.federation().status(now);
+    let lag = wan.replication.lag(now).map(|lag| Row::new("lictor.replication.lag", lag.as_secs_f64()));
+    let datacenters = wan.datacenters.into_iter().map(|(name, error)| {
+        Row::new("lictor.wan.reachable", f64::from(u8::from(error.is_none()))).with("datacenter", name)
+    });
+    let votes = state.monitoring().vote_counts(now).into_iter().map(|((monitor, vote), count)| {
+        Row::new("lictor.monitor.votes", count as f64).with("monitor", monitor.to_string()).with("vote", vote)
+    });
+    datacenters.chain(lag).chain(votes)
 }
 
 #[cfg(test)]

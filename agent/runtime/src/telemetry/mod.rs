@@ -8,6 +8,7 @@ pub mod log;
 pub mod log_file;
 pub mod meter;
 pub mod monitor;
+pub mod queue;
 pub(crate) mod recorder;
 pub mod statsd;
 pub mod syslog;

@@ -98,7 +98,7 @@ impl Own {
 }
 
 /// Whether a certificate is in the last tenth of its life.
-pub(super) const fn expires_soon((not_before, not_after): (u64, u64), unix_s: u64) -> bool {
+pub(crate) const fn expires_soon((not_before, not_after): (u64, u64), unix_s: u64) -> bool {
     unix_s < not_after && not_after - unix_s < not_after.saturating_sub(not_before) / 10
 }
 

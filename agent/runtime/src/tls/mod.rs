@@ -10,9 +10,12 @@ pub(super) mod session;
 pub use faces::Trusted;
 pub use files::{TlsError, files_below, identity};
 
+pub(crate) use files::expires_soon;
+
 use crate::http::linger;
 use crate::net::dial;
 use crate::os::clock;
+use crate::rpc::pacing;
 use crate::telemetry::throttle::throttled;
 use arc_swap::ArcSwap;
 use faces::{Faces, Parts, ToServers};
@@ -24,6 +27,7 @@ use lictor_pki::explain;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use session::{Port, Session};
+use socket2::SockRef;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -277,7 +281,7 @@ impl Tls {
         unnamed: bool,
     ) -> Result<Option<Box<dyn Stream>>, String> {
         let faces = self.faces.load_full();
-        Self::connect_as(&faces, faces.server_name.clone(), source, to, unnamed).await
+        Self::connect_as(&faces, faces.server_name.clone(), || dial::member(source, to), to, unnamed).await
     }
 
     /// As [`Tls::connect`], to a server of another datacenter, whose certificate must name that one.
@@ -288,17 +292,20 @@ impl Tls {
         datacenter: &str,
     ) -> Result<Option<Box<dyn Stream>>, String> {
         let faces = self.faces.load_full();
-        Self::connect_as(&faces, faces.server_name_in(datacenter), source, to, false).await
+        let dial = || async move {
+            dial::member(source, to).await.inspect(|stream| pacing::limit_unsent(&SockRef::from(stream)))
+        };
+        Self::connect_as(&faces, faces.server_name_in(datacenter), dial, to, false).await
     }
 
-    async fn connect_as(
+    async fn connect_as<F: Future<Output = io::Result<TcpStream>>>(
         faces: &Faces,
         name: Option<ServerName<'static>>,
-        source: Option<IpAddr>,
+        dial: impl Fn() -> F,
         to: SocketAddr,
         unnamed: bool,
     ) -> Result<Option<Box<dyn Stream>>, String> {
-        let Ok(stream) = dial::member(source, to).await else { return Ok(None) };
+        let Ok(stream) = dial().await else { return Ok(None) };
         let Some(ToServers { named, unnamed: without, required }) = &faces.to_servers else {
             return match unnamed {
                 true => Err(format!("the server at {to} cannot be verified: set tls.internal_rpc.ca_file")),
@@ -313,7 +320,7 @@ impl Tls {
                  authority the same?",
                 explain(&error)
             )),
-            Err(_no_tls) => Ok(dial::member(source, to).await.ok().map(|stream| Box::new(stream) as Box<dyn Stream>)),
+            Err(_no_tls) => Ok(dial().await.ok().map(|stream| Box::new(stream) as Box<dyn Stream>)),
         }
     }
 }

@@ -99,7 +99,7 @@ impl Dispatcher {
         if !self.facts().config.server || view.leader.is_some() || view.store.index() == Index(0) {
             return Err(Unserved::NotCaughtUp);
         }
-        Ok(authorize::may_save(self, &view, token).map(|()| saved(view, Consistency::Stale)))
+        Ok(authorize::may_save(self, &view, token).map(|()| saved(self, view, Consistency::Stale)))
     }
 
     /// Saves the catalog for another agent, on behalf of a client with this token.
@@ -134,7 +134,7 @@ impl Dispatcher {
                 return match trusted(self, view, consistency, deadline).await {
                     // The agent that was called may know no tokens, or only what it was told of them a while ago.
                     Ok(view) => {
-                        Attempt::Done(authorize::may_save(self, &view, token).map(|()| saved(view, consistency)))
+                        Attempt::Done(authorize::may_save(self, &view, token).map(|()| saved(self, view, consistency)))
                     }
                     Err(why) => Attempt::Unserved(why),
                 };
@@ -159,22 +159,26 @@ impl Dispatcher {
             let (datacenter, http) = (Some(facts.config.datacenter.as_str()), &facts.config.http_config);
             snapshot::unpack(input, Target { datacenter, session_ttl_exact: http.session_ttl_exact })
         };
-        let (store, report) = match pieces::read(body, ARCHIVE_MAX, unpack).await {
-            Ok(Ok(Snapshot { store, report, .. })) => (store, report),
+        let Snapshot { store, report, datacenter, .. } = match pieces::read(body, ARCHIVE_MAX, unpack).await {
+            Ok(Ok(snapshot)) => snapshot,
             Ok(Err(unfit)) => return Reply::text(500, format!("{unfit}; nothing was changed")),
             Err(lost) => return Reply::text(500, lost.to_string()),
         };
-        match restore::restore(self, &store, &self.speakers.secret_for(token)).await {
-            Ok(()) => {
-                tracing::info!(index = %store.index(), "a snapshot was restored");
-                let Some(report) = report else { return Reply::empty(200) };
-                for note in &report.notes {
-                    tracing::warn!("{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
-                }
-                Reply::json(wire::shown(&report, false))
-            }
-            Err(reply) => reply,
+        let token = self.speakers.secret_for(token);
+        let warning = Box::pin(restore::warnings(self, &store, datacenter.as_deref(), &token)).await.join("; ");
+        if let Err(reply) = restore::restore(self, &store, datacenter.as_deref(), &token).await {
+            return reply;
         }
+        tracing::info!(index = %store.index(), "a snapshot was restored");
+        for note in report.iter().flat_map(|report| &report.notes) {
+            tracing::warn!("{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
+        }
+        let reply = report.map_or_else(|| Reply::empty(200), |report| Reply::json(wire::shown(&report, false)));
+        if warning.is_empty() {
+            return reply;
+        }
+        tracing::warn!("{warning}");
+        reply.with("x-lictor-warning", warning)
     }
 }
 
@@ -184,9 +188,10 @@ fn crowded() -> Reply {
 }
 
 /// A view as an archive that is written while it is sent, with its index and age.
-fn saved(view: Arc<View>, consistency: Consistency) -> (Saved, Pieces) {
+fn saved(host: &Dispatcher, view: Arc<View>, consistency: Consistency) -> (Saved, Pieces) {
     let freshness = Freshness::of(&view, clock::now());
     let (known_leader, last_contact_ms) = (freshness.known_leader, freshness.age_ms(consistency));
     let saved = Saved { index: view.applied, known_leader, last_contact_ms };
-    (saved, Pieces::written(move |writer| archive::pack(&view, writer)))
+    let datacenter = Some(host.facts().config.datacenter.clone());
+    (saved, Pieces::written(move |writer| archive::write(&view, datacenter, writer)))
 }

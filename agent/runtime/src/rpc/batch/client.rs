@@ -1,6 +1,7 @@
 //! Collects calls into batches, and hands out the responses.
 
 use super::CALLS_MAX;
+use crate::os::task;
 use crate::rpc::client::Client;
 use crate::rpc::lines::Class;
 use crate::rpc::{Frames, frame};
@@ -64,7 +65,7 @@ impl Client {
             queue.len() == 1
         };
         if is_first {
-            tokio::spawn(Arc::clone(self).flush(to));
+            task::spawn(Arc::clone(self).flush(to));
         }
         let response = tokio::time::timeout(timeout, received).await.ok().and_then(Result::ok);
         rpc::decode_answered(&response.unwrap_or(Err(Failed::Lost))?).or(Err(Failed::Lost))
@@ -75,7 +76,7 @@ impl Client {
         tokio::task::yield_now().await;
         let mut queue = self.batches.lock().remove(&to).unwrap_or_default();
         while queue.len() > CALLS_MAX {
-            tokio::spawn(Arc::clone(&self).send_batch(to, queue.drain(..CALLS_MAX).collect()));
+            task::spawn(Arc::clone(&self).send_batch(to, queue.drain(..CALLS_MAX).collect()));
         }
         self.send_batch(to, queue).await;
     }

@@ -3,6 +3,7 @@
 use super::CALLS_MAX;
 use crate::http::pieces::Pieces;
 use crate::http::slices::Slices;
+use crate::os::task;
 use crate::rpc::server::{BODY_TIMEOUT, Connection};
 use crate::rpc::{BadBody, Frames, frame};
 use bytes::Bytes;
@@ -32,7 +33,7 @@ pub(in crate::rpc) async fn serve(
         return Ok(Either::Left(first.into()));
     }
     let (sender, queue) = mpsc::channel(CALLS_MAX);
-    tokio::spawn(async move {
+    task::spawn(async move {
         let rest = async {
             while let Some(frames) = ready(&mut calls, &mut room).await {
                 let _ = sender.send(Ok(Some(frames))).await;

@@ -1,0 +1,42 @@
+// The checks that monitors run, with each monitor's vote.
+
+import { cachedQuery, versionOf } from '../api/queries.js';
+import { html } from '../dom.js';
+import { mutedText, overflowNote, resourceLink, section } from './elements.js';
+import { statusIcon } from './status.js';
+
+/** @import { Cached } from '../api/queries.js' */
+/** @import { MonitoredCheck } from '../api/types.js' */
+
+const MAX_CHECKS = 20;
+
+/**
+ * Those with a problem or a vote other than passing come first.
+ * @param {'service' | 'node'} kind
+ * @param {string} name
+ */
+export function voteSection(kind, name) {
+  /** @type {Cached<MonitoredCheck[]>} */
+  const checks = cachedQuery(`/v1/health/votes?${kind}=${encodeURIComponent(name)}`, versionOf(name));
+  if (!checks?.length) {
+    return null;
+  }
+  const shown = checks.toSorted((left, right) => concerns(right) - concerns(left)).slice(0, MAX_CHECKS);
+  return section('Votes of monitors', html('ul.cards', shown.map(checkItem)), overflowNote(checks, MAX_CHECKS));
+}
+
+/** @param {MonitoredCheck} check */
+function concerns(check) {
+  return Number(Boolean(check.Problem)) + check.Votes.filter((vote) => vote.Status !== 'passing').length;
+}
+
+/** @param {MonitoredCheck} check */
+function checkItem(check) {
+  return html(
+    'li',
+    check.Status !== 'unknown' && statusIcon(check.Status),
+    html('p', html('b', check.CheckID), ' on ', resourceLink('nodes', check.Node)),
+    check.Problem && html('p.note', check.Problem),
+    check.Votes.map((vote) => html('p', `${vote.Monitor || '(hidden)'}: ${vote.Status} `, mutedText(vote.Output))),
+  );
+}
