@@ -1,4 +1,4 @@
-//! Compares `lictor sidecar` with HAProxy, each on one thread before the same three instances. Also measures the
+//! Compares `lictor sidecar` with HAProxy, each on one and on two threads before the same three instances. Also measures the
 //! sidecar's memory, and the share of a slow instance. Needs Linux, `haproxy` and `wrk`.
 //!
 //! `cargo build --release && cargo run --release --example balancing [PAIRS]`; by default 5 pairs of 3 s each.
@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::process::Command;
+use tokio::time::Instant;
 use traffic::{Process, exchange, measure, median, serve};
 
 const TCP_PORT: u16 = 9001;
@@ -33,7 +34,9 @@ async fn main() -> Result<()> {
     for host in 11..=13 {
         instance(&cluster, &agent, "web", host, Duration::ZERO).await?;
     }
-    rates(&cluster, &agent, pairs).await?;
+    for threads in [1, 2] {
+        rates(&cluster, &agent, pairs, threads).await?;
+    }
     // A TCP connection takes two files in the sidecar, which also keeps a reserve.
     memory(&cluster, &agent, HTTP_PORT, 10_000.min(open_files.saturating_sub(1100))).await?;
     memory(&cluster, &agent, TCP_PORT, 10_000.min(open_files.saturating_sub(1100) / 2)).await?;
@@ -62,19 +65,19 @@ impl Proxy {
         Ok(proxy)
     }
 
-    async fn sidecar(cluster: &Cluster, agent: &Agent, service: &str, host: u8) -> Result<Self> {
+    async fn sidecar(cluster: &Cluster, agent: &Agent, service: &str, host: u8, threads: u8) -> Result<Self> {
         let ip = cluster.ip(host);
         let mut command = Command::new(lictor()?);
         command.args(["sidecar", &format!("-http-addr={}:8500", agent.ip), &format!("-upstream-bind={ip}")]);
         command.args([format!("-upstream={service}:{TCP_PORT}"), format!("-http-upstream={service}:{HTTP_PORT}")]);
-        Self::start(command.args(["-name=client", "--", "sleep", "3600"]), ip).await
+        Self::start(command.args([&format!("-threads={threads}"), "-name=client", "--", "sleep", "3600"]), ip).await
     }
 
-    async fn haproxy(cluster: &Cluster) -> Result<Self> {
-        let (ip, path) = (cluster.ip(3), cluster.dir().join("haproxy.cfg"));
+    async fn haproxy(cluster: &Cluster, threads: u8) -> Result<Self> {
+        let (ip, path) = (cluster.ip(50 + threads), cluster.dir().join("haproxy.cfg"));
         let servers: String = (11..=13).map(|host| format!(" server s{host} {}:8080\n", cluster.ip(host))).collect();
         let config = format!(
-            "global\n nbthread 1\n maxconn 1000\n\
+            "global\n nbthread {threads}\n maxconn 1000\n\
              defaults\n balance roundrobin\n timeout connect 2s\n timeout client 60s\n timeout server 60s\n\
              listen tcp\n mode tcp\n bind {ip}:{TCP_PORT}\n{servers}\
              listen http\n mode http\n http-reuse always\n bind {ip}:{HTTP_PORT}\n{servers}"
@@ -93,28 +96,58 @@ impl Proxy {
     }
 }
 
-async fn rates(cluster: &Cluster, agent: &Agent, pairs: usize) -> Result<()> {
-    let (sidecar, haproxy) = (Proxy::sidecar(cluster, agent, "web", 2).await?, Proxy::haproxy(cluster).await?);
+async fn rates(cluster: &Cluster, agent: &Agent, pairs: usize, threads: u8) -> Result<()> {
+    let (sidecar, haproxy) =
+        (Proxy::sidecar(cluster, agent, "web", 40 + threads, threads).await?, Proxy::haproxy(cluster, threads).await?);
     for (name, port) in [("TCP", TCP_PORT), ("HTTP", HTTP_PORT)] {
         let mut runs = Vec::new();
         for _ in 0..pairs {
             runs.push((sidecar.measure(port).await?, haproxy.measure(port).await?));
         }
         println!(
-            "{name}: sidecar {:.0}/s, {:.1} µs of CPU each; HAProxy {:.0}/s, {:.1} µs; median ratio {:.0} %",
+            "{name}, threads: {threads}: sidecar {:.0}/s, {:.1} µs of CPU each; HAProxy {:.0}/s, {:.1} µs; median ratio {:.0} %",
             median(runs.iter().map(|(ours, _)| ours.0)),
             median(runs.iter().map(|(ours, _)| ours.1)),
             median(runs.iter().map(|(_, theirs)| theirs.0)),
             median(runs.iter().map(|(_, theirs)| theirs.1)),
             median(runs.iter().map(|(ours, theirs)| 100.0 * ours.0 / theirs.0)),
         );
+        let (rate, mut tails) = (median(runs.iter().map(|(_, theirs)| theirs.0)) / 2.0, Vec::new());
+        for _ in 0..pairs {
+            tails.push([p99(sidecar.address(port), rate).await?, p99(haproxy.address(port), rate).await?]);
+        }
+        let [ours, theirs] = [0, 1].map(|side| median(tails.iter().map(|pair| pair[side])));
+        println!("  p99 at {rate:.0}/s: sidecar {ours:.2} ms, HAProxy {theirs:.2} ms");
     }
     Ok(())
 }
 
+/// In ms, over one second in which 64 connections take turns at this rate.
+#[expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
+async fn p99(address: SocketAddr, rate: f64) -> Result<f64> {
+    const CONNECTIONS: u32 = 64;
+    let (gap, start) = (Duration::from_secs_f64(1.0 / rate), Instant::now() + Duration::from_millis(100));
+    let mut clients = tokio::task::JoinSet::new();
+    for number in 0..CONNECTIONS {
+        let (mut stream, mut times) = (exchange(address).await?, Vec::new());
+        clients.spawn(async move {
+            for turn in (number..rate as u32).step_by(CONNECTIONS as usize) {
+                tokio::time::sleep_until(start + gap * turn).await;
+                let sent = Instant::now();
+                traffic::request(&mut stream).await?;
+                times.push(sent.elapsed());
+            }
+            std::io::Result::Ok(times)
+        });
+    }
+    let mut times = clients.join_all().await.into_iter().collect::<std::io::Result<Vec<_>>>()?.concat();
+    times.sort_unstable();
+    Ok(times.get(times.len() * 99 / 100).ok_or("no request was sent")?.as_secs_f64() * 1000.0)
+}
+
 async fn memory(cluster: &Cluster, agent: &Agent, port: u16, count: u64) -> Result<()> {
     let (name, host) = if port == TCP_PORT { ("TCP", 4) } else { ("HTTP", 5) };
-    let sidecar = Proxy::sidecar(cluster, agent, "web", host).await?;
+    let sidecar = Proxy::sidecar(cluster, agent, "web", host, 1).await?;
     let (idle, mut connections) = (sidecar.process.resident_mib()?, Vec::new());
     for _ in 0..count {
         connections.push(exchange(sidecar.address(port)).await?);
@@ -130,7 +163,7 @@ async fn slow_share(cluster: &Cluster, agent: &Agent) -> Result<()> {
     for host in 21..30 {
         instance(cluster, agent, "mixed", host, Duration::ZERO).await?;
     }
-    let sidecar = Proxy::sidecar(cluster, agent, "mixed", 6).await?;
+    let sidecar = Proxy::sidecar(cluster, agent, "mixed", 6, 1).await?;
     let url = format!("http://{}/", sidecar.address(HTTP_PORT));
     let (mut ticks, mut requests) = (tokio::time::interval(Duration::from_millis(1)), tokio::task::JoinSet::new());
     for _ in 0..REQUESTS {

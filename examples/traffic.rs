@@ -81,13 +81,19 @@ fn number_after(text: &str, label: &str) -> Result<f64> {
 
 /// Sends one request on a new connection, and returns the connection.
 pub(crate) async fn exchange(address: SocketAddr) -> Result<TcpStream> {
-    let (mut stream, mut response) = (TcpStream::connect(address).await?, [0; 512]);
+    let mut stream = TcpStream::connect(address).await?;
+    request(&mut stream).await?;
+    Ok(stream)
+}
+
+pub(crate) async fn request(stream: &mut TcpStream) -> std::io::Result<()> {
+    let mut response = [0; 512];
     stream.write_all(REQUEST).await?;
     let length = stream.read(&mut response).await?;
     if !response.starts_with(b"HTTP/1.1 200") {
-        return Err(String::from_utf8_lossy(&response[..length]).into());
+        return Err(std::io::Error::other(String::from_utf8_lossy(&response[..length])));
     }
-    Ok(stream)
+    Ok(())
 }
 
 pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {

@@ -1,17 +1,11 @@
 //! Requests to the agent's HTTP API.
 
-use http::Method;
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
 use lictor_base::rng::Rng;
-use lictor_mesh::{Agent, AgentError, Request};
+use lictor_mesh::AgentError;
 use lictor_runtime::os::clock;
 use std::time::Duration;
-
-pub(crate) async fn knows_leader(agent: &impl Agent) -> bool {
-    let response = agent.send(Request::new(Method::GET, "/v1/status/leader", "")).await;
-    response.and_then(|response| response.success()?.json::<String>()).is_ok_and(|leader| !leader.is_empty())
-}
 
 /// Backoff for requests to the agent. An error is logged when it first appears.
 pub(crate) struct Retry {

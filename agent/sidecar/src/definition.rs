@@ -7,6 +7,7 @@ use lictor_local::ServiceSpec;
 use lictor_local::checks::SpecError;
 use serde_json::{Map, Value, json};
 use std::net::Ipv6Addr;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// The key of `Meta` in which an instance publishes its ramp-up time.
@@ -15,6 +16,14 @@ pub(crate) const SLOW_START_KEY: &str = "lictor-slow-start";
 const HEARTBEAT_TTL: &str = "6s";
 /// The agent removes it this much later. Agents accept no shorter time.
 const REMOVAL_DELAY: &str = "1m";
+/// They tell this process's registration from that of a successor with the same id.
+pub(crate) static HEARTBEAT_NOTES: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "Fails when lictor sidecar stops without deregistering the service. Run {:x}.",
+        lictor_runtime::os::clock::now().0
+    )
+});
+const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const CHECK_TIMEOUT: &str = "5s";
 
 /// Fields that replace or extend those of a service file.
@@ -73,6 +82,8 @@ pub struct Definition {
     pub(crate) port: u16,
     /// The id of the TTL check that the sidecar updates.
     pub(crate) heartbeat: String,
+    /// Whether the default check should go to the node's address, which only the agent knows.
+    pub(crate) checks_node_address: bool,
     /// The body of the registration.
     pub(crate) body: Value,
 }
@@ -101,7 +112,9 @@ impl Definition {
         for check in options.check_definitions()? {
             fields.push("Checks", check);
         }
-        if options.checks.is_empty() && service.port != 0 && fields.parse()?.checks.is_empty() {
+        let has_default_check = options.checks.is_empty() && service.port != 0 && fields.parse()?.checks.is_empty();
+        let checks_node_address = has_default_check && address.is_none() && options.connect.is_none();
+        if has_default_check {
             let url = match host.parse::<Ipv6Addr>() {
                 Ok(_) => format!("tcp://[{host}]:{}", service.port),
                 Err(_) => format!("tcp://{host}:{}", service.port),
@@ -116,8 +129,28 @@ impl Definition {
             address: service.address,
             port: service.port,
             heartbeat,
+            checks_node_address,
             body: fields.0.into(),
         })
+    }
+
+    /// Whether a program on this machine listens on the service's port or, as only Linux shows, still has connections there.
+    pub(crate) async fn is_serving(&self) -> bool {
+        let [Ok(ipv4), ipv6] = ["/proc/net/tcp", "/proc/net/tcp6"].map(std::fs::read_to_string) else {
+            return self.accepts_on(lictor_catalog::mesh::or(&self.address, "localhost")).await;
+        };
+        let port = format!(":{:04X}", self.port);
+        (ipv4 + &ipv6.unwrap_or_default()).lines().any(|line| {
+            // The states are ESTABLISHED and LISTEN.
+            matches!(Vec::from_iter(line.split_whitespace())[..], [_, local, _, "01" | "0A", ..] if local.ends_with(&port))
+        })
+    }
+
+    pub(crate) async fn accepts_on(&self, ip: &str) -> bool {
+        matches!(
+            tokio::time::timeout(LOCAL_CONNECT_TIMEOUT, lictor_runtime::net::dial::host(ip, self.port)).await,
+            Ok(Ok(_))
+        )
     }
 
     /// The id that the agent gives to the service's proxy.
@@ -138,6 +171,7 @@ fn check(url: &str, interval: Duration) -> Result<Value, DefinitionError> {
     let (kind, target) = match url.split_once("://") {
         Some(("http" | "https", rest)) if !rest.is_empty() && url.parse::<http::Uri>().is_ok() => ("HTTP", url),
         Some(("tcp", target)) if has_port(target) => ("TCP", target),
+        Some(("postgres" | "postgresql" | "redis" | "rediss", _)) => ("TCP", url),
         Some(("grpc", target)) if target.split('/').next().is_some_and(has_port) => ("GRPC", target),
         _ => return Err(DefinitionError::Check(url.to_owned())),
     };
@@ -235,7 +269,7 @@ impl Fields {
         let heartbeat = json!({
             "CheckID": id,
             "Name": "Sidecar heartbeat",
-            "Notes": "Fails when lictor sidecar stops without deregistering the service.",
+            "Notes": *HEARTBEAT_NOTES,
             "TTL": HEARTBEAT_TTL,
             "DeregisterCriticalServiceAfter": REMOVAL_DELAY,
         });

@@ -1,19 +1,20 @@
 //! Follows the instances of each upstream with blocking queries.
 
-use crate::agent::{Retry, knows_leader};
+use crate::agent::Retry;
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
 use crate::proxy::Proxy;
-use crate::settings::{Settings, UpstreamSpec};
+use crate::settings::Settings;
 use crate::upstream::Upstream;
 use http::Method;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
-use lictor_mesh::{Agent, AgentError, Health, HealthEntry, Request};
+use lictor_mesh::{Agent, AgentError, Health, HealthEntry, Request, knows_leader};
 use lictor_runtime::os::clock;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::sync::PoisonError;
 use std::time::Duration;
 
 /// With the agent's jitter, this stays within a request's timeout.
@@ -26,11 +27,45 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// A query with this index is answered at once, and by the leader.
 const LOWEST_INDEX: u64 = 1;
 
+/// The instances as the agent has sent them, by bucket, each with its tag. Only buckets whose tag differs are sent again.
+#[derive(Default)]
+pub(crate) struct Buckets(BTreeMap<String, (String, Vec<lictor_mesh::Instance>)>);
+
+#[derive(serde::Deserialize)]
+#[serde(untagged)]
+enum Row {
+    Instance(Box<HealthEntry>),
+    #[serde(rename_all = "PascalCase")]
+    Start {
+        bucket: String,
+    },
+}
+
+impl Buckets {
+    /// Earlier releases send all instances, without buckets.
+    fn apply(&mut self, rows: Vec<Row>, is_partial: bool) {
+        self.0.retain(|number, _| is_partial && !number.is_empty());
+        let mut number = String::new();
+        for row in rows {
+            match row {
+                Row::Instance(entry) => self.0.entry(number.clone()).or_default().1.push(entry.into_instance(false)),
+                Row::Start { bucket: tag } => {
+                    number = tag.chars().take(2).collect();
+                    self.0.insert(number.clone(), (tag, Vec::new()));
+                }
+            }
+        }
+        self.0.retain(|_, (_, instances)| !instances.is_empty());
+    }
+}
+
 /// One response about an upstream.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Listing {
     pub(crate) index: u64,
     pub(crate) instances: Vec<Instance>,
+    /// How many of them are used only because they are retained.
+    pub(crate) retained: usize,
     /// The numbers of instances that get no traffic, by reason.
     pub(crate) excluded: BTreeMap<&'static str, usize>,
     /// The token may not read some instances.
@@ -50,15 +85,15 @@ impl Listing {
 
 /// The instance for the balancer, or why it gets no traffic. As in DNS, an instance with a warning is used.
 fn usable(instance: lictor_mesh::Instance, listen: SocketAddr) -> Result<Instance, &'static str> {
-    let lictor_mesh::Instance { host, port, health, weight, zone, meta } = instance;
+    let lictor_mesh::Instance { host, port, health, is_retained, weight, zone, meta } = instance;
     let address = Address { host, port };
     match health {
         Health::Maintenance => Err("in maintenance"),
-        Health::Critical => Err("critical"),
+        Health::Critical if !is_retained => Err("critical"),
         _ if weight == 0 => Err("with weight 0"),
         _ if port == 0 => Err("without a port"),
         _ if is_own_listener(&address, listen) => Err("at the upstream's own address"),
-        Health::Passing | Health::Warning => {
+        Health::Passing | Health::Warning | Health::Critical => {
             let slow_start = meta.get(SLOW_START_KEY).and_then(|text| parse_duration(text).ok());
             Ok(Instance { address, weight, zone, slow_start })
         }
@@ -75,20 +110,28 @@ fn is_own_listener(address: &Address, listen: SocketAddr) -> bool {
 
 /// Waits for a change after `index`. The first query (`index` 0) is stale, so that it works without a leader. Later ones
 /// are answered by the leader, so that an older list never replaces a newer one.
-async fn fetch(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<Listing, AgentError> {
+async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, AgentError> {
+    let (spec, catalog) = (&upstream.spec, || upstream.catalog.lock().unwrap_or_else(PoisonError::into_inner));
     let mut request = Request::new(Method::GET, "/v1/health/service/", &spec.service);
     request.query.extend(spec.tag.clone().map(|tag| ("tag", tag)));
     request.query.extend(spec.datacenter.clone().map(|name| ("dc", name)));
     request = if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) };
-    let response = agent.send(request).await?.success()?;
+    let tags: String = catalog().0.values().map(|(tag, _)| tag.as_str()).collect();
+    let response = agent.send(request.query("lictor-buckets", tags)).await?.success()?;
+    let mut catalog = catalog();
+    catalog.apply(response.json()?, response.header("x-lictor-partial").is_some());
     let mut listing = Listing {
         index: response.index().unwrap_or_default().max(LOWEST_INDEX),
         filtered: response.is_filtered(),
         ..Listing::default()
     };
-    for entry in response.json::<Vec<HealthEntry>>()? {
-        match usable(entry.into_instance(false), spec.listen) {
-            Ok(instance) => listing.instances.push(instance),
+    for instance in catalog.0.values().flat_map(|(_, instances)| instances.iter().cloned()) {
+        let is_healthy = instance.is_healthy(false);
+        match usable(instance, spec.listen) {
+            Ok(instance) => {
+                listing.instances.push(instance);
+                listing.retained += usize::from(!is_healthy);
+            }
             Err(reason) => *listing.excluded.entry(reason).or_default() += 1,
         }
     }
@@ -107,7 +150,7 @@ pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), 
     if response.status == 200 && response.json::<Value>()?[0]["Allow"] == false {
         return denied("the token may not read it", Rule::exact(Resource::Service, service, Level::Read));
     }
-    let listing = fetch(agent, &upstream.spec, 0).await?;
+    let listing = fetch(agent, upstream, 0).await?;
     if listing.filtered && listing.instances.is_empty() && listing.excluded.is_empty() {
         return denied("the token may not read the nodes of its instances", Rule::every(Resource::Node, Level::Read));
     }
@@ -122,7 +165,7 @@ pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
     let mut recovery_end = Instant(0);
     loop {
         let index = retry.cursor.index().unwrap_or_else(|| upstream.index().min(LOWEST_INDEX));
-        match fetch(agent, &upstream.spec, index).await {
+        match fetch(agent, upstream, index).await {
             Ok(listing) => {
                 if retry.succeeded(Some(listing.index)) {
                     recovery_end = clock::now() + RECOVERY_TIME;
@@ -173,6 +216,8 @@ async fn zone(agent: &impl Agent, settings: &Settings) -> Result<String, AgentEr
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::options::UpstreamOptions;
+    use crate::settings::UpstreamSpec;
     use http::HeaderMap;
     use lictor_mesh::Response;
 
@@ -238,7 +283,7 @@ mod tests {
             (vec![Some((9, 2)), Some((4, 0)), Some((5, 1))], vec![0, 2, 2, 1]),
         ] {
             let spec = UpstreamSpec::parse("api:9000", Ipv4Addr::LOCALHOST.into(), crate::Protocol::Tcp).unwrap();
-            let upstream = Upstream::new(spec, Duration::ZERO, Duration::ZERO);
+            let upstream = Upstream::new(spec, UpstreamOptions::default());
             let (sizes, mut recorded) = tokio::sync::mpsc::unbounded_channel();
             let agent = Script { upstream: &upstream, responses: script.into_iter().into(), sizes };
             let check = async {

@@ -16,6 +16,7 @@ mod error;
 mod failover;
 mod mesh;
 mod metrics;
+mod options;
 mod program;
 mod proxy;
 mod registration;
@@ -28,6 +29,7 @@ pub use definition::{ConnectOptions, Definition, DefinitionError, ServiceOptions
 pub use error::Error;
 #[cfg(feature = "malformed")]
 pub use mesh::malformed;
+pub use options::{Options, Timer, TimerError};
 pub use settings::{MeshProxy, Protocol, Settings, UpstreamError, UpstreamSpec};
 
 use futures_util::future::{join, join_all};
@@ -55,8 +57,15 @@ impl Sidecar {
     /// # Errors
     /// When the program cannot be run, or a port is in use.
     pub fn new(settings: Settings) -> Result<Self, Error> {
+        Self::with_options(settings, Options::default())
+    }
+
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn with_options(settings: Settings, options: Options) -> Result<Self, Error> {
+        lictor_runtime::os::signals::survive_harmless_unless_ignored().map_err(Error::system("handle signals"))?;
         let program = Program::find(&settings.command, OpenFiles::raise())?;
-        let proxy = Proxy::bind(&settings)?;
+        let proxy = Proxy::bind(&settings, options)?;
         if let (Some(_), Some(service)) = (&program, &settings.service) {
             startup::check_port(service, &settings)?;
         }
@@ -70,7 +79,7 @@ impl Sidecar {
     /// When the agent refuses the token or the service, the program cannot be started, or `agent_exit` has resolved.
     pub async fn run<A: Agent>(&self, agent: &A, agent_exit: impl Future<Output = String>) -> Result<u8, Error> {
         let agent_exit = pin!(agent_exit);
-        let mut events = Events::new(agent_exit)?;
+        let mut events = Events::new(agent_exit, self.proxy.options.stop_signal)?;
         let (settings, preferred) = (&self.settings, self.proxy.preferred_upstreams());
         let is_reachable = Cell::new(settings.mesh.is_none());
         let mut registration =
@@ -86,8 +95,13 @@ impl Sidecar {
                 return Ok(0);
             }
             self.proxy.start();
-            let supervisor =
-                Supervisor { settings, upstreams: &self.proxy.registry, events: &mut events, phase: &phase };
+            let supervisor = Supervisor {
+                settings,
+                options: &self.proxy.options,
+                upstreams: &self.proxy.registry,
+                events: &mut events,
+                phase: &phase,
+            };
             let code = match &settings.mesh {
                 Some(source) => {
                     let mesh = Mesh::new(agent, source, settings, &self.proxy, &is_reachable);

@@ -7,6 +7,7 @@ use http::StatusCode;
 use lictor_base::metrics::Histogram;
 use std::fmt::Write as _;
 use std::sync::Arc;
+use std::time::Duration;
 
 const PREFIX: &str = "lictor_sidecar_upstream";
 
@@ -26,16 +27,16 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    pub(crate) fn record(&mut self, outcome: Outcome, ejected: bool) {
+    pub(crate) fn record(&mut self, outcome: Outcome, latency: Option<Duration>, ejected: bool) {
         self.ejections += u64::from(ejected);
-        match outcome {
-            Outcome::Success(latency) => {
+        match (outcome, latency) {
+            (Outcome::Failure, _) => self.failures += 1,
+            (Outcome::Abandoned(_), _) | (_, None) => {}
+            (_, Some(latency)) => {
                 let seconds = latency.as_secs_f64();
                 self.latency.buckets[Histogram::bucket(seconds)] += 1;
                 self.latency.sum += seconds;
             }
-            Outcome::Failure => self.failures += 1,
-            Outcome::Abandoned(_) => {}
         }
     }
 
@@ -122,6 +123,7 @@ fn labels(spec: &UpstreamSpec) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::options::UpstreamOptions;
     use crate::settings::Protocol;
     use std::net::Ipv4Addr;
     use std::time::Duration;
@@ -129,9 +131,9 @@ mod tests {
     #[test]
     fn every_metric_is_rendered_and_documented() {
         let spec = UpstreamSpec::parse("a\"b.api:9000", Ipv4Addr::LOCALHOST.into(), Protocol::Http).unwrap();
-        let upstream = Arc::new(Upstream::new(spec, Duration::ZERO, Duration::ZERO));
+        let upstream = Arc::new(Upstream::new(spec, UpstreamOptions::default()));
         upstream.count(|counters| {
-            counters.record(Outcome::Success(Duration::from_millis(2)), false);
+            counters.record(Outcome::Error, Some(Duration::from_millis(2)), false);
             counters.record_response(StatusCode::from_u16(999).unwrap());
         });
         let text = render(&[upstream]);

@@ -2,10 +2,10 @@
 
 use crate::error::Error;
 use lictor_runtime::os::limits::{self, OpenFiles};
-use lictor_runtime::os::process;
+use lictor_runtime::os::{process, watchdog};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::{AccessFlags, Pid, access};
+use nix::unistd::{AccessFlags, Pid, access, getpgid, getpgrp};
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read as _};
 use std::os::unix::process::ExitStatusExt as _;
@@ -44,7 +44,8 @@ impl Program {
         Ok(Some(Self { name: name.clone(), arguments: arguments.to_vec(), open_files }))
     }
 
-    pub(crate) fn start(&self) -> Result<Child, Error> {
+    /// `grace` applies if the sidecar is killed.
+    pub(crate) fn start(&self, grace: Duration) -> Result<Child, Error> {
         let failed = |source| Error::Program { program: self.name.clone(), source };
         let command = limits::supervised(self.open_files, &self.name, &self.arguments).map_err(failed)?;
         let mut command = tokio::process::Command::from(command);
@@ -56,7 +57,9 @@ impl Program {
         }
         let process = command.kill_on_drop(true).spawn().map_err(failed)?;
         let group = process::pid(&process).filter(|_| has_group);
-        Ok(Child { process, group })
+        let watchdog = group.map(|group| watchdog::start(group, grace)).transpose();
+        let warn = |error: &io::Error| tracing::warn!("if the sidecar is killed, the program will go on: {error}");
+        Ok(Child { process, group, descendants: Vec::new(), _watchdog: watchdog.inspect_err(warn).unwrap_or_default() })
     }
 }
 
@@ -80,6 +83,9 @@ fn interpreter(script: &Path) -> Option<String> {
 pub(crate) struct Child {
     process: tokio::process::Child,
     group: Option<Pid>,
+    /// Without a group: the processes below the program when it was asked to stop.
+    descendants: Vec<Pid>,
+    _watchdog: Option<tokio::process::Child>,
 }
 
 impl Child {
@@ -96,6 +102,20 @@ impl Child {
             // It may have exited meanwhile.
             let _ = kill(pid, signal);
         }
+    }
+
+    /// As [`Self::signal`], for the signal that ends the program.
+    pub(crate) fn stop(&mut self, signal: Signal) {
+        let mut parents = Vec::from_iter(process::pid(&self.process).filter(|_| self.group.is_none()));
+        while let Some(pid) = parents.pop() {
+            // Only Linux has this file.
+            let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
+            parents.extend(children.split_whitespace().flat_map(str::parse).map(Pid::from_raw));
+            self.descendants.push(pid);
+        }
+        self.signal(signal);
+        // It may be suspended.
+        self.signal(Signal::SIGCONT);
     }
 
     pub(crate) fn kill(&self) {
@@ -118,6 +138,8 @@ impl Child {
 
     /// Returns whether the group has a process.
     fn signal_group(&self, signal: Option<Signal>) -> bool {
-        self.group.is_some_and(|group| killpg(group, signal).is_ok())
+        let members = self.descendants.iter().filter(|pid| getpgid(Some(**pid)) == Ok(getpgrp()));
+        members.flat_map(|pid| kill(*pid, signal)).count() > 0
+            || self.group.is_some_and(|group| killpg(group, signal).is_ok())
     }
 }

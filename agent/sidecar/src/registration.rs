@@ -1,7 +1,7 @@
 //! Keeps the agent's registration in line with the program's phase.
 
 use crate::agent::Retry;
-use crate::definition::Definition;
+use crate::definition::{Definition, HEARTBEAT_NOTES};
 use http::Method;
 use lictor_catalog::model::CheckId;
 use lictor_local::Refused;
@@ -9,6 +9,7 @@ use lictor_mesh::{Agent, AgentError, Request};
 use serde::Deserialize;
 use serde_json::json;
 use std::cell::Cell;
+use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -44,6 +45,9 @@ pub(crate) struct Registration<'a, A> {
     was_sent: bool,
     /// As it was last logged.
     is_healthy: Option<bool>,
+    /// That of the token with which the agent syncs the registration; `None` if it should be sent again.
+    token_version: Option<u64>,
+    has_explained_address: bool,
 }
 
 #[derive(Deserialize)]
@@ -78,7 +82,16 @@ impl LocalCheck {
 
 impl<'a, A: Agent> Registration<'a, A> {
     pub(crate) const fn new(agent: &'a A, service: &'a Definition, is_reachable: &'a Cell<bool>) -> Self {
-        Self { agent, service, is_reachable, is_current: false, was_sent: false, is_healthy: None }
+        Self {
+            agent,
+            service,
+            is_reachable,
+            is_current: false,
+            was_sent: false,
+            is_healthy: None,
+            token_version: None,
+            has_explained_address: false,
+        }
     }
 
     /// Follows the phases, and returns after the last.
@@ -124,11 +137,17 @@ impl<'a, A: Agent> Registration<'a, A> {
                     self.register().await?;
                     self.heartbeat().await?;
                 }
+                // The heartbeat may have found a new token.
+                self.register().await?;
                 self.log_health().await
             }
             // The id may belong to another sidecar.
-            Phase::Draining if !self.was_sent => Ok(()),
+            Phase::Draining if !self.was_sent || self.is_replaced().await? => Ok(()),
             Phase::Draining => {
+                // With a deleted token, the agent would not write the maintenance to the catalog.
+                if self.is_current {
+                    self.register().await?;
+                }
                 let request = Request::new(Method::PUT, "/v1/agent/service/maintenance/", &self.service.id);
                 self.agent.send(request.query("enable", true).query("reason", DRAIN_REASON)).await?.found()?;
                 self.heartbeat().await.map(drop)
@@ -138,18 +157,29 @@ impl<'a, A: Agent> Registration<'a, A> {
     }
 
     pub(crate) async fn register(&mut self) -> Result<(), AgentError> {
-        if self.is_current {
+        if self.is_current && (self.token_version == Some(self.agent.token_version()) || self.is_replaced().await?) {
             return Ok(());
         }
-        self.remove_previous().await?;
+        if !self.is_current {
+            self.remove_previous().await?;
+        }
         self.was_sent = true;
-        let request = Request::new(Method::PUT, "/v1/agent/service/register", "");
-        let response = self.agent.send(request.query("replace-existing-checks", true).json(&self.service.body)).await?;
+        let mut request = Request::new(Method::PUT, "/v1/agent/service/register", "");
+        request.query.extend(self.service.checks_node_address.then(|| ("check-node-address", String::new())));
+        let token_version = self.agent.token_version();
+        let response = self
+            .agent
+            .send(request.query("replace-existing-checks", !self.is_current).json(&self.service.body))
+            .await?;
         // Consul reports this mistake of the client as 500.
         if response.body == Refused::RemoteScriptsDisabled.to_string() {
             return Err(AgentError::Invalid(response.reason()));
         }
         response.success()?;
+        self.token_version = Some(token_version);
+        if self.is_current {
+            return Ok(());
+        }
         (self.is_current, self.is_healthy) = (true, None);
         tracing::info!("registered {:?} as an instance of {:?}", self.service.id, self.service.name);
         Ok(())
@@ -174,6 +204,12 @@ impl<'a, A: Agent> Registration<'a, A> {
         self.deregister().await
     }
 
+    /// Whether another sidecar has registered the same id since.
+    async fn is_replaced(&self) -> Result<bool, AgentError> {
+        let is_foreign = |check: &LocalCheck| *check.id == *self.service.heartbeat && check.notes != *HEARTBEAT_NOTES;
+        Ok(self.health().await?.is_some_and(|health| health.checks.iter().any(is_foreign)))
+    }
+
     /// `None` if the agent does not have the service.
     async fn health(&self) -> Result<Option<LocalHealth>, AgentError> {
         let request = Request::new(Method::GET, "/v1/agent/health/service/id/", &self.service.id);
@@ -188,6 +224,24 @@ impl<'a, A: Agent> Registration<'a, A> {
         let failure =
             health.checks.iter().filter(|check| check.status == "critical").max_by_key(|check| check.reason().len());
         let is_healthy = Some(failure.is_none());
+        let is_refused =
+            self.service.checks_node_address && failure.is_some_and(|check| check.output.starts_with("dial tcp"));
+        if is_refused && self.is_healthy == Some(true) {
+            // The node may have another address by now.
+            self.token_version = None;
+        }
+        let address = failure
+            .filter(|_| is_refused && !self.has_explained_address)
+            .and_then(|check| check.output.split(' ').nth(2)?.trim_end_matches(':').parse::<SocketAddr>().ok());
+        if let Some(address) = address
+            && self.service.accepts_on("127.0.0.1").await
+            && !self.service.accepts_on(&address.ip().to_string()).await
+        {
+            self.has_explained_address = true;
+            tracing::warn!(
+                "the program listens on loopback, but not at {address}, where its clients connect; bind it to 0.0.0.0, or give -address or -check"
+            );
+        }
         if is_healthy == self.is_healthy || failure.is_some_and(|check| check.reason().is_empty()) {
             return Ok(());
         }
@@ -220,12 +274,13 @@ impl<'a, A: Agent> Registration<'a, A> {
 
     async fn finish(&self, mut retry: Retry) {
         let attempts = async {
-            while let Err(error) = self.deregister().await {
+            let attempt = async || if self.is_replaced().await? { Ok(()) } else { self.deregister().await };
+            while let Err(error) = attempt().await {
                 sleep(retry.failed(error)).await;
             }
         };
         if timeout(DEREGISTRATION_TIMEOUT, attempts).await.is_err() {
-            tracing::warn!("{:?} is not deregistered; it will fail, and the agent will remove it", self.service.id);
+            tracing::warn!("{:?} is not deregistered; the agent will remove it in about a minute", self.service.id);
         }
     }
 }

@@ -80,6 +80,15 @@ impl UpstreamSpec {
         Self { service, tag: None, listen, protocol, datacenter: None, failover: Vec::new() }
     }
 
+    /// By `NAME` or `TAG.NAME`.
+    #[must_use]
+    pub fn is_named(&self, name: &str) -> bool {
+        let is_tagged = |(tag, service): (&str, &str)| {
+            self.tag.as_deref() == Some(tag) && service.eq_ignore_ascii_case(&self.service)
+        };
+        name.eq_ignore_ascii_case(&self.service) || name.rsplit_once('.').is_some_and(is_tagged)
+    }
+
     /// One for each of its datacenters, the preferred one first.
     pub(crate) fn by_datacenter(&self) -> impl Iterator<Item = Self> {
         let names = [self.datacenter.clone()].into_iter().chain(self.failover.iter().cloned().map(Some));

@@ -1,6 +1,5 @@
 //! Finds mistakes before the program starts.
 
-use crate::agent::knows_leader;
 use crate::definition::Definition;
 use crate::discovery;
 use crate::error::Error;
@@ -8,7 +7,8 @@ use crate::registration::Registration;
 use crate::settings::Settings;
 use crate::upstream::Upstream;
 use futures_util::future::join_all;
-use lictor_mesh::{Agent, AgentError};
+use lictor_mesh::{Agent, AgentError, knows_leader};
+use lictor_runtime::os::limits::has_sockets_from_systemd;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::Arc;
@@ -29,7 +29,9 @@ pub(crate) fn check_port(service: &Definition, settings: &Settings) -> Result<()
         return Err(Error::ServicePortGivenTwice(service.port));
     }
     match TcpListener::bind((ip, service.port)) {
-        Err(error) if error.kind() == ErrorKind::AddrInUse => Err(Error::ServicePortInUse(service.port)),
+        Err(error) if error.kind() == ErrorKind::AddrInUse && !has_sockets_from_systemd(std::process::id()) => {
+            Err(Error::ServicePortInUse(service.port))
+        }
         // The address may belong to a NAT, or the port may need a privilege that only the program has.
         _ => Ok(()),
     }

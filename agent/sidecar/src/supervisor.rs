@@ -1,8 +1,9 @@
 //! Starts, drains, stops and restarts the program.
 
 use crate::error::Error;
+use crate::options::Options;
 use crate::program::{Child, Program};
-use crate::proxy::Registry;
+use crate::proxy::{Registry, has_unwritten_data};
 use crate::registration::Phase;
 use crate::settings::Settings;
 use lictor_base::backoff::Backoff;
@@ -11,6 +12,7 @@ use lictor_base::time::{Instant, format_duration};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::signals::{self, Signals};
 use nix::sys::signal::Signal::{self, SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
+use std::io::IsTerminal as _;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -19,27 +21,43 @@ use tokio::time::{sleep, timeout};
 const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
 /// A run of this length resets the backoff.
 const STABLE_RUN: Duration = Duration::from_secs(30);
+/// A program that exits within this time may have gone to the background.
+const DAEMON_EXIT: Duration = Duration::from_secs(2);
+const PORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The signals that the sidecar receives. The exit of its embedded agent counts as SIGTERM.
+/// The signals that the sidecar receives. The exit of its embedded agent and `-stop-signal` count as SIGTERM.
 pub(crate) struct Events<'a> {
     signals: Signals,
+    stop_signal: Option<Signal>,
     agent_exit: Pin<&'a mut dyn Future<Output = String>>,
     agent_failure: Option<String>,
 }
 
 impl<'a> Events<'a> {
-    pub(crate) fn new(agent_exit: Pin<&'a mut dyn Future<Output = String>>) -> Result<Self, Error> {
+    pub(crate) fn new(
+        agent_exit: Pin<&'a mut dyn Future<Output = String>>,
+        stop_signal: Option<Signal>,
+    ) -> Result<Self, Error> {
         let mut handled = vec![SIGTERM, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
+        // At a terminal, these suspend the whole job, and SIGWINCH reports a new size.
+        let has_terminal = std::io::stdin().is_terminal();
+        handled.extend([Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU].into_iter().filter(|_| !has_terminal));
+        let stop_signal = stop_signal.filter(|signal| !has_terminal || *signal != SIGWINCH);
         // Under `nohup`, a handler would keep the program from inheriting that SIGHUP is ignored.
         handled.extend((!signals::is_ignored(SIGHUP)).then_some(SIGHUP));
         let signals = Signals::new(&handled);
-        Ok(Self { signals: signals.map_err(Error::system("handle signals"))?, agent_exit, agent_failure: None })
+        Ok(Self {
+            signals: signals.map_err(Error::system("handle signals"))?,
+            stop_signal,
+            agent_exit,
+            agent_failure: None,
+        })
     }
 
     async fn next(&mut self) -> Signal {
         tokio::select! {
-            signal = self.signals.next() => signal,
+            signal = self.signals.next() => if Some(signal) == self.stop_signal && signal != SIGINT { SIGTERM } else { signal },
             reason = &mut self.agent_exit, if self.agent_failure.is_none() => {
                 self.agent_failure = Some(reason);
                 SIGTERM
@@ -70,6 +88,7 @@ enum Shutdown {
 
 pub(crate) struct Supervisor<'a, 'e> {
     pub(crate) settings: &'a Settings,
+    pub(crate) options: &'a Options,
     pub(crate) upstreams: &'a Registry,
     pub(crate) events: &'a mut Events<'e>,
     pub(crate) phase: &'a watch::Sender<Phase>,
@@ -78,6 +97,11 @@ pub(crate) struct Supervisor<'a, 'e> {
 impl Supervisor<'_, '_> {
     /// Returns the exit code.
     pub(crate) async fn run(mut self, program: Option<&Program>) -> Result<u8, Error> {
+        tokio::select! {
+            biased;
+            () = wait_for_upstreams(self.options, self.upstreams) => {}
+            () = self.events.stop() => return Ok(0),
+        }
         match program {
             Some(program) => self.run_program(program).await,
             None => {
@@ -90,9 +114,14 @@ impl Supervisor<'_, '_> {
     async fn run_program(&mut self, program: &Program) -> Result<u8, Error> {
         let (mut backoff, mut rng) = (RESTART_BACKOFF, Rng::new(clock::now().0));
         loop {
-            let (mut child, started) = (program.start()?, clock::now());
+            let (mut child, started) = (program.start(self.settings.grace)?, clock::now());
             self.phase.send_replace(Phase::Serving);
             let (code, shutdown) = self.wait(&mut child).await?;
+            let has_port = self.settings.service.as_ref().is_some_and(|service| service.port != 0);
+            if code == 0 && shutdown == Shutdown::NotRequested && has_port && clock::now().since(started) < DAEMON_EXIT
+            {
+                tracing::warn!("the program has exited at once; if it is a daemon, make it stay in the foreground");
+            }
             if code == 0 || shutdown != Shutdown::NotRequested || !self.settings.restart_on_failure {
                 self.phase.send_replace(Phase::Stopped);
                 let grace = match shutdown {
@@ -118,23 +147,31 @@ impl Supervisor<'_, '_> {
     /// Passes signals on until the program exits.
     async fn wait(&mut self, child: &mut Child) -> Result<(u8, Shutdown), Error> {
         let mut shutdown = Shutdown::NotRequested;
+        let mut has_quit = false;
         let mut timer = pin!(sleep(Duration::ZERO));
         loop {
             tokio::select! {
-                code = child.wait() => return Ok((code?, shutdown)),
+                code = child.wait() => {
+                    let code = code?;
+                    return Ok((code, if has_quit && code == 128 + SIGQUIT as u8 { Shutdown::Killed } else { shutdown }));
+                }
                 signal = self.events.next() => match (shutdown, signal) {
                     (Shutdown::NotRequested, SIGTERM | SIGINT) => {
                         timer.set(sleep(self.begin_drain()));
-                        shutdown = Shutdown::Draining(signal);
+                        shutdown = Shutdown::Draining(self.options.stop_signal.unwrap_or(signal));
                     }
                     (Shutdown::Draining(_), SIGINT) => timer.set(sleep(Duration::ZERO)),
                     // Some tools signal both a process and its group.
-                    (Shutdown::Draining(_), SIGTERM) => {}
-                    _ => child.signal(signal),
+                    (Shutdown::Draining(_), SIGTERM) | (_, Signal::SIGTSTP) => {}
+                    (_, SIGTERM) => child.signal(self.options.stop_signal.unwrap_or(signal)),
+                    _ => {
+                        has_quit |= signal == SIGQUIT;
+                        child.signal(signal);
+                    }
                 },
                 () = &mut timer, if !matches!(shutdown, Shutdown::NotRequested | Shutdown::Killed) => {
                     if let Shutdown::Draining(signal) = shutdown {
-                        child.signal(signal);
+                        child.stop(signal);
                         timer.set(sleep(self.settings.grace));
                         shutdown = Shutdown::Signalled(clock::now() + self.settings.grace);
                     } else {
@@ -156,6 +193,15 @@ impl Supervisor<'_, '_> {
         let shutdown = async {
             sleep(drain).await;
             self.phase.send_replace(Phase::Stopped);
+            // The program needs its upstreams to finish its requests.
+            if let Some(service) = self.settings.service.as_ref().filter(|_| !self.upstreams.load().is_empty()) {
+                let closed = async {
+                    while service.is_serving().await {
+                        sleep(PORT_POLL_INTERVAL).await;
+                    }
+                };
+                let _ = timeout(self.settings.grace, closed).await;
+            }
             let _ = timeout(self.settings.drain, idle(self.upstreams)).await;
         };
         tokio::select! {
@@ -175,12 +221,31 @@ impl Supervisor<'_, '_> {
     }
 }
 
+async fn wait_for_upstreams(options: &Options, upstreams: &Registry) {
+    let deadline = clock::now() + options.wait_timeout;
+    for name in &options.awaited {
+        let has_instance = || upstreams.load().iter().any(|one| one.spec.is_named(name) && one.size() > 0);
+        if !has_instance() {
+            tracing::info!("waiting for an instance of {name:?}");
+        }
+        while !has_instance() && clock::now() < deadline {
+            sleep(IDLE_POLL_INTERVAL).await;
+        }
+        if !has_instance() {
+            tracing::warn!(
+                "{name:?} has no instance after -wait-timeout={}; starting without it",
+                format_duration(options.wait_timeout)
+            );
+        }
+    }
+}
+
 /// Waits until no request or connection is in progress.
 async fn idle(upstreams: &Registry) {
     loop {
         // First, since a finished response may not be written to its client yet.
         sleep(IDLE_POLL_INTERVAL).await;
-        if upstreams.load().iter().all(|upstream| upstream.report().counters.active == 0) {
+        if upstreams.load().iter().all(|upstream| upstream.report().counters.active == 0) && !has_unwritten_data() {
             return;
         }
     }

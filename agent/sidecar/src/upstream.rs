@@ -1,9 +1,10 @@
 //! The state of one upstream, shared by the proxy's threads, the discovery and the metrics.
 
 use crate::balancer::{Address, Balancer, MemberId, Outcome, RetryBudget};
-use crate::discovery::Listing;
+use crate::discovery::{Buckets, Listing};
 use crate::metrics::{Counters, Report};
-use crate::proxy::{Connector, Endpoint};
+use crate::options::UpstreamOptions;
+use crate::proxy::{Endpoint, Peer};
 use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -23,9 +24,9 @@ const UNSERVED_MAX: u32 = 5;
 
 pub(crate) struct Upstream {
     pub(crate) spec: UpstreamSpec,
-    /// Zero for no limit.
-    pub(crate) response_timeout: Duration,
-    connector: Connector,
+    pub(crate) options: UpstreamOptions,
+    pub(crate) catalog: Mutex<Buckets>,
+    tls: Option<Arc<Peer>>,
     /// Maximum number of requests or connections in progress.
     active_max: u64,
     state: Mutex<State>,
@@ -40,6 +41,7 @@ struct State {
     index: u64,
     /// The last lookup has succeeded.
     is_current: bool,
+    has_healthy: bool,
     /// The reason to give while there is no instance.
     absence: String,
     /// Set while it is suspended.
@@ -65,24 +67,33 @@ pub(crate) enum NoInstance {
 }
 
 impl Upstream {
-    pub(crate) fn new(spec: UpstreamSpec, slow_start: Duration, response_timeout: Duration) -> Self {
+    pub(crate) fn new(spec: UpstreamSpec, options: UpstreamOptions) -> Self {
         let now = clock::now();
         let state = State {
-            balancer: Balancer::new(slow_start, Rng::new(now.0)),
+            balancer: Balancer::new(options.slow_start, Rng::new(now.0)),
             budget: RetryBudget::new(now),
             counters: Counters::default(),
             index: 0,
             is_current: false,
+            has_healthy: false,
             absence: "the agent has not responded yet".to_owned(),
             probe_at: None,
             unserved: 0,
         };
-        let (connector, active_max) = (Connector::default(), u64::MAX);
-        Self { spec, response_timeout, connector, active_max, state: Mutex::new(state), warnings: Seldom::new() }
+        Self {
+            options,
+            spec,
+            catalog: Mutex::default(),
+            tls: None,
+            active_max: u64::MAX,
+            state: Mutex::new(state),
+            warnings: Seldom::new(),
+        }
     }
 
-    pub(crate) fn with_connector(self, connector: Connector) -> Self {
-        Self { connector, ..self }
+    pub(crate) fn with_connector(mut self, timeout: Option<Duration>, tls: Option<Arc<Peer>>) -> Self {
+        self.options.connect_timeout = timeout.unwrap_or(self.options.connect_timeout);
+        Self { tls, ..self }
     }
 
     pub(crate) fn with_limit(self, active_max: u64) -> Self {
@@ -102,20 +113,26 @@ impl Upstream {
         self.state().balancer.values().len()
     }
 
+    /// Whether it has an instance that is not merely retained.
+    pub(crate) fn has_healthy(&self) -> bool {
+        self.state().has_healthy
+    }
+
     pub(crate) fn set_zone(&self, zone: &str) {
         self.state().balancer.set_zone(zone);
     }
 
     pub(crate) fn update(&self, listing: Listing) {
         let mut state = self.state();
-        let before = (state.index != 0).then(|| state.balancer.values().len());
+        let before = (state.index != 0).then(|| (state.balancer.values().len(), state.has_healthy));
         (state.index, state.is_current, state.absence) = (listing.index, true, listing.absence());
-        let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), self.connector.clone()));
+        state.has_healthy = listing.instances.len() > listing.retained;
+        let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), self.options, self.tls.clone()));
         state.balancer.update(clock::now(), listing.instances, create);
-        let count = state.balancer.values().len();
+        let (count, has_healthy) = (state.balancer.values().len(), state.has_healthy);
         drop(state);
-        if before != Some(count) {
-            tracing::info!(upstream = %self.spec, count, "healthy instances");
+        if before != Some((count, has_healthy)) {
+            tracing::info!(upstream = %self.spec, count, retained = Some(listing.retained).filter(|count| *count > 0), "healthy instances");
         }
     }
 
@@ -187,7 +204,14 @@ impl Upstream {
     fn lease(self: &Arc<Self>, state: &mut State, now: Instant, tried: &[MemberId]) -> Option<Lease> {
         let (id, endpoint) = state.balancer.pick(now, tried)?;
         state.counters.active += 1;
-        Some(Lease { upstream: Arc::clone(self), id, endpoint: Arc::clone(endpoint), started: Some(now) })
+        Some(Lease {
+            upstream: Arc::clone(self),
+            id,
+            endpoint: Arc::clone(endpoint),
+            started: now,
+            progress: Progress::Waiting,
+            access: self.options.logs_access.then(Box::default),
+        })
     }
 
     pub(crate) fn count(&self, change: impl FnOnce(&mut Counters)) {
@@ -197,7 +221,7 @@ impl Upstream {
     /// Counts and logs a request or connection that no instance has served.
     pub(crate) fn failed(&self, error: &dyn std::error::Error) {
         self.count(|counters| counters.errors += 1);
-        if self.warnings.lets() {
+        if self.options.logs_access || self.warnings.lets() {
             tracing::warn!(upstream = %self.spec, "{error}");
         }
     }
@@ -222,13 +246,29 @@ pub(crate) struct Lease {
     upstream: Arc<Upstream>,
     pub(crate) id: MemberId,
     pub(crate) endpoint: Arc<Endpoint>,
-    /// `None` once the outcome is reported.
-    started: Option<Instant>,
+    started: Instant,
+    progress: Progress,
+    /// Set if the attempt is logged.
+    pub(crate) access: Option<Box<Access>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    Waiting,
+    Streaming,
+    /// With its word in the access log.
+    Ended(&'static str),
+}
+
+#[derive(Default)]
+pub(crate) struct Access {
+    pub(crate) request: Option<String>,
+    pub(crate) status: Option<u16>,
 }
 
 impl Lease {
-    pub(crate) fn succeeded(&mut self) {
-        self.report(Outcome::Success);
+    pub(crate) fn options(&self) -> &UpstreamOptions {
+        &self.upstream.options
     }
 
     pub(crate) fn failed(&mut self) {
@@ -237,17 +277,28 @@ impl Lease {
 
     /// The attempt says nothing about the instance.
     pub(crate) const fn discard(&mut self) {
-        self.started = None;
+        self.progress = Progress::Ended("cancelled");
     }
 
-    fn report(&mut self, outcome: impl FnOnce(Duration) -> Outcome) {
-        let Some(started) = self.started.take() else { return };
+    /// `outcome` gets the time since the attempt began. Only the start of a stream can be followed by another.
+    pub(crate) fn report(&mut self, outcome: impl FnOnce(Duration) -> Outcome) {
+        if matches!(self.progress, Progress::Ended(_)) {
+            return;
+        }
         let now = clock::now();
-        let outcome = outcome(now.since(started));
+        let (waited, is_first) = (now.since(self.started), self.progress == Progress::Waiting);
+        let outcome = outcome(waited);
+        self.progress = match outcome {
+            Outcome::Started(_) | Outcome::Connected(_) => Progress::Streaming,
+            Outcome::Success(_) | Outcome::Finished => Progress::Ended("ok"),
+            Outcome::Error => Progress::Ended("error"),
+            Outcome::Failure => Progress::Ended("failed"),
+            Outcome::Abandoned(_) => Progress::Ended("cancelled"),
+        };
         let mut state = self.upstream.state();
         let ejected = state.balancer.report(now, self.id, outcome);
-        state.counters.record(outcome, ejected);
-        if matches!(outcome, Outcome::Success(_)) {
+        state.counters.record(outcome, is_first.then_some(waited), ejected);
+        if matches!(outcome, Outcome::Success(_) | Outcome::Started(_) | Outcome::Connected(_) | Outcome::Error) {
             (state.probe_at, state.unserved) = (None, 0);
         }
         drop(state);
@@ -259,7 +310,15 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
+        if self.progress == Progress::Streaming {
+            self.discard();
+        }
         self.report(Outcome::Abandoned);
+        if let (Some(Access { request, status }), Progress::Ended(result)) = (self.access.as_deref(), self.progress) {
+            let (upstream, instance, ms) =
+                (&self.upstream.spec, &self.endpoint.address, clock::now().since(self.started).as_millis());
+            tracing::info!(%upstream, %instance, request, status, result, ms, "access");
+        }
         let mut state = self.upstream.state();
         state.balancer.release(self.id);
         state.counters.active -= 1;

@@ -14,6 +14,8 @@ const SAMPLE_LIMIT: f64 = 4.0;
 const LATENCY_LIFETIME: Duration = Duration::from_secs(2);
 /// Consecutive failures that make an outlier.
 const FAILURE_LIMIT: u32 = 5;
+const HANG_WEIGHT: u32 = 2;
+const ERROR_SMOOTHING: f64 = 0.0625;
 const FIRST_EJECTION: Duration = Duration::from_secs(5);
 const LONGEST_EJECTION: Duration = Duration::from_secs(60);
 /// The share of its weight with which an instance begins to ramp up.
@@ -30,11 +32,14 @@ pub(super) struct Member<T> {
     /// `None` if it does not ramp up.
     added_at: Option<Instant>,
     picked_at: Instant,
+    responded_at: Instant,
     /// The moving average in seconds.
     latency: Option<f64>,
     /// The next sample replaces the average.
     latency_expired: bool,
     failures: u32,
+    /// The moving average of the share of errors and failures.
+    pub(super) error_rate: f64,
     /// The end and the length of the last ejection.
     ejection: Option<(Instant, Duration)>,
 }
@@ -48,9 +53,11 @@ impl<T> Member<T> {
             active: 0,
             added_at,
             picked_at: Instant(0),
+            responded_at: Instant(0),
             latency: None,
             latency_expired: false,
             failures: 0,
+            error_rate: 0.0,
             ejection: None,
         }
     }
@@ -73,8 +80,17 @@ impl<T> Member<T> {
     }
 
     pub(super) fn observe(&mut self, now: Instant, outcome: Outcome) {
+        if !matches!(outcome, Outcome::Started(_) | Outcome::Connected(_) | Outcome::Abandoned(_)) {
+            let sample = f64::from(matches!(outcome, Outcome::Error | Outcome::Failure));
+            self.error_rate += ERROR_SMOOTHING * (sample - self.error_rate);
+        }
+        if !matches!(outcome, Outcome::Failure | Outcome::Abandoned(_)) {
+            self.responded_at = now;
+        }
         match outcome {
-            Outcome::Success(latency) => {
+            Outcome::Started(latency) => self.add_sample(latency),
+            Outcome::Finished | Outcome::Error => self.failures = 0,
+            Outcome::Success(latency) | Outcome::Connected(latency) => {
                 self.failures = 0;
                 self.add_sample(latency);
             }
@@ -84,6 +100,17 @@ impl<T> Member<T> {
             Outcome::Abandoned(latency) if Some(latency.as_secs_f64()) > self.latency => self.add_sample(latency),
             Outcome::Abandoned(_) => {}
         }
+    }
+
+    /// A hang costs its client the whole timeout, so it counts as several failures.
+    pub(super) fn observe_hang(&mut self, now: Instant, waited: Duration) {
+        // It serves others, so this was a long poll.
+        if self.responded_at > now - waited {
+            return;
+        }
+        let is_on_probation = self.ejection.is_some_and(|(end, length)| now.since(end) < length);
+        (0..if is_on_probation { FAILURE_LIMIT } else { HANG_WEIGHT })
+            .for_each(|_| self.observe(now, Outcome::Failure));
     }
 
     fn add_sample(&mut self, latency: Duration) {

@@ -24,6 +24,12 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// Latencies within this factor of each other count as equal.
 const LATENCY_TOLERANCE: f64 = 2.0;
 
+/// Error rates within this distance of each other count as equal.
+const ERROR_TOLERANCE: f64 = 0.15;
+/// A request hangs if its client gives up after this multiple of the usual latency, and after at least this time.
+const HANG_FACTOR: u32 = 4;
+const HANG_MIN: Duration = Duration::from_millis(100);
+
 /// Names an instance for as long as it stays in the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MemberId(u64);
@@ -32,6 +38,14 @@ pub(crate) struct MemberId(u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Success(Duration),
+    /// A streamed response has begun after this time. Another outcome follows.
+    Started(Duration),
+    /// The same for a TCP connection.
+    Connected(Duration),
+    /// It has ended without an error.
+    Finished,
+    /// The instance works, but has not served the request, as with 429. This ejects nothing.
+    Error,
     /// Has no latency: an instance that fails quickly must not attract traffic.
     Failure,
     /// The client gave up after this time, which is a lower bound of the latency.
@@ -56,6 +70,8 @@ pub(crate) struct Balancer<T> {
     /// Cached, so that a pick takes logarithmic time.
     candidates: Vec<Candidate>,
     refresh_at: Instant,
+    /// The moving average of all instances.
+    usual_latency: Option<Duration>,
     rng: Rng,
 }
 
@@ -63,7 +79,16 @@ impl<T> Balancer<T> {
     /// `slow_start` applies to instances without a ramp-up time of their own.
     pub(crate) fn new(slow_start: Duration, rng: Rng) -> Self {
         let (members, candidates) = (Vec::new(), Vec::new());
-        Self { members, next_id: 0, zone: String::new(), slow_start, candidates, refresh_at: Instant(0), rng }
+        Self {
+            members,
+            next_id: 0,
+            zone: String::new(),
+            slow_start,
+            candidates,
+            refresh_at: Instant(0),
+            usual_latency: None,
+            rng,
+        }
     }
 
     pub(crate) fn set_zone(&mut self, zone: &str) {
@@ -119,6 +144,17 @@ impl<T> Balancer<T> {
     pub(crate) fn report(&mut self, now: Instant, id: MemberId, outcome: Outcome) -> bool {
         let Some(position) = self.position(id) else { return false };
         self.members[position].observe(now, outcome);
+        match (outcome, self.usual_latency) {
+            (Outcome::Success(latency) | Outcome::Started(latency) | Outcome::Connected(latency), usual) => {
+                self.usual_latency = Some(usual.map_or(latency, |usual| (usual * 7 + latency) / 8))
+            }
+            (Outcome::Abandoned(waited), usual)
+                if waited >= usual.map_or(HANG_MIN * HANG_FACTOR, |usual| HANG_MIN.max(usual * HANG_FACTOR)) =>
+            {
+                self.members[position].observe_hang(now, waited)
+            }
+            _ => {}
+        }
         let eject = self.members[position].is_outlier() && self.ejected(now) < self.ejection_limit();
         if eject {
             self.members[position].eject(now);
@@ -174,6 +210,10 @@ impl<T> Balancer<T> {
     }
 
     fn is_better(&self, now: Instant, second: Candidate, first: Candidate) -> bool {
+        // An instance that fails quickly would look both idle and fast.
+        if self.members[second.member].error_rate > self.members[first.member].error_rate + ERROR_TOLERANCE {
+            return false;
+        }
         let latency = |candidate: Candidate| self.members[candidate.member].latency(now);
         let load = |candidate: Candidate, more: u32| {
             f64::from(self.members[candidate.member].active + more) / candidate.weight as f64

@@ -190,3 +190,21 @@ fn retries_add_a_fifth_to_the_load_of_a_failing_service() {
     }
     assert!((2199..=2200).contains(&retries), "100 at first, 20 %, and 10 a second: {retries}");
 }
+
+#[test]
+fn quick_errors_earn_no_traffic_and_hangs_eject() {
+    for (outcome, range) in [(Outcome::Error, 450..560), (Outcome::Abandoned(SECOND), 1..4)] {
+        let Simulation { mut balancer, now, .. } = Simulation::new(1, (0..2).map(instance));
+        let mut count = 0;
+        for _ in 0..1000 {
+            // The healthy instance stays busy.
+            let (id, &port) = balancer.pick(now, &[]).unwrap();
+            balancer.report(now, id, if port == 0 { Outcome::Success(50 * MS) } else { outcome });
+            if port == 1 {
+                count += 1;
+                balancer.release(id);
+            }
+        }
+        assert!(range.contains(&count), "{outcome:?}: {count}");
+    }
+}

@@ -11,7 +11,6 @@ use http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version, request};
 use lictor_catalog::mesh::MeshSettings;
 use lictor_mesh::Intentions;
 use lictor_runtime::os::lack::Seldom;
-use socket2::SockRef;
 use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -33,16 +32,17 @@ enum Underscores {
     Drop,
 }
 
-/// What the `mesh` entry says about incoming requests.
+/// What the `mesh` entry and the proxy's settings say about incoming requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct HttpRules {
     paths: Normalization,
     underscores: Underscores,
     removes_client_cert: bool,
+    headers_max_kb: Option<u64>,
 }
 
 impl HttpRules {
-    pub(super) fn new(mesh: &MeshSettings) -> Self {
+    pub(super) fn new(mesh: &MeshSettings, headers_max_kb: Option<u64>) -> Self {
         let given = mesh.request_normalization().cloned().unwrap_or_default();
         let escaped_slashes = match &*given.path_with_escaped_slashes_action {
             "" | "IMPLEMENTATION_SPECIFIC_DEFAULT" | "KEEP_UNCHANGED" => EscapedSlashes::Keep,
@@ -58,6 +58,7 @@ impl HttpRules {
                 "DROP_HEADER" => Underscores::Drop,
                 _ => Underscores::Reject,
             },
+            headers_max_kb,
             removes_client_cert: mesh.http.as_ref().is_some_and(|http| http.sanitize_x_forwarded_client_cert),
         }
     }
@@ -65,6 +66,16 @@ impl HttpRules {
     /// Leaves the request with one host and a normalized path, so that intentions see what the service will.
     pub(super) fn normalize(self, head: &mut request::Parts) -> Result<(), Rejection> {
         let invalid = |reason: &str| Rejection::new(StatusCode::BAD_REQUEST, reason);
+        let size = || {
+            let target = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
+            head.headers.iter().fold(target, |size, (name, value)| size + name.as_str().len() + value.len()) as u64
+        };
+        if self.headers_max_kb.is_some_and(|max| size().div_ceil(1024) > max) {
+            return Err(Rejection::new(
+                StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+                "the headers exceed MaxRequestHeadersKB",
+            ));
+        }
         if head.headers.get_all(HOST).iter().nth(1).is_some() {
             return Err(invalid("the request has several hosts"));
         }
@@ -193,7 +204,6 @@ impl Inbound {
         if others >= config.connections_max {
             return Err(io::Error::other(format!("max_inbound_connections is {}", config.connections_max)));
         }
-        SockRef::from(&socket).set_tcp_keepalive(&proxy::KEEPALIVE)?;
         let (stream, identity) =
             timeout(HANDSHAKE_TIMEOUT, self.credentials.accept(socket, config.http.is_some())).await??;
         config.local.count(|counters| counters.connections += 1);
@@ -261,7 +271,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn normalize(settings: Value, request: &str) -> Result<request::Parts, Rejection> {
-        let rules = HttpRules::new(&document(json!({"HTTP": {"Incoming": {"RequestNormalization": settings}}})));
+        let rules = HttpRules::new(&document(json!({"HTTP": {"Incoming": {"RequestNormalization": settings}}})), None);
         let mut head = head(request);
         rules.normalize(&mut head).map(|()| head)
     }

@@ -36,7 +36,9 @@ impl Rule {
             return Self::Fixed(decide(&intention.action));
         }
         let permissions = intention.permissions.iter().map(|permission| {
-            Ok((Matcher::of_permission(permission.http.clone().unwrap_or_default())?, decide(&permission.action)))
+            let (matcher, decision) =
+                (Matcher::of_permission(permission.http.clone().unwrap_or_default())?, decide(&permission.action));
+            Ok((if decision.is_ok() { matcher } else { matcher.in_any_line() }, decision))
         });
         permissions
             .collect::<Result<_, _>>()

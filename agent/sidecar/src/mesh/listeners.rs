@@ -37,6 +37,7 @@ struct PublicSettings {
     local_connect_timeout_ms: u64,
     local_request_timeout_ms: Option<u64>,
     max_inbound_connections: u64,
+    max_request_headers_kb: u64,
     envoy_public_listener_json: String,
     envoy_local_cluster_json: String,
 }
@@ -131,8 +132,12 @@ impl<'a> Listeners<'a> {
             };
             match proxy::open(&self.proxy.runtime, purpose.clone(), *address) {
                 Ok(socket) => {
-                    listener.task =
-                        Some(self.proxy.runtime.spawn(accept(socket, listener.handler.clone())).abort_handle());
+                    listener.task = Some(
+                        self.proxy
+                            .runtime
+                            .spawn(accept(socket, listener.handler.clone(), Arc::clone(&self.proxy.workers)))
+                            .abort_handle(),
+                    );
                     tracing::info!("{purpose} is at {address}");
                 }
                 Err(error) => result = result.and(Err(error)),
@@ -267,25 +272,27 @@ impl<'a> Listeners<'a> {
         InboundConfig {
             local: self.targets.update(target, local_listing(registration, registration.proxy.local_service_port)),
             http: version.map(|_| Arc::new(Handling { version, timeout, ..Handling::DEFAULT })),
-            rules: HttpRules::new(&snapshot.mesh),
+            rules: HttpRules::new(&snapshot.mesh, positive(settings.max_request_headers_kb)),
             policy: Arc::clone(policy),
             connections_max: positive(settings.max_inbound_connections).unwrap_or(u64::MAX),
         }
     }
 }
 
-async fn accept(listener: Arc<TcpListener>, handler: Handler) {
+async fn accept(listener: Arc<TcpListener>, handler: Handler, workers: Arc<proxy::Workers>) {
     let buffers = Arc::new(Semaphore::new(proxy::BUFFERED_MAX));
     loop {
         let (socket, address) = next_client(|| listener.accept()).await;
         match handler.clone() {
-            Handler::Inbound(inbound) => tokio::spawn(inbound.serve(socket, address, Arc::clone(&buffers))),
-            Handler::Outbound(outbound) => tokio::spawn(outbound.serve(socket, Arc::clone(&buffers))),
-            Handler::Exposed(exposed) if !exposed.admits(address.ip()) => continue,
-            Handler::Exposed(exposed) => {
-                tokio::spawn(proxy::serve_http(Stream::Plain(socket), exposed, Arc::clone(&buffers)))
+            Handler::Inbound(inbound) => {
+                workers.spawn(socket, |socket| inbound.serve(socket, address, Arc::clone(&buffers)))
             }
-        };
+            Handler::Outbound(outbound) => workers.spawn(socket, |socket| outbound.serve(socket, Arc::clone(&buffers))),
+            Handler::Exposed(exposed) if !exposed.admits(address.ip()) => {}
+            Handler::Exposed(exposed) => {
+                workers.spawn(socket, |socket| proxy::serve_http(Stream::plain(socket), exposed, Arc::clone(&buffers)));
+            }
+        }
     }
 }
 

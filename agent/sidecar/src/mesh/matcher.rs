@@ -72,6 +72,7 @@ struct Header {
     name: String,
     pattern: Pattern,
     is_inverted: bool,
+    matches_any_line: bool,
 }
 
 impl Header {
@@ -84,13 +85,17 @@ impl Header {
             (contains, Position::Anywhere),
         ];
         let pattern = Pattern::new(&texts, regex, header.ignore_case)?;
-        Ok(Self { name: name.to_ascii_lowercase(), pattern, is_inverted: header.invert })
+        Ok(Self { name: name.to_ascii_lowercase(), pattern, is_inverted: header.invert, matches_any_line: false })
     }
 
     /// An absent header satisfies only an inverted `Present`.
     fn matches(&self, head: &request::Parts) -> bool {
         match self.value(head) {
-            Some(value) => self.pattern.matches(&value) != self.is_inverted,
+            Some(joined) => {
+                let lines = head.headers.get_all(&self.name).into_iter().filter(|_| self.matches_any_line);
+                let mut values = [joined].into_iter().chain(lines.map(|line| String::from_utf8_lossy(line.as_bytes())));
+                values.any(|value| self.pattern.matches(&value) != self.is_inverted)
+            }
             None => self.is_inverted && matches!(self.pattern, Pattern::Any),
         }
     }
@@ -150,6 +155,12 @@ impl Matcher {
     pub(super) fn matches_reading(&self, head: &request::Parts, path: &str) -> bool {
         let mut patterns = [&self.path].into_iter().chain(&self.decoded_path);
         patterns.any(|pattern| pattern.matches(path)) && self.matches_apart_from_path(head)
+    }
+
+    /// For a denial: the service may read any one line of a repeated header.
+    pub(super) fn in_any_line(mut self) -> Self {
+        self.headers.iter_mut().for_each(|header| header.matches_any_line = true);
+        self
     }
 
     fn matches_apart_from_path(&self, head: &request::Parts) -> bool {

@@ -19,13 +19,12 @@ mod routes;
 mod snapshots;
 mod targets;
 
-use crate::agent::knows_leader;
 use crate::error::Error;
 use crate::proxy::{Credentials, Material, Parameters, Proxy};
 use crate::settings::{MeshProxy, Settings};
 use futures_util::StreamExt as _;
 use lictor_catalog::mesh::TlsParameters;
-use lictor_mesh::{Agent, Incomplete, Leaf, Role, Snapshot};
+use lictor_mesh::{Agent, Incomplete, Leaf, Role, Snapshot, knows_leader};
 use lictor_runtime::os::clock;
 use listeners::Listeners;
 use snapshots::Snapshots;

@@ -27,7 +27,7 @@ pub(super) fn follow<'a>(agent: &'a impl Agent, proxy: &'a MeshProxy) -> Snapsho
 }
 
 /// The agent merges central defaults only into registrations. Without one, the service's own chain gives those that decide
-/// about access: the protocol, and required extensions.
+/// about access: the protocol, and extensions.
 fn unregistered<'a>(agent: &'a impl Agent, given: &'a Registration) -> Snapshots<'a> {
     let resource = Resource::Chain {
         service: given.identity().to_owned(),

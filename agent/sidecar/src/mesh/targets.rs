@@ -3,7 +3,7 @@
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
 use crate::discovery::Listing;
-use crate::proxy::{Connector, Credentials, Peer, Proxy};
+use crate::proxy::{Credentials, Peer, Proxy};
 use crate::settings::{Protocol, Settings, UpstreamSpec};
 use crate::upstream::Upstream;
 use lictor_base::time::parse_duration;
@@ -64,10 +64,9 @@ impl<'a> Targets<'a> {
                 service: target.spec.service.clone(),
             })
         });
-        let timeout = target.connect_timeout.unwrap_or_else(|| Connector::default().timeout);
-        let upstream = Upstream::new(target.spec.clone(), self.settings.slow_start, self.settings.response_timeout);
+        let upstream = Upstream::new(target.spec.clone(), self.proxy.options.of(&target.spec, self.settings));
         upstream.set_zone(self.proxy.zone());
-        upstream.with_connector(Connector { timeout, tls }).with_limit(target.active_max)
+        upstream.with_connector(target.connect_timeout, tls).with_limit(target.active_max)
     }
 }
 
@@ -77,6 +76,7 @@ pub(super) fn listing(instances: &[lictor_mesh::Instance], only_passing: bool) -
     for instance in instances {
         let reason = match instance.health {
             _ if instance.is_usable(only_passing) => {
+                listing.retained += usize::from(!instance.is_healthy(only_passing));
                 listing.instances.push(Instance {
                     address: Address { host: instance.host.clone(), port: instance.port },
                     weight: instance.weight,

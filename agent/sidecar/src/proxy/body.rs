@@ -1,26 +1,101 @@
 //! The body of a request or a response on its way through the proxy.
 
+use super::idle::IdleTimer;
 use bytes::{Bytes, BytesMut};
-use http::HeaderMap;
+use futures_util::FutureExt as _;
+use http::{HeaderMap, Version};
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use std::pin::Pin;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// Bodies of a known length up to this size are read before they are passed on. Such a request can be repeated, and such
 /// a response can be replaced if the instance dies after its header.
-const BUFFER_MAX: u64 = 64 << 10;
+pub(super) const BUFFER_MAX: u64 = 64 << 10;
 /// A body that takes longer is streamed.
 const BUFFER_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Smaller pieces are written at once.
+const COUNTED_MIN: usize = 4096;
+
+/// The number of pieces that hyper has taken, and not yet written.
+static UNWRITTEN: AtomicUsize = AtomicUsize::new(0);
+
+pub(crate) fn has_unwritten_data() -> bool {
+    UNWRITTEN.load(Relaxed) > 0
+}
+
+struct CountedPiece(Bytes);
+
+impl CountedPiece {
+    fn wrap(data: Bytes) -> Bytes {
+        UNWRITTEN.fetch_add(1, Relaxed);
+        Bytes::from_owner(Self(data))
+    }
+}
+
+impl AsRef<[u8]> for CountedPiece {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Drop for CountedPiece {
+    fn drop(&mut self) {
+        UNWRITTEN.fetch_sub(1, Relaxed);
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BodyError {
+    #[error("the body broke off")]
+    Broken(#[from] hyper::Error),
+    #[error("the stream was reset before its end")]
+    Reset,
+    #[error("no data within -idle-timeout")]
+    Idle,
+}
+
+pub(super) type NextFrame = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
+
+/// A body as it arrives.
+pub(super) struct Source {
+    pub(super) incoming: Incoming,
+    pub(super) version: Version,
+}
+
+impl Source {
+    fn poll_frame(&mut self, context: &mut Context<'_>) -> NextFrame {
+        Pin::new(&mut self.incoming).poll_frame(context).map(|frame| match frame {
+            // hyper takes any reset with NO_ERROR for the end.
+            None if self.version == Version::HTTP_2 && !self.incoming.is_end_stream() => Some(Err(BodyError::Reset)),
+            frame => frame.map(|frame| Ok(frame?)),
+        })
+    }
+}
+
+/// Reads the streamed part of a body, and is dropped with it.
+pub(super) trait Reader: Send {
+    fn poll_frame(&mut self, rest: &mut Source, context: &mut Context<'_>) -> NextFrame;
+}
+
+pub(super) fn poll_within(rest: &mut Source, idle: &mut Option<IdleTimer>, context: &mut Context<'_>) -> NextFrame {
+    let Poll::Ready(frame) = rest.poll_frame(context) else {
+        return IdleTimer::poll_expiry(idle, context).map(|()| Some(Err(BodyError::Idle)));
+    };
+    idle.iter().for_each(IdleTimer::touch);
+    Poll::Ready(frame.map(|frame| Ok(frame?.map_data(CountedPiece::wrap))))
+}
 
 /// The part that was read already, followed by the rest.
 #[derive(Default)]
 pub(super) struct Body {
     data: Bytes,
     trailers: Option<Box<HeaderMap>>,
-    rest: Option<Incoming>,
-    /// Dropped with the body.
-    guard: Option<Box<dyn Send>>,
+    rest: Option<Source>,
+    reader: Option<Box<dyn Reader>>,
 }
 
 impl From<String> for Body {
@@ -30,35 +105,47 @@ impl From<String> for Body {
 }
 
 impl Body {
+    pub(super) fn streamed(source: Source) -> Self {
+        Self { rest: Some(source), ..Self::default() }
+    }
+
     /// Reads a short body, and streams any other.
-    pub(super) async fn receive(incoming: Incoming) -> hyper::Result<Self> {
-        if incoming.is_end_stream() {
+    pub(super) async fn receive(source: Source) -> Result<Self, BodyError> {
+        if source.incoming.is_end_stream() {
             return Ok(Self::default());
         }
-        let is_short = incoming.size_hint().exact().is_some_and(|length| length <= BUFFER_MAX);
-        let mut body = Self { rest: Some(incoming), ..Self::default() };
+        let is_short = source.incoming.size_hint().exact().is_some_and(|length| length <= BUFFER_MAX);
+        let mut body = Self::streamed(source);
         if is_short {
-            tokio::time::timeout(BUFFER_TIMEOUT, body.read_rest()).await.unwrap_or(Ok(()))?;
+            body.read_briefly().await?;
         }
         Ok(body)
     }
 
     /// Also tries to read a body of unknown length, as that of gRPC, so that it can be repeated.
-    pub(super) async fn receive_eagerly(incoming: Incoming) -> hyper::Result<Self> {
-        if incoming.size_hint().exact().is_some() {
-            return Self::receive(incoming).await;
+    pub(super) async fn receive_eagerly(source: Source) -> Result<Self, BodyError> {
+        if source.incoming.size_hint().exact().is_some() {
+            return Self::receive(source).await;
         }
-        let mut body = Self { rest: Some(incoming), ..Self::default() };
-        tokio::time::timeout(BUFFER_TIMEOUT, body.read_rest()).await.unwrap_or(Ok(()))?;
+        let mut body = Self::streamed(source);
+        body.read_briefly().await?;
         Ok(body)
     }
 
-    async fn read_rest(&mut self) -> hyper::Result<()> {
-        while let Some(rest) = self.rest.as_mut().filter(|rest| !rest.is_end_stream()) {
+    async fn read_briefly(&mut self) -> Result<(), BodyError> {
+        // Most bodies have arrived with their header, and need no timer.
+        match self.read_rest().now_or_never() {
+            Some(result) => result,
+            None => Box::pin(tokio::time::timeout(BUFFER_TIMEOUT, self.read_rest())).await.unwrap_or(Ok(())),
+        }
+    }
+
+    async fn read_rest(&mut self) -> Result<(), BodyError> {
+        while let Some(rest) = self.rest.as_mut().filter(|rest| !rest.incoming.is_end_stream()) {
             if self.data.len() as u64 > BUFFER_MAX {
                 return Ok(());
             }
-            let frame = std::future::poll_fn(|context| Pin::new(&mut *rest).poll_frame(context)).await;
+            let frame = std::future::poll_fn(|context| rest.poll_frame(context)).await;
             let Some(frame) = frame.transpose()? else { break };
             match frame.into_data() {
                 Ok(data) if self.data.is_empty() => self.data = data,
@@ -74,6 +161,10 @@ impl Body {
         Ok(())
     }
 
+    pub(super) fn trailers(&self) -> Option<&HeaderMap> {
+        self.trailers.as_deref()
+    }
+
     /// Whether all of it was received.
     pub(super) const fn is_complete(&self) -> bool {
         self.rest.is_none()
@@ -83,34 +174,42 @@ impl Body {
         self.is_complete().then(|| Self { data: self.data.clone(), trailers: self.trailers.clone(), ..Self::default() })
     }
 
-    /// Keeps a value until the rest of the body has arrived or is no longer wanted.
-    pub(super) fn hold(&mut self, guard: impl Send + 'static) {
-        if !self.is_complete() {
-            self.guard = Some(Box::new(guard));
-        }
+    pub(super) fn set_reader(&mut self, reader: impl Reader + 'static) {
+        self.reader = Some(Box::new(reader));
     }
 }
 
 impl hyper::body::Body for Body {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BodyError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
         if !self.data.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut self.data)))));
+            let data = std::mem::take(&mut self.data);
+            return Poll::Ready(Some(Ok(Frame::data(if data.len() < COUNTED_MIN {
+                data
+            } else {
+                CountedPiece::wrap(data)
+            }))));
         }
         if let Some(trailers) = self.trailers.take() {
             return Poll::Ready(Some(Ok(Frame::trailers(*trailers))));
         }
-        self.rest.as_mut().map_or(Poll::Ready(None), |rest| Pin::new(rest).poll_frame(context))
+        match &mut *self {
+            Self { rest: Some(rest), reader: Some(reader), .. } => reader.poll_frame(rest, context),
+            Self { rest: Some(rest), .. } => poll_within(rest, &mut None, context),
+            Self { rest: None, .. } => Poll::Ready(None),
+        }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.data.is_empty() && self.trailers.is_none() && self.rest.as_ref().is_none_or(Incoming::is_end_stream)
+        self.data.is_empty()
+            && self.trailers.is_none()
+            && self.rest.as_ref().is_none_or(|rest| rest.incoming.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
-        let rest = self.rest.as_ref().map_or(Some(0), |rest| rest.size_hint().exact());
+        let rest = self.rest.as_ref().map_or(Some(0), |rest| rest.incoming.size_hint().exact());
         rest.map_or_else(SizeHint::default, |rest| SizeHint::with_exact(rest + self.data.len() as u64))
     }
 }

@@ -4,14 +4,15 @@
 //! only a limited number stays with hyper. Any other socket is taken back after each response, and handed over again
 //! when the next request arrives.
 
-use super::body::Body;
+use super::body::{Body, BodyError, NextFrame};
 use super::forward::{RefusedStream, forward};
+use super::headers::escape_target;
 use super::router::Router;
 use super::stream::Stream;
 use super::{CLIENT_STREAMS_MAX, CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
 use bytes::{Buf as _, Bytes};
 use http::StatusCode;
-use hyper::body::{Frame, SizeHint};
+use hyper::body::SizeHint;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -19,21 +20,27 @@ use lictor_runtime::http::HEADERS_MAX;
 use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Semaphore;
 
 /// How the preface of HTTP/2 begins. No HTTP/1 request has this method.
 const HTTP2_START: &[u8] = b"PRI ";
+const CANCELLED_MAX: usize = 10_000;
+/// How long the rest of a refused upload is read, since a close would reset the connection before the response is read.
+const LINGER_TIME: Duration = Duration::from_secs(5);
 const READ_SIZE: usize = 8 << 10;
 
 /// `buffers` has a permit for each connection that may stay with hyper.
 pub(crate) async fn serve(stream: Stream, router: Arc<dyn Router>, buffers: Arc<Semaphore>) {
-    let mut client = Client { stream, unread: Bytes::new(), activity: Arc::default() };
+    let address = stream.socket().peer_addr().ok().map(|address| address.ip());
+    let mut client = Socket { address, ..Socket::new(stream, Bytes::new()) };
     while client.unread.len() < HTTP2_START.len() {
         if !client.receive().await {
             return;
@@ -51,11 +58,12 @@ pub(crate) async fn serve(stream: Stream, router: Arc<dyn Router>, buffers: Arc<
     }
 }
 
-async fn serve_http2(client: Client, router: Arc<dyn Router>) {
+async fn serve_http2(client: Socket, router: Arc<dyn Router>) {
+    let address = client.address;
     let service = service_fn(|request| {
         let router = Arc::clone(&router);
         async move {
-            let (response, _) = forward(&*router, request).await;
+            let (response, _) = forward(&*router, request, address).await;
             match response.extensions().get() {
                 Some(RefusedStream) => Err(h2::Error::from(h2::Reason::REFUSED_STREAM)),
                 None => Ok(response),
@@ -65,21 +73,28 @@ async fn serve_http2(client: Client, router: Arc<dyn Router>) {
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder.max_concurrent_streams(CLIENT_STREAMS_MAX).max_header_list_size(HEADER_BYTES_MAX).auto_date_header(false);
     builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+    // A fan-out cancels many calls at once, which h2 would take for an attack.
+    builder.max_pending_accept_reset_streams(CANCELLED_MAX).max_local_error_reset_streams(None);
     // An error concerns only this client.
     let _ = builder.serve_connection(TokioIo::new(client), service).await;
 }
 
 /// Returns the connection once it is idle without a permit, or `None` if it has ended or become a tunnel.
-async fn serve_http1(client: Client, router: &dyn Router, buffers: &Semaphore) -> Option<Client> {
+async fn serve_http1(mut client: Socket, router: &dyn Router, buffers: &Semaphore) -> Option<Socket> {
     let permit = buffers.try_acquire().ok();
-    let activity = Arc::clone(&client.activity);
+    let (activity, address) = (Arc::clone(&client.activity), client.address);
+    if let Some(escaped) = escape_target(&client.unread) {
+        client.unread = escaped.into();
+    }
     activity.is_reusable.store(false, Relaxed);
-    let service = service_fn(|request| {
+    let service = service_fn(|request: http::Request<_>| {
+        let is_http_10 = request.version() == http::Version::HTTP_10;
         let pending = PendingResponse::new(&activity);
         async move {
-            let (response, was_received) = forward(router, request).await;
-            let is_reusable = was_received && response.status() != StatusCode::SWITCHING_PROTOCOLS;
-            pending.0.is_reusable.store(is_reusable, Relaxed);
+            let (response, was_received) = forward(router, request, address).await;
+            let is_tunnel = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+            pending.0.is_reusable.store(was_received && !is_tunnel, Relaxed);
+            pending.0.needs_shutdown.store(is_tunnel || (is_http_10 && !response.body().is_complete()), Relaxed);
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _pending: pending }))
         }
     });
@@ -88,18 +103,22 @@ async fn serve_http1(client: Client, router: &dyn Router, buffers: &Semaphore) -
         .max_headers(HEADERS_MAX)
         .serve_connection(TokioIo::new(client), service)
         .with_upgrades();
-    let is_idle = std::future::poll_fn(|context| match Pin::new(&mut connection).poll(context) {
-        Poll::Ready(_) => Poll::Ready(false),
-        Poll::Pending if permit.is_none() && activity.is_idle() => Poll::Ready(true),
+    let end = std::future::poll_fn(|context| match Pin::new(&mut connection).poll(context) {
+        Poll::Ready(result) => Poll::Ready(Some(result)),
+        Poll::Pending if permit.is_none() && activity.is_idle() => Poll::Ready(None),
         Poll::Pending => Poll::Pending,
     });
-    if !is_idle.await {
-        return None;
-    }
+    let end = end.await;
     let parts = connection.into_parts()?;
     let mut client = parts.io.into_inner();
+    if let Some(result) = end {
+        if result.is_ok() && !activity.is_reusable.load(Relaxed) {
+            let _ = tokio::time::timeout(LINGER_TIME, tokio::io::copy(&mut client, &mut tokio::io::sink())).await;
+        }
+        return None;
+    }
     // hyper may have read the beginning of the next request.
-    client.unread = [parts.read_buf, client.unread].concat().into();
+    client.unread = [parts.read_buf, std::mem::take(&mut client.unread)].concat().into();
     Some(client)
 }
 
@@ -112,6 +131,8 @@ struct Activity {
     is_reusable: AtomicBool,
     /// hyper has output that the socket has not accepted.
     is_blocked: AtomicBool,
+    /// Only the end of the connection ends the response.
+    needs_shutdown: AtomicBool,
 }
 
 impl Activity {
@@ -143,9 +164,9 @@ struct ResponseBody {
 
 impl hyper::body::Body for ResponseBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BodyError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
         Pin::new(&mut self.body).poll_frame(context)
     }
 
@@ -159,13 +180,18 @@ impl hyper::body::Body for ResponseBody {
 }
 
 /// The socket, preceded by the bytes that were read from it already.
-struct Client {
+pub(super) struct Socket {
+    address: Option<IpAddr>,
     stream: Stream,
     unread: Bytes,
     activity: Arc<Activity>,
 }
 
-impl Client {
+impl Socket {
+    pub(super) fn new(stream: Stream, unread: Bytes) -> Self {
+        Self { address: None, stream, unread, activity: Arc::default() }
+    }
+
     /// Waits for more bytes without holding a buffer. Returns false if the connection has ended.
     async fn receive(&mut self) -> bool {
         std::future::poll_fn(|context| {
@@ -179,14 +205,21 @@ impl Client {
     }
 }
 
-impl AsyncRead for Client {
+impl AsyncRead for Socket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.unread.is_empty() {
-            return Pin::new(&mut self.stream).poll_read(context, buffer);
+            let before = buffer.filled().len();
+            ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+            let Some(escaped) = self.activity.is_idle().then(|| escape_target(&buffer.filled()[before..])).flatten()
+            else {
+                return Poll::Ready(Ok(()));
+            };
+            buffer.set_filled(before);
+            self.unread = escaped.into();
         }
         let count = self.unread.len().min(buffer.remaining());
         buffer.put_slice(&self.unread[..count]);
@@ -195,7 +228,7 @@ impl AsyncRead for Client {
     }
 }
 
-impl AsyncWrite for Client {
+impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
@@ -205,6 +238,9 @@ impl AsyncWrite for Client {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if self.activity.needs_shutdown.load(Relaxed) {
+            self.stream.set_reset_on_close(true);
+        }
         let result = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
         self.activity.is_blocked.store(result.is_pending(), Relaxed);
         result

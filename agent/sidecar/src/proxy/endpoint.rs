@@ -5,10 +5,12 @@ use super::stream::Stream;
 use super::tls::Peer;
 use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
 use crate::balancer::Address;
+use crate::options::UpstreamOptions;
+use futures_util::future::Either;
 use http::{Request, Response, Version};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use lictor_base::cause::cause;
 use lictor_base::time::Instant;
 use lictor_runtime::http::HEADERS_MAX;
@@ -16,54 +18,51 @@ use lictor_runtime::net::dial;
 use lictor_runtime::os::clock;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::ThreadId;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Long enough for one retransmitted SYN.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request fails if it meets the server's closing of an idle connection, which many servers do after 5 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for a request that cannot be repeated: gunicorn closes after 2 s, or 1 s if configured so.
+const UNREPEATABLE_IDLE_TIMEOUT: Duration = Duration::from_millis(500);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// Cancelled streams whose late frames are ignored.
+const CANCELLED_MAX: usize = 4096;
 /// Proxies keep idle connections much longer, and a new one costs a handshake.
 const TLS_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const SETTINGS_WAIT: Duration = Duration::from_secs(1);
+const SETTINGS_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const IDLE_MAX: usize = 1024;
 /// Detects machines that vanish without closing their connections.
-pub(crate) const KEEPALIVE: TcpKeepalive =
+const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(5));
 /// Keepalive does not probe while data is unacknowledged. Only for HTTP/2, where a slow reader does not stall the socket.
 #[cfg(target_os = "linux")]
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Streams per HTTP/2 connection. RFC 9113 recommends that servers allow at least this many.
+/// Streams per HTTP/2 connection, unless the instance allows fewer.
 const STREAMS_MAX: usize = 100;
-
-/// How connections to the instances of an upstream are opened.
-#[derive(Clone)]
-pub(crate) struct Connector {
-    /// Includes the TLS handshake.
-    pub(crate) timeout: Duration,
-    pub(crate) tls: Option<Arc<Peer>>,
-}
-
-impl Default for Connector {
-    fn default() -> Self {
-        Self { timeout: CONNECT_TIMEOUT, tls: None }
-    }
-}
 
 pub(crate) struct Endpoint {
     pub(crate) address: Address,
-    connector: Connector,
+    options: UpstreamOptions,
+    tls: Option<Arc<Peer>>,
     pool: Mutex<Pool>,
-    /// Held while an HTTP/2 connection is opened, so that concurrent requests share it.
-    opening: tokio::sync::Mutex<()>,
+    /// Held while an HTTP/2 connection is opened, so that concurrent requests share it, or the failure at this time.
+    opening: tokio::sync::Mutex<Option<(Instant, String)>>,
 }
+
+/// Reads the instance's current setting.
+type StreamLimit = Box<dyn Fn() -> usize + Send + Sync>;
 
 #[derive(Default)]
 struct Pool {
-    /// With the time since which they are idle, oldest first.
-    idle: Vec<(http1::SendRequest<Body>, Instant)>,
-    /// Each stream in progress holds a reference.
-    multiplexed: Vec<Arc<http2::SendRequest<Body>>>,
+    /// With the time since which they are idle, oldest first, and the thread that drives them.
+    idle: Vec<(http1::SendRequest<Body>, Instant, ThreadId)>,
+    /// With their limit of streams. Each stream in progress holds a reference.
+    multiplexed: Vec<(Arc<http2::SendRequest<Body>>, StreamLimit)>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -78,21 +77,33 @@ pub(super) enum Sender {
     Http2(Arc<http2::SendRequest<Body>>),
 }
 
+pub(super) fn configure(socket: &SockRef<'_>) -> io::Result<()> {
+    // With megabytes waiting in the socket, a slow reader would look idle. Not every kernel has the option.
+    #[cfg(target_os = "linux")]
+    let _ = socket.set_tcp_notsent_lowat(128 << 10);
+    socket.set_tcp_nodelay(true)?;
+    socket.set_tcp_keepalive(&KEEPALIVE)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl Sender {
-    pub(super) async fn send(
+    pub(super) fn send(
         &mut self,
         request: Request<Body>,
-    ) -> Result<Response<Incoming>, TrySendError<Request<Body>>> {
+    ) -> impl Future<Output = Result<Response<Incoming>, TrySendError<Request<Body>>>> + use<> {
         match self {
-            Self::Http1(sender) => sender.try_send_request(request).await,
-            Self::Http2(sender) => http2::SendRequest::clone(sender).try_send_request(request).await,
+            Self::Http1(sender) => Either::Left(sender.try_send_request(request)),
+            Self::Http2(sender) => Either::Right(http2::SendRequest::clone(sender).try_send_request(request)),
         }
     }
 }
 
 impl Endpoint {
-    pub(crate) fn new(address: Address, connector: Connector) -> Self {
-        Self { address, connector, pool: Mutex::default(), opening: tokio::sync::Mutex::default() }
+    pub(crate) fn new(address: Address, options: UpstreamOptions, tls: Option<Arc<Peer>>) -> Self {
+        Self { address, options, tls, pool: Mutex::default(), opening: tokio::sync::Mutex::default() }
     }
 
     pub(super) async fn connect(&self) -> Result<Stream, ConnectError> {
@@ -100,26 +111,33 @@ impl Endpoint {
     }
 
     /// An open connection that can take a request now.
-    pub(super) fn reuse(&self, version: Version) -> Option<Sender> {
+    pub(super) fn reuse(&self, version: Version, is_repeatable: bool) -> Option<Sender> {
         let mut pool = self.pool();
         if version == Version::HTTP_2 {
-            let has_room = |sender: &&Arc<_>| Arc::strong_count(sender) <= STREAMS_MAX;
-            return pool
-                .multiplexed
-                .iter()
-                .filter(|sender| !sender.is_closed())
-                .find(has_room)
-                .cloned()
-                .map(Sender::Http2);
+            let has_room = |(sender, limit): &&(Arc<_>, StreamLimit)| {
+                Arc::strong_count(sender)
+                    <= match limit() {
+                        0 => STREAMS_MAX,
+                        known => known.min(STREAMS_MAX),
+                    }
+            };
+            let open = pool.multiplexed.iter().filter(|(sender, _)| !sender.is_closed()).find(has_room);
+            return open.map(|(sender, _)| Sender::Http2(Arc::clone(sender)));
         }
+        let thread = std::thread::current().id();
         // A connection may still be sending the body of its last request.
-        let position = pool.idle.iter().rposition(|(sender, _)| sender.is_ready())?;
-        Some(Sender::Http1(pool.idle.remove(position).0))
+        let position = pool.idle.iter().rposition(|(sender, _, owner)| *owner == thread && sender.is_ready())?;
+        let is_usable = is_repeatable
+            || self.tls.is_some()
+            || clock::now().since(pool.idle[position].1) < UNREPEATABLE_IDLE_TIMEOUT;
+        is_usable.then(|| Sender::Http1(pool.idle.remove(position).0))
     }
 
     pub(super) async fn open(&self, version: Version) -> Result<Sender, ConnectError> {
         match version {
-            Version::HTTP_2 => self.with_timeout(self.open_http2()).await,
+            Version::HTTP_2 => {
+                self.open_http2().await.map_err(|source| ConnectError { address: self.address.clone(), source })
+            }
             _ => self.with_timeout(self.open_http1()).await.map(Sender::Http1),
         }
     }
@@ -131,7 +149,7 @@ impl Endpoint {
         {
             let mut pool = self.pool();
             if pool.idle.len() < IDLE_MAX {
-                pool.idle.push((sender, clock::now()));
+                pool.idle.push((sender, clock::now(), std::thread::current().id()));
             }
         }
     }
@@ -139,35 +157,38 @@ impl Endpoint {
     /// One HTTP/2 connection stays open.
     pub(super) fn close_idle(&self) {
         let (now, mut pool) = (clock::now(), self.pool());
-        let limit = if self.connector.tls.is_some() { TLS_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
-        pool.idle.retain(|(sender, since)| !sender.is_closed() && now.since(*since) < limit);
+        let limit = if self.tls.is_some() { TLS_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
+        pool.idle.retain(|(sender, since, _)| !sender.is_closed() && now.since(*since) < limit);
         let mut is_first = true;
-        pool.multiplexed
-            .retain(|sender| !sender.is_closed() && (std::mem::take(&mut is_first) || Arc::strong_count(sender) > 1));
+        pool.multiplexed.retain(|(sender, _)| {
+            !sender.is_closed() && (std::mem::take(&mut is_first) || Arc::strong_count(sender) > 1)
+        });
     }
 
     fn pool(&self) -> MutexGuard<'_, Pool> {
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pool)
     }
 
     async fn with_timeout<T>(&self, open: impl Future<Output = io::Result<T>>) -> Result<T, ConnectError> {
-        let result =
-            timeout(self.connector.timeout, open).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        let limit = Some(self.options.connect_timeout).filter(|limit| !limit.is_zero()).unwrap_or(Duration::MAX);
+        let result = timeout(limit, open).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         result.map_err(|source| ConnectError { address: self.address.clone(), source })
     }
 
     async fn open_stream(&self) -> io::Result<Stream> {
         let stream = dial::host(&self.address.host, self.address.port).await?;
-        stream.set_nodelay(true)?;
-        SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
-        match &self.connector.tls {
+        configure(&SockRef::from(&stream))?;
+        match &self.tls {
             Some(peer) => Box::pin(peer.connect(stream)).await,
-            None => Ok(Stream::Plain(stream)),
+            None => Ok(Stream::plain(stream)),
         }
     }
 
     async fn open_http1(&self) -> io::Result<http1::SendRequest<Body>> {
-        let stream = TokioIo::new(self.open_stream().await?);
+        let mut stream = self.open_stream().await?;
+        stream.set_reset_on_close(true);
+        stream.ignores_write_errors = true;
+        let stream = TokioIo::new(stream);
         let (sender, connection) =
             http1::Builder::new().max_headers(HEADERS_MAX).handshake(stream).await.map_err(io::Error::other)?;
         tokio::spawn(connection.with_upgrades());
@@ -175,22 +196,45 @@ impl Endpoint {
     }
 
     async fn open_http2(&self) -> io::Result<Sender> {
-        let _opening = self.opening.lock().await;
-        if let Some(sender) = self.reuse(Version::HTTP_2) {
+        let (started, mut failure) = (clock::now(), self.opening.lock().await);
+        if let Some(sender) = self.reuse(Version::HTTP_2, false) {
             return Ok(sender);
         }
-        let stream = self.open_stream().await?;
+        if let Some((_, cause)) = failure.as_ref().filter(|(at, _)| *at > started) {
+            return Err(io::Error::other(cause.clone()));
+        }
+        let stream = self.connect().await.map_err(|error| error.source);
+        let stream = stream.inspect_err(|error| *failure = Some((clock::now(), cause(error))))?;
         #[cfg(target_os = "linux")]
         SockRef::from(stream.socket()).set_tcp_user_timeout(Some(ACKNOWLEDGEMENT_TIMEOUT))?;
         let handshake = http2::Builder::new(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .keep_alive_interval(Some(self.options.ping_interval).filter(|interval| !interval.is_zero()))
+            .keep_alive_timeout(self.options.ping_interval.min(PING_TIMEOUT))
+            // Frames that cross a cancellation are legal (RFC 9113, section 5.1), and must not end other clients' streams.
+            .max_concurrent_reset_streams(CANCELLED_MAX)
+            .max_local_error_reset_streams(None)
+            .initial_max_send_streams(0)
             .max_header_list_size(HEADER_BYTES_MAX)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .handshake(TokioIo::new(stream));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-        tokio::spawn(connection);
+        // Only the connection knows the limit, and hyper reports no change of it.
+        let connection = Arc::new(Mutex::new(connection));
+        let shared = Arc::downgrade(&connection);
+        let limit = move || shared.upgrade().map_or(0, |connection| lock(&connection).current_max_send_streams());
+        tokio::spawn(std::future::poll_fn(move |context| Pin::new(&mut *lock(&connection)).poll(context)));
+        // Requests to an instance that is busy wait in the connection.
+        let deadline = clock::now() + SETTINGS_WAIT;
+        while limit() == 0 && clock::now() < deadline {
+            if sender.is_closed() {
+                return Err(io::Error::other("it does not speak HTTP/2"));
+            }
+            tokio::time::sleep(SETTINGS_POLL_INTERVAL).await;
+        }
         let sender = Arc::new(sender);
-        self.pool().multiplexed.push(Arc::clone(&sender));
+        self.pool().multiplexed.push((Arc::clone(&sender), Box::new(limit)));
         Ok(Sender::Http2(sender))
     }
 }

@@ -1,31 +1,29 @@
 //! Sends one HTTP request to an instance, and to others if that fails.
 
-use super::body::Body;
-use super::endpoint::{ConnectError, Sender};
-use super::relay::relay;
+use super::body::{Body, BodyError, Source};
+use super::endpoint::ConnectError;
+use super::exchange::{Awaited, Exchange, Upload};
+use super::idle::IdleTimer;
 use super::router::{Handling, Plan, Rejection, Router};
 use super::{headers, text};
 use crate::balancer::Address;
 use crate::failover::Fallbacks;
 use crate::upstream::{ATTEMPTS_MAX, Delivery, Lease, NoInstance, Upstream};
-use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
+use http::{Method, Request, Response, StatusCode, Version, header};
 use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use lictor_base::time::{Instant, format_duration};
 use lictor_runtime::os::clock;
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::watch;
 
 /// Maximum number of times that one request is sent.
 const SENDS_MAX: usize = 3;
 static PLAIN: Handling = Handling::DEFAULT;
 const GRPC_PERMISSION_DENIED: &str = "7";
 const GRPC_INTERNAL: &str = "13";
-const GRPC_UNAVAILABLE: &str = "14";
-const GRPC_ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 #[derive(Debug, thiserror::Error)]
 enum Failure {
@@ -34,13 +32,15 @@ enum Failure {
     #[error(transparent)]
     Connect(#[from] ConnectError),
     #[error("the request to {address} failed: {}", innermost(.source))]
-    Broken { address: Address, source: hyper::Error },
+    Broken { address: Address, source: BodyError },
     #[error("{0} has refused the request without processing it")]
     Refused(Address),
     #[error("{address} did not respond within {}={}", .limit.setting(), format_duration(.limit.length))]
     Timeout { address: Address, limit: TimeLimit },
-    #[error("the request's body is incomplete: {0}")]
-    RequestBody(hyper::Error),
+    #[error("no data was exchanged with {0} within -idle-timeout")]
+    Idle(Address),
+    #[error("the request's body is incomplete: {}", innermost(.0))]
+    RequestBody(BodyError),
     #[error("CONNECT is not supported; use -upstream for TCP")]
     Tunnel,
 }
@@ -50,7 +50,7 @@ impl Failure {
         let status = match self {
             Self::NoInstance(_) | Self::Connect(_) | Self::Refused(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Broken { .. } => StatusCode::BAD_GATEWAY,
-            Self::Timeout { .. } => StatusCode::GATEWAY_TIMEOUT,
+            Self::Timeout { .. } | Self::Idle(_) => StatusCode::GATEWAY_TIMEOUT,
             Self::RequestBody(_) => StatusCode::BAD_REQUEST,
             Self::Tunnel => StatusCode::NOT_IMPLEMENTED,
         };
@@ -59,7 +59,7 @@ impl Failure {
 }
 
 /// hyper's own texts are general, such as "connection error".
-fn innermost(error: &hyper::Error) -> String {
+fn innermost(error: &BodyError) -> String {
     let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
     causes.last().map(ToString::to_string).unwrap_or_default()
 }
@@ -82,22 +82,17 @@ impl TimeLimit {
         if self.since.is_some() { "RequestTimeout" } else { "-response-timeout" }
     }
 
-    /// Resolves when the time is up. An upload or a stream may take any time, so only a route's limit applies to it, and
-    /// only from its end.
-    fn expiry(self, body: &mut Body) -> impl Future<Output = ()> + use<> {
-        let is_limited = !self.length.is_zero() && (body.is_complete() || self.since.is_some());
-        let upload = (is_limited && !body.is_complete()).then(|| {
-            let (guard, upload) = oneshot::channel::<()>();
-            body.hold(guard);
-            upload
-        });
+    /// Resolves when the time is up. An upload may take any time, as long as the instance takes what the client sends.
+    fn expiry(self, upload: Option<watch::Receiver<Awaited>>) -> impl Future<Output = ()> {
         let spent = self.since.map_or(Duration::ZERO, |since| clock::now().since(since));
         async move {
-            if !is_limited {
+            if self.length.is_zero() {
                 return std::future::pending().await;
             }
-            if let Some(upload) = upload {
-                let _ = upload.await;
+            if let Some(upload) = upload
+                && Box::pin(Upload::stalls(upload, self.length)).await
+            {
+                return;
             }
             tokio::time::sleep(self.length.saturating_sub(spent)).await;
         }
@@ -108,33 +103,52 @@ impl TimeLimit {
 struct Attempt {
     result: Result<Response<Body>, Failure>,
     /// The request, if it has not left the proxy.
-    unsent: Option<Request<Body>>,
+    unsent: Option<Box<Request<Body>>>,
     /// The connection had served other requests. The instance may have closed it for being idle.
     reused: bool,
 }
 
 /// Also returns whether the request was received completely before it was forwarded.
-pub(super) async fn forward(router: &dyn Router, request: Request<Incoming>) -> (Response<Body>, bool) {
+pub(super) async fn forward(
+    router: &dyn Router,
+    request: Request<Incoming>,
+    client: Option<IpAddr>,
+) -> (Response<Body>, bool) {
     let (mut head, body) = request.into_parts();
-    let content_type = head.headers.get(header::CONTENT_TYPE).filter(|_| head.version == Version::HTTP_2);
-    let is_grpc = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
+    let is_grpc = headers::is_grpc(head.version, &head.headers);
+    if let Some(reason) = headers::ambiguity(&head) {
+        return (error_response(Rejection::new(StatusCode::BAD_REQUEST, reason), is_grpc), body.is_end_stream());
+    }
+    let is_short = body.size_hint().exact().is_some_and(|length| length <= super::body::BUFFER_MAX);
+    let expectation = head.headers.remove(header::EXPECT).filter(|_| head.version == Version::HTTP_11 && !is_short);
     let upgrade = headers::prepare_request(&mut head, router.service());
     let Plan { mut upstream, mut fallbacks, handling } = match router.route(&mut head) {
         Ok(plan) => plan,
         Err(rejection) => return (error_response(rejection, is_grpc), body.is_end_stream()),
     };
     let (upstream, handling) = (&mut upstream, handling.as_deref().unwrap_or(&PLAIN));
+    let body = Source { incoming: body, version: head.version };
     if let Some(version) = handling.version {
         headers::convert_request(&mut head, version, router.service());
     }
+    if let Some(client) = client.filter(|_| upstream.options.adds_forwarded_for) {
+        headers::add_forwarded_for(&mut head.headers, client);
+    }
     let body = match handling.retries {
+        // The instance decides whether a large upload begins. Otherwise hyper sends the client its `100 Continue`.
+        _ if expectation.is_some() && head.version == Version::HTTP_11 => {
+            head.headers.extend(expectation.map(|value| (header::EXPECT, value)));
+            Ok(Body::streamed(body))
+        }
         Some(_) => Box::pin(Body::receive_eagerly(body)).await,
         None => Body::receive(body).await,
     };
     let is_complete = body.as_ref().is_ok_and(Body::is_complete);
     let result = match body {
         _ if head.method == Method::CONNECT => Err(Failure::Tunnel),
-        Ok(body) => balance(upstream, &mut fallbacks, handling, Request::from_parts(head, body), upgrade).await,
+        Ok(body) => {
+            balance(upstream, &mut fallbacks, handling, Box::new(Request::from_parts(head, body)), upgrade).await
+        }
         Err(error) => Err(Failure::RequestBody(error)),
     };
     let is_unserved = match &result {
@@ -162,14 +176,20 @@ async fn balance(
     upstream: &mut Arc<Upstream>,
     fallbacks: &mut Fallbacks,
     handling: &Handling,
-    mut request: Request<Body>,
+    mut request: Box<Request<Body>>,
     mut upgrade: Option<OnUpgrade>,
 ) -> Result<Response<Body>, Failure> {
     let mut lease = upstream.pick()?;
     let (mut tried, mut attempts, mut sends) = (Vec::new(), 0, 0);
     let limit = match handling.timeout {
         Some(length) => TimeLimit { length, since: Some(clock::now()) },
-        None => TimeLimit { length: upstream.response_timeout, since: None },
+        None if !upstream.options.limits_grpc
+            && !request.body().is_complete()
+            && headers::is_grpc(request.version(), request.headers()) =>
+        {
+            TimeLimit { length: Duration::ZERO, since: None }
+        }
+        None => TimeLimit { length: upstream.options.response_timeout, since: None },
     };
     let retries = handling.retries.as_ref();
     let sends_max = retries.map_or(SENDS_MAX, |retries| retries.count.saturating_add(1));
@@ -217,22 +237,28 @@ async fn balance(
 }
 
 /// `None` if the body is streamed.
-fn copy_of(request: &Request<Body>) -> Option<Request<Body>> {
+fn copy_of(request: &Request<Body>) -> Option<Box<Request<Body>>> {
     let mut copy = Request::new(request.body().try_clone()?);
     *copy.method_mut() = request.method().clone();
     *copy.uri_mut() = request.uri().clone();
     *copy.version_mut() = request.version();
     *copy.headers_mut() = request.headers().clone();
-    Some(copy)
+    Some(Box::new(copy))
 }
 
 async fn attempt(
     mut lease: Lease,
-    mut request: Request<Body>,
+    mut request: Box<Request<Body>>,
     upgrade: &mut Option<OnUpgrade>,
     limit: TimeLimit,
 ) -> Attempt {
-    let idle = lease.endpoint.reuse(request.version());
+    // Queries may hold secrets.
+    lease
+        .access
+        .iter_mut()
+        .for_each(|access| access.request = Some(format!("{} {}", request.method(), request.uri().path())));
+    let idle =
+        lease.endpoint.reuse(request.version(), request.method().is_idempotent() && request.body().is_complete());
     let reused = idle.is_some();
     let mut sender = match idle {
         Some(sender) => sender,
@@ -245,24 +271,32 @@ async fn attempt(
             }
         },
     };
-    let expiry = limit.expiry(request.body_mut());
+    let mut timer = IdleTimer::new(lease.options().idle_timeout);
+    let expiry = limit.expiry(Upload::begin(&mut request, timer.as_ref()));
     let sent = tokio::select! {
         biased;
-        result = sender.send(request) => Some(result),
-        () = expiry => None,
+        result = sender.send(*request) => Ok(result),
+        () = expiry => Err(Failure::Timeout { address: lease.endpoint.address.clone(), limit }),
+        () = std::future::poll_fn(|context| IdleTimer::poll_expiry(&mut timer, context)) => Err(Failure::Idle(lease.endpoint.address.clone())),
     };
     let (error, unsent) = match sent {
-        Some(Ok(response)) => {
-            let exchange = Exchange { lease, sender: Some(sender) };
-            return Attempt { result: exchange.finish(response, upgrade).await, unsent: None, reused };
+        Ok(Ok(response)) => {
+            let (head, body) = response.into_parts();
+            let result = match Body::receive(Source { incoming: body, version: head.version }).await {
+                Ok(body) => Ok(Exchange::respond(lease, sender, timer, Response::from_parts(head, body), upgrade)),
+                Err(source) => {
+                    lease.failed();
+                    Err(Failure::Broken { address: lease.endpoint.address.clone(), source })
+                }
+            };
+            return Attempt { result, unsent: None, reused };
         }
-        Some(Err(mut error)) => {
-            let unsent = error.take_message();
+        Ok(Err(mut error)) => {
+            let unsent = error.take_message().map(Box::new);
             (error.into_error(), unsent)
         }
-        None => {
+        Err(failure) => {
             lease.failed();
-            let failure = Failure::Timeout { address: lease.endpoint.address.clone(), limit };
             return Attempt { result: Err(failure), unsent: None, reused };
         }
     };
@@ -273,7 +307,8 @@ async fn attempt(
     } else {
         lease.failed();
     }
-    let failure = if is_refused { Failure::Refused(address) } else { Failure::Broken { address, source: error } };
+    let failure =
+        if is_refused { Failure::Refused(address) } else { Failure::Broken { address, source: error.into() } };
     Attempt { result: Err(failure), unsent, reused }
 }
 
@@ -287,66 +322,18 @@ fn is_refusal(error: &hyper::Error) -> bool {
     })
 }
 
-/// A request whose response has begun. Dropping it returns the connection to the pool.
-struct Exchange {
-    lease: Lease,
-    sender: Option<Sender>,
-}
-
-impl Exchange {
-    async fn finish(
-        mut self,
-        response: Response<Incoming>,
-        upgrade: &mut Option<OnUpgrade>,
-    ) -> Result<Response<Body>, Failure> {
-        let (mut head, body) = response.into_parts();
-        let mut body = Body::receive(body).await.map_err(|source| {
-            self.lease.failed();
-            Failure::Broken { address: self.lease.endpoint.address.clone(), source }
-        })?;
-        let is_unavailable = head.headers.get("grpc-status").is_some_and(|status| status == GRPC_UNAVAILABLE);
-        if is_unavailable || (head.status.is_server_error() && head.status != StatusCode::NOT_IMPLEMENTED) {
-            self.lease.failed();
-        } else {
-            self.lease.succeeded();
-        }
-        headers::prepare_response(&mut head);
-        match head.extensions.remove::<OnUpgrade>().and_then(|instance| Some((upgrade.take()?, instance))) {
-            Some((client, instance)) => drop(tokio::spawn(self.tunnel(client, instance))),
-            None => body.hold(self),
-        }
-        Ok(Response::from_parts(head, body))
-    }
-
-    async fn tunnel(self, client: OnUpgrade, instance: OnUpgrade) {
-        if let Ok((client, instance)) = tokio::try_join!(client, instance) {
-            relay(TokioIo::new(client), TokioIo::new(instance)).await;
-        }
-    }
-}
-
-impl Drop for Exchange {
-    fn drop(&mut self) {
-        if let Some(sender) = self.sender.take() {
-            self.lease.endpoint.recycle(sender);
-        }
-    }
-}
-
 fn error_response(rejection: Rejection, is_grpc: bool) -> Response<Body> {
     let Rejection { status, reason, location } = rejection;
     let message = format!("lictor sidecar: {reason}");
     if is_grpc {
         let code = match status {
             StatusCode::FORBIDDEN => GRPC_PERMISSION_DENIED,
-            _ if status.is_server_error() => GRPC_UNAVAILABLE,
+            _ if status.is_server_error() => headers::GRPC_UNAVAILABLE,
             _ => GRPC_INTERNAL,
         };
         // gRPC clients show only these headers. The status has to be 200, and the body empty.
         let mut response = text(StatusCode::OK, "application/grpc", String::new());
-        let message = HeaderValue::try_from(utf8_percent_encode(&message, GRPC_ESCAPED).to_string());
-        response.headers_mut().insert("grpc-status", HeaderValue::from_static(code));
-        response.headers_mut().extend(message.map(|message| (http::HeaderName::from_static("grpc-message"), message)));
+        response.headers_mut().extend(headers::grpc_status(code, &message));
         return response;
     }
     let mut response = text(status, "text/plain; charset=utf-8", message + "\n");

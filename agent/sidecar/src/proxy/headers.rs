@@ -1,16 +1,72 @@
 //! Removes the headers that concern only one connection (RFC 9110, section 7.6.1), and converts between HTTP's versions.
 
-use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, GetAll, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, GetAll, HOST, TE, TRANSFER_ENCODING, UPGRADE};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, Version, request, response};
 use hyper::upgrade::OnUpgrade;
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+use std::net::IpAddr;
+
+pub(super) const GRPC_UNAVAILABLE: &str = "14";
+const GRPC_ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+/// What clients send in a target, and hyper refuses.
+const TARGET_ESCAPED: &AsciiSet = &AsciiSet::EMPTY.add(b'"').add(b'<').add(b'>').add(b'`');
+
+pub(super) fn is_grpc(version: Version, headers: &HeaderMap) -> bool {
+    version == Version::HTTP_2
+        && headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}
+
+pub(super) fn grpc_status(code: &'static str, message: &str) -> HeaderMap {
+    let message = HeaderValue::try_from(percent_encode(message.as_bytes(), GRPC_ESCAPED).to_string());
+    let fields =
+        [("grpc-status", HeaderValue::from_static(code))].into_iter().chain(message.map(|text| ("grpc-message", text)));
+    fields.map(|(name, value)| (HeaderName::from_static(name), value)).collect()
+}
+
+/// Why the proxy and the instance might read a request differently (RFC 9112, sections 3.2 and 6.1).
+pub(super) fn ambiguity(head: &request::Parts) -> Option<&'static str> {
+    let mut hosts = head.headers.get_all(HOST).into_iter();
+    let bare = |host: &[u8]| host.strip_suffix(b":80").unwrap_or(host).to_ascii_lowercase();
+    let first = hosts.next();
+    let is_list = first.is_some_and(|host| host.as_bytes().iter().any(|byte| b", ".contains(byte)));
+    let differs = first
+        .zip(head.uri.authority())
+        .is_some_and(|(host, target)| bare(host.as_bytes()) != bare(target.as_str().as_bytes()));
+    if is_list || hosts.next().is_some() || (differs && head.method != http::Method::CONNECT) {
+        return Some("the request names more than one host");
+    }
+    let codings = tokens(&head.headers.get_all(TRANSFER_ENCODING));
+    (codings.count() > 1).then_some("the request has a transfer coding other than chunked")
+}
+
+/// These bytes with the target of their request line percent-encoded, if hyper would refuse it as it is.
+pub(super) fn escape_target(start: &[u8]) -> Option<Vec<u8>> {
+    let first =
+        start.iter().position(|byte| !byte.is_ascii() || b"\r\"<>`".contains(byte)).filter(|at| start[*at] != b'\r')?;
+    let (line, rest) = start.split_at(first + start[first..].iter().position(|byte| *byte == b'\r')?);
+    let [method, target, b"HTTP/1.1" | b"HTTP/1.0"] = line.split(|byte| *byte == b' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    // A line feed could end the header, and a body must keep its length.
+    let is_refused = method.iter().all(u8::is_ascii_uppercase)
+        && !target.iter().any(u8::is_ascii_control)
+        && Uri::try_from(target).is_err();
+    is_refused.then(|| [percent_encode(line, TARGET_ESCAPED).to_string().as_bytes(), rest].concat())
+}
+
+pub(super) fn add_forwarded_for(headers: &mut HeaderMap, client: IpAddr) {
+    let client = client.to_canonical().to_string();
+    let hops: Vec<_> = tokens(&headers.get_all("x-forwarded-for")).chain([client.as_bytes()]).collect();
+    if let Ok(value) = HeaderValue::from_bytes(&hops.join(&b", "[..])) {
+        headers.insert("x-forwarded-for", value);
+    }
+}
 
 /// Returns the client's side of the tunnel, if the request asks for another protocol. `host` is for requests without one.
 pub(super) fn prepare_request(head: &mut request::Parts, host: &str) -> Option<OnUpgrade> {
     let upgrade = head.extensions.remove::<OnUpgrade>();
     let headers = &mut head.headers;
-    // hyper sends the client its `100 Continue`.
-    headers.remove(EXPECT);
     if head.version == Version::HTTP_2 {
         return None;
     }

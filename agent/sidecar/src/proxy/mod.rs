@@ -3,24 +3,30 @@
 mod body;
 mod connection;
 mod endpoint;
+mod exchange;
 mod forward;
 mod headers;
+mod idle;
 mod relay;
 mod router;
 mod stream;
 mod tcp;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod tls;
 
+pub(crate) use body::has_unwritten_data;
 pub(crate) use connection::serve as serve_http;
-pub(crate) use endpoint::{Connector, Endpoint, KEEPALIVE};
+pub(crate) use endpoint::Endpoint;
 pub(crate) use router::{Handling, HeaderChanges, Plan, Rejection, Retries, Router};
 pub(crate) use stream::Stream;
 pub(crate) use tcp::serve as serve_tcp;
+pub(crate) use threads::Workers;
 pub(crate) use tls::{Credentials, Identity, Material, Parameters, Peer};
 
 use crate::error::Error;
+use crate::options::Options;
 use crate::settings::{Protocol, Settings};
 use crate::upstream::Upstream;
 use crate::{failover, metrics};
@@ -36,11 +42,10 @@ use router::Direct;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
-use std::num::NonZeroUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
 const BACKLOG: u32 = 4096;
@@ -59,6 +64,7 @@ const CONNECTION_WINDOW: u32 = STREAM_WINDOW * CLIENT_STREAMS_MAX;
 pub(crate) type Registry = ArcSwap<Vec<Arc<Upstream>>>;
 
 pub(crate) struct Proxy {
+    pub(crate) options: Options,
     /// Those outside the mesh.
     upstreams: Vec<Arc<Direct>>,
     pub(crate) registry: Arc<Registry>,
@@ -67,23 +73,35 @@ pub(crate) struct Proxy {
     listeners: Vec<Arc<TcpListener>>,
     metrics: Option<Arc<TcpListener>>,
     pub(crate) runtime: Handle,
+    pub(crate) workers: Arc<Workers>,
     /// Dropping it stops the runtime.
     _stop: oneshot::Sender<()>,
 }
 
 impl Proxy {
     /// Opens the ports. Connections wait in the backlog until [`Self::start`].
-    pub(crate) fn bind(settings: &Settings) -> Result<Self, Error> {
-        let (runtime, stop) = spawn_runtime(settings.threads).map_err(Error::system("start the proxy's threads"))?;
+    pub(crate) fn bind(settings: &Settings, options: Options) -> Result<Self, Error> {
+        let started = threads::start().and_then(|first| Ok((first, Workers::start(settings.threads)?)));
+        let ((runtime, stop), workers) = started.map_err(Error::system("start the proxy's threads"))?;
         let (mut upstreams, mut listeners) = (Vec::new(), Vec::new());
         for spec in settings.upstreams.iter().filter(|_| settings.mesh.is_none()) {
             listeners.push(open(&runtime, format!("the upstream {:?}", spec.to_string()), spec.listen)?);
-            let target = |spec| Arc::new(Upstream::new(spec, settings.slow_start, settings.response_timeout));
+            let target = |target| Arc::new(Upstream::new(target, options.of(spec, settings)));
             upstreams.push(Arc::new(Direct(spec.by_datacenter().map(target).collect())));
         }
         let metrics = settings.metrics.map(|address| open(&runtime, "-metrics".to_owned(), address)).transpose()?;
         let registry = Arc::new(Registry::from_pointee(upstreams.iter().flat_map(|direct| direct.0.clone()).collect()));
-        Ok(Self { upstreams, registry, zone: OnceLock::new(), listeners, metrics, runtime, _stop: stop })
+        Ok(Self {
+            options,
+            upstreams,
+            registry,
+            zone: OnceLock::new(),
+            listeners,
+            metrics,
+            runtime,
+            workers,
+            _stop: stop,
+        })
     }
 
     /// Those outside the mesh, once for each of their datacenters.
@@ -109,24 +127,18 @@ impl Proxy {
     pub(crate) fn start(&self) {
         let runtime = &self.runtime;
         for (upstream, listener) in self.upstreams.iter().zip(&self.listeners) {
-            runtime.spawn(serve_upstream(Arc::clone(listener), Arc::clone(upstream), BUFFERED_MAX));
+            runtime.spawn(serve_upstream(
+                Arc::clone(listener),
+                Arc::clone(upstream),
+                Arc::clone(&self.workers),
+                BUFFERED_MAX,
+            ));
         }
         runtime.spawn(sweep(Arc::clone(&self.registry)));
         if let Some(listener) = &self.metrics {
             runtime.spawn(serve_metrics(Arc::clone(listener), Arc::clone(&self.registry)));
         }
     }
-}
-
-fn spawn_runtime(threads: NonZeroUsize) -> io::Result<(Handle, oneshot::Sender<()>)> {
-    // The scheduler for one thread runs tasks in order, which batches their I/O and saves a fifth of the CPU time.
-    let mut builder = if threads.get() == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
-    // Only host names of instances need blocking threads.
-    builder.worker_threads(threads.get()).max_blocking_threads(16).thread_name("proxy").enable_all();
-    let (runtime, (stop, stopped)) = (builder.build()?, oneshot::channel());
-    let handle = runtime.handle().clone();
-    std::thread::Builder::new().name("proxy".to_owned()).spawn(move || runtime.block_on(stopped))?;
-    Ok((handle, stop))
 }
 
 /// Opens a port for the proxy's threads.
@@ -139,23 +151,24 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
     lictor_runtime::net::sockets::set_dual_stack(&socket2::SockRef::from(&socket), address)?;
-    // Accepted connections inherit this.
-    socket.set_nodelay(true)?;
+    // Accepted connections inherit these.
+    endpoint::configure(&socket2::SockRef::from(&socket))?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
 
-async fn serve_upstream(listener: Arc<TcpListener>, direct: Arc<Direct>, buffered_max: usize) {
+async fn serve_upstream(listener: Arc<TcpListener>, direct: Arc<Direct>, workers: Arc<Workers>, buffered_max: usize) {
     let buffers = Arc::new(Semaphore::new(buffered_max));
     let Some(preferred) = direct.0.first() else { return };
     loop {
         let (client, _) = next_client(|| listener.accept()).await;
         preferred.count(|counters| counters.connections += 1);
-        let client = Stream::Plain(client);
         if preferred.spec.protocol == Protocol::Http {
-            tokio::spawn(connection::serve(client, Arc::<Direct>::clone(&direct), Arc::clone(&buffers)));
+            workers.spawn(client, |client| {
+                connection::serve(Stream::plain(client), Arc::<Direct>::clone(&direct), Arc::clone(&buffers))
+            });
         } else if let Some((target, fallbacks)) = failover::choose(direct.0.iter()) {
-            tokio::spawn(tcp::serve(client, target, fallbacks));
+            workers.spawn(client, |client| tcp::serve(Stream::plain(client), target, fallbacks));
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Copies bytes between two streams. Unlike `tokio::io::copy_bidirectional`, it keeps no buffers while it is idle.
 
+use super::idle::IdleTimer;
+use crate::balancer::Outcome;
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
@@ -8,23 +10,32 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 const CHUNK_SIZE: usize = 32 << 10;
 
-/// Runs until both directions have ended, or a stream cannot be read.
-pub(super) async fn relay<S: AsyncRead + AsyncWrite + Unpin>(mut a: S, mut b: S) {
-    let (mut forward, mut backward) = (Direction::default(), Direction::default());
+/// Runs until both directions have ended, a stream cannot be read, or they are idle for too long. Only an orderly end is
+/// passed on as a shutdown. It is an error at the idle timeout, or if `b` has ended first without sending anything.
+pub(super) async fn relay(
+    mut a: impl AsyncRead + AsyncWrite + Unpin,
+    mut b: impl AsyncRead + AsyncWrite + Unpin,
+    mut idle: Option<IdleTimer>,
+) -> Outcome {
+    let (mut forward, mut backward, mut is_refused) = (Direction::default(), Direction::default(), false);
     std::future::poll_fn(|context| {
-        let results = [forward.poll(context, &mut a, &mut b), backward.poll(context, &mut b, &mut a)];
-        let failed = results.iter().any(|result| matches!(result, Poll::Ready(Err(_))));
-        if failed || (forward.destination_closed && backward.destination_closed) {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
+        let before = forward.bytes + backward.bytes;
+        let failed = [forward.poll(context, &mut a, &mut b), backward.poll(context, &mut b, &mut a)]
+            .map(|result| matches!(result, Poll::Ready(Err(_))));
+        is_refused |= (failed[1] || backward.source_ended) && backward.bytes == 0 && !forward.source_ended;
+        if failed.contains(&true) || (forward.destination_closed && backward.destination_closed) {
+            return Poll::Ready(if is_refused { Outcome::Error } else { Outcome::Finished });
         }
+        idle.iter().filter(|_| forward.bytes + backward.bytes > before).for_each(IdleTimer::touch);
+        IdleTimer::poll_expiry(&mut idle, context).map(|()| Outcome::Error)
     })
-    .await;
+    .await
 }
 
 #[derive(Default)]
 struct Direction {
+    /// The number of bytes that were passed on.
+    bytes: u64,
     /// What the destination has not accepted yet.
     unsent: bytes::Bytes,
     /// TLS may have accepted bytes that the socket has not.
@@ -36,11 +47,11 @@ struct Direction {
 }
 
 impl Direction {
-    fn poll<S: AsyncRead + AsyncWrite + Unpin>(
+    fn poll(
         &mut self,
         context: &mut Context<'_>,
-        source: &mut S,
-        destination: &mut S,
+        source: &mut (impl AsyncRead + Unpin),
+        destination: &mut (impl AsyncWrite + Unpin),
     ) -> Poll<io::Result<()>> {
         while !self.source_ended {
             if !self.unsent.is_empty() {
@@ -80,7 +91,9 @@ impl Direction {
         while written < bytes.len() && !self.destination_closed {
             match Pin::new(&mut *destination).poll_write(context, &bytes[written..]) {
                 Poll::Ready(Ok(0) | Err(_)) => self.destination_closed = true,
-                Poll::Ready(Ok(count)) => (written, self.needs_flush) = (written + count, true),
+                Poll::Ready(Ok(count)) => {
+                    (written, self.bytes, self.needs_flush) = (written + count, self.bytes + count as u64, true)
+                }
                 Poll::Pending => return written,
             }
         }

@@ -1,74 +1,130 @@
 //! A connection with or without TLS.
 
 use std::io::{self, ErrorKind, IoSlice};
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-pub(crate) enum Stream {
+/// Up to this size, a copy and `send` cost less than `writev`.
+const JOINED_MAX: usize = 2048;
+
+pub(crate) struct Stream {
+    transport: Transport,
+    resets_on_close: bool,
+    /// A server may respond and close before it has read the request, and hyper reads no response after a failed write.
+    pub(super) ignores_write_errors: bool,
+    /// The system reports a reset or a timeout only once, and a write has seen it.
+    was_reset: bool,
+}
+
+enum Transport {
     Plain(TcpStream),
     /// Buffers writes, and so must be flushed.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl Stream {
-    pub(crate) fn tls(stream: impl Into<TlsStream<TcpStream>>) -> Self {
-        Self::Tls(Box::new(stream.into()))
+    const fn new(transport: Transport) -> Self {
+        Self { transport, resets_on_close: false, ignores_write_errors: false, was_reset: false }
     }
 
-    #[cfg(target_os = "linux")]
+    pub(crate) const fn plain(stream: TcpStream) -> Self {
+        Self::new(Transport::Plain(stream))
+    }
+
+    pub(crate) fn tls(stream: impl Into<TlsStream<TcpStream>>) -> Self {
+        Self::new(Transport::Tls(Box::new(stream.into())))
+    }
+
     pub(super) fn socket(&self) -> &TcpStream {
-        match self {
-            Self::Plain(stream) => stream,
-            Self::Tls(stream) => stream.get_ref().0,
+        match &self.transport {
+            Transport::Plain(stream) => stream,
+            Transport::Tls(stream) => stream.get_ref().0,
+        }
+    }
+
+    /// Until a shutdown, a close then resets the connection, also when the process is killed. So cut data does not look complete.
+    pub(super) fn set_reset_on_close(&mut self, resets: bool) {
+        if std::mem::replace(&mut self.resets_on_close, resets) != resets {
+            // An error means that it is closed already.
+            let _ = socket2::SockRef::from(self.socket()).set_linger(resets.then_some(std::time::Duration::ZERO));
         }
     }
 
     fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
-        match self {
-            Self::Plain(stream) => Pin::new(stream),
-            Self::Tls(stream) => Pin::new(&mut **stream),
+        match &mut self.transport {
+            Transport::Plain(stream) => Pin::new(stream),
+            Transport::Tls(stream) => Pin::new(&mut **stream),
         }
+    }
+
+    fn written<T>(&mut self, result: Poll<io::Result<T>>, all: impl FnOnce() -> T) -> Poll<io::Result<T>> {
+        let Poll::Ready(Err(error)) = &result else { return result };
+        self.was_reset |= error.kind() != ErrorKind::BrokenPipe;
+        let is_closed = matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
+        if is_closed && self.ignores_write_errors { Poll::Ready(Ok(all())) } else { result }
     }
 }
 
 impl AsyncRead for Stream {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
-            Self::Tls(stream) => match Pin::new(stream).poll_read(context, buffer) {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        std::task::ready!(match &mut self.transport {
+            Transport::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
+            Transport::Tls(stream) => match Pin::new(stream).poll_read(context, buffer) {
                 // Many peers close without `close_notify`. The program's own connection could not show the difference.
                 Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
                 result => result,
             },
-        }
+        })?;
+        Poll::Ready(if self.was_reset && buffer.filled().len() == before {
+            Err(ErrorKind::ConnectionReset.into())
+        } else {
+            Ok(())
+        })
     }
 }
 
 impl AsyncWrite for Stream {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.get_mut().writer().poll_write(context, bytes)
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let result = self.writer().poll_write(context, bytes);
+        self.written(result, || bytes.len())
     }
 
     fn poll_write_vectored(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.get_mut().writer().poll_write_vectored(context, slices)
+        let length = slices.iter().map(|slice| slice.len()).sum();
+        if length <= JOINED_MAX {
+            let mut storage = [MaybeUninit::uninit(); JOINED_MAX];
+            let mut joined = ReadBuf::uninit(&mut storage);
+            slices.iter().for_each(|slice| joined.put_slice(slice));
+            return self.poll_write(context, joined.filled());
+        }
+        let result = self.writer().poll_write_vectored(context, slices);
+        self.written(result, || length)
     }
 
     fn is_write_vectored(&self) -> bool {
         true
     }
 
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().writer().poll_flush(context)
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let result = self.writer().poll_flush(context);
+        self.written(result, || ())
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().writer().poll_shutdown(context)
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.set_reset_on_close(false);
+        self.writer().poll_shutdown(context)
     }
 }

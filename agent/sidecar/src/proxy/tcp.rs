@@ -1,16 +1,21 @@
 //! Balances TCP connections.
 
+use super::idle::IdleTimer;
 use super::relay::relay;
 use super::stream::Stream;
+use crate::balancer::Outcome;
 use crate::failover::Fallbacks;
 use crate::upstream::{Delivery, Lease, Upstream};
 use std::sync::Arc;
 
 /// Without an instance, the connection is closed.
-pub(crate) async fn serve(client: Stream, upstream: Arc<Upstream>, fallbacks: Fallbacks) {
+pub(crate) async fn serve(mut client: Stream, upstream: Arc<Upstream>, fallbacks: Fallbacks) {
     // Boxed, so that an established connection does not keep the memory for connecting.
-    if let Some((instance, _lease)) = Box::pin(connect(upstream, fallbacks)).await {
-        relay(client, instance).await;
+    if let Some((mut instance, mut lease)) = Box::pin(connect(upstream, fallbacks)).await {
+        client.set_reset_on_close(true);
+        instance.set_reset_on_close(true);
+        let outcome = relay(client, instance, IdleTimer::new(lease.options().idle_timeout)).await;
+        lease.report(|_| outcome);
     }
 }
 
@@ -20,7 +25,7 @@ async fn connect(mut upstream: Arc<Upstream>, mut fallbacks: Fallbacks) -> Optio
     loop {
         match lease.endpoint.connect().await {
             Ok(stream) => {
-                lease.succeeded();
+                lease.report(Outcome::Connected);
                 return Some((stream, lease));
             }
             Err(error) => {

@@ -1,8 +1,11 @@
 //! The proxy on loopback, between raw or hyper clients and scripted instances.
 
+mod faults;
+
 use super::*;
 use crate::balancer::{Address, Instance};
 use crate::discovery::Listing;
+use crate::options::UpstreamOptions;
 use crate::settings::UpstreamSpec;
 use bytes::Bytes;
 use http::HeaderMap;
@@ -64,8 +67,17 @@ fn scripted(responses: &'static [&'static str]) -> (SocketAddr, Arc<Mutex<Vec<St
 
 /// The first instance is alone in the proxy's zone, and so is tried first.
 fn upstream(protocol: Protocol, listen: SocketAddr, instances: &[SocketAddr]) -> Arc<Upstream> {
+    upstream_with(UpstreamOptions::default(), protocol, listen, instances)
+}
+
+fn upstream_with(
+    options: UpstreamOptions,
+    protocol: Protocol,
+    listen: SocketAddr,
+    instances: &[SocketAddr],
+) -> Arc<Upstream> {
     let spec = UpstreamSpec::new("api".to_owned(), listen, protocol);
-    let upstream = Arc::new(Upstream::new(spec, Duration::ZERO, Duration::from_secs(60)));
+    let upstream = Arc::new(Upstream::new(spec, options));
     let instances = instances.iter().enumerate().map(|(position, address)| Instance {
         address: Address { host: address.ip().to_string(), port: address.port() },
         weight: 1,
@@ -81,7 +93,7 @@ fn proxy(protocol: Protocol, instances: &[SocketAddr]) -> (SocketAddr, Arc<Upstr
     let (listener, listen) = loopback();
     let upstream = upstream(protocol, listen, instances);
     // No connection may stay with hyper; the tests of the whole binary cover those that do.
-    tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(Direct(vec![Arc::clone(&upstream)])), 0));
+    tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(Direct(vec![Arc::clone(&upstream)])), Arc::default(), 0));
     (listen, upstream)
 }
 
@@ -166,7 +178,7 @@ async fn a_503_of_the_last_instance_is_repeated_at_the_failover_target_if_it_can
         let ((local, _), (remote, requests)) = (scripted(&[UNAVAILABLE]), scripted(&[OK]));
         let (listener, listen) = loopback();
         let targets = [local, remote].map(|instance| upstream(Protocol::Http, listen, &[instance]));
-        tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(Direct(targets.into())), 0));
+        tokio::spawn(serve_upstream(Arc::new(listener), Arc::new(Direct(targets.into())), Arc::default(), 0));
         let response = exchange(&mut TcpStream::connect(listen).await.unwrap(), request).await;
         assert_eq!((&response[9..12], requests.lock().unwrap().len()), (status, repeats), "{request}");
     }
@@ -277,9 +289,9 @@ async fn grpc_call(instances: &[SocketAddr]) -> Response<Incoming> {
 
 #[tokio::test]
 async fn open_and_unread_streams_do_not_hold_up_others() {
-    // It allows 100 streams, begins each response, and neither reads a request nor ends a response.
+    // It allows 7 streams, begins each response, and neither reads a request nor ends a response.
     let address = instance(async |stream| {
-        let handshake = h2::server::Builder::new().max_concurrent_streams(100).handshake::<_, Bytes>(stream);
+        let handshake = h2::server::Builder::new().max_concurrent_streams(7).handshake::<_, Bytes>(stream);
         let (mut connection, mut streams) = (handshake.await.unwrap(), Vec::new());
         while let Some(Ok((request, mut respond))) = connection.accept().await {
             streams.push((request, respond.send_response(Response::new(()), false).unwrap()));

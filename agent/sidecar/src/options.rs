@@ -1,0 +1,105 @@
+//! Settings that have no field in [`Settings`], because a new field would break programs that build it.
+
+use crate::settings::{Settings, UpstreamSpec};
+use lictor_base::time::parse_duration;
+use nix::sys::signal::Signal;
+use std::time::Duration;
+
+/// Long enough for one retransmitted SYN.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// gRPC servers close connections that ping more often than every five minutes.
+const PING_INTERVAL: Duration = Duration::from_secs(360);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timer {
+    Connect,
+    Response,
+    Idle,
+    Ping,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TimerError {
+    #[error("write a duration such as 500ms, 10s or 1m, or UPSTREAM=DURATION")]
+    Form,
+    #[error("{0:?} is not the name of an upstream")]
+    Upstream(String),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// An empty name stands for all upstreams.
+    timers: Vec<(Timer, String, Duration)>,
+    logs_access: bool,
+    adds_forwarded_for: bool,
+    pub(crate) stop_signal: Option<Signal>,
+    pub(crate) awaited: Vec<String>,
+    pub(crate) wait_timeout: Duration,
+}
+
+/// Those of one upstream. A duration of zero is no limit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct UpstreamOptions {
+    pub(crate) slow_start: Duration,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) response_timeout: Duration,
+    /// Whether that applies to gRPC calls, whose header may only come with their first message.
+    pub(crate) limits_grpc: bool,
+    pub(crate) idle_timeout: Duration,
+    pub(crate) ping_interval: Duration,
+    pub(crate) logs_access: bool,
+    pub(crate) adds_forwarded_for: bool,
+}
+
+impl Options {
+    #[must_use]
+    pub fn new(logs_access: bool, adds_forwarded_for: bool) -> Self {
+        Self { logs_access, adds_forwarded_for, ..Self::default() }
+    }
+
+    /// What the program gets after the drain, instead of the signal that began it.
+    #[must_use]
+    pub fn with_stop_signal(self, stop_signal: Option<Signal>) -> Self {
+        Self { stop_signal, ..self }
+    }
+
+    /// The upstreams that should have an instance before the program starts.
+    #[must_use]
+    pub fn waiting_for(self, awaited: Vec<String>, wait_timeout: Duration) -> Self {
+        Self { awaited, wait_timeout, ..self }
+    }
+
+    /// Reads `[UPSTREAM=]DURATION`. `upstreams`: all of them, if they are known at the start.
+    ///
+    /// # Errors
+    /// When the text has another form, or names another upstream.
+    pub fn set(&mut self, timer: Timer, text: &str, upstreams: Option<&[UpstreamSpec]>) -> Result<(), TimerError> {
+        let (name, length) = text.rsplit_once('=').unwrap_or(("", text));
+        if !name.is_empty() && upstreams.is_some_and(|all| !all.iter().any(|spec| spec.is_named(name))) {
+            return Err(TimerError::Upstream(name.to_owned()));
+        }
+        self.timers.push((timer, name.to_owned(), parse_duration(length).or(Err(TimerError::Form))?));
+        Ok(())
+    }
+
+    pub(crate) fn of(&self, spec: &UpstreamSpec, settings: &Settings) -> UpstreamOptions {
+        // The most exact name applies, and of equal ones the last.
+        let find = |timer| {
+            self.timers
+                .iter()
+                .filter(|(of, name, _)| *of == timer && (name.is_empty() || spec.is_named(name)))
+                .max_by_key(|(_, name, _)| name.len())
+        };
+        let length = |timer, default| find(timer).map_or(default, |(.., length)| *length);
+        UpstreamOptions {
+            slow_start: settings.slow_start,
+            connect_timeout: length(Timer::Connect, CONNECT_TIMEOUT),
+            response_timeout: length(Timer::Response, settings.response_timeout),
+            limits_grpc: find(Timer::Response).is_some_and(|(_, name, _)| !name.is_empty()),
+            idle_timeout: length(Timer::Idle, Duration::ZERO),
+            ping_interval: length(Timer::Ping, PING_INTERVAL),
+            logs_access: self.logs_access,
+            adds_forwarded_for: self.adds_forwarded_for,
+        }
+    }
+}

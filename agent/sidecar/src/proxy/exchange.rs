@@ -1,0 +1,169 @@
+//! The streamed parts of one request and its response, and what their end says about the instance.
+
+use super::body::{Body, NextFrame, Reader, Source, poll_within};
+use super::endpoint::Sender;
+use super::headers;
+use super::idle::IdleTimer;
+use super::relay::relay;
+use crate::balancer::Outcome;
+use crate::upstream::Lease;
+use futures_util::future::{BoxFuture, FutureExt as _};
+use http::{HeaderMap, Request, Response, StatusCode, header};
+use hyper::body::{Body as _, Frame};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use std::error::Error as _;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+
+/// How long a body waits for an instance that may not know `Expect`, as in curl.
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Whom an upload waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Awaited {
+    Client,
+    Instance,
+}
+
+pub(super) struct Upload {
+    /// The first read makes hyper send the client its `100 Continue`, so it waits for the instance's.
+    permission: Option<BoxFuture<'static, ()>>,
+    idle: Option<IdleTimer>,
+    progress: watch::Sender<Awaited>,
+}
+
+impl Upload {
+    /// For a streamed body, returns its progress.
+    pub(super) fn begin(request: &mut Request<Body>, idle: Option<&IdleTimer>) -> Option<watch::Receiver<Awaited>> {
+        if request.body().is_complete() {
+            return None;
+        }
+        let permission = request.headers().contains_key(header::EXPECT).then(|| {
+            let continued = Arc::new(Notify::new());
+            let signal = Arc::clone(&continued);
+            hyper::ext::on_informational(request, move |response| {
+                if response.status() == StatusCode::CONTINUE {
+                    signal.notify_one();
+                }
+            });
+            async move { _ = tokio::time::timeout(CONTINUE_TIMEOUT, continued.notified()).await }.boxed()
+        });
+        let (progress, receiver) = watch::channel(Awaited::Instance);
+        request.body_mut().set_reader(Self { permission, idle: idle.cloned(), progress });
+        Some(receiver)
+    }
+
+    /// Returns `false` at the end of the body, or `true` once the instance has taken nothing for this long.
+    pub(super) async fn stalls(mut progress: watch::Receiver<Awaited>, limit: Duration) -> bool {
+        loop {
+            match tokio::time::timeout(limit, progress.changed()).await {
+                Ok(Err(_ended)) => return false,
+                Err(_elapsed) if *progress.borrow() == Awaited::Instance => return true,
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Reader for Upload {
+    fn poll_frame(&mut self, rest: &mut Source, context: &mut Context<'_>) -> NextFrame {
+        self.progress.send_replace(Awaited::Client);
+        if let Some(permission) = &mut self.permission {
+            ready!(permission.poll_unpin(context));
+            self.permission = None;
+        }
+        // The response's side ends an idle exchange, as it can tell the client why.
+        let frame = ready!(poll_within(rest, &mut None, context));
+        self.progress.send_replace(Awaited::Instance);
+        self.idle.iter().for_each(IdleTimer::touch);
+        Poll::Ready(frame)
+    }
+}
+
+/// A request whose response has begun. Dropping it returns the connection to the pool.
+pub(super) struct Exchange {
+    lease: Lease,
+    sender: Option<Sender>,
+    idle: Option<IdleTimer>,
+    is_grpc: bool,
+}
+
+fn grpc_error(headers: &HeaderMap) -> Option<Outcome> {
+    let status = headers.get("grpc-status").filter(|status| *status != "0")?;
+    Some(if status == headers::GRPC_UNAVAILABLE { Outcome::Failure } else { Outcome::Error })
+}
+
+impl Exchange {
+    /// Passes a response on.
+    pub(super) fn respond(
+        mut lease: Lease,
+        sender: Sender,
+        idle: Option<IdleTimer>,
+        response: Response<Body>,
+        upgrade: &mut Option<OnUpgrade>,
+    ) -> Response<Body> {
+        let (mut head, mut body) = response.into_parts();
+        let error = match head.status.as_u16() {
+            400..500 | 501 => Some(Outcome::Error),
+            500.. => Some(Outcome::Failure),
+            _ => grpc_error(body.trailers().unwrap_or(&head.headers)),
+        };
+        lease.access.iter_mut().for_each(|access| access.status = Some(head.status.as_u16()));
+        let is_complete = body.is_complete() && head.status != StatusCode::SWITCHING_PROTOCOLS;
+        lease.report(|time| error.unwrap_or(if is_complete { Outcome::Success(time) } else { Outcome::Started(time) }));
+        idle.iter().for_each(IdleTimer::touch);
+        let exchange =
+            Self { lease, sender: Some(sender), idle, is_grpc: headers::is_grpc(head.version, &head.headers) };
+        headers::prepare_response(&mut head);
+        match head.extensions.remove::<OnUpgrade>().and_then(|instance| Some((upgrade.take()?, instance))) {
+            Some((client, instance)) => drop(tokio::spawn(exchange.tunnel(client, instance))),
+            None if body.is_complete() => {}
+            None => body.set_reader(exchange),
+        }
+        Response::from_parts(head, body)
+    }
+
+    async fn tunnel(mut self, client: OnUpgrade, instance: OnUpgrade) {
+        let Ok((client, instance)) = tokio::try_join!(client, instance) else { return };
+        let Ok(parts) = instance.downcast::<TokioIo<super::Stream>>() else { return };
+        let mut stream = parts.io.into_inner();
+        stream.ignores_write_errors = false;
+        let outcome =
+            relay(TokioIo::new(client), super::connection::Socket::new(stream, parts.read_buf), self.idle.take()).await;
+        self.lease.report(|_| outcome);
+    }
+}
+
+impl Reader for Exchange {
+    fn poll_frame(&mut self, rest: &mut Source, context: &mut Context<'_>) -> NextFrame {
+        let error = match ready!(poll_within(rest, &mut self.idle, context)) {
+            Some(Err(error)) => error,
+            frame => {
+                let trailers = frame.iter().flatten().find_map(Frame::trailers_ref);
+                if frame.is_none() || trailers.is_some() || rest.incoming.is_end_stream() {
+                    self.lease.report(|_| trailers.and_then(grpc_error).unwrap_or(Outcome::Finished));
+                }
+                return Poll::Ready(frame);
+            }
+        };
+        // hyper passes the reset of a single stream on with its reason.
+        let is_reset = error.source().and_then(|cause| cause.source()?.downcast_ref()).is_some_and(h2::Error::is_reset);
+        self.lease.report(|_| if is_reset { Outcome::Error } else { Outcome::Failure });
+        if is_reset || !self.is_grpc {
+            return Poll::Ready(Some(Err(error)));
+        }
+        let message = format!("lictor sidecar: the stream from {} has ended: {error}", self.lease.endpoint.address);
+        Poll::Ready(Some(Ok(Frame::trailers(headers::grpc_status(headers::GRPC_UNAVAILABLE, &message)))))
+    }
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        if let Some(sender) = self.sender.take() {
+            self.lease.endpoint.recycle(sender);
+        }
+    }
+}

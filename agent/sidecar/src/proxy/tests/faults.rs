@@ -1,0 +1,129 @@
+//! Resets, refusals, limits and silence.
+
+use super::*;
+
+const SHORT: Duration = Duration::from_millis(100);
+const CHUNKED: &str = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\ntruncated\r\n";
+
+/// Through a proxy with two threads.
+async fn connect_with(options: UpstreamOptions, protocol: Protocol, instance: SocketAddr) -> TcpStream {
+    let (listener, listen) = loopback();
+    let direct = Arc::new(Direct(vec![upstream_with(options, protocol, listen, &[instance])]));
+    tokio::spawn(serve_upstream(Arc::new(listener), direct, Workers::start(2.try_into().unwrap()).unwrap(), 1));
+    TcpStream::connect(listen).await.unwrap()
+}
+
+async fn is_reset(mut stream: TcpStream) -> bool {
+    tokio::time::timeout(Duration::from_secs(30), stream.read_to_end(&mut Vec::new())).await.unwrap().is_err()
+}
+
+async fn silent(mut stream: TcpStream) {
+    let _ = stream.read_to_end(&mut Vec::new()).await;
+}
+
+#[tokio::test]
+async fn cut_data_ends_with_a_reset() {
+    let resetting = instance(async |mut stream| {
+        stream.read_u8().await.unwrap();
+        socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO)).unwrap();
+    });
+    let complete = scripted(&["HTTP/1.0 200 OK\r\n\r\nnot truncated"]).0;
+    for (protocol, instance, is_cut) in [
+        (Protocol::Tcp, resetting, true),
+        (Protocol::Http, scripted(&[CHUNKED]).0, true),
+        (Protocol::Http, complete, false),
+    ] {
+        let mut client = connect(protocol, &[instance]).await;
+        client.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
+        assert_eq!(is_reset(client).await, is_cut, "{protocol:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_of_an_upload_reaches_the_client() {
+    const REFUSAL: &str = "HTTP/1.1 413 Payload Too Large\r\ncontent-length: 9\r\n\r\ntruncated";
+    let head = "POST / HTTP/1.1\r\nhost: h\r\ncontent-length: 9000000\r\n";
+    for rest in ["expect: 100-continue\r\n\r\n".to_owned(), format!("\r\n{}", "x".repeat(9_000_000))] {
+        let response =
+            exchange(&mut connect(Protocol::Http, &[scripted(&[REFUSAL]).0]).await, &format!("{head}{rest}")).await;
+        assert!(response.starts_with("HTTP/1.1 413"), "{response}");
+    }
+}
+
+#[tokio::test]
+async fn unusual_targets_pass_and_ambiguous_requests_do_not() {
+    let (address, requests) = scripted(&[OK; 2]);
+    let options = UpstreamOptions { adds_forwarded_for: true, ..UpstreamOptions::default() };
+    let mut client = connect_with(options, Protocol::Http, address).await;
+    for _ in 0..2 {
+        assert_eq!(
+            exchange(&mut client, "GET /<a>?q=\"b\" HTTP/1.1\r\nhost: h\r\nx-forwarded-for: a\r\n\r\n").await,
+            OK
+        );
+    }
+    for request in [
+        "GET / HTTP/1.1\r\nhost: a\r\nhost: b\r\n\r\n",
+        "GET http://a/ HTTP/1.1\r\nhost: b\r\n\r\n",
+        "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: gzip, chunked\r\n\r\n0\r\n\r\n",
+    ] {
+        assert!(exchange(&mut client, request).await.starts_with("HTTP/1.1 400"), "{request}");
+    }
+    assert_eq!(
+        *requests.lock().unwrap(),
+        ["GET /%3Ca%3E?q=%22b%22 HTTP/1.1\r\nhost: h\r\nx-forwarded-for: a, 127.0.0.1\r\n\r\n"; 2]
+    );
+}
+
+#[tokio::test]
+async fn silence_ends_at_each_time_limit() {
+    let idle = UpstreamOptions { idle_timeout: SHORT, ..UpstreamOptions::default() };
+    assert!(is_reset(connect_with(idle, Protocol::Tcp, instance(silent)).await).await);
+    let upload = format!("POST / HTTP/1.1\r\nhost: h\r\ncontent-length: 70000\r\n\r\n{}", "x".repeat(70_000));
+    for options in [idle, UpstreamOptions { response_timeout: SHORT, ..UpstreamOptions::default() }] {
+        let response = exchange(&mut connect_with(options, Protocol::Http, instance(silent)).await, &upload).await;
+        assert!(response.starts_with("HTTP/1.1 504"), "{response}");
+    }
+}
+
+#[tokio::test]
+async fn a_stream_to_a_frozen_instance_ends_as_unavailable() {
+    let address = instance(async |stream| {
+        let mut connection = h2::server::handshake(stream).await.unwrap();
+        let (_request, mut respond) = connection.accept().await.unwrap().unwrap();
+        let response = Response::builder().header("content-type", "application/grpc").body(()).unwrap();
+        let _stream = respond.send_response(response, false).unwrap();
+        let _ = tokio::time::timeout(SHORT, connection.accept()).await;
+        std::future::pending().await
+    });
+    let options = UpstreamOptions { ping_interval: 3 * SHORT, ..UpstreamOptions::default() };
+    let stream = TokioIo::new(connect_with(options, Protocol::Http, address).await);
+    let (mut client, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+    tokio::spawn(connection);
+    let (head, body) = client.send_request(grpc_request("ping")).await.unwrap().into_parts();
+    assert_eq!(body.collect().await.unwrap().trailers().unwrap_or(&head.headers)["grpc-status"], "14");
+}
+
+#[tokio::test]
+async fn an_upload_that_the_instance_does_not_read_times_out() {
+    let frozen = instance(async |_stream| std::future::pending().await);
+    let options = UpstreamOptions { response_timeout: SHORT, ..UpstreamOptions::default() };
+    let (mut reader, mut writer) = connect_with(options, Protocol::Http, frozen).await.into_split();
+    writer.write_all(b"POST / HTTP/1.1\r\nhost: h\r\ncontent-length: 900000000\r\n\r\n").await.unwrap();
+    tokio::spawn(async move { tokio::io::copy(&mut tokio::io::repeat(0).take(900_000_000), &mut writer).await });
+    let mut start = [0; 12];
+    tokio::time::timeout(Duration::from_secs(30), reader.read_exact(&mut start)).await.unwrap().unwrap();
+    assert_eq!(&start, b"HTTP/1.1 504");
+}
+
+#[tokio::test]
+async fn a_reset_without_an_error_does_not_complete_a_body() {
+    let address = instance(async |stream| {
+        let mut connection = h2::server::handshake(stream).await.unwrap();
+        let mut body = connection.accept().await.unwrap().unwrap().1.send_response(Response::new(()), false).unwrap();
+        let _ = tokio::time::timeout(SHORT, connection.accept()).await;
+        body.send_reset(h2::Reason::NO_ERROR);
+        connection.accept().await;
+    });
+    let response = async { http2_client(&[address]).await.send_request(grpc_request("ping")).await?.collect().await };
+    assert!(response.await.is_err());
+}

@@ -1,0 +1,48 @@
+//! The proxy's threads. Each has its own runtime, so a request and its connections stay on one. That scheduler also runs
+//! tasks in order, which batches their I/O.
+
+use std::io;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use tokio::net::TcpStream;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+
+/// Starts a thread, which ends when the sender is dropped.
+pub(super) fn start() -> io::Result<(Handle, oneshot::Sender<()>)> {
+    // Only host names of instances need blocking threads.
+    let runtime = Builder::new_current_thread().max_blocking_threads(16).thread_name("proxy").enable_all().build()?;
+    let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+    std::thread::Builder::new().name("proxy".to_owned()).spawn(move || runtime.block_on(stopped))?;
+    Ok((handle, stop))
+}
+
+/// The threads that share the connections with the one that accepts them.
+#[derive(Default)]
+pub(crate) struct Workers {
+    threads: Vec<(Handle, oneshot::Sender<()>)>,
+    connections: AtomicUsize,
+}
+
+impl Workers {
+    /// `count` includes the accepting thread.
+    pub(super) fn start(count: NonZeroUsize) -> io::Result<Arc<Self>> {
+        let threads = (1..count.get()).map(|_| start()).collect::<io::Result<_>>()?;
+        Ok(Arc::new(Self { threads, ..Self::default() }))
+    }
+
+    /// Serves a connection on the next thread in turn.
+    pub(crate) fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        socket: TcpStream,
+        serve: impl FnOnce(TcpStream) -> F,
+    ) {
+        let turn = self.connections.fetch_add(1, Relaxed) % (self.threads.len() + 1);
+        let context = self.threads.get(turn).map(|(runtime, _)| runtime.enter());
+        match if context.is_some() { socket.into_std().and_then(TcpStream::from_std) } else { Ok(socket) } {
+            Ok(socket) => drop(tokio::spawn(serve(socket))),
+            Err(error) => tracing::warn!("cannot move a connection to its thread: {error}"),
+        }
+    }
+}
