@@ -96,10 +96,14 @@ fn write(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     };
     let (id, json) = load(path)?;
     let client = world.client(matches)?;
-    let response = client.expect(Method::PUT, "/v1/config", &cas_query(matches), json);
-    let doing = Failure::doing(format!("Error writing config entry {id}"));
-    if response.and_then(|body| client.parse(&body)).map_err(doing)? {
-        Ok(Output::line(format_args!("Config entry written: {id}")))
+    let response =
+        client.ask(Method::PUT, "/v1/config", &cas_query(matches), json).and_then(|response| match response.status {
+            200 => Ok((client.parse(&response.body)?, response)),
+            _ => Err(response.into()),
+        });
+    if let (true, response) = response.map_err(Failure::doing(format!("Error writing config entry {id}")))? {
+        let stderr = response.header("x-lictor-warning").map(|text| format!("Warning: {text}\n")).unwrap_or_default();
+        Ok(Output { stderr, ..Output::line(format_args!("Config entry written: {id}")) })
     } else {
         Err(Failure::Refused(format!("Config entry not updated: {id}")))
     }

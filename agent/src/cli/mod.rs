@@ -51,6 +51,7 @@ mod secure;
 mod services;
 mod sidecar;
 mod snapshot;
+mod sync;
 mod table;
 mod terminal;
 mod tls;
@@ -58,6 +59,7 @@ mod troubles;
 mod validate;
 mod verb;
 mod version;
+mod votes;
 mod watch;
 mod watches;
 
@@ -105,6 +107,7 @@ const VERBS: &[Verb] = &[
                 check::history,
             ),
             Verb::Leaf("run", "Runs a check of the agent now", check::run_arguments, check::run),
+            Verb::Leaf("votes", "Shows the checks that monitors run, with their votes", votes::arguments, votes::run),
         ],
     ),
     Verb::Group("config", "Reads and writes the config entries of the service mesh", config::VERBS),
@@ -147,7 +150,7 @@ const VERBS: &[Verb] = &[
     Verb::Leaf("logout", "Deletes the token of a login", login::logout_arguments, login::logout),
     Verb::Leaf("maint", "Enables or disables maintenance of the node or a service", maint::arguments, maint::run),
     Verb::Leaf("members", "Lists the members of the cluster", members::arguments, members::run),
-    Verb::Group("migrate", "Prepares and verifies a move from Consul", migrate::VERBS),
+    Verb::Group("migrate", "Prepares, runs and verifies a move from Consul", migrate::VERBS),
     Verb::Leaf("monitor", "Shows the agent's log as it is written, until Ctrl-C", monitor::arguments, monitor::run),
     Verb::Group(
         "operator",
@@ -328,6 +331,16 @@ const VERBS: &[Verb] = &[
         ],
     ),
     Verb::Group(
+        "sync",
+        "Copies services from another system into the catalog",
+        &[Verb::Leaf(
+            "kubernetes",
+            "Keeps the Services of a Kubernetes cluster in the catalog",
+            sync::arguments,
+            sync::run,
+        )],
+    ),
+    Verb::Group(
         "tls",
         "Creates a CA and certificates for agents",
         &[
@@ -413,7 +426,9 @@ pub fn main() -> ExitCode {
     let bold = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let consul = std::env::args_os().next().is_some_and(|name| Path::new(&name).file_name() == Some("consul".as_ref()));
     let world = World { env: |name| std::env::var(name).ok(), bold, consul };
-    dispatch(VERBS, &matches, &world).unwrap_or_else(|failure| failed(&failure)).print()
+    let result = dispatch(VERBS, &matches, &world);
+    lictor_runtime::telemetry::queue::flush();
+    result.unwrap_or_else(|failure| failed(&failure)).print()
 }
 
 /// What a failure prints. On a terminal, a refusal comes with the rule that would have helped; scripts see Consul's words.

@@ -83,6 +83,10 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    pub(crate) fn no_signals(error: std::io::Error) -> Self {
+        Self::Refused(format!("signals cannot be handled: {}", cause(&error)))
+    }
+
     /// For `map_err`: adds what the request was for.
     pub(crate) fn doing(doing: impl Into<String>) -> impl FnOnce(ClientError) -> Self {
         let doing = doing.into();

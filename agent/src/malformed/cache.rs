@@ -23,8 +23,8 @@ pub(super) fn files() -> Seeds {
     let chunks: Vec<u8> = catalog::small().chunks().flatten().collect();
     let content = rpc::encode(&(acl::digest(""), UNIX_MS, vec![(Scope::Prepared("web".into()), chunks)]));
     let first = sealed(b"lictorPT\x01\0\0\0", &content);
-    let second = saved_again(&first).expect("a valid file").expect("a view");
-    vec![("format_1", first), ("format_2", second)]
+    let current = saved_again(&first).expect("a valid file").expect("a view");
+    vec![("format_1", first), ("format_3", current)]
 }
 
 fn sealed(prologue: &[u8], content: &[u8]) -> Vec<u8> {

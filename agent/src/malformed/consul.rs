@@ -16,6 +16,6 @@ pub(super) fn snapshot(mut bytes: &[u8]) -> Verdict {
 
 /// A file in a data directory, whichever folder it is in.
 pub(super) fn file(bytes: &[u8]) -> Verdict {
-    let verdicts = Folder::ALL.map(|folder| folder.convert(bytes).map(drop).map_err(|bad| bad.to_string()));
+    let verdicts = Folder::ALL.map(|folder| folder.records(bytes).map(drop).map_err(|bad| bad.to_string()));
     verdicts.into_iter().reduce(Result::or).unwrap_or(Ok(()))
 }

@@ -91,6 +91,7 @@ pub static DECODERS: &[Decoder] = &[
     decoder("config_json", config::malformed::json, by_hand, 64, 1024),
     decoder("consul_file", consul::file, by_hand, 64, 1024),
     decoder("consul_snapshot", consul::snapshot, by_hand, 1024, 1024),
+    decoder("database_response", probe::malformed::database_response, by_hand, 16, 1),
     decoder("dns_catalog", dns::catalog, by_hand, 4096, 1024),
     decoder("dns_message", dns::message, dns::messages, 256, 256),
     decoder("dns_recursor", dns::recursor, by_hand, 256, 1024),
@@ -101,10 +102,11 @@ pub static DECODERS: &[Decoder] = &[
     decoder("gossip_packet", gossip::malformed::packet, gossip::malformed::packets, 512, 256),
     decoder("gossip_request", gossip::malformed::request, gossip::malformed::requests, 512, 256),
     decoder("grpc_health", probe::malformed::grpc_health, by_hand, 16, 1),
-    decoder("http_call", request::call, by_hand, 512, 544),
+    decoder("http_call", request::call, by_hand, 544, 544),
     decoder("http_json", request::json, by_hand, 64, 1024),
     decoder("http_request_line", text::request_line, by_hand, 16, 64),
     decoder("http_transaction", request::transaction, by_hand, 1024, 1024),
+    decoder("kubernetes_object", cli::malformed::kubernetes, by_hand, 64, 1024),
     decoder("kv_import", cli::malformed::import, by_hand, 64, 256),
     decoder("local_record", local::malformed::record, local::malformed::records, 128, 256),
     decoder("lock_sequencer", catalog::sequencer, by_hand, 16, 64),
@@ -120,6 +122,7 @@ pub static DECODERS: &[Decoder] = &[
     decoder("rpc_frames", rpc::frames, rpc::framed, 64, 64),
     decoder("rpc_message", rpc::message, rpc::messages, 64, 64),
     decoder("sidecar_path", lictor_sidecar::malformed::path, by_hand, 512, 4096),
+    decoder("xds_discovery", lictor_xds::malformed::discovery_stream, lictor_xds::malformed::discovery_seeds, 64, 2048),
     decoder("xds_stream", lictor_xds::malformed::stream, lictor_xds::malformed::seeds, 64, 256),
 ];
 

@@ -26,6 +26,9 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     };
     // The API and the configuration have another name for it.
     let path = if kind == "recovery" { "agent_recovery" } else { &kind };
+    if path == "monitor" {
+        return Err(usage("Set acl.tokens.monitor in the configuration, and run `lictor reload`"));
+    }
     if !KINDS.contains(&path) {
         return Err(usage("Unknown token type"));
     }

@@ -48,6 +48,14 @@ impl From<Response> for ClientError {
 }
 
 impl ClientError {
+    /// Its text with the rule that the token lacks, if that is its cause.
+    pub(crate) fn with_rule(&self) -> String {
+        match self {
+            Self::Status { missing_rule: Some(rule), .. } => format!("{self}; add this rule to the token: {rule}"),
+            _ => self.to_string(),
+        }
+    }
+
     /// Whether the agent knows nothing of that name.
     pub(crate) const fn is_not_found(&self) -> bool {
         matches!(self, Self::Status { status: 404, .. })

@@ -17,6 +17,7 @@ use options::renamed;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 /// Longer than an agent holds a call while there is no leader, and longer than a leave may take.
@@ -54,6 +55,8 @@ pub(crate) enum End {
 /// A client for one agent, with its own runtime.
 pub(crate) struct Client {
     options: Options,
+    /// What the token file has had since the start.
+    new_token: std::sync::Mutex<Option<String>>,
     http: reqwest::Client,
     /// Replaces the network for [`Client::send`] inside an agent.
     local: Option<LocalApi>,
@@ -84,7 +87,7 @@ impl Client {
             .enable_all()
             .build()
             .map_err(|error| broken(format!("cannot start: {}", cause(&error))))?;
-        Ok(Self { options, http, local: None, runtime })
+        Ok(Self { options, new_token: std::sync::Mutex::default(), http, local: None, runtime })
     }
 
     /// Sends further requests to the agent in this process.
@@ -193,21 +196,55 @@ impl Client {
         file: std::fs::File,
         size: u64,
         progress: Progress,
-    ) -> Result<Vec<u8>, ClientError> {
+    ) -> Result<(reqwest::header::HeaderMap, Vec<u8>), ClientError> {
         let address = self.options.address();
         let body = reqwest::Body::wrap(Contents { file, left: size, progress });
         let request = self.request(reqwest::Method::PUT, path, &[]).timeout(FOREVER).body(body);
         self.runtime.block_on(async {
             let response = succeeded(request.send().await.map_err(|error| failure(&address, &error))?).await?;
             // The status has told the outcome.
-            Ok(response.bytes().await.unwrap_or_default().into())
+            Ok((response.headers().clone(), response.bytes().await.unwrap_or_default().into()))
         })
     }
 
+    /// Reads the token file again, and returns whether its token is new. One that the agent does not know is not used.
+    pub(crate) async fn reload_token(&self) -> Result<bool, ClientError> {
+        const TIMEOUT: Duration = Duration::from_secs(2);
+        // A pipe would block.
+        let Some(path) = self.options.token_file.as_ref().filter(|path| path.is_file() || !path.exists()) else {
+            return Ok(false);
+        };
+        let (token, new_token) =
+            (options::read_token(path)?, || self.new_token.lock().unwrap_or_else(PoisonError::into_inner));
+        if token.is_empty() || token == *new_token().as_ref().unwrap_or(&self.options.token) {
+            return Ok(false);
+        }
+        let request = self.request_with(&token, reqwest::Method::GET, "/v1/acl/token/self", &[]);
+        match request.timeout(TIMEOUT).send().await.map(|response| response.status().as_u16()) {
+            // 401: there are no ACLs.
+            Ok(200 | 401) => Ok(new_token().replace(token.clone()) != Some(token)),
+            _ => Err(ClientError::Option {
+                option: "-token-file",
+                problem: format!("the agent does not confirm the token in {}", path.display()),
+            }),
+        }
+    }
+
     fn request(&self, method: reqwest::Method, path: &str, query: &[(&str, String)]) -> reqwest::RequestBuilder {
+        let new_token = self.new_token.lock().unwrap_or_else(PoisonError::into_inner);
+        self.request_with(new_token.as_ref().unwrap_or(&self.options.token), method, path, query)
+    }
+
+    fn request_with(
+        &self,
+        token: &str,
+        method: reqwest::Method,
+        path: &str,
+        query: &[(&str, String)],
+    ) -> reqwest::RequestBuilder {
         let mut request = self.http.request(method, self.url(path, query));
-        if !self.options.token.is_empty() {
-            request = request.header("X-Consul-Token", &self.options.token);
+        if !token.is_empty() {
+            request = request.header("X-Consul-Token", token);
         }
         if let Some((user, password)) = &self.options.user {
             request = request.basic_auth(user, Some(password));

@@ -2,6 +2,8 @@
 
 use super::error::ClientError;
 use clap::{Arg, ArgMatches, Command};
+use lictor_api::http::bridge::Connection;
+use lictor_base::boolean::parse_bool;
 use lictor_base::cause::cause;
 use lictor_config::dial::with_host;
 use lictor_config::flags::switch;
@@ -51,6 +53,7 @@ pub(crate) struct Options {
     pub(super) base: String,
     pub(super) unix: Option<PathBuf>,
     pub(super) token: String,
+    pub(super) token_file: Option<PathBuf>,
     pub(super) user: Option<(String, String)>,
     pub(super) ca_files: Vec<PathBuf>,
     pub(super) identity: Option<(PathBuf, PathBuf)>,
@@ -82,13 +85,12 @@ impl Options {
         };
         let either = |flag: &str, name: &str| given(flag).filter(|text| !text.is_empty()).or_else(|| variable(name));
         let mut warnings = Vec::new();
-        let mut yes = |name: &str| match variable(name)?.as_str() {
-            "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-            "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-            word => {
-                warnings.push(format!("CONSUL_{name}={word} is ignored: write true or false"));
-                None
-            }
+        let mut yes = |name: &str| {
+            let word = variable(name)?;
+            warnings.extend(
+                parse_bool(&word).is_none().then(|| format!("CONSUL_{name}={word} is ignored: write true or false")),
+            );
+            parse_bool(&word)
         };
         let (tls, verify) = (yes("HTTP_SSL").unwrap_or(false), yes("HTTP_SSL_VERIFY").unwrap_or(true));
 
@@ -96,9 +98,12 @@ impl Options {
         let address = either("http-addr", "HTTP_ADDR").unwrap_or_else(|| "127.0.0.1:8500".to_owned());
         options.set_address(&address, tls)?;
         options.token = either("token", "HTTP_TOKEN").unwrap_or_default();
-        if let Some(path) = either("token-file", "HTTP_TOKEN_FILE") {
-            let content = read_file("-token-file", &PathBuf::from(path))?;
-            let secret = String::from_utf8_lossy(&content).trim().to_owned();
+        // As in Consul, both flags take precedence over both variables.
+        let has_flag = |flag| given(flag).is_some_and(|text| !text.is_empty());
+        if let Some(path) =
+            either("token-file", "HTTP_TOKEN_FILE").filter(|_| has_flag("token-file") || !has_flag("token"))
+        {
+            let secret = read_token(options.token_file.insert(path.into()))?;
             // An empty file says nothing.
             if !secret.is_empty() {
                 options.token = secret;
@@ -129,6 +134,11 @@ impl Options {
         options.query.extend(either("namespace", "NAMESPACE").map(|name| ("ns", name)));
         options.query.extend(either("partition", "PARTITION").map(|name| ("partition", name)));
         Ok(options)
+    }
+
+    /// The agent's host, if it was given by a name other than `localhost`.
+    pub(crate) fn remote_name(&self) -> Option<String> {
+        reqwest::Url::parse(&self.base).ok()?.domain().filter(|name| *name != "localhost").map(str::to_owned)
     }
 
     pub(crate) fn token(&self) -> &str {
@@ -180,6 +190,28 @@ impl Options {
         Ok(())
     }
 
+    /// Its token and certificates, for servers that connect to these addresses by themselves.
+    pub(crate) fn into_connection(mut self, addresses: &[String]) -> Result<Connection, ClientError> {
+        let pem = |option, path: &PathBuf| {
+            read_file(option, path).map(|pem| String::from_utf8_lossy(&pem).into_owned() + "\n")
+        };
+        let identity = self
+            .identity
+            .iter()
+            .flat_map(|(certificate, key)| [pem("-client-cert", certificate), pem("-client-key", key)]);
+        Ok(Connection {
+            identity: identity.collect::<Result<_, _>>()?,
+            ca: self.ca_files.iter().map(|path| pem("-ca-file", path)).collect::<Result<_, _>>()?,
+            addresses: addresses
+                .iter()
+                .map(|one| self.set_address(one, false).map(|()| self.base.clone()))
+                .collect::<Result<_, _>>()?,
+            server_name: self.tls_name.unwrap_or_default(),
+            token: self.token,
+            index: 0,
+        })
+    }
+
     /// Reads the files for TLS.
     pub(super) fn tls(&self) -> Result<rustls::ClientConfig, ClientError> {
         let mut trusted = Vec::new();
@@ -228,6 +260,12 @@ fn without_port(name: String) -> String {
     }
 }
 
+pub(super) fn read_token(path: &Path) -> Result<String, ClientError> {
+    let token = String::from_utf8_lossy(&read_file("-token-file", path)?).trim().to_owned();
+    let problem = format!("{} must hold only the token, on one line", path.display());
+    (!token.contains(['\r', '\n', '\0'])).then_some(token).ok_or(ClientError::Option { option: "-token-file", problem })
+}
+
 fn read_file(option: &'static str, path: &Path) -> Result<Vec<u8>, ClientError> {
     std::fs::read(path).map_err(|error| unreadable(option, path, &error))
 }
@@ -264,6 +302,14 @@ pub(super) mod tests {
     #[track_caller]
     fn check_base(argv: &[&str], env: &[(&str, &str)], expected: &str) {
         assert_eq!(options_of(argv, env).expect("options").address(), expected, "{argv:?} {env:?}");
+    }
+
+    #[test]
+    fn the_token_of_a_flag_takes_precedence_over_the_file_of_a_variable() {
+        assert_eq!(
+            options_of(&["--token=narrow"], &[("CONSUL_HTTP_TOKEN_FILE", "/absent")]).expect("options").token,
+            "narrow"
+        );
     }
 
     #[test]

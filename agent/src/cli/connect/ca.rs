@@ -8,6 +8,8 @@ use lictor_base::cause::cause;
 use lictor_base::json::same;
 use lictor_base::nearest::nearest;
 use lictor_config::flags::switch;
+use lictor_config::signing::VAULT;
+use lictor_config::vault;
 use reqwest::Method;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -61,7 +63,9 @@ fn set(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
 fn warnings(document: &Map<String, Value>) -> String {
     let config = document.iter().filter(|(key, _)| same(key, "Config")).filter_map(|(_, value)| value.as_object());
     let keys = document.keys().map(|key| (key, &FIELDS[..]));
-    let keys = keys.chain(config.flat_map(Map::keys).map(|key| (key, &SETTINGS[..])));
+    let is_vault = document.iter().any(|(key, value)| same(key, "Provider") && value == VAULT);
+    let settings = [&SETTINGS[..], if is_vault { &vault::KEYS } else { &[] }].concat();
+    let keys = keys.chain(config.flat_map(Map::keys).map(|key| (key, &settings[..])));
     let unknown = keys.filter(|(key, known)| !known.iter().any(|known| same(key, known)));
     let warning = |(key, known): (&String, &[&str])| match nearest(key, known.iter().copied()) {
         Some(meant) => format!("Warning: the key {key:?} has no effect; did you mean {meant:?}?\n"),

@@ -2,6 +2,7 @@
 
 mod ca;
 mod envoy;
+mod grpc;
 mod proxy;
 
 use super::Verb;
@@ -9,5 +10,6 @@ use super::Verb;
 pub(super) const VERBS: &[Verb] = &[
     Verb::Group("ca", "Manages the CA of the mesh", ca::VERBS),
     Verb::Leaf("envoy", "Runs Envoy as a sidecar or a gateway", envoy::arguments, envoy::run),
+    Verb::Leaf("grpc-bootstrap", "Prints the xDS bootstrap file for gRPC clients", grpc::arguments, grpc::run),
     Verb::Leaf("proxy", "Runs the built-in proxy for a service", proxy::arguments, proxy::run),
 ];

@@ -61,7 +61,7 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     }
     // As Envoy does in this mesh, it prefers no zone.
     let settings = Settings { mesh: Some(mesh), service, drain: DRAIN, zone: Some(String::new()), ..settings };
-    sidecar::run_with(&Sidecar::new(settings)?, &client)
+    sidecar::run_with(&Sidecar::with_options(settings, flags.proxy_options(None)?)?, &client)
 }
 
 /// The proxy of `-service`, and what is registered for it.

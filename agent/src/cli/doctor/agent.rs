@@ -49,6 +49,10 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
             WireTrouble::NODE if trouble.check == GOSSIP_CHECK => {
                 report.add(of_member("agent-failed", "Agent failed", trouble));
             }
+            WireTrouble::SERVICE if trouble.condition == WireTrouble::BELOW_MINIMUM => {
+                let title = format!("{} is below its minimum", trouble.service);
+                report.add(Finding::critical(WireTrouble::BELOW_MINIMUM, &title, trouble.output, trouble.remedy));
+            }
             WireTrouble::SERVICE if down.contains(&trouble.service) => {}
             _ => checks += 1,
         }
@@ -78,7 +82,8 @@ fn services_down(client: &Client, troubles: &[WireTrouble], report: &mut Report)
         let is_outage = |trouble: &&WireTrouble| {
             !is_of_node(trouble) && (trouble.of == failing.len() || trouble.condition == WireTrouble::MAINTENANCE)
         };
-        troubles.iter().any(is_outage) || unusable.contains(&service.to_lowercase())
+        let retains = |one: &&WireTrouble| one.condition == WireTrouble::BELOW_MINIMUM && !one.instances.is_empty();
+        !troubles.iter().any(retains) && (troubles.iter().any(is_outage) || unusable.contains(&service.to_lowercase()))
     });
     for (service, troubles) in &services {
         let causes: Vec<_> = troubles.iter().map(|trouble| cause(trouble)).collect();
@@ -89,6 +94,7 @@ fn services_down(client: &Client, troubles: &[WireTrouble], report: &mut Report)
 }
 
 fn cause(WireTrouble { check, node, output, .. }: &WireTrouble) -> String {
+    let output = if output.is_empty() { "no output" } else { output };
     if node.is_empty() { format!("{check}: {output}") } else { format!("{check} on {node}: {output}") }
 }
 

@@ -16,7 +16,7 @@ pub(super) struct Finding {
     status: String,
     /// A stable name for programs.
     pub(super) name: String,
-    title: String,
+    pub(super) title: String,
     /// The node or server, if an agent has reported it.
     pub(super) node: String,
     pub(super) cause: String,

@@ -4,6 +4,7 @@ use super::agent::SERVICE_DOWN;
 use super::dns::{self, Listener, Response};
 use super::report::{Finding, Report};
 use crate::cli::client::{self, Client, ClientError};
+use crate::cli::votes::{self, MonitoredCheck};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::Name;
 use lictor_api::conditions::BLOCKING_WRITES;
@@ -29,6 +30,7 @@ struct Instance {
     node: Node,
     service: Service,
     checks: Vec<Check>,
+    retained: Option<IgnoredAny>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -61,7 +63,7 @@ struct Check {
 }
 
 impl Instance {
-    /// The check that keeps it out of DNS responses, maintenance first.
+    /// The check that keeps it out of DNS responses unless it is retained, maintenance first.
     fn obstacle(&self, only_passing: bool) -> Option<&Check> {
         let excludes = |check: &&Check| check.status == "critical" || (only_passing && check.status != "passing");
         self.checks.iter().filter(excludes).min_by_key(|check| !check.id.is_maintenance())
@@ -73,6 +75,7 @@ struct Catalog {
     instances: Vec<Instance>,
     /// Whether the token may not read some.
     is_filtered: bool,
+    has_leader: bool,
 }
 
 impl Catalog {
@@ -82,12 +85,19 @@ impl Catalog {
         if answer.status != 200 {
             return Err(answer.into());
         }
-        Ok(Self { instances: client.parse(&answer.body)?, is_filtered: answer.is_filtered() })
+        Ok(Self {
+            instances: client.parse(&answer.body)?,
+            is_filtered: answer.is_filtered(),
+            has_leader: answer.header("x-consul-knownleader") == Some("true"),
+        })
     }
 
     /// The number of SRV records that DNS should have. It merges instances with the same address.
     fn records(&self, only_passing: bool) -> usize {
-        let usable = self.instances.iter().filter(|instance| instance.obstacle(only_passing).is_none());
+        let usable = self
+            .instances
+            .iter()
+            .filter(|instance| instance.retained.is_some() || instance.obstacle(only_passing).is_none());
         let endpoints = usable.map(|one| (&one.node.node, &one.service.address, one.service.port));
         endpoints.collect::<BTreeSet<_>>().len()
     }
@@ -108,13 +118,35 @@ pub(super) fn examine(client: &Client, given: &str, dns: &Listener, has_catalog:
         is_refused || (finding.is_critical() && BLOCKING_WRITES.iter().any(|kind| kind.name() == finding.name))
     };
     let matters = |finding: &Finding| has_problem || (nodes.contains(&finding.node) && blocks_updates(finding));
-    let (related, others): (Vec<_>, Vec<_>) =
-        machine.findings.into_iter().filter(|finding| finding.name != SERVICE_DOWN).partition(matters);
+    let is_below_minimum = |finding: &Finding| finding.name == WireTrouble::BELOW_MINIMUM;
+    let lists_retained = report.findings.iter().any(is_below_minimum);
+    let is_redundant = |finding: &Finding| {
+        is_below_minimum(finding) && (lists_retained || !finding.title.starts_with(&format!("{name} ")))
+    };
+    let (related, others): (Vec<_>, Vec<_>) = machine
+        .findings
+        .into_iter()
+        .filter(|finding| finding.name != SERVICE_DOWN && !is_redundant(finding))
+        .partition(matters);
     report.findings.extend(related);
     if !others.is_empty() {
         report.notes.push("Apart from this service, `lictor doctor` finds problems.".to_owned());
     }
     report
+}
+
+fn examine_votes(client: &Client, name: &str, report: &mut Report) {
+    let mut checks = match votes::of_service(client, name) {
+        Ok(checks) => checks,
+        Err(error) => return report.unexamined(format!("The votes of monitors: {error}")),
+    };
+    checks.sort_by_key(|check| (check.problem.is_empty(), check.has_only_passing_votes()));
+    let lines: Vec<_> = checks.iter().take(LISTED_MAX).map(MonitoredCheck::summary).collect();
+    if checks.iter().all(|check| check.problem.is_empty()) {
+        return report.notes.extend(lines);
+    }
+    let remedy = "Their status may be outdated. `lictor check votes` shows what each monitor finds.";
+    report.add(Finding::warning("checks-undecided", "Checks without a verdict", lines.join("\n"), remedy));
 }
 
 /// Also returns the nodes of the instances.
@@ -144,6 +176,9 @@ fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> (R
         Some(catalog) if catalog.instances.is_empty() => report.add(registration(client, name)),
         Some(catalog) => report.findings.extend(checks(&catalog.instances, dns.only_passing)),
         None => {}
+    }
+    if catalog.as_ref().is_some_and(|catalog| catalog.has_leader && !catalog.instances.is_empty()) {
+        examine_votes(client, name, &mut report);
     }
     resolve(name, dns, catalog.as_ref(), &mut report);
     let instances = catalog.into_iter().flat_map(|catalog| catalog.instances);
@@ -200,7 +235,14 @@ fn checks(instances: &[Instance], only_passing: bool) -> Vec<Finding> {
     let new = if excluded.len() == instances.len() { Finding::critical } else { Finding::warning };
     let (maintenance, failing): (Vec<_>, Vec<_>) =
         excluded.into_iter().partition(|(_, check)| check.id.is_maintenance());
+    let (retained, failing) = failing.into_iter().partition(|(instance, _)| instance.retained.is_some());
     let groups = [
+        (
+            retained,
+            WireTrouble::BELOW_MINIMUM,
+            "retained with a failing check",
+            "The service is below its minimum, so they stay in DNS. Repair them.",
+        ),
         (maintenance, "maintenance", "in maintenance", WireTrouble::END_MAINTENANCE),
         (failing, "checks-failing", "with a failing check", "Repair the instances, or correct their checks."),
     ];

@@ -33,6 +33,8 @@ pub(super) struct Instance {
     pub(super) port: u16,
     pub(super) tags: Vec<String>,
     pub(super) status: Status,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) retained: bool,
     /// Empty if it is not known.
     pub(super) since: String,
     #[serde(skip_deserializing)]
@@ -57,6 +59,7 @@ pub(super) struct ServiceEntry {
     node: Node,
     service: Service,
     checks: Vec<Check>,
+    retained: Option<serde::de::IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -80,7 +83,7 @@ struct Service {
 }
 
 impl From<ServiceEntry> for Instance {
-    fn from(ServiceEntry { node, service, mut checks }: ServiceEntry) -> Self {
+    fn from(ServiceEntry { node, service, mut checks, retained }: ServiceEntry) -> Self {
         checks.retain(|check| check.status != Status::Passing);
         Self {
             service: service.service,
@@ -90,6 +93,7 @@ impl From<ServiceEntry> for Instance {
             port: service.port,
             tags: service.tags.unwrap_or_default(),
             status: checks.iter().map(|check| check.status).max().unwrap_or(Status::Passing),
+            retained: retained.is_some(),
             since: String::new(),
             failing_checks: checks,
         }

@@ -9,6 +9,7 @@ use super::format::{self, Format};
 use super::verb::{Failure, Output, World};
 use super::watch::{self, Seen, Wanted};
 use super::{terminal, troubles};
+use crate::cli::votes::{self, MonitoredCheck};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use instance::{Instance, ServiceEntry, Status};
@@ -56,6 +57,15 @@ impl Selection {
     fn includes(&self, instance: &Instance) -> bool {
         let has_tag = |wanted: &String| instance.tags.iter().any(|tag| folded(tag) == folded(wanted));
         self.tags.iter().all(has_tag) && (!self.only_passing || instance.status == Status::Passing)
+    }
+
+    /// The monitored checks of these instances and their nodes.
+    fn votes(&self, client: &Client, instances: &[Instance]) -> Vec<MonitoredCheck> {
+        let Some(service) = self.service.as_ref().filter(|_| !instances.is_empty()) else { return Vec::new() };
+        let shown: BTreeSet<_> = instances.iter().flat_map(|one| [(&*one.node, &*one.id), (&*one.node, "")]).collect();
+        let read = votes::of_service(client, service)
+            .inspect_err(|error| watch::complain(&format!("Warning: cannot read the votes of monitors: {error}")));
+        read.into_iter().flatten().filter(|check| shown.contains(&(&check.node, &check.service_id))).collect()
     }
 
     /// The selected instances in a response from [`Self::path`].
@@ -122,7 +132,13 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let may_hide = || may_hide_silently(&client, word(matches, "datacenter").is_some());
     let render = |body: &[u8], is_filtered: bool| -> Result<Output, Failure> {
         let instances = selection.instances(&client, body)?;
-        Ok(Report { selection: &selection, instances, is_complete: !is_filtered }.render(format, world.bold))
+        Ok(Report {
+            selection: &selection,
+            votes: selection.votes(&client, &instances),
+            instances,
+            is_complete: !is_filtered,
+        }
+        .render(format, world.bold))
     };
     if !is_on(matches, "watch") {
         let may_hide = may_hide().map_err(Failure::doing("Error reading the caller's permissions"))?;

@@ -5,6 +5,7 @@ use super::instance::{Check, Instance, Status};
 use crate::cli::format::{self, Format};
 use crate::cli::table::{self, Tone};
 use crate::cli::verb::Output;
+use crate::cli::votes::MonitoredCheck;
 use lictor_catalog::model::folded;
 use serde::Serialize;
 use serde_json::json;
@@ -17,6 +18,7 @@ const INCOMPLETE: &str = "ACLs may hide instances: use a token with service:read
 pub(super) struct Report<'a> {
     pub(super) selection: &'a Selection,
     pub(super) instances: Vec<Instance>,
+    pub(super) votes: Vec<MonitoredCheck>,
     /// Whether it is certain that ACLs hide no instance.
     pub(super) is_complete: bool,
 }
@@ -28,13 +30,19 @@ struct Counts<'a> {
     passing: usize,
     warning: usize,
     critical: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retained: Option<usize>,
 }
 
 impl Report<'_> {
     pub(super) fn render(&self, format: Format, bold: bool) -> Output {
         let output = match (format, &self.selection.service) {
             (Format::Json, Some(_)) => {
-                format::json(&json!({"Complete": self.is_complete, "Instances": self.instances}))
+                let mut report = json!({"Complete": self.is_complete, "Instances": self.instances});
+                if !self.votes.is_empty() {
+                    report["Votes"] = json!(self.votes);
+                }
+                format::json(&report)
             }
             (Format::Json, None) => format::json(&json!({"Complete": self.is_complete, "Services": self.counts()})),
             (Format::Pretty, _) if self.instances.is_empty() => {
@@ -58,8 +66,11 @@ impl Report<'_> {
 
     fn counts(&self) -> Vec<Counts<'_>> {
         let mut services = BTreeMap::new();
-        for Instance { service, status, .. } in &self.instances {
+        for Instance { service, status, retained, .. } in &self.instances {
             let counts = services.entry(folded(service)).or_insert_with(|| Counts { service, ..Counts::default() });
+            if *retained {
+                *counts.retained.get_or_insert(0) += 1;
+            }
             match status {
                 Status::Passing => counts.passing += 1,
                 Status::Warning => counts.warning += 1,
@@ -70,32 +81,36 @@ impl Report<'_> {
     }
 
     fn service_table(&self, bold: bool) -> String {
-        let row = |Counts { service, passing, warning, critical }| {
-            vec![service.to_owned(), passing.to_string(), warning.to_string(), critical.to_string()]
+        let columns = if self.instances.iter().any(|instance| instance.retained) { 5 } else { 4 };
+        let row = |Counts { service, passing, warning, critical, retained }| {
+            let counts = [passing, warning, critical, retained.unwrap_or(0)].map(|count| count.to_string());
+            [service.to_owned()].into_iter().chain(counts).take(columns).collect()
         };
-        let rows: Vec<_> = self.counts().into_iter().map(row).collect();
-        table::render(&["Service", "Passing", "Warning", "Critical"], &rows, bold)
+        let rows: Vec<Vec<_>> = self.counts().into_iter().map(row).collect();
+        table::render(&["Service", "Passing", "Warning", "Critical", "Retained"][..columns], &rows, bold)
     }
 
     fn instance_table(&self, bold: bool) -> String {
         let rows: Vec<_> = self.instances.iter().map(row).collect();
         let table =
             table::render_toned(&["Status", "ID", "Node", "Address", "Port", "Tags", "Since"], &rows, bold, tone);
-        let reasons: String =
+        let mut reasons: String =
             self.instances.iter().flat_map(|one| one.failing_checks.iter().map(|check| reason(one, check))).collect();
+        reasons.extend(self.votes.iter().map(|check| check.summary() + "\n"));
         if reasons.is_empty() { table } else { format!("{table}\n{reasons}") }
     }
 }
 
-fn row(Instance { status, id, node, address, port, tags, since, .. }: &Instance) -> Vec<String> {
+fn row(Instance { status, retained, id, node, address, port, tags, since, .. }: &Instance) -> Vec<String> {
     let cell = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
+    let status = format!("{}{}", status.as_str(), if *retained { ", retained" } else { "" });
     [status.as_str(), id, node, address, &port.to_string(), &tags.join(","), since].map(cell).to_vec()
 }
 
 fn tone(row: &[String]) -> Tone {
     match row.first().map(String::as_str) {
         Some("passing") => Tone::Plain,
-        Some("warning") => Tone::Doubtful,
+        Some("warning" | "warning, retained") => Tone::Doubtful,
         _ => Tone::Bad,
     }
 }

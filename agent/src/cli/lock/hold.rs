@@ -58,12 +58,11 @@ pub(crate) struct Holder<'a> {
 }
 
 impl<'a> Holder<'a> {
-    /// Creates a session. That of a semaphore deletes its contender's key when it ends.
+    /// Creates a session with these fields, and a TTL.
     pub(crate) async fn start(
         client: &'a Client,
-        limit: u32,
         slots: impl FnOnce(String) -> Slots,
-        name: &str,
+        mut session: serde_json::Value,
         retries: u32,
     ) -> Result<(Self, Life), ClientError> {
         #[derive(Deserialize)]
@@ -71,12 +70,15 @@ impl<'a> Holder<'a> {
         struct Made {
             id: String,
         }
-        let behavior = if limit == 1 { "release" } else { "delete" };
-        let ttl = format!("{}s", TTL.as_secs());
-        let session = serde_json::json!({"Name": name, "TTL": ttl, "Behavior": behavior});
+        session["TTL"] = format!("{}s", TTL.as_secs()).into();
         let life = Life::begin();
         let body = session.to_string().into_bytes();
-        let answer = accepted(client.send(Method::PUT, "/v1/session/create", &[], body).await?)?;
+        let mut answer = client.send(Method::PUT, "/v1/session/create", &[], body).await?;
+        if answer.body.ends_with(b"Missing node registration") {
+            let remedy = ": a session needs this agent's node in the catalog; for another datacenter, use one of its agents with -http-addr";
+            answer.body = [&answer.body, remedy.as_bytes()].concat().into();
+        }
+        let answer = accepted(answer)?;
         let Made { id } = client.parse(&answer.body)?;
         Ok((Self { client, slots: slots(id), retries }, life))
     }

@@ -124,7 +124,9 @@ async fn hold(client: &Client, wanted: &Wanted) -> Result<Output, Failure> {
     // From here on no signal ends this process before the lock is given back.
     let mut signals = child::signals().map_err(failed("Lock setup failed"))?;
     let slots = |session| Slots::new(prefix, *limit, session);
-    let started = Holder::start(client, *limit, slots, &wanted.name, wanted.retries).await;
+    // The session of a semaphore deletes its contender's key when it ends.
+    let session = serde_json::json!({"Name": wanted.name, "Behavior": if *limit == 1 { "release" } else { "delete" }});
+    let started = Holder::start(client, slots, session, wanted.retries).await;
     let (mut holder, life) = started.map_err(|error| match error {
         ClientError::Status { .. } => Failure::doing("Lock setup failed")(error),
         _ => Failure::doing("Error querying Consul agent")(error),

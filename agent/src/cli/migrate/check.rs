@@ -8,6 +8,7 @@ use crate::cli::verb::{Failure, Output, World};
 use crate::cli::{host, validate};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_catalog::Store;
+use lictor_catalog::mesh::Kind;
 use lictor_config::{AgentArgs, Host};
 use lictor_migrate::report::Report;
 use lictor_migrate::snapshot::{self, Snapshot, Target};
@@ -160,6 +161,7 @@ fn rows(store: &Store) -> Vec<Rows> {
         ("tokens", acl.tokens().count()),
         ("auth methods", acl.methods().count()),
         ("binding rules", acl.bindings().count()),
+        ("config entries", Kind::ALL.iter().flat_map(|kind| store.config_entries().of_kind(*kind)).count()),
         ("CA roots", store.authority().iter().len()),
     ];
     counts.into_iter().filter(|(_, count)| *count > 0).map(|(subject, count)| Rows { subject, count }).collect()

@@ -1,6 +1,8 @@
-//! `migrate`: says what will move from Consul, and compares both clusters afterwards. Neither command writes anything.
+//! `migrate`: says what will move from Consul, connects both clusters during the move, and compares them.
 
+mod bridge;
 mod check;
+mod saved;
 mod verify;
 
 use super::Verb;
@@ -9,6 +11,7 @@ use super::verb::{Failure, World};
 use clap::{Arg, ArgMatches};
 
 pub(super) const VERBS: &[Verb] = &[
+    Verb::Group("bridge", "Connects this cluster with Consul while machines move", bridge::VERBS),
     Verb::Leaf("check", "Reports what will move from Consul, and what will not", check::arguments, check::run),
     Verb::Leaf("verify", "Compares this cluster with Consul after the move", verify::arguments, verify::run),
 ];

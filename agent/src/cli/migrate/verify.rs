@@ -1,15 +1,18 @@
-//! `migrate verify`: compares what both clusters show over HTTP. It shares no code with the import, so it would find
-//! a fault of the import too.
+//! `migrate verify`: compares what both clusters show over HTTP. Only `-snapshot` shares code with the import, so it
+//! would find a fault of the import too.
 
+use super::saved::{self, CHECKS, INSTANCES, NODES};
+use crate::cli::args::{text, word};
 use crate::cli::client::{self, Client, ClientError, escape};
 use crate::cli::format::{self, Format};
 use crate::cli::table;
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
+use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::AclPolicy;
 use lictor_migrate::SERVERS_SERVICE;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
@@ -19,7 +22,8 @@ const SHOWN_MAX: usize = 20;
 pub(super) fn arguments(command: Command) -> Command {
     let help = "Both clusters are read with the same token, which must be able to read everything. Exits with 0 if no row \
                 is missing or different in lictor, 2 if one is, and 1 if they could not be compared.";
-    client::options(command.after_help(help).args([super::from_flag(), format::flag()]))
+    let snapshot = text("snapshot", "FILE", "The snapshot that was restored, for the nodes that have left Consul");
+    client::options(command.after_help(help).args([super::from_flag(), snapshot, format::flag()]))
 }
 
 /// What is compared of one kind of row.
@@ -38,6 +42,7 @@ enum Source {
     /// A list of abbreviated rows, and the path that has each in full under its key.
     Details(&'static str, &'static str),
     Roots,
+    ConfigEntries,
 }
 
 const GRANTS: &[&str] = &[
@@ -57,13 +62,13 @@ const GRANTS: &[&str] = &[
 const TABLES: &[Table] = &[
     Table { name: "keys", source: Source::Keys, key: &["Key"], fields: &["Value", "Flags", "Session", "LockIndex"] },
     Table {
-        name: "nodes",
+        name: NODES,
         source: Source::List("/v1/catalog/nodes"),
         key: &["Node"],
         fields: &["ID", "Address", "Meta"],
     },
     Table {
-        name: "service instances",
+        name: INSTANCES,
         source: Source::Instances,
         key: &["Node", "ServiceID"],
         fields: &[
@@ -77,7 +82,7 @@ const TABLES: &[Table] = &[
         ],
     },
     Table {
-        name: "checks",
+        name: CHECKS,
         source: Source::List("/v1/health/state/any"),
         key: &["Node", "CheckID"],
         fields: &["Name", "ServiceID", "Notes", "Status"],
@@ -114,6 +119,13 @@ const TABLES: &[Table] = &[
         key: &["ID"],
         fields: &["AuthMethod", "Selector", "BindType", "BindName", "BindVars"],
     },
+    Table { name: "config entries", source: Source::ConfigEntries, key: &["Kind", "Name"], fields: &["Settings"] },
+    Table {
+        name: "intentions",
+        source: Source::List("/v1/connect/intentions"),
+        key: &["SourceName", "DestinationName"],
+        fields: &["Action", "Permissions", "Description"],
+    },
     Table { name: "CA roots", source: Source::Roots, key: &["ID"], fields: &["RootCert"] },
 ];
 
@@ -126,6 +138,8 @@ struct Comparison {
     missing: Vec<String>,
     /// The names of the fields that differ, by row. Values may be secrets.
     different: BTreeMap<String, Vec<&'static str>>,
+    /// Client agents of lictor whose former rows are unknown.
+    not_compared: Vec<String>,
 }
 
 pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
@@ -134,23 +148,49 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let consul = consul.ok_or_else(|| Failure::Usage("Give the address of a Consul agent with -from".to_owned()))?;
     let lictor = world.client(matches)?;
     check_sides(&consul, &lictor)?;
-    let servers = list(&consul, &format!("/v1/catalog/service/{SERVERS_SERVICE}"), &[]);
-    let servers = servers.map_err(super::reading("the servers"))?;
-    let servers: BTreeSet<&str> = servers.iter().filter_map(|server| server["Node"].as_str()).collect();
+    let servers = servers(&consul).map_err(super::reading("the servers"))?;
+    let saved = word(matches, "snapshot").map(|path| saved::read(&path)).transpose()?;
+    let present = nodes(&consul, "/v1/catalog/nodes", |_| true).map_err(super::reading("the nodes"))?;
+    let agents = client_agents(&lictor).map_err(Failure::doing("Error reading the agents of lictor"))?;
     let mut comparisons = Vec::new();
     for table in TABLES {
         let what = format!("the {}", table.name);
         let mut old = table.read(&consul).map_err(super::reading(&what))?;
+        old.extend(saved.iter().flat_map(|store| saved::rows(store, table.name, &present)));
         old.retain(|row| !is_of_server(table, row, &servers));
         let new = table.read(&lictor).map_err(Failure::doing(format!("Error reading {what} of lictor")))?;
-        comparisons.push(table.compare(&old, &new));
+        let unknown = agents.difference(&present).filter(|_| table.name == NODES && saved.is_none());
+        comparisons.push(Comparison { not_compared: unknown.cloned().collect(), ..table.compare(&old, &new) });
     }
-    let is_complete = comparisons.iter().all(|table| table.missing.is_empty() && table.different.is_empty());
+    let (code, verdict) = if comparisons.iter().any(|table| table.missing.len() + table.different.len() > 0) {
+        (2, "The clusters differ.")
+    } else if comparisons.iter().any(|table| !table.not_compared.is_empty()) {
+        (1, "Agents that have left Consul were not compared: give the restored snapshot with -snapshot.")
+    } else {
+        (0, "No row is missing or different.")
+    };
     let output = match format {
         Format::Json => format::json(&comparisons),
-        Format::Pretty => Output::table(pretty(&comparisons, is_complete, world.bold)),
+        Format::Pretty => Output::table(pretty(&comparisons, verdict, world.bold)),
     };
-    Ok(Output { code: if is_complete { 0 } else { 2 }, ..output })
+    Ok(Output { code, ..output })
+}
+
+/// The nodes of the selected rows.
+fn nodes(client: &Client, path: &str, select: fn(&Value) -> bool) -> Result<BTreeSet<String>, ClientError> {
+    Ok(list(client, path, &[])?
+        .into_iter()
+        .filter(select)
+        .filter_map(|row| Some(row["Node"].as_str()?.to_owned()))
+        .collect())
+}
+
+fn servers(client: &Client) -> Result<BTreeSet<String>, ClientError> {
+    nodes(client, &format!("/v1/catalog/service/{SERVERS_SERVICE}"), |_| true)
+}
+
+fn client_agents(client: &Client) -> Result<BTreeSet<String>, ClientError> {
+    Ok(&nodes(client, "/v1/health/state/any", |check| check["CheckID"] == "serfHealth")? - &servers(client)?)
 }
 
 /// A cluster would pass a comparison with itself, which happens while `CONSUL_HTTP_ADDR` still names Consul.
@@ -169,7 +209,7 @@ fn check_sides(consul: &Client, lictor: &Client) -> Result<(), Failure> {
 }
 
 /// Whether a row only describes a server of Consul.
-fn is_of_server(table: &Table, row: &Value, servers: &BTreeSet<&str>) -> bool {
+fn is_of_server(table: &Table, row: &Value, servers: &BTreeSet<String>) -> bool {
     let is_own = table.key == ["Node"] || row["ServiceName"] == SERVERS_SERVICE || row["CheckID"] == "serfHealth";
     is_own && row["Node"].as_str().is_some_and(|node| servers.contains(node))
 }
@@ -189,6 +229,10 @@ impl Table {
                 let rows = list(client, all, &[])?;
                 let details = rows.iter().map(|row| get(client, &format!("{one}{}", escape(&self.id(row))), &[]));
                 details.filter_map(Result::transpose).collect()
+            }
+            Source::ConfigEntries => {
+                let lists = Kind::ALL.iter().map(|kind| list(client, &format!("/v1/config/{kind}"), &[]));
+                Ok(lists.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().map(settings).collect())
             }
             Source::Roots => {
                 let roots: Value = get(client, "/v1/connect/ca/roots", &[])?.unwrap_or_default();
@@ -220,6 +264,15 @@ impl Table {
         }
         Comparison { only_in_lictor: new.len(), ..comparison }
     }
+}
+
+/// A config entry with one field for all that its author has written.
+fn settings(mut entry: Value) -> Value {
+    let derived = (entry["Kind"] == "proxy-defaults").then_some("Protocol");
+    for field in ["CreateIndex", "ModifyIndex", "Hash", "Status"].into_iter().chain(derived) {
+        entry.get_mut(field).map(Value::take);
+    }
+    json!({"Kind": entry["Kind"], "Name": entry["Name"], "Settings": entry})
 }
 
 /// Whether a field of a row has moved as it should.
@@ -304,12 +357,13 @@ fn get<T: serde::de::DeserializeOwned>(
         200 => client.parse(&answer.body).map(Some),
         401 if answer.body.starts_with(b"ACL support disabled") => Ok(None),
         404 => Ok(None),
+        400 | 500 if answer.reason().contains("invalid config entry kind") => Ok(None),
         500 if answer.body.ends_with(b"Connect must be enabled in order to use this endpoint") => Ok(None),
         _ => Err(answer.into()),
     }
 }
 
-fn pretty(comparisons: &[Comparison], is_complete: bool, bold: bool) -> String {
+fn pretty(comparisons: &[Comparison], verdict: &str, bold: bool) -> String {
     let row = |table: &Comparison| {
         let counts = [table.equal, table.missing.len(), table.different.len(), table.only_in_lictor];
         std::iter::once(table.subject.to_owned()).chain(counts.map(|count| count.to_string())).collect()
@@ -319,20 +373,20 @@ fn pretty(comparisons: &[Comparison], is_complete: bool, bold: bool) -> String {
     for table in comparisons {
         let missing = table.missing.iter().map(|id| format!("{id:?} is missing"));
         let different = table.different.iter().map(|(id, fields)| format!("{id:?} differs in {}", fields.join(", ")));
-        for line in missing.chain(different).take(SHOWN_MAX) {
+        let unknown = table.not_compared.iter().map(|id| format!("{id:?} is not in Consul"));
+        for line in missing.chain(different).chain(unknown).take(SHOWN_MAX) {
             let _ = writeln!(text, "{}: {line}", table.subject);
         }
-        if table.missing.len() + table.different.len() > SHOWN_MAX {
+        if table.missing.len() + table.different.len() + table.not_compared.len() > SHOWN_MAX {
             let _ = writeln!(text, "{}: there are more; -format=json lists all", table.subject);
         }
     }
-    text + if is_complete { "No row is missing or different.\n" } else { "The clusters differ.\n" }
+    text + verdict + "\n"
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     fn compare(name: &str, old: &Value, new: &Value) -> Comparison {
         let table = TABLES.iter().find(|table| table.name == name).expect("a table");
@@ -344,8 +398,14 @@ mod tests {
         let old = json!([{"Key": "a", "Value": null}, {"Key": "b"}, {"Key": "c", "Value": "eA==", "Flags": 1}]);
         let new = json!([{"Key": "a", "Flags": 0, "ModifyIndex": 9}, {"Key": "c", "Value": "eQ=="}, {"Key": "d"}]);
         let different = BTreeMap::from([("c".to_owned(), vec!["Value", "Flags"])]);
-        let expected =
-            Comparison { subject: "keys", equal: 1, only_in_lictor: 1, missing: vec!["b".into()], different };
+        let expected = Comparison {
+            subject: "keys",
+            equal: 1,
+            only_in_lictor: 1,
+            missing: vec!["b".into()],
+            different,
+            not_compared: Vec::new(),
+        };
         assert_eq!(compare("keys", &old, &new), expected);
     }
 

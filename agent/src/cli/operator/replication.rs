@@ -23,6 +23,16 @@ struct Status {
     lag_seconds: u64,
     #[serde(default)]
     conflicts: Vec<String>,
+    #[serde(default)]
+    secondaries: Vec<Secondary>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Secondary {
+    datacenter: String,
+    replicated_index: u64,
+    problem: String,
 }
 
 pub(crate) fn status_arguments(command: Command) -> Command {
@@ -43,7 +53,13 @@ pub(crate) fn status(matches: &ArgMatches, world: &World) -> Result<Output, Fail
 
 fn show(status: &Status) -> String {
     if !status.enabled {
-        return "This datacenter copies no other.\n".to_owned();
+        let secondaries = status.secondaries.iter().map(|Secondary { datacenter, replicated_index, problem }| {
+            format!(
+                "Secondary {datacenter}, index {replicated_index}: {}\n",
+                if problem.is_empty() { "up to date" } else { problem }
+            )
+        });
+        return format!("This datacenter copies no other.\n{}", secondaries.collect::<String>());
     }
     let state = match status.lag_seconds {
         _ if !status.running => "not started".to_owned(),

@@ -1,30 +1,30 @@
 //! `secure add-datacenter`: the files of a secondary datacenter, modelled on those of the primary.
 
 use super::add_server::{install_dir, template, wan_addresses};
+use super::address::Address;
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder, SERVER_DAYS};
 use super::init::{bootstrap_settings, machine_settings, merge};
 use super::primary::{self, Access};
 use super::{addresses, connection, server_steps};
 use crate::cli::args::{required, text, texts, word};
-use crate::cli::client;
+use crate::cli::client::{self, Client};
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(command.args([
         text("datacenter", "NAME", "Name of the new datacenter"),
-        texts("server", "IP", "Address of one of its servers; once for each"),
+        texts("server", "ADDRESS", "IP address or DNS name of one of its servers; once for each"),
         texts("wan-address", "IP", "Address at which other datacenters reach a server; none, or one for each -server"),
         folder::flag(),
         text("installed", "PATH", "Where each server will have its files; by default as the primary's servers"),
     ]))
     .after_help(
-        "The datacenter of secure init becomes the primary, and must be running: the command creates a replication token there,\n\
+        "The primary, at first the datacenter of secure init, must be running: the command creates a replication token there,\n\
          and reads its gossip key and WAN addresses. The folder's servers, CA and management token are the defaults of the HTTP API options.",
     )
 }
@@ -35,17 +35,21 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
         return Err(Failure::Usage("Give the address of each server once: -server=IP".to_owned()));
     }
     let wan = wan_addresses(matches, servers.len())?;
-    let primary = Folder::primary(matches)?;
+    let primary = connection::primary(matches, world)?;
     let primary_name = primary.cluster.datacenter.to_lowercase();
     if name == primary_name {
         return Err(Failure::Refused(format!("{name} is the primary datacenter: choose another name")));
     }
-    let secondaries = primary.secondaries()?;
-    if let Some(existing) = secondaries.iter().find(|known| known.cluster.datacenter == name) {
-        return already_added(existing, &servers);
+    let all = Folder::all(matches)?;
+    let connect = || {
+        let client = connection::connect(matches, world, &primary)?;
+        connection::datacenter(&client, Some(&primary_name)).map(|_| client)
+    };
+    if let Some(existing) = all.iter().find(|known| known.is_of(&name)) {
+        return already_added(existing, &servers, connect);
     }
     // Behind NAT, two datacenters may use the same private addresses.
-    for other in secondaries.iter().chain([&primary]).filter(|_| wan.is_empty()) {
+    for other in all.iter().filter(|_| wan.is_empty()) {
         if let Some(taken) = other.servers().into_values().find(|address| servers.contains(address)) {
             let other = &other.cluster.datacenter;
             return Err(Failure::Refused(format!(
@@ -57,13 +61,10 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let mut config = template(&model)?;
     let installed = word(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let folder = primary.new_secondary(name, servers);
-    let certificates = (1..).zip(&folder.cluster.servers).map(|(number, ip)| folder.issue(number, *ip, SERVER_DAYS));
+    let certificates = (1..).zip(&folder.cluster.servers).map(|(number, ip)| folder.issue(number, ip, SERVER_DAYS));
     let certificates = certificates.collect::<Result<Vec<_>, _>>()?;
 
-    let access = connection::connect(matches, world, &primary).and_then(|client| {
-        connection::datacenter(&client, Some(&primary_name))?;
-        primary::grant_access(&client, &primary_name, &folder.cluster.datacenter)
-    });
+    let access = connect().and_then(|client| primary::grant_access(&client, &primary_name, &folder.cluster.datacenter));
     let access = access.map_err(|failure| {
         Failure::Refused(format!(
             "{failure}\nNo file was written. Run this again when {primary_name} is running and accepts the management token."
@@ -75,13 +76,13 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     for (index, (address, certificate)) in folder.cluster.servers.iter().zip(&certificates).enumerate() {
         let dir = folder.server_dir(index + 1);
         let installed = installed.as_ref().unwrap_or(&dir);
-        machine_settings(&mut config, &folder.cluster, *address, installed);
+        machine_settings(&mut config, &folder.cluster, address, installed);
         if let Some(address) = wan.get(index) {
             config["advertise_addr_wan"] = json!(address);
         }
         folder.install(index + 1, certificate)?;
         files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
-        report += &server_steps(*address, &dir, installed);
+        report += &server_steps(address, &dir, installed);
     }
     // Last, so that the next attempt replaces the files of one that was interrupted.
     folder.save()?;
@@ -102,7 +103,12 @@ fn name(matches: &ArgMatches) -> Result<String, Failure> {
     Ok(name)
 }
 
-fn already_added(folder: &Folder, servers: &[IpAddr]) -> Result<Output, Failure> {
+/// Creates its replication token again, if the primary has lost it.
+fn already_added(
+    folder: &Folder,
+    servers: &[Address],
+    connect: impl Fn() -> Result<Client, Failure>,
+) -> Result<Output, Failure> {
     let (name, known) = (&folder.cluster.datacenter, folder.servers());
     if let Some(new) = servers.iter().find(|server| !known.values().any(|known| known == *server)) {
         return Err(Failure::Refused(format!(
@@ -111,7 +117,16 @@ fn already_added(folder: &Folder, servers: &[IpAddr]) -> Result<Output, Failure>
     }
     let dirs =
         known.iter().map(|(number, ip)| format!("==> Files of {ip}: {}\n", folder.server_dir(*number).display()));
-    Ok(Output::text(format!("==> {name} exists already; nothing was changed\n{}", dirs.collect::<String>())))
+    let secret = folder.setting("/acl/tokens/replication");
+    let secret = secret.ok_or_else(|| Failure::Refused(format!("its {CONFIG} has no acl.tokens.replication")));
+    let (change, stderr) = match secret.and_then(|secret| primary::restore_access(&connect()?, name, &secret)) {
+        Ok(true) => ("its replication token was refused, and is valid again with the same secret", String::new()),
+        Ok(false) => ("nothing was changed", String::new()),
+        Err(failure) => {
+            ("nothing was changed", format!("Warning: the replication token of {name} was not checked: {failure}\n"))
+        }
+    };
+    Ok(Output { stderr, ..Output::text(format!("==> {name} exists already; {change}\n{}", dirs.collect::<String>())) })
 }
 
 /// Turns the settings of the primary's servers into those of a secondary's.

@@ -1,9 +1,9 @@
 //! `secure add-server`: the files of one more server, modelled on those of an existing one.
 
 use super::files::{self, CONFIG, PRIVATE};
-use super::folder::{self, Folder, SERVER_DAYS};
+use super::folder::{self, SERVER_DAYS};
 use super::init::machine_settings;
-use super::{addresses, server_steps};
+use super::{addresses, connection, server_steps};
 use crate::cli::args::{text, word, words};
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
@@ -27,7 +27,7 @@ const NOT_COPIED: [&str; 9] = [
 pub(crate) fn arguments(command: Command) -> Command {
     command
         .args([
-            text("server", "IP", "Address of the new server"),
+            text("server", "ADDRESS", "IP address or DNS name of the new server"),
             text("wan-address", "IP", "Address at which other datacenters reach it, if that differs"),
             folder::datacenter_flag(),
             folder::flag(),
@@ -36,15 +36,18 @@ pub(crate) fn arguments(command: Command) -> Command {
         .after_help("Copies the gossip key, the agent's tokens and other settings from the first server's agent.json in the folder.")
 }
 
-pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
-    let [address] = addresses(matches)?[..] else {
+pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let [address] = &addresses(matches)?[..] else {
         return Err(Failure::Usage("Give the address of the new server: -server=IP".to_owned()));
     };
     let wan = wan_addresses(matches, 1)?;
-    let mut folder = Folder::open(matches)?;
+    let mut folder = connection::selected(matches, world)?;
+    if folder.cluster.secret.is_some() {
+        return Err(Failure::Refused("these servers run on Kubernetes: raise server.replicas of the chart".to_owned()));
+    }
     let mut servers = folder.servers();
     // A server whose folder was deleted is added again under its number.
-    let former = servers.iter().find(|(_, server)| **server == address).map(|(number, _)| *number);
+    let former = servers.iter().find(|(_, server)| *server == address).map(|(number, _)| *number);
     if let Some(dir) = former.map(|number| folder.server_dir(number)).filter(|dir| dir.exists()) {
         return Err(Failure::Refused(format!("{address} is a server already: use the files in {}", dir.display())));
     }
@@ -56,7 +59,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     let (dir, mut config) = (folder.server_dir(number), template(&model)?);
     let installed = word(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let installed = installed.unwrap_or_else(|| dir.clone());
-    servers.insert(number, address);
+    servers.insert(number, address.clone());
     folder.cluster.servers = servers.into_values().collect();
     machine_settings(&mut config, &folder.cluster, address, &installed);
     if let Some(address) = wan.first() {

@@ -1,23 +1,71 @@
 //! Connects to a running datacenter with the addresses, the CA and the management token of the folder.
 
-use super::HTTPS_PORT;
-use super::files;
+use super::address::Address;
 use super::folder::{Folder, MANAGEMENT_TOKEN};
+use super::{HTTPS_PORT, files};
+use crate::cli::args::word;
 use crate::cli::client::{Client, Options};
 use crate::cli::verb::{Failure, World};
 use clap::ArgMatches;
-use std::net::{IpAddr, SocketAddr};
+use reqwest::Method;
+use serde_json::Value;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// How many servers are asked for the primary before the files decide, and how long each may take.
+const SERVERS_MAX: usize = 4;
+const PRIMARY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The datacenter that `-datacenter` names, or else the primary.
+pub(super) fn selected(matches: &ArgMatches, world: &World) -> Result<Folder, Failure> {
+    word(matches, "datacenter").map_or_else(|| primary(matches, world), |name| Folder::named(matches, &name))
+}
+
+/// After a promotion, the first datacenter may be gone or still call itself the primary. So only the others are asked.
+pub(super) fn primary(matches: &ArgMatches, world: &World) -> Result<Folder, Failure> {
+    let mut added = Folder::all(matches)?;
+    let first = added.remove(0);
+    let ask = |(folder, server): (&Folder, Address)| {
+        // The environment may name an agent of another cluster, which must not get this folder's token.
+        let given =
+            |name: &str| flag(matches, name).filter(|_| name.starts_with("client-") || name.starts_with("token"));
+        let is_credential = |name: &str| name.contains("_CLIENT_") || name.contains("_TOKEN");
+        let env = |name: &str| {
+            variable(world, name).filter(|_| is_credential(name)).or_else(|| default(folder, &server, name))
+        };
+        let client = Client::new(Options::resolve(&given, false, &env).ok()?).ok()?;
+        let request =
+            async { timeout(PRIMARY_TIMEOUT, client.send(Method::GET, "/v1/agent/self", &[], Vec::new())).await };
+        let agent: Value = client.parse(&client.block_on(request).ok()?.ok()?.body).ok()?;
+        agent["Config"]["PrimaryDatacenter"].as_str().filter(|_| agent["Config"]["Server"] == true).map(str::to_owned)
+    };
+    let servers = added.iter().flat_map(|folder| folder.servers().into_values().map(move |server| (folder, server)));
+    let running = servers.take(SERVERS_MAX).find_map(ask);
+    let is_primary = |folder: &Folder| {
+        running.clone().or_else(|| folder.setting("/primary_datacenter")).is_some_and(|name| folder.is_of(&name))
+    };
+    Ok(added.into_iter().find(is_primary).unwrap_or(first))
+}
+
+fn client(matches: &ArgMatches, world: &World, folder: &Folder, server: &Address) -> Result<Client, Failure> {
+    let env = |name: &str| variable(world, name).or_else(|| default(folder, server, name));
+    Ok(Client::new(Options::resolve(&|name| flag(matches, name), false, &env)?)?)
+}
+
+/// `-datacenter` selects files here, and is no parameter of the requests.
+fn flag(matches: &ArgMatches, name: &str) -> Option<String> {
+    matches.try_get_one::<String>(name).ok().flatten().filter(|_| name != "datacenter").cloned()
+}
+
+fn variable(world: &World, name: &str) -> Option<String> {
+    (world.env)(name).filter(|value| !value.is_empty())
+}
 
 /// A client of the first server in the folder that responds, unless flags or the environment name an agent.
 pub(super) fn connect(matches: &ArgMatches, world: &World, folder: &Folder) -> Result<Client, Failure> {
-    // `-datacenter` selects files here, and is no parameter of the requests.
-    let given =
-        |flag: &str| matches.try_get_one::<String>(flag).ok().flatten().filter(|_| flag != "datacenter").cloned();
     let mut failure = Failure::Refused(format!("{} names no server", folder.path.display()));
     for server in folder.servers().into_values() {
-        let env =
-            |name: &str| (world.env)(name).filter(|value| !value.is_empty()).or_else(|| default(folder, server, name));
-        let client = Client::new(Options::resolve(&given, false, &env)?)?;
+        let client = client(matches, world, folder, &server)?;
         match client.get::<String>("/v1/status/leader", &[]) {
             Ok(_) => return Ok(client),
             Err(error) => failure = error.into(),
@@ -38,9 +86,9 @@ pub(super) fn datacenter(client: &Client, expected: Option<&str>) -> Result<Stri
 }
 
 /// The folder's value for a variable of the environment.
-fn default(folder: &Folder, server: IpAddr, variable: &str) -> Option<String> {
+fn default(folder: &Folder, server: &Address, variable: &str) -> Option<String> {
     match variable {
-        "CONSUL_HTTP_ADDR" => Some(format!("https://{}", SocketAddr::new(server, HTTPS_PORT))),
+        "CONSUL_HTTP_ADDR" => Some(format!("https://{}", server.with_port(HTTPS_PORT))),
         "CONSUL_HTTP_TOKEN" => Some(files::read(&folder.operator().join(MANAGEMENT_TOKEN)).ok()?.trim().to_owned()),
         "CONSUL_CACERT" => folder.ca_files().first().filter(|ca| ca.exists()).map(|ca| ca.display().to_string()),
         _ => None,

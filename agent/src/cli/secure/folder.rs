@@ -3,8 +3,9 @@
 //! The names of a secondary datacenter's files begin with its own: `dc2-server1`, `operator/dc2-cluster.json`.
 
 use super::ISSUER;
+use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
-use crate::cli::args::{required, text, word};
+use crate::cli::args::{required, text};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::Failure;
 use clap::{Arg, ArgMatches};
@@ -28,16 +29,19 @@ pub(super) struct Cluster {
     pub(super) datacenter: String,
     pub(super) domain: String,
     /// In the order of their directories.
-    pub(super) servers: Vec<IpAddr>,
+    pub(super) servers: Vec<Address>,
     /// The trusted CA certificates in PEM.
     pub(super) authority: String,
+    /// The name of a Kubernetes Secret. All servers then share one directory, and a certificate for all addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) secret: Option<String>,
 }
 
 /// The files of one datacenter.
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     pub(super) cluster: Cluster,
-    /// Of the names of its files; empty for the primary.
+    /// Of the names of its files; empty for the datacenter of `secure init`.
     prefix: String,
 }
 
@@ -46,7 +50,7 @@ pub(super) fn flag() -> Arg {
 }
 
 pub(super) fn datacenter_flag() -> Arg {
-    text("datacenter", "NAME", "A datacenter of secure add-datacenter; by default that of secure init")
+    text("datacenter", "NAME", "A datacenter of secure add-datacenter; by default the primary")
 }
 
 impl Folder {
@@ -55,32 +59,44 @@ impl Folder {
         Self { path, cluster, prefix: String::new() }
     }
 
-    pub(super) fn new_secondary(&self, datacenter: String, servers: Vec<IpAddr>) -> Self {
+    pub(super) fn new_secondary(&self, datacenter: String, servers: Vec<Address>) -> Self {
         let (domain, authority) = (self.cluster.domain.clone(), self.cluster.authority.clone());
         let prefix = format!("{datacenter}-");
-        Self { path: self.path.clone(), cluster: Cluster { datacenter, domain, servers, authority }, prefix }
+        Self {
+            path: self.path.clone(),
+            cluster: Cluster { datacenter, domain, servers, authority, secret: None },
+            prefix,
+        }
     }
 
-    /// The datacenter that `-datacenter` names, or else the primary.
-    pub(super) fn open(matches: &ArgMatches) -> Result<Self, Failure> {
-        let primary = Self::primary(matches)?;
-        let Some(name) = word(matches, "datacenter").filter(|name| !primary.is_of(name)) else { return Ok(primary) };
-        primary.secondaries()?.into_iter().find(|folder| folder.is_of(&name)).ok_or_else(|| {
-            let path = primary.path.display();
-            Failure::Refused(format!("{path} has no datacenter {name}: add it with lictor secure add-datacenter"))
+    /// All datacenters: that of `secure init`, then the others by name.
+    pub(super) fn all(matches: &ArgMatches) -> Result<Vec<Self>, Failure> {
+        let first = Self::read(files::absolute(&required(matches, "folder")?)?, String::new())?;
+        let added = first.added()?;
+        Ok(std::iter::once(first).chain(added).collect())
+    }
+
+    pub(super) fn named(matches: &ArgMatches, name: &str) -> Result<Self, Failure> {
+        let path = files::absolute(&required(matches, "folder")?)?;
+        Self::all(matches)?.into_iter().find(|folder| folder.is_of(name)).ok_or_else(|| {
+            Failure::Refused(format!(
+                "{} has no datacenter {name}: add it with lictor secure add-datacenter",
+                path.display()
+            ))
         })
     }
 
-    fn is_of(&self, datacenter: &str) -> bool {
+    pub(super) fn is_of(&self, datacenter: &str) -> bool {
         self.cluster.datacenter.eq_ignore_ascii_case(datacenter)
     }
 
-    pub(super) fn primary(matches: &ArgMatches) -> Result<Self, Failure> {
-        Self::read(files::absolute(&required(matches, "folder")?)?, String::new())
+    /// A setting of its servers, by JSON pointer.
+    pub(super) fn setting(&self, pointer: &str) -> Option<String> {
+        let config: Value = files::read_json(&self.model_server().ok()?.join(CONFIG)).ok()?;
+        Some(config.pointer(pointer)?.as_str()?.to_owned())
     }
 
-    /// In the order of their names.
-    pub(super) fn secondaries(&self) -> Result<Vec<Self>, Failure> {
+    fn added(&self) -> Result<Vec<Self>, Failure> {
         let entries = std::fs::read_dir(self.operator()).map_err(files::cannot("read", &self.operator()))?;
         let prefixes =
             entries.flatten().filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(CLUSTER)?.to_owned()));
@@ -136,16 +152,21 @@ impl Folder {
 
     /// The addresses of the servers by number. A server's own configuration takes precedence: it may have been moved or
     /// added by hand.
-    pub(super) fn servers(&self) -> BTreeMap<usize, IpAddr> {
+    pub(super) fn servers(&self) -> BTreeMap<usize, Address> {
+        let listed = (1..).zip(self.cluster.servers.iter().cloned());
+        if self.cluster.secret.is_some() {
+            return listed.take(1).collect();
+        }
         let configured = std::fs::read_dir(&self.path).into_iter().flatten().flatten().filter_map(|entry| {
             let number: u16 =
                 entry.file_name().to_str()?.strip_prefix(&self.prefix)?.strip_prefix("server")?.parse().ok()?;
             let config: Value = files::read_json(&entry.path().join(CONFIG)).ok()?;
             let address = |key: &str| config[key].as_str()?.parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
-            Some((number.into(), address("advertise_addr").or_else(|| address("bind_addr"))?))
+            Some((number.into(), Address::Ip(address("advertise_addr").or_else(|| address("bind_addr"))?)))
         });
-        let configured: BTreeMap<usize, IpAddr> = configured.collect();
-        let listed = (1..).zip(self.cluster.servers.iter().copied());
+        // A name stays valid wherever its server binds.
+        let is_named = |number| listed.clone().any(|server| matches!(server, (of, Address::Name(_)) if of == number));
+        let configured: BTreeMap<usize, Address> = configured.filter(|(number, _)| !is_named(*number)).collect();
         listed
             .filter(|(_, address)| !configured.values().any(|known| known == address))
             .chain(configured.clone())
@@ -153,21 +174,30 @@ impl Folder {
     }
 
     /// Writes the CA, a new certificate and its key for a server. The names of its former certificate are kept.
-    pub(super) fn certify(&self, number: usize, address: IpAddr, days: u32) -> Result<(), Failure> {
+    pub(super) fn certify(&self, number: usize, address: &Address, days: u32) -> Result<(), Failure> {
         self.install(number, &self.issue(number, address, days)?)
     }
 
     /// The first half of [`Self::certify`], which writes nothing.
-    pub(super) fn issue(&self, number: usize, address: IpAddr, days: u32) -> Result<Pair, Failure> {
+    pub(super) fn issue(&self, number: usize, address: &Address, days: u32) -> Result<Pair, Failure> {
         let Cluster { datacenter, domain, authority, .. } = &self.cluster;
         let ([_, ca_key], dir) = (self.ca_files(), self.server_dir(number));
         let ca = Pair { certificate: authority.clone(), key: files::read(&ca_key)? };
         let mut request = NewCertificate {
             names: vec![format!("server.{datacenter}.{domain}"), "localhost".to_owned()],
-            addresses: vec![address, [127, 0, 0, 1].into()],
+            addresses: Vec::new(),
             days,
             for_agents: true,
         };
+        for address in
+            self.cluster.secret.as_ref().map_or_else(|| std::slice::from_ref(address), |_| &self.cluster.servers)
+        {
+            match address {
+                Address::Ip(ip) => request.addresses.push(*ip),
+                Address::Name(name) => request.names.push(name.clone()),
+            }
+        }
+        request.addresses.push([127, 0, 0, 1].into());
         request.add_names_of(&std::fs::read(dir.join(CERTIFICATE)).unwrap_or_default());
         agents::certify(&request, &ca, now()).map_err(refused)
     }

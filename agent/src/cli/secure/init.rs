@@ -1,8 +1,9 @@
 //! `secure init`: the files of a new cluster.
 
+use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, SERVER_DAYS};
-use super::{DATA_DIR, HTTPS_PORT, ISSUER, addresses, no_randomness, random, random_uuid, server_steps};
+use super::{DATA_DIR, HTTPS_PORT, ISSUER, addresses, no_randomness, random, random_uuid, secret, server_steps};
 use crate::cli::args::{required, text, texts, word};
 use crate::cli::tls::{create, now, refused};
 use crate::cli::verb::{Failure, Output, World};
@@ -12,7 +13,7 @@ use clap::{ArgMatches, Command};
 use lictor_api::acl::jwt;
 use lictor_api::ca::agents::{self, NewAuthority};
 use serde_json::{Value, json};
-use std::net::IpAddr;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 const CA_DAYS: u32 = 3650;
@@ -20,7 +21,8 @@ const CA_DAYS: u32 = 3650;
 pub(crate) fn arguments(command: Command) -> Command {
     command
         .args([
-            texts("server", "IP", "Address of a server; once for each"),
+            texts("server", "ADDRESS", "IP address or DNS name of a server; once for each"),
+            text("secret", "NAME", "Also write a Kubernetes Secret for the Helm chart; -server is then each name by which programs reach the servers").conflicts_with("installed"),
             text("folder", "PATH", "Where the files go").default_value("secure"),
             text("installed", "PATH", "Where each server will have its files (/etc/lictor.d with the package); by default they are used where they are made"),
             text("datacenter", "NAME", "Datacenter").default_value("dc1"),
@@ -37,9 +39,19 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     if servers.is_empty() {
         return Err(Failure::Usage("Give the address of each server: -server=IP".to_owned()));
     }
+    let is_repeated =
+        |one: &&Address| matches!(one, Address::Name(_)) && servers.iter().filter(|other| other == one).count() > 1;
+    if let Some(name) = servers.iter().find(is_repeated) {
+        return Err(Failure::Usage(format!("-server={name} is given twice")));
+    }
     let path = files::absolute(&required(matches, "folder")?)?;
     let (datacenter, domain) = (required(matches, "datacenter")?, required(matches, "domain")?);
-    let installed = word(matches, "installed").map(PathBuf::from);
+    let secret = word(matches, "secret");
+    if !secret.iter().flat_map(|name| name.chars()).all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.')) {
+        return Err(Failure::Usage("-secret can only contain small letters, digits, - and .".to_owned()));
+    }
+    let installed = secret.as_ref().map(|_| secret::MOUNT.to_owned()).or_else(|| word(matches, "installed"));
+    let installed = installed.map(PathBuf::from);
     if path.exists() {
         return Err(Failure::Refused(format!("{} already exists.", path.display())));
     }
@@ -47,7 +59,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     let new = NewAuthority { name: format!("{domain} agents"), days: CA_DAYS, ..NewAuthority::default() };
     let ca = agents::found(&new, now()).map_err(refused)?;
     let (signer, management) = (jwt::Signer::new().ok_or_else(no_randomness)?, random_uuid()?);
-    let folder = Folder::new(path, Cluster { datacenter, domain, servers, authority: ca.certificate });
+    let folder = Folder::new(path, Cluster { datacenter, domain, servers, authority: ca.certificate, secret });
     let mut config = cluster_settings(&folder.cluster, &management, &signer.public_pem())?;
 
     let (operator, [certificate, key]) = (folder.operator(), folder.ca_files());
@@ -58,13 +70,19 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
     create(&operator.join(MANAGEMENT_TOKEN), PRIVATE, &format!("{management}\n"))?;
     folder.save()?;
     let mut report = String::new();
-    for (number, address) in folder.servers() {
+    for (&number, address) in &folder.servers() {
         let dir = folder.server_dir(number);
         let installed = installed.as_ref().unwrap_or(&dir);
         machine_settings(&mut config, &folder.cluster, address, installed);
         folder.certify(number, address, SERVER_DAYS)?;
         files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
         report += &server_steps(address, &dir, installed);
+    }
+    if let Some(name) = &folder.cluster.secret {
+        for file in secret::TOKENS {
+            create(&operator.join(file), PRIVATE, &format!("{}\n", random_uuid()?))?;
+        }
+        report = secret::write(&folder, name)?;
     }
     report += &format!("==> Keep {}: it lets new agents in, and holds the management token\n", operator.display());
     report +=
@@ -102,12 +120,13 @@ pub(super) fn bootstrap_settings(config: &mut Value, cluster: &Cluster) {
 }
 
 /// Sets the addresses and paths of one server.
-pub(super) fn machine_settings(config: &mut Value, cluster: &Cluster, address: IpAddr, installed: &Path) {
+pub(super) fn machine_settings(config: &mut Value, cluster: &Cluster, address: &Address, installed: &Path) {
     let file = |name: &str| installed.join(name).display().to_string();
-    let others: Vec<&IpAddr> = cluster.servers.iter().filter(|server| **server != address).collect();
+    let others: Vec<&Address> = cluster.servers.iter().filter(|server| *server != address).collect();
+    let bind = if let Address::Ip(ip) = address { *ip } else { Ipv4Addr::UNSPECIFIED.into() };
     let settings = json!({
         "data_dir": config["data_dir"].as_str().unwrap_or(DATA_DIR),
-        "bind_addr": address, "retry_join": others, "addresses": {"https": address},
+        "bind_addr": bind, "retry_join": others, "addresses": {"https": bind},
         "tls": {"defaults": {"ca_file": file(CA), "cert_file": file(CERTIFICATE), "key_file": file(KEY)}},
     });
     merge(config, settings);

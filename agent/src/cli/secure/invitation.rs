@@ -1,8 +1,8 @@
 //! `secure join-token` and `secure join`: an invitation, and the configuration that a client agent makes of it.
 
 use super::files::{self, CA, CONFIG, PRIVATE, PUBLIC};
-use super::folder::{self, Cluster, Folder, INVITATION_KEY};
-use super::{DATA_DIR, ISSUER, PACKAGE_CONFIG_DIR, no_randomness, random_uuid, start_command};
+use super::folder::{self, Cluster, INVITATION_KEY};
+use super::{DATA_DIR, ISSUER, PACKAGE_CONFIG_DIR, connection, no_randomness, random_uuid, start_command};
 use crate::cli::args::{required, text, word};
 use crate::cli::tls::now;
 use crate::cli::verb::{Failure, Output, World};
@@ -34,14 +34,14 @@ pub(crate) fn join_token_arguments(command: Command) -> Command {
         .after_help("Prints a command to run once on the new machine.")
 }
 
-pub(crate) fn join_token(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+pub(crate) fn join_token(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let (node, valid) = (required(matches, "node")?, required(matches, "valid")?);
     let life = parse_duration(&valid).map_err(|bad| Failure::Usage(format!("-valid={valid}: {bad}")))?;
-    let folder = Folder::open(matches)?;
+    let folder = connection::selected(matches, world)?;
     let key = folder.operator().join(INVITATION_KEY);
     let signer = jwt::Signer::read(&files::read(&key)?).ok_or_else(|| files::damaged(&key))?;
     let audience = folder.audience();
-    let cluster = Cluster { servers: folder.servers().into_values().collect(), ..folder.cluster };
+    let cluster = Cluster { servers: folder.servers().into_values().collect(), secret: None, ..folder.cluster };
     let issued = now();
     let claims = json!({
         "iss": ISSUER, "aud": audience, "sub": node, "iat": issued, "exp": issued + life.as_secs(), "jti": random_uuid()?,

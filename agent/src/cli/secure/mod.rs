@@ -2,6 +2,7 @@
 
 pub(super) mod add_datacenter;
 pub(super) mod add_server;
+mod address;
 mod connection;
 mod files;
 mod folder;
@@ -10,12 +11,13 @@ pub(super) mod invitation;
 mod primary;
 pub(super) mod renew;
 pub(super) mod revoke;
+mod secret;
 
 use super::args::words;
 use super::verb::Failure;
+use address::Address;
 use clap::ArgMatches;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use std::net::IpAddr;
 use std::path::Path;
 
 /// Issuer of invitations, and their audience in the primary datacenter.
@@ -26,9 +28,9 @@ const PACKAGE_CONFIG_DIR: &str = "/etc/lictor.d";
 const DATA_DIR: &str = "/var/lib/lictor";
 
 /// The values of `-server`.
-fn addresses(matches: &ArgMatches) -> Result<Vec<IpAddr>, Failure> {
-    let addresses: Result<_, _> = words(matches, "server").iter().map(|server| server.parse()).collect();
-    addresses.map_err(|_bad| Failure::Usage("-server must be an IP address".to_owned()))
+fn addresses(matches: &ArgMatches) -> Result<Vec<Address>, Failure> {
+    let addresses: Option<_> = words(matches, "server").iter().map(|server| Address::parse(server)).collect();
+    addresses.ok_or_else(|| Failure::Usage("-server must be an IP address or a DNS name, without a port".to_owned()))
 }
 
 /// The command that starts an agent with this configuration.
@@ -40,7 +42,7 @@ fn start_command(config_dir: &Path) -> String {
 }
 
 /// How to install and start the server whose files are in `dir`.
-fn server_steps(address: IpAddr, dir: &Path, installed: &Path) -> String {
+fn server_steps(address: &Address, dir: &Path, installed: &Path) -> String {
     let start = format!("==> Start on {address}: {}\n", start_command(installed));
     if dir == installed {
         return start;

@@ -2,6 +2,7 @@
 
 use crate::cli::client::Client;
 use crate::cli::verb::Failure;
+use lictor_api::tasks::secondaries::REPLICATION_TOKEN;
 use lictor_gossip::MemberStatus;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -33,6 +34,41 @@ pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> R
     let (join, gossip_key) = (wan_addresses(client, primary, secondary)?, gossip_key(client)?);
     let replication_token = replication_token(client, &replication_policy(client)?, secondary)?;
     Ok(Access { join, gossip_key, replication_token })
+}
+
+/// Gives a stalled secondary's secret its token and policy again. Returns whether anything was missing.
+pub(super) fn restore_access(client: &Client, secondary: &str, secret: &str) -> Result<bool, Failure> {
+    let tokens = client.get::<Vec<Value>>("/v1/acl/tokens", &[]).map_err(Failure::doing("Error listing tokens"))?;
+    let existing = tokens.iter().find(|token| token["SecretID"] == secret);
+    let has_rules = existing.is_some_and(|token| ["Policies", "Roles"].iter().any(|key| token[key].get(0).is_some()));
+    // It may have got another token, because this secret has leaked.
+    if has_rules || !is_refused(client, secondary)? {
+        return Ok(false);
+    }
+    let token = json!({"Description": description(secondary), "SecretID": secret, "Policies": [{"ID": replication_policy(client)?}]});
+    create(
+        client,
+        &existing.map_or_else(|| "token".to_owned(), |old| format!("token/{}", text(&old["AccessorID"]))),
+        &token,
+    )?;
+    Ok(true)
+}
+
+/// Whether the primary refuses a secondary's token. It needs some seconds to learn that.
+fn is_refused(client: &Client, secondary: &str) -> Result<bool, Failure> {
+    for _ in 0..12 {
+        let status: Value = client.get("/v1/operator/replication", &[])?;
+        let mut all = status["Secondaries"].as_array().into_iter().flatten();
+        if all.any(|one| one["Datacenter"] == secondary && text(&one["Problem"]).contains("acl.tokens.replication")) {
+            return Ok(true);
+        }
+        client.block_on(async { tokio::time::sleep(std::time::Duration::from_secs(1)).await });
+    }
+    Ok(false)
+}
+
+fn description(secondary: &str) -> String {
+    format!("{REPLICATION_TOKEN}{secondary}")
 }
 
 fn wan_addresses(client: &Client, primary: &str, secondary: &str) -> Result<Vec<SocketAddr>, Failure> {
@@ -87,7 +123,7 @@ fn replication_policy(client: &Client) -> Result<String, Failure> {
 
 /// The token's secret. An earlier attempt may have created it.
 fn replication_token(client: &Client, policy: &str, secondary: &str) -> Result<String, Failure> {
-    let description = format!("Replication to datacenter {secondary}");
+    let description = description(secondary);
     let tokens = client.get::<Vec<Value>>("/v1/acl/tokens", &[("policy", policy.to_owned())]);
     let tokens = tokens.map_err(Failure::doing("Error listing tokens"))?;
     let token = match tokens.iter().find(|token| token["Description"] == description.as_str()) {

@@ -1,8 +1,8 @@
 //! `secure renew`: new certificates for the servers.
 
-use super::addresses;
 use super::files::{CA, CERTIFICATE, KEY};
 use super::folder::{self, Folder};
+use super::{addresses, secret};
 use crate::cli::args::{text, texts, word};
 use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{Failure, Output, World};
@@ -12,7 +12,7 @@ use lictor_api::ca::agents;
 pub(crate) fn arguments(command: Command) -> Command {
     command
         .args([
-            texts("server", "IP", "Only this server; may be repeated"),
+            texts("server", "ADDRESS", "Only this server; may be repeated"),
             text("datacenter", "NAME", "Only the servers of this datacenter"),
             days("730"),
             folder::flag(),
@@ -24,10 +24,14 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
-    let (selected, days, folder) = (addresses(matches)?, valid_days(matches)?, Folder::open(matches)?);
-    let others = if word(matches, "datacenter").is_some() { Vec::new() } else { folder.secondaries()? };
+    let (selected, days) = (addresses(matches)?, valid_days(matches)?);
+    let folders = match word(matches, "datacenter") {
+        Some(name) => vec![Folder::named(matches, &name)?],
+        None => Folder::all(matches)?,
+    };
+    let folder = &folders[0];
     let mut servers = Vec::new();
-    for datacenter in std::iter::once(&folder).chain(&others) {
+    for datacenter in &folders {
         servers.extend(datacenter.servers().into_iter().map(|(number, address)| (datacenter, number, address)));
     }
     if let Some(unknown) = selected.iter().find(|address| !servers.iter().any(|(.., server)| server == *address)) {
@@ -37,13 +41,17 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
         )));
     }
     servers.retain(|(.., address)| selected.is_empty() || selected.contains(address));
-    let mut report = String::new();
+    let (mut report, mut steps) = (String::new(), Vec::new());
     for (datacenter, number, address) in servers {
-        datacenter.certify(number, address, days)?;
+        datacenter.certify(number, &address, days)?;
         report += &format!("==> Renewed {address} for {days} days: {}\n", datacenter.server_dir(number).display());
+        steps.push(match &datacenter.cluster.secret {
+            Some(name) => secret::write(datacenter, name)?,
+            None => format!("==> Copy {CA}, {CERTIFICATE} and {KEY} to each server, and run there: lictor reload\n"),
+        });
     }
-    report += &format!("==> Copy {CA}, {CERTIFICATE} and {KEY} to each server, and run there: lictor reload\n");
-    let mut output = Output::text(report);
+    steps.dedup();
+    let mut output = Output::text(report + &steps.concat());
     if agents::days_left(&folder.cluster.authority, now()) < u64::from(days) {
         output.stderr += "Warning: the CA expires before these certificates: see \"Replace the CA\" in the manual\n";
     }

@@ -1,7 +1,6 @@
 //! `secure revoke`: withdraws the access of an invited machine. Its certificate is bound to its agent token.
 
-use super::connection;
-use super::folder::{self, Folder};
+use super::{connection, folder};
 use crate::cli::args::word;
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{Failure, Output, World};
@@ -190,7 +189,7 @@ fn connect(matches: &ArgMatches, world: &World) -> Result<(Client, String), Fail
     let client = if !exists && matches.value_source("folder") == Some(ValueSource::DefaultValue) {
         world.client(matches)?
     } else {
-        connection::connect(matches, world, &Folder::open(matches)?)?
+        connection::connect(matches, world, &connection::selected(matches, world)?)?
     };
     let datacenter = connection::datacenter(&client, word(matches, "datacenter").as_deref())?;
     Ok((client, datacenter))

@@ -9,7 +9,10 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::time::{NOTATION, parse_duration};
 use lictor_config::flags::switch;
 use lictor_config::{LogConfig, LogLevel, Rotation};
-use lictor_sidecar::{ConnectOptions, Definition, MeshProxy, Protocol, ServiceOptions, Settings, UpstreamSpec};
+use lictor_sidecar::{
+    ConnectOptions, Definition, MeshProxy, Options, Protocol, ServiceOptions, Settings, Timer, UpstreamSpec,
+};
+use nix::sys::signal::Signal;
 use serde_json::{Map, Value};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::{NonZeroU16, NonZeroUsize};
@@ -17,6 +20,7 @@ use std::time::Duration;
 
 const VARIABLE_PREFIX: &str = "LICTOR_SIDECAR_";
 const THREADS_MAX: usize = 256;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Flags that describe the service, and so need its name.
 const SERVICE_FLAGS: &[&str] =
     &["id", "address", "port", "tag", "meta", "weight", "check", "check-interval", "connect-port"];
@@ -51,6 +55,9 @@ fn own_arguments(command: Command) -> Command {
             text("restart", "POLICY", "no, or on-failure [default: no]"),
             text("drain", "DURATION", "Time between leaving discovery and signalling the program [default: 5s]"),
             text("grace", "DURATION", "Time between signalling the program and killing it [default: 20s]"),
+            text("stop-signal", "SIGNAL", "What the program gets after the drain, such as SIGQUIT for nginx [default: the sidecar's]"),
+            texts("wait-for", "UPSTREAM", "Start the program once this upstream has an instance (repeatable)"),
+            text("wait-timeout", "DURATION", "Time after which it starts nevertheless [default: 60s]"),
         ])
         .next_help_heading("Balancing")
         .args([
@@ -70,14 +77,25 @@ fn own_arguments(command: Command) -> Command {
 
 /// The flags that `services register` has too.
 pub(crate) fn check_flags(default: &str) -> [Arg; 2] {
-    let help = format!("Health check: http://, https://, tcp://, grpc:// or none (repeatable) [default: {default}]");
+    let help = format!(
+        "Health check: http://, https://, tcp://, grpc://, postgres://, redis:// or none (repeatable) [default: {default}]"
+    );
     [texts("check", "URL", "").help(help), text("check-interval", "DURATION", "Time between checks [default: 2s]")]
 }
 
 /// The flags that `connect proxy` has too.
-pub(crate) fn proxy_flags() -> [Arg; 3] {
+pub(crate) fn proxy_flags() -> [Arg; 8] {
     [
-        text("response-timeout", "DURATION", "Time limit for the header of a response; 0 for none [default: 60s]"),
+        texts("connect-timeout", "[UPSTREAM=]DURATION", "Time limit for a connection to an instance [default: 2s]"),
+        texts(
+            "response-timeout",
+            "[UPSTREAM=]DURATION",
+            "Time limit for the header of a response; 0 for none [default: 60s]",
+        ),
+        texts("idle-timeout", "[UPSTREAM=]DURATION", "Time limit for a request, stream or connection without data"),
+        texts("ping-interval", "[UPSTREAM=]DURATION", "Silence after which an HTTP/2 instance is pinged [default: 6m]"),
+        switch("access-log", "Log each request and connection with its instance"),
+        switch("forwarded-for", "Add the client's address to X-Forwarded-For"),
         text("threads", "N", "Threads of the proxy [default: 1]"),
         text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics"),
     ]
@@ -142,20 +160,56 @@ impl Flags<'_> {
         self.parsed(flag, "write a number from 1 to 65535", |text| text.parse().ok().map(NonZeroU16::get))
     }
 
-    fn is_in_mesh(&self) -> Result<bool, Failure> {
-        if self.matches.value_source("connect") == Some(ValueSource::CommandLine) {
-            return Ok(is_on(self.matches, "connect"));
+    fn is_on(&self, flag: &str) -> Result<bool, Failure> {
+        if self.matches.value_source(flag) == Some(ValueSource::CommandLine) {
+            return Ok(is_on(self.matches, flag));
         }
-        match self.variable("connect").as_deref() {
+        match self.variable(flag).as_deref() {
             None | Some("" | "0" | "false") => Ok(false),
             Some("1" | "true") => Ok(true),
-            Some(other) => Err(usage("connect", other, "write true or false")),
+            Some(other) => Err(usage(flag, other, "write true or false")),
         }
+    }
+
+    /// `upstreams`: all of them, if they are known at the start.
+    pub(crate) fn proxy_options(&self, upstreams: Option<&[UpstreamSpec]>) -> Result<Options, Failure> {
+        let mut options = Options::new(self.is_on("access-log")?, self.is_on("forwarded-for")?);
+        for (flag, timer) in [
+            ("connect-timeout", Timer::Connect),
+            ("response-timeout", Timer::Response),
+            ("idle-timeout", Timer::Idle),
+            ("ping-interval", Timer::Ping),
+        ] {
+            for text in self.many(flag).iter().filter(|text| !text.is_empty()) {
+                options.set(timer, text, upstreams).map_err(|error| usage(flag, text, error))?;
+            }
+        }
+        Ok(options)
+    }
+
+    pub(super) fn options(&self, settings: &Settings) -> Result<Options, Failure> {
+        let (upstreams, awaited) = (settings.mesh.is_none().then_some(&*settings.upstreams), self.many("wait-for"));
+        if let Some(name) =
+            awaited.iter().find(|name| upstreams.is_some_and(|all| !all.iter().any(|spec| spec.is_named(name))))
+        {
+            return Err(usage("wait-for", name, "name an -upstream or -http-upstream, without its port"));
+        }
+        let options = self.proxy_options(upstreams)?.with_stop_signal(self.stop_signal()?);
+        Ok(options.waiting_for(awaited, self.duration("wait-timeout", 60)?))
+    }
+
+    fn stop_signal(&self) -> Result<Option<Signal>, Failure> {
+        use Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
+        self.parsed("stop-signal", "write TERM, INT, QUIT, HUP, USR1, USR2 or WINCH", |text| {
+            let name = format!("SIG{}", text.to_uppercase().trim_start_matches("SIG"));
+            let is_named = |signal: &Signal| signal.as_str() == name || text.parse() == Ok(*signal as i32);
+            [SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH].into_iter().find(is_named)
+        })
     }
 
     fn connect(&self, upstreams: &[UpstreamSpec]) -> Result<Option<ConnectOptions>, Failure> {
         let port = self.positive("connect-port")?;
-        if !self.is_in_mesh()? {
+        if !self.is_on("connect")? {
             return port.map_or(Ok(None), |port| Err(usage("connect-port", &port.to_string(), "also give -connect")));
         }
         if let Some(tagged) = upstreams.iter().find(|upstream| upstream.tag.is_some()) {
@@ -183,7 +237,7 @@ impl Flags<'_> {
     pub(super) fn settings(&self, file: Option<Map<String, Value>>) -> Result<Settings, Failure> {
         let (upstreams, command) = (self.upstreams()?, words(self.matches, "program"));
         let service = self.service(file, self.connect(&upstreams)?)?;
-        let mesh = match (&service, self.is_in_mesh()?) {
+        let mesh = match (&service, self.is_on("connect")?) {
             (Some(service), true) => Some(MeshProxy::Registered(service.proxy_id())),
             (None, true) => {
                 return Err(Failure::Usage("-connect needs an identity: also give -name or -service".to_owned()));
@@ -236,7 +290,7 @@ impl Flags<'_> {
             mesh: None,
             zone: None,
             slow_start: Duration::ZERO,
-            response_timeout: self.duration("response-timeout", 60)?,
+            response_timeout: RESPONSE_TIMEOUT,
             threads: threads.unwrap_or(NonZeroUsize::MIN),
             metrics,
             embedded_agent: false,

@@ -150,10 +150,12 @@ pub(crate) fn restore(matches: &ArgMatches, world: &World) -> Result<Output, Fai
     let progress = Progress::of("restoring", size);
     let restored = world.client(matches)?.send_file("/v1/snapshot", file, size, progress.clone());
     progress.finish();
-    let response = restored.map_err(Failure::doing("Error restoring snapshot"))?;
+    let (headers, response) = restored.map_err(Failure::doing("Error restoring snapshot"))?;
     // There is a report only for a snapshot of Consul.
     let report: Report = serde_json::from_slice(&response).unwrap_or_default();
-    Ok(Output::text(format!("Restored snapshot\n{report}")))
+    let warning =
+        headers.get("x-lictor-warning").map(|text| format!("Warning: {}\n", String::from_utf8_lossy(text.as_bytes())));
+    Ok(Output { stderr: warning.unwrap_or_default(), ..Output::text(format!("Restored snapshot\n{report}")) })
 }
 
 pub(crate) fn inspect_arguments(command: Command) -> Command {
@@ -230,6 +232,9 @@ fn pretty(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> Strin
             ["Key Name", "Count", "Size"],
             &mut kv.iter().map(|(name, (count, bytes))| (name.clone(), *count, *bytes)),
         );
+    }
+    if let Some(datacenter) = &backup.datacenter {
+        text += &format!("\n Datacenter   {}\n", datacenter.escape_default());
     }
     if let Some(report) = backup.report.as_ref().filter(|report| !report.notes.is_empty()) {
         text += &format!("\nA restore of this Consul snapshot differs from it.\n{report}");

@@ -34,10 +34,7 @@ impl Xds {
             own.extend(files_below(Path::new(&path)).map_err(|source| Error::File { path, source })?);
         }
         let authorities = if own.is_empty() { options.ca_files() } else { &own };
-        let url = match setting(matches, world, "grpc-addr", "CONSUL_GRPC_ADDR") {
-            Some(url) => url,
-            None => discover(client, !authorities.is_empty(), !own.is_empty())?,
-        };
+        let url = grpc_url(matches, world, client, !authorities.is_empty(), !own.is_empty())?;
         let (address, is_encrypted) = match url.split_once("://") {
             Some(("unix", path)) => (json!({"pipe": {"path": path}}), !own.is_empty()),
             Some((scheme, address)) => (socket(resolve(address)?), scheme.eq_ignore_ascii_case("https")),
@@ -60,8 +57,17 @@ impl Xds {
     }
 }
 
-/// Asks the agent. The port with TLS is preferred if its certificate can be verified.
-fn discover(client: &Client, has_authority: bool, wants_tls: bool) -> Result<String, Failure> {
+/// Asks the agent, unless `-grpc-addr` is given. The port with TLS is preferred if its certificate can be verified.
+pub(in crate::cli::connect) fn grpc_url(
+    matches: &ArgMatches,
+    world: &World,
+    client: &Client,
+    has_authority: bool,
+    wants_tls: bool,
+) -> Result<String, Failure> {
+    if let Some(url) = setting(matches, world, "grpc-addr", "CONSUL_GRPC_ADDR") {
+        return Ok(url);
+    }
     let host = client.ip().unwrap_or_else(|| [127, 0, 0, 1].into());
     let (plain, encrypted) = match client.get::<Value>("/v1/agent/self", &[]) {
         Ok(agent) => {
@@ -73,6 +79,7 @@ fn discover(client: &Client, has_authority: bool, wants_tls: bool) -> Result<Str
         Err(ClientError::Status { status: 403, .. }) => (None, Some(8503)),
         Err(error) => return Err(Failure::doing("Error looking up the agent's gRPC port")(error)),
     };
+    let host = if host.is_ipv6() { format!("[{host}]") } else { host.to_string() };
     match (plain, encrypted) {
         (_, Some(port)) if has_authority || plain.is_none() => Ok(format!("https://{host}:{port}")),
         (Some(port), _) => Ok(format!("{host}:{port}")),

@@ -11,6 +11,7 @@ use crate::cli::verb::{Failure, Output, World};
 use bootstrap::{Bootstrap, Settings};
 use clap::{Arg, ArgMatches, Command};
 use endpoint::Xds;
+pub(super) use endpoint::grpc_url;
 use lictor_base::cause::cause;
 use lictor_catalog::model::ServiceKind;
 use lictor_config::flags::switch;
@@ -75,6 +76,7 @@ pub(super) fn arguments(command: Command) -> Command {
         text("admin-bind", "HOST:PORT", "Address of Envoy's admin API [default: 127.0.0.1:19000]"),
         text("admin-access-log-path", "PATH", "Deprecated: where the admin API logs requests [default: /dev/null]"),
         text("gateway", "KIND", "Run a gateway: ingress, terminating or mesh"),
+        switch("mesh-gateway", "Deprecated: the same as -gateway=mesh"),
         text("service", "NAME", "The name of the gateway [default: its kind]"),
         switch("register", "Register the gateway with the agent"),
         text("address", "HOST:PORT", "The address of the gateway; may be a template [default: :8443]"),
@@ -88,6 +90,7 @@ pub(super) fn arguments(command: Command) -> Command {
         switch("omit-deprecated-tags", "Leave out the metric tags that consul.destination.* has replaced"),
         switch("no-central-config", "Ignore the bootstrap settings in the proxy's Config"),
         text("envoy-version", "VERSION", "Accepted for Consul: the configuration is the same for all versions"),
+        switch("enable-config-gen-logging", "Accepted for Consul: errors name their cause"),
         switch("ignore-envoy-compatibility", "Accepted for Consul: Envoy's version is not checked"),
         Arg::new("arguments").value_name("ENVOY_ARGUMENT").num_args(0..).last(true).help("Passed on to Envoy"),
     ]))
@@ -120,7 +123,8 @@ pub(super) fn setting(matches: &ArgMatches, world: &World, flag: &str, variable:
 
 /// Finds the proxy, or registers it.
 fn proxy_id(matches: &ArgMatches, world: &World, client: &Client) -> Result<String, Failure> {
-    let kind = word(matches, "gateway").map(|word| gateway::kind(&word)).transpose()?;
+    let kind = word(matches, "gateway").or_else(|| is_on(matches, "mesh-gateway").then(|| "mesh".to_owned()));
+    let kind = kind.map(|word| gateway::kind(&word)).transpose()?;
     let id = setting(matches, world, "proxy-id", "CONNECT_PROXY_ID");
     if is_on(matches, "register") {
         return gateway::register(matches, client, kind.ok_or(Error::RegisterWithoutGateway)?, id);

@@ -12,11 +12,10 @@ mod status;
 
 pub(crate) use settings::arguments;
 
-use crate::cli::client::{Client, ClientError, Options};
+use crate::cli::client::{Client, Options};
 use crate::cli::verb::{Failure, Output, World};
 use clap::ArgMatches;
 use directory::Directory;
-use lictor_base::cause::cause;
 use lictor_runtime::os::clock;
 use lictor_runtime::os::signals::{self, Signals};
 use lictor_runtime::telemetry::log;
@@ -37,13 +36,13 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     for warning in given.warnings.iter().chain(&options.warnings) {
         tracing::warn!("{warning}");
     }
-    signals::survive_harmless().map_err(no_signals)?;
+    signals::survive_harmless().map_err(Failure::no_signals)?;
     let client = Client::new(options)?;
     client.block_on(serve(&client, &settings)).map(|()| Output::default())
 }
 
 async fn serve(client: &Client, settings: &Settings) -> Result<(), Failure> {
-    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(no_signals)?;
+    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(Failure::no_signals)?;
     let directory = Directory::new(&settings.path);
     let status = watch::Sender::new(Status::new(settings.interval, clock::unix_ms()));
     let saver = Saver::new(client, settings, &directory, &status);
@@ -62,16 +61,4 @@ async fn serve(client: &Client, settings: &Settings) -> Result<(), Failure> {
     registration.report_stop().await;
     tracing::info!("snapshot agent stopped");
     Ok(())
-}
-
-fn no_signals(error: std::io::Error) -> Failure {
-    Failure::Refused(format!("signals cannot be handled: {}", cause(&error)))
-}
-
-/// An error with the rule that the token lacks, if that is its cause.
-fn with_rule(error: &ClientError) -> String {
-    match error {
-        ClientError::Status { missing_rule: Some(rule), .. } => format!("{error}; add this rule to the token: {rule}"),
-        _ => error.to_string(),
-    }
 }

@@ -2,7 +2,6 @@
 
 use super::settings::Settings;
 use super::status::{Status, grace};
-use super::with_rule;
 use crate::cli::client::{Client, ClientError, escape};
 use lictor_base::time::format_duration;
 use lictor_catalog::model::Status as Health;
@@ -44,7 +43,7 @@ impl<'a> Registration<'a> {
         loop {
             let health = status.borrow_and_update().health(clock::unix_ms());
             let reported = self.report(&mut is_registered, health).await;
-            let error = reported.err().map(|error| with_rule(&error));
+            let error = reported.err().map(|error| error.with_rule());
             match &error {
                 _ if error == logged => {}
                 Some(error) => tracing::error!("cannot report the saver's health, retrying: {error}"),

@@ -4,7 +4,6 @@
 use super::directory::{Directory, DirectoryError};
 use super::settings::Settings;
 use super::status::{Status, grace};
-use super::with_rule;
 use crate::cli::client::Client;
 use crate::cli::lock::hold::{Holder, Life, LockError};
 use crate::cli::lock::slots::Slots;
@@ -36,7 +35,7 @@ pub(super) enum AttemptError {
 
 fn describe(error: &SaveError) -> String {
     match error {
-        SaveError::Request(error) => format!("Error requesting snapshot: {}", with_rule(error)),
+        SaveError::Request(error) => format!("Error requesting snapshot: {}", error.with_rule()),
         other => other.to_string(),
     }
 }
@@ -107,7 +106,9 @@ impl<'a> Saver<'a> {
                 continue;
             }
             let slots = |session| Slots::with_value(&self.settings.lock_key, session);
-            match Holder::start(self.client, 1, slots, "lictor snapshot agent", LOCK_RETRIES).await {
+            match Holder::start(self.client, slots, serde_json::json!({"Name": "lictor snapshot agent"}), LOCK_RETRIES)
+                .await
+            {
                 Ok(session) => return session,
                 Err(error) => self.note_lock_error(&error.into()),
             }
@@ -217,7 +218,7 @@ impl<'a> Saver<'a> {
         let cause = match error {
             // Usual after a restore or a restart of the agent, and a new session cures it.
             LockError::SessionEnded(_) | LockError::Taken(_) => return tracing::warn!("lost the lock: {error}"),
-            LockError::Asking(error) => with_rule(error),
+            LockError::Asking(error) => error.with_rule(),
             other => other.to_string(),
         };
         let error = format!("cannot use the lock {}: {cause}", self.settings.lock_key);

@@ -1,0 +1,145 @@
+//! `migrate bridge`: starts, shows and ends the bridge that lictor's leader runs.
+
+use super::Verb;
+use crate::cli::args::{is_on, texts, words};
+use crate::cli::client::{self, Client};
+use crate::cli::format::{self, Format};
+use crate::cli::verb::{Failure, Output, World};
+use clap::{ArgMatches, Command};
+use lictor_api::http::bridge::Status;
+use lictor_config::flags::switch;
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const PATH: &str = "/v1/operator/bridge";
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// About ten minutes, and the failures in a row that an election can cause.
+const POLLS_MAX: u32 = 2400;
+const FAILURES_MAX: u32 = 40;
+
+pub(super) const VERBS: &[Verb] = &[
+    Verb::Leaf("confirm", "Lets the bridge remove most mirrors, which it holds back", client::options, confirm),
+    Verb::Leaf("finish", "Moves keys, sessions and ACLs from Consul; there is no way back", finish_arguments, finish),
+    Verb::Leaf("start", "Starts the bridge, or replaces its addresses and credentials", start_arguments, start),
+    Verb::Leaf("status", "Shows the machines on each side, and what blocks the finish", status_arguments, status),
+    Verb::Leaf("stop", "Stops the bridge, and removes its mirrors from both clusters", stop_arguments, stop),
+];
+
+fn start_arguments(command: Command) -> Command {
+    let from = texts("from", "ADDRESS", "The HTTP address of a Consul server, https:// for TLS; once for each");
+    client::options(command.arg(from.required(true))).after_help(
+        "Restore a snapshot of Consul first. lictor's servers store the token, the CA and the client certificate of this\n\
+         command, and use them for Consul. The token must have the policy global-management.",
+    )
+}
+
+fn start(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let connection = world.client_options(matches)?.into_connection(&words(matches, "from"))?;
+    let client = world.client(matches)?;
+    client.expect(Method::PUT, PATH, &[], json!(connection).to_string().into_bytes())?;
+    Ok(shown(&wait(&client, is_known)?))
+}
+
+fn status_arguments(command: Command) -> Command {
+    client::options(command.arg(format::flag())).after_help("Exits with 2 if the bridge has a problem.")
+}
+
+fn status(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let (format, status) = (Format::read(matches)?, world.client(matches)?.get::<Status>(PATH, &[])?);
+    let output = if matches!(format, Format::Json) { format::json(&status) } else { shown(&status) };
+    Ok(Output { code: if status.problems.is_empty() { 0 } else { 2 }, ..output })
+}
+
+fn confirm(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    world.client(matches)?.expect(Method::PUT, &format!("{PATH}/confirm"), &[], Vec::new())?;
+    Ok(Output::line("The next comparison may remove most mirrors."))
+}
+
+fn finish_arguments(command: Command) -> Command {
+    client::options(command.arg(switch("force", "Finish despite the problems and the warning that status shows")))
+}
+
+/// Whether the leader has compared both sides, or knows why not.
+fn is_known(status: &Status) -> bool {
+    status.phase != "running" || status.lag_ms.is_some() || !status.problems.is_empty()
+}
+
+fn finish(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let client = world.client(matches)?;
+    let status = wait(&client, is_known)?;
+    let doubt = status.problems.first().or(status.warning.as_ref());
+    if let Some(doubt) = doubt.filter(|_| status.phase == "running" && !is_on(matches, "force")) {
+        return Err(Failure::Refused(format!("The move was not finished: {doubt}. Correct that, or add -force.")));
+    }
+    client.expect(Method::PUT, &format!("{PATH}/finish"), &[], Vec::new())?;
+    let Status { phase, last_error, .. } = wait(&client, |status| status.phase != "finishing")?;
+    if phase != "finished" {
+        let cause = last_error.unwrap_or_else(|| "the leader has changed; try again".to_owned());
+        return Err(Failure::Refused(format!("The move has not finished, and the bridge is {phase}: {cause}")));
+    }
+    Ok(Output::line("The move has finished. Stop Consul's servers, and then run: lictor migrate bridge stop"))
+}
+
+fn stop_arguments(command: Command) -> Command {
+    client::options(command.arg(switch("force", "Stop before the finish, although client agents run lictor")))
+}
+
+fn stop(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let client = world.client(matches)?;
+    if client.get::<Status>(PATH, &[])?.phase == "running" && !is_on(matches, "force") {
+        let members: Vec<Value> = client.get("/v1/agent/members", &[])?;
+        if members.iter().any(|member| member["Status"] == 1 && member["Tags"]["role"] != "consul") {
+            let effect = "Client agents run lictor, and would lose Consul's services and keys";
+            return Err(Failure::Refused(format!("{effect}: move them back first, or add -force")));
+        }
+    }
+    client.expect(Method::DELETE, PATH, &[], Vec::new())?;
+    match wait(&client, |status| status.phase != "stopping")?.last_error {
+        Some(error) => Err(Failure::Refused(format!(
+            "The bridge has stopped, but {error}. Start and stop it again once Consul responds."
+        ))),
+        None => Ok(Output::line("The bridge has stopped.")),
+    }
+}
+
+fn wait(client: &Client, is_done: impl Fn(&Status) -> bool) -> Result<Status, Failure> {
+    const UNKNOWN: &str = "The outcome is not known yet; see lictor migrate bridge status";
+    let mut failures = 0;
+    for _ in 0..POLLS_MAX {
+        client.block_on(async { tokio::time::sleep(POLL_INTERVAL).await });
+        match client.get(PATH, &[]) {
+            Ok(status) if is_done(&status) => return Ok(status),
+            Ok(_) => failures = 0,
+            Err(error) if error.is_temporary() && failures < FAILURES_MAX => failures += 1,
+            Err(error) => return Err(Failure::doing(UNKNOWN)(error)),
+        }
+    }
+    Err(Failure::Refused(UNKNOWN.to_owned()))
+}
+
+fn shown(status: &Status) -> Output {
+    let mut lines = vec![("Bridge", status.phase.clone())];
+    lines.extend(status.lag_ms.map(|lag| ("Lag", format!("{}.{} s", lag / 1000, lag % 1000 / 100))));
+    if let Some(machines) = &status.machines {
+        for (side, names) in
+            [("In Consul", &machines.consul), ("In lictor", &machines.lictor), ("In both", &machines.both)]
+        {
+            lines.push((
+                side,
+                if names.is_empty() { "0".to_owned() } else { format!("{} ({})", names.len(), names.join(", ")) },
+            ));
+        }
+    }
+    lines.extend(status.problems.iter().map(|problem| ("Problem", problem.clone())));
+    lines.extend(status.warning.iter().map(|warning| ("Warning", warning.clone())));
+    lines.extend(status.last_error.iter().map(|error| ("Last error", error.clone())));
+    lines.extend(status.blockers.iter().map(|blocker| ("Finish", format!("blocked, as {blocker}"))));
+    lines.extend((status.phase == "running" && status.blockers.is_empty()).then(|| ("Finish", "possible".to_owned())));
+    Output::text(
+        lines
+            .iter()
+            .map(|(label, text)| format!("{label:<11}{}\n", lictor_base::escape::line(text)))
+            .collect::<String>(),
+    )
+}

@@ -1,0 +1,151 @@
+//! Reads and writes the sync's node.
+
+use super::Settings;
+use super::instances::SOURCE;
+use super::mirror::{CHECK_TYPE, Row, on_check};
+use super::objects::nullable;
+use crate::cli::client::{Client, ClientError, escape};
+use reqwest::Method;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+pub(super) const SESSION_NAME: &str = "lictor sync kubernetes";
+/// The key in the node's meta that names its cluster.
+const CLUSTER: &str = "external-k8s-cluster";
+/// The ID of the check that passes while a sync has a session.
+const SESSION_CHECK: &str = "kubernetes-sync";
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CatalogError {
+    #[error("{}", .0.with_rule())]
+    Request(#[from] ClientError),
+    #[error("the node {0} was not created by a Kubernetes sync: choose another -node-name")]
+    ForeignNode(String),
+    #[error(
+        "the node {0} belongs to another Kubernetes cluster: give each cluster its own -node-name, or deregister the node \
+         if that cluster is gone"
+    )]
+    OtherCluster(String),
+    #[error("the node {0} was removed, or the token may not read it")]
+    NoNode(String),
+    #[error("the node cannot be written: {0}")]
+    Refused(String),
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeServices<T> {
+    node: Option<Value>,
+    services: Option<T>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Check {
+    #[serde(rename = "CheckID")]
+    id: String,
+    #[serde(rename = "ServiceID")]
+    service: String,
+    r#type: String,
+    status: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Outcome {
+    #[serde(deserialize_with = "nullable")]
+    errors: Vec<OperationError>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct OperationError {
+    op_index: usize,
+    what: String,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Catalog<'a> {
+    pub(super) client: &'a Client,
+    pub(super) settings: &'a Settings,
+    /// Of the lock, once it is held. The servers refuse the writes of a former holder.
+    pub(super) sequencer: Option<&'a str>,
+}
+
+impl Catalog<'_> {
+    /// Creates the node, or takes it over from consul-k8s, unless it belongs to another cluster.
+    pub(super) async fn claim(self, cluster: Option<&str>) -> Result<(), CatalogError> {
+        let name = &self.settings.node;
+        let (found, _) = self.get::<Option<NodeServices<IgnoredAny>>>("catalog/node-services").await?;
+        let found = found.and_then(|found| found.node);
+        let is_new = found.is_none();
+        let mut node =
+            found.unwrap_or_else(|| json!({"Node": name, "Address": "127.0.0.1", "Meta": {SOURCE.0: SOURCE.1}}));
+        if node["Meta"][SOURCE.0] != SOURCE.1 {
+            return Err(CatalogError::ForeignNode(name.clone()));
+        }
+        match (node["Meta"][CLUSTER].as_str(), cluster) {
+            (Some(owner), _) if Some(owner) != cluster => return Err(CatalogError::OtherCluster(name.clone())),
+            (None, Some(cluster)) => node["Meta"][CLUSTER] = cluster.into(),
+            _ if is_new => {}
+            _ => return Ok(()),
+        }
+        self.write_one(json!({"Node": {"Verb": "cas", "Node": node}}).to_string()).await
+    }
+
+    /// The node's instances, and whether the token hides some. Also corrects the node's own check.
+    pub(super) async fn refresh(self) -> Result<(BTreeMap<String, Row>, bool), CatalogError> {
+        let (found, is_filtered) = self.get::<Option<NodeServices<Vec<Row>>>>("catalog/node-services").await?;
+        let found = found.filter(|found| found.node.is_some());
+        let rows = found.ok_or_else(|| CatalogError::NoNode(self.settings.node.clone()))?.services;
+        let mut rows: BTreeMap<_, _> = rows.into_iter().flatten().map(|row| (row.id.clone(), row)).collect();
+        let mut own_passes = None;
+        for Check { id, service, r#type, status } in self.get::<Vec<Check>>("health/node").await?.0 {
+            if id == SESSION_CHECK {
+                own_passes = Some(status == "passing");
+            } else if let Some(row) = rows.get_mut(&service.to_lowercase()).filter(|_| r#type == CHECK_TYPE) {
+                row.checks.push((id, status == "passing"));
+            }
+        }
+        let is_wanted = self.settings.critical_when_stopped;
+        if own_passes != is_wanted.then_some(true) {
+            let check = json!({
+                "Node": self.settings.node, "CheckID": SESSION_CHECK, "Name": "Kubernetes sync", "Status": "passing",
+                "Type": "session", "Definition": {"SessionName": SESSION_NAME},
+            });
+            self.write_one(on_check(if is_wanted { "set" } else { "delete" }, &check)).await?;
+        }
+        Ok((rows, is_filtered))
+    }
+
+    /// Sends a transaction. Returns the errors by the number of their operation; without any, it was applied.
+    pub(super) async fn write(self, operations: &[&str]) -> Result<BTreeMap<usize, String>, CatalogError> {
+        let fence = self.sequencer.map(|sequencer| ("sequencer", sequencer.to_owned()));
+        let body = format!("[{}]", operations.join(",")).into_bytes();
+        let response = self.client.send(Method::PUT, "/v1/txn", fence.as_slice(), body).await?;
+        let outcome = serde_json::from_slice::<Outcome>(&response.body);
+        match (response.status, outcome) {
+            (200, Ok(_)) => Ok(BTreeMap::new()),
+            (409, Ok(Outcome { errors })) if errors.iter().any(|error| error.op_index < operations.len()) => {
+                Ok(errors.into_iter().map(|error| (error.op_index, error.what)).collect())
+            }
+            _ => Err(ClientError::from(response).into()),
+        }
+    }
+
+    async fn write_one(self, operation: String) -> Result<(), CatalogError> {
+        self.write(&[&operation]).await?.pop_first().map_or(Ok(()), |(_, error)| Err(CatalogError::Refused(error)))
+    }
+
+    /// The result, and whether it is filtered.
+    async fn get<T: DeserializeOwned>(self, route: &str) -> Result<(T, bool), ClientError> {
+        let path = format!("/v1/{route}/{}", escape(&self.settings.node));
+        let response = self.client.send(Method::GET, &path, &[("consistent", String::new())], Vec::new()).await?;
+        if response.status != 200 {
+            return Err(response.into());
+        }
+        Ok((self.client.parse(&response.body)?, response.is_filtered()))
+    }
+}

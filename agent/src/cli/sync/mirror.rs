@@ -1,0 +1,214 @@
+//! The instances that the node should have, those that it has, and the operations that remove the difference.
+
+use super::instances::{Instance, Registration, ServiceError, Skip};
+use lictor_cloud::k8s::Key;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+pub(super) const CHECK_TYPE: &str = "kubernetes-readiness";
+/// The limits of a transaction: its operations, and half of the default size in bytes.
+const OPERATIONS_MAX: usize = 128;
+const SIZE_MAX: usize = 256 << 10;
+
+/// The ID of an instance in lower case, as the catalog compares it.
+type Id = String;
+
+/// An instance in the catalog. A digest stands for its fields, which would double the memory.
+#[derive(Debug, Deserialize)]
+#[serde(from = "Registration")]
+pub(super) struct Row {
+    pub(super) id: Id,
+    owner: Key,
+    address: String,
+    digest: u64,
+    /// The IDs of its checks of [`CHECK_TYPE`], and whether they pass.
+    pub(super) checks: Vec<(String, bool)>,
+}
+
+impl From<Registration> for Row {
+    fn from(row: Registration) -> Self {
+        let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(&row);
+        Self { id: row.id.to_lowercase(), owner: row.owner(), address: row.address, digest, checks: Vec::new() }
+    }
+}
+
+/// The operations for one instance, which are applied together.
+pub(super) struct Change {
+    id: Id,
+    owner: Key,
+    result: Option<Row>,
+    /// In JSON.
+    pub(super) operations: Vec<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Mirror {
+    node: String,
+    /// Several Services can give one name to one address; the first applies.
+    wanted: BTreeMap<Id, Vec<(Key, Instance)>>,
+    ids: BTreeMap<Key, Vec<Id>>,
+    skipped: BTreeMap<Key, Skip>,
+    stored: BTreeMap<Id, Row>,
+    /// What may differ. Deletions (`true`) come last, so that a service is not empty in between.
+    pending: BTreeSet<(bool, Id)>,
+    /// Why an instance of a Service is not in the catalog.
+    refusals: BTreeMap<Id, (Key, String)>,
+}
+
+impl Mirror {
+    pub(super) fn new(node: &str) -> Self {
+        Self { node: node.to_owned(), ..Self::default() }
+    }
+
+    /// Compares everything again, which also retries what was refused.
+    pub(super) fn set_stored(&mut self, rows: BTreeMap<Id, Row>) {
+        self.stored = rows;
+        self.mark(self.stored.keys().chain(self.wanted.keys()).chain(self.refusals.keys()).cloned().collect());
+    }
+
+    pub(super) fn set_service(&mut self, key: &Key, converted: Result<Vec<Instance>, Skip>) {
+        let mut changed = Vec::new();
+        if self.skipped.remove(key).is_some() || converted.is_err() {
+            changed.extend(self.stored.values().filter(|row| is_of(row, key)).map(|row| row.id.clone()));
+        }
+        let mut former = BTreeMap::new();
+        for id in self.ids.remove(key).into_iter().flatten() {
+            let mut claims = self.wanted.remove(&id).unwrap_or_default();
+            former.extend(claims.extract_if(.., |(owner, _)| owner == key).map(|(_, instance)| (id.clone(), instance)));
+            self.wanted.extend((!claims.is_empty()).then_some((id, claims)));
+        }
+        for instance in converted.map_err(|skip| self.skipped.insert(key.clone(), skip)).into_iter().flatten() {
+            let id = instance.registration.id.to_lowercase();
+            if former.remove(&id).as_ref() != Some(&instance) {
+                changed.push(id.clone());
+            }
+            self.ids.entry(key.clone()).or_default().push(id.clone());
+            let claims = self.wanted.entry(id).or_insert_with(|| Vec::with_capacity(1));
+            claims.insert(claims.partition_point(|(owner, _)| owner < key), (key.clone(), instance));
+        }
+        changed.extend(former.into_keys());
+        self.mark(changed);
+    }
+
+    fn mark(&mut self, ids: Vec<Id>) {
+        for id in ids {
+            let is_deletion = !self.wanted.contains_key(&id);
+            self.pending.remove(&(!is_deletion, id.clone()));
+            self.pending.insert((is_deletion, id));
+        }
+    }
+
+    /// The next transaction; empty if nothing differs. If its outcome is unknown, call [`Self::set_stored`].
+    pub(super) fn next_batch(&mut self) -> Vec<Change> {
+        let (mut batch, mut count, mut size) = (Vec::new(), 0, 0);
+        while let Some((is_deletion, id)) = self.pending.pop_first() {
+            self.refusals.remove(&id);
+            self.refusals.extend(self.conflict(&id).map(|conflict| (id.clone(), conflict)));
+            let change = if is_deletion { self.deletion(&id) } else { self.registration(&id) };
+            let Some(change) = change else { continue };
+            count += change.operations.len();
+            size += change.operations.iter().map(String::len).sum::<usize>();
+            if (count > OPERATIONS_MAX || size > SIZE_MAX) && !batch.is_empty() {
+                self.pending.insert((is_deletion, id));
+                break;
+            }
+            batch.push(change);
+        }
+        batch
+    }
+
+    /// Takes the outcome of a transaction: the errors by the number of their operation. With any, nothing was applied.
+    pub(super) fn complete(&mut self, batch: Vec<Change>, errors: &BTreeMap<usize, String>) {
+        let mut first = 0;
+        for Change { id, owner, result, operations } in batch {
+            if errors.is_empty() {
+                self.stored.remove(&id);
+                self.stored.extend(result.map(|row| (id, row)));
+            } else if let Some((_, error)) = errors.range(first..first + operations.len()).next() {
+                // The permission for the node suffices to remove what would go on passing.
+                if self.stored.contains_key(&id)
+                    && result.is_some_and(|row| row.checks.iter().any(|(_, passes)| !passes))
+                {
+                    self.pending.insert((true, id.clone()));
+                }
+                self.refusals.insert(id, (owner, error.clone()));
+            } else {
+                self.mark(vec![id]);
+            }
+            first += operations.len();
+        }
+    }
+
+    /// One for each Service that is not as it should be.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let refused = self.refusals.values().map(|(key, error)| (key, error as &dyn std::fmt::Display));
+        let all: BTreeMap<_, _> =
+            refused.chain(self.skipped.iter().map(|(key, skip)| (key, &skip.error as _))).collect();
+        all.into_iter().map(|((namespace, name), error)| format!("Service {namespace}/{name}: {error}")).collect()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.stored.len()
+    }
+
+    fn conflict(&self, id: &Id) -> Option<(Key, String)> {
+        let (((namespace, name), first), others) = self.wanted.get(id)?.split_first()?;
+        let (key, _) = others.iter().find(|(_, other)| other.registration.port != first.registration.port)?;
+        Some((key.clone(), format!("{namespace}/{name} has the same name and address with another port")))
+    }
+
+    fn registration(&self, id: &Id) -> Option<Change> {
+        let (owner, Instance { registration, passes }) = self.wanted.get(id)?.first()?;
+        let checks = Vec::from_iter(passes.map(|passes| (registration.check_id(), passes)));
+        let (row, stored) = (Row { checks, ..registration.clone().into() }, self.stored.get(id));
+        let is_new = stored.is_none_or(|stored| stored.digest != row.digest);
+        let mut operations = Vec::from_iter(is_new.then(|| self.on_service("set", &json!(registration))));
+        let stored = stored.map_or(&[][..], |stored| &stored.checks);
+        for (check, _) in stored.iter().filter(|old| !row.checks.iter().any(|new| new.0 == old.0)) {
+            operations.push(on_check("delete", &json!({"Node": self.node, "CheckID": check})));
+        }
+        for (check, passes) in row.checks.iter().filter(|new| is_new || !stored.contains(new)) {
+            let (status, output) = match passes {
+                true => ("passing", "Kubernetes health checks passing"),
+                false => ("critical", "The pod is not ready, or is terminating"),
+            };
+            let check = json!({
+                "Node": self.node, "CheckID": check, "Name": "Kubernetes Readiness Check", "Type": CHECK_TYPE,
+                "ServiceID": registration.id, "ServiceName": registration.service, "Status": status, "Output": output,
+            });
+            operations.push(on_check("set", &check));
+        }
+        (!operations.is_empty()).then(|| Change { id: id.clone(), owner: owner.clone(), result: Some(row), operations })
+    }
+
+    fn deletion(&self, id: &Id) -> Option<Change> {
+        let row = self.stored.get(id)?;
+        let mut skipped = self.skipped.range(&row.owner..).take_while(|(key, _)| is_of(row, key));
+        let may_serve = |skip: &Skip| match (&skip.serving, &skip.error) {
+            (Some(serving), _) => serving.contains(&row.address),
+            // A pod is no instance of a NodePort.
+            (None, ServiceError::Nodes(_)) => row.checks.is_empty(),
+            (None, _) => true,
+        };
+        if skipped.any(|(_, skip)| may_serve(skip)) {
+            return None;
+        }
+        let operations = vec![self.on_service("delete", &json!({"ID": id}))];
+        Some(Change { id: id.clone(), owner: row.owner.clone(), result: None, operations })
+    }
+
+    fn on_service(&self, verb: &str, service: &Value) -> String {
+        json!({"Service": {"Verb": verb, "Node": self.node, "Service": service}}).to_string()
+    }
+}
+
+pub(super) fn on_check(verb: &str, check: &Value) -> String {
+    json!({"Check": {"Verb": verb, "Check": check}}).to_string()
+}
+
+/// A row of consul-k8s may be of any Service in its namespace.
+fn is_of(row: &Row, (namespace, name): &Key) -> bool {
+    row.owner.0 == *namespace && (row.owner.1.is_empty() || row.owner.1 == *name)
+}

@@ -1,0 +1,94 @@
+//! `sync kubernetes`: keeps the Services of one cluster on one node of the catalog.
+//!
+//! [`runner`] holds the node's lock and feeds watches into a [`source::Source`]. [`instances`] converts each changed
+//! Service, [`mirror::Mirror`] computes the differences, and [`catalog`] writes them. Only `runner` and `catalog` do I/O.
+
+mod catalog;
+mod instances;
+#[cfg(feature = "malformed")]
+pub(crate) mod malformed;
+mod mirror;
+mod objects;
+mod runner;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use super::args::{is_on, required, text, texts, word, words};
+use super::client;
+use super::verb::{Failure, Output, World};
+use clap::{ArgMatches, Command};
+use lictor_config::flags::switch;
+use lictor_config::{LogConfig, LogLevel, Rotation};
+use lictor_runtime::os::signals;
+use lictor_runtime::telemetry::log;
+
+pub(super) fn arguments(command: Command) -> Command {
+    client::options(command.args([
+        text("kubeconfig", "PATH", "The cluster and its credentials [default: as kubectl, or else this pod's]"),
+        text("node-name", "NAME", "The node that has the instances; one for each cluster").default_value("k8s-sync"),
+        texts(
+            "allow-namespace",
+            "NAME",
+            "Only this namespace; may be repeated [default: all but kube-system and kube-public]",
+        ),
+        texts("deny-namespace", "NAME", "Not this namespace; may be repeated"),
+        switch("annotated-only", "Only Services with the annotation consul.hashicorp.com/service-sync: \"true\""),
+        switch("no-namespace-suffix", "Name services NAME instead of NAME-NAMESPACE"),
+        text("tag", "TAG", "Tag of all instances").default_value("k8s"),
+        switch("critical-when-stopped", "Make all instances critical while no sync runs"),
+        text("log-level", "LEVEL", "trace, debug, info, warn or error").default_value("info"),
+        switch("log-json", "Write the log as JSON"),
+    ]))
+    .after_help("Runs until it is stopped, and removes all other services from its node. Of several, one is active.")
+}
+
+#[derive(Default)]
+struct Settings {
+    kubeconfig: Option<String>,
+    node: String,
+    allowed: Vec<String>,
+    denied: Vec<String>,
+    annotated_only: bool,
+    no_suffix: bool,
+    tag: String,
+    critical_when_stopped: bool,
+}
+
+impl Settings {
+    fn includes(&self, namespace: &String) -> bool {
+        let by_default = self.allowed.is_empty() && !matches!(namespace.as_str(), "kube-system" | "kube-public");
+        (by_default || self.allowed.contains(namespace)) && !self.denied.contains(namespace)
+    }
+}
+
+/// A list or a pattern would match nothing, and so remove all instances.
+fn namespaces(matches: &ArgMatches, flag: &str) -> Result<Vec<String>, Failure> {
+    let names = words(matches, flag);
+    let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
+    match names.iter().find(|name| !is_name(name)) {
+        Some(name) => Err(Failure::Usage(format!("-{flag}: {name:?} is no namespace; repeat the flag for each"))),
+        None => Ok(names),
+    }
+}
+
+pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    let settings = Settings {
+        kubeconfig: word(matches, "kubeconfig"),
+        node: required(matches, "node-name")?.to_lowercase(),
+        allowed: namespaces(matches, "allow-namespace")?,
+        denied: namespaces(matches, "deny-namespace")?,
+        annotated_only: is_on(matches, "annotated-only"),
+        no_suffix: is_on(matches, "no-namespace-suffix"),
+        tag: required(matches, "tag")?,
+        critical_when_stopped: is_on(matches, "critical-when-stopped"),
+    };
+    let level = LogLevel::named(&required(matches, "log-level")?)
+        .ok_or_else(|| Failure::Usage("-log-level must be trace, debug, info, warn or error".to_owned()))?;
+    let json = is_on(matches, "log-json");
+    let log = LogConfig { level, json, file: None, rotation: Rotation::default(), syslog: None };
+    let _log = log::start(&log).map_err(Failure::Refused)?;
+    signals::survive_harmless().map_err(Failure::no_signals)?;
+    let client = world.client(matches)?;
+    client.block_on(runner::run(&client, &settings)).map(|()| Output::default())
+}

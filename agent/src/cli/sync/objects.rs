@@ -1,0 +1,155 @@
+//! The fields of Kubernetes objects that the sync reads.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
+use std::collections::BTreeMap;
+
+pub(super) const ANNOTATION: &str = "consul.hashicorp.com/service-";
+
+/// An object, or why it is not understood.
+pub(super) type Decoded<T> = Result<T, String>;
+
+pub(super) fn decode<T: DeserializeOwned>(json: &str) -> Decoded<T> {
+    serde_json::from_str(json).map_err(|error| format!("{:.200}", error.to_string()))
+}
+
+/// Go writes an empty list or map as null.
+pub(super) fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(from: D) -> Result<T, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or_default())
+}
+
+#[derive(Deserialize, PartialEq)]
+pub(super) struct Service {
+    pub(super) metadata: Metadata,
+    pub(super) spec: Spec,
+    #[serde(default)]
+    pub(super) status: Status,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(default)]
+pub(super) struct Metadata {
+    pub(super) uid: String,
+    /// Those that begin with [`ANNOTATION`], by the rest of their name.
+    #[serde(deserialize_with = "annotations")]
+    pub(super) annotations: BTreeMap<String, String>,
+}
+
+fn annotations<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+    let all: BTreeMap<String, String> = nullable(from)?;
+    Ok(all.into_iter().filter_map(|(key, value)| Some((key.strip_prefix(ANNOTATION)?.to_owned(), value))).collect())
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(default)]
+pub(super) struct Spec {
+    pub(super) r#type: ServiceType,
+    #[serde(deserialize_with = "nullable")]
+    pub(super) ports: Vec<Port>,
+    #[serde(rename = "externalIPs", deserialize_with = "nullable")]
+    pub(super) external_ips: Vec<String>,
+}
+
+#[derive(Clone, Copy, Default, Deserialize, PartialEq)]
+pub(super) enum ServiceType {
+    #[default]
+    #[serde(rename = "ClusterIP")]
+    ClusterIp,
+    NodePort,
+    LoadBalancer,
+    ExternalName,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Port {
+    pub(super) name: String,
+    pub(super) port: u16,
+    pub(super) node_port: u16,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Status {
+    pub(super) load_balancer: LoadBalancer,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+pub(super) struct LoadBalancer {
+    #[serde(default, deserialize_with = "nullable")]
+    pub(super) ingress: Vec<Ingress>,
+}
+
+#[derive(Deserialize, PartialEq)]
+pub(super) struct Ingress {
+    pub(super) ip: Option<String>,
+    pub(super) hostname: Option<String>,
+}
+
+/// An `EndpointSlice`. Its Service is known even if the rest is not understood.
+#[derive(PartialEq)]
+pub(super) struct Slice {
+    pub(super) service: Option<String>,
+    pub(super) content: Decoded<SliceContent>,
+}
+
+impl Slice {
+    pub(super) fn decode(json: &str) -> Self {
+        #[derive(Deserialize)]
+        struct Head {
+            metadata: serde_json::Value,
+        }
+        let label = |head: Head| head.metadata["labels"]["kubernetes.io/service-name"].as_str().map(str::to_owned);
+        Self { service: decode(json).ok().and_then(label), content: decode(json) }
+    }
+}
+
+#[derive(Deserialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct SliceContent {
+    pub(super) address_type: String,
+    #[serde(default, deserialize_with = "nullable")]
+    pub(super) endpoints: Vec<Endpoint>,
+    #[serde(default, deserialize_with = "nullable")]
+    pub(super) ports: Vec<Port>,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Endpoint {
+    pub(super) addresses: Vec<String>,
+    conditions: Conditions,
+    pub(super) target_ref: Reference,
+    pub(super) node_name: String,
+    pub(super) zone: String,
+}
+
+impl Endpoint {
+    /// With `publishNotReadyAddresses`, `ready` is always true. Slices that are written by hand often have only that.
+    pub(super) fn passes(&self) -> bool {
+        let Conditions { ready, serving, terminating } = self.conditions;
+        serving.or(ready) != Some(false) && terminating != Some(true)
+    }
+}
+
+#[derive(Clone, Copy, Default, Deserialize, PartialEq)]
+struct Conditions {
+    ready: Option<bool>,
+    serving: Option<bool>,
+    terminating: Option<bool>,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(default)]
+pub(super) struct Reference {
+    pub(super) kind: String,
+    pub(super) name: String,
+}
+
+/// The address of a Node: its external one, or else its internal one.
+pub(super) fn node_address(json: &str) -> Option<String> {
+    let node: serde_json::Value = decode(json).ok()?;
+    let addresses = node["status"]["addresses"].as_array()?;
+    let of_type = |kind: &str| addresses.iter().find(|address| address["type"] == kind)?["address"].as_str();
+    of_type("ExternalIP").or_else(|| of_type("InternalIP")).map(str::to_owned)
+}

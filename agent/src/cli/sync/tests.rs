@@ -1,0 +1,249 @@
+use super::Settings;
+use super::instances::Registration;
+use super::mirror::{Mirror, Row};
+use super::objects::{Slice, decode, node_address};
+use super::source::Source;
+use lictor_base::rng::Rng;
+use lictor_cloud::Error;
+use lictor_cloud::k8s::{Event, Key};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// A sync, and a catalog that refuses the service `denied`.
+#[derive(Default)]
+struct Fixture {
+    settings: Settings,
+    source: Source,
+    mirror: Mirror,
+    services: BTreeMap<String, Value>,
+    checks: BTreeMap<String, Value>,
+}
+
+fn key(name: &str) -> Key {
+    ("shop".to_owned(), name.to_owned())
+}
+
+fn service(kind: &str, annotations: &[(&str, &str)]) -> Value {
+    let annotations = annotations.iter().map(|(key, value)| (format!("consul.hashicorp.com/service-{key}"), value));
+    let ports = json!([{"name": "http", "port": 80, "nodePort": 30080}, {"name": "admin", "port": 90}]);
+    json!({"metadata": {"annotations": BTreeMap::from_iter(annotations)}, "spec": {"type": kind, "ports": ports},
+           "status": {"loadBalancer": {"ingress": [{"hostname": "lb.example"}]}}})
+}
+
+fn slice(service: &str, pods: &[(u64, bool)]) -> Value {
+    let endpoint = |(host, serving): &(u64, bool)| {
+        json!({"addresses": [format!("10.0.0.{host}")], "conditions": {"ready": true, "serving": serving},
+               "nodeName": "n1", "zone": "a", "targetRef": {"kind": "Pod", "name": format!("pod{host}")}})
+    };
+    json!({"metadata": {"labels": {"kubernetes.io/service-name": service}}, "addressType": "IPv4",
+           "ports": [{"name": "admin", "port": 9090}, {"name": "http", "port": 8080}],
+           "endpoints": Vec::from_iter(pods.iter().map(endpoint))})
+}
+
+impl Fixture {
+    fn listed() -> Self {
+        let mut fixture = Self { settings: Settings { tag: "k8s".into(), ..Settings::default() }, ..Self::default() };
+        fixture.source.apply_service(Event::Listed(BTreeMap::new()));
+        fixture.source.apply_slice(Event::Listed(BTreeMap::new()));
+        fixture
+    }
+
+    fn with_web() -> Self {
+        let mut fixture = Self::listed();
+        fixture.service("web", &service("ClusterIP", &[]));
+        fixture.slice("web-1", &slice("web", &[(1, true), (2, true)]));
+        assert_eq!(fixture.write(), [4]);
+        fixture
+    }
+
+    /// Null deletes it.
+    fn service(&mut self, name: &str, json: &Value) {
+        self.source.apply_service(Event::Changed(key(name), json.is_object().then(|| decode(&json.to_string()))));
+    }
+
+    fn slice(&mut self, name: &str, json: &Value) {
+        self.source.apply_slice(Event::Changed(key(name), json.is_object().then(|| Slice::decode(&json.to_string()))));
+    }
+
+    fn refresh(&mut self) {
+        let row = |(id, service): (&String, &Value)| {
+            let mut row = Row::from(decode::<Registration>(&service.to_string()).unwrap());
+            let state = |check: &Value| (check["CheckID"].as_str().unwrap().to_owned(), check["Status"] == "passing");
+            row.checks.extend(self.checks.get(id).map(state));
+            (id.clone(), row)
+        };
+        self.mirror.set_stored(self.services.iter().map(row).collect());
+    }
+
+    /// The sizes of the applied transactions.
+    fn write(&mut self) -> Vec<usize> {
+        let mut sizes = Vec::new();
+        while self.source.update(&self.settings, &mut self.mirror) {
+            let batch = self.mirror.next_batch();
+            let all: Vec<Value> =
+                batch.iter().flat_map(|one| &one.operations).map(|one| decode(one).unwrap()).collect();
+            let denied = (0..all.len()).filter(|at| all[*at]["Service"]["Service"]["Service"] == "denied");
+            let errors: BTreeMap<_, _> = denied.map(|at| (at, "Permission denied".to_owned())).collect();
+            if all.is_empty() {
+                break;
+            } else if errors.is_empty() {
+                all.iter().for_each(|operation| self.apply(operation));
+                sizes.push(all.len());
+            }
+            self.mirror.complete(batch, &errors);
+        }
+        sizes
+    }
+
+    fn apply(&mut self, operation: &Value) {
+        let (service, check) = (&operation["Service"]["Service"], &operation["Check"]["Check"]);
+        let id =
+            service["ID"].as_str().or_else(|| check["CheckID"].as_str()?.strip_prefix("shop/")).unwrap().to_lowercase();
+        match (operation["Service"]["Verb"].as_str(), operation["Check"]["Verb"].as_str()) {
+            (Some("set"), _) => _ = self.services.insert(id, service.clone()),
+            (Some(_), _) => _ = (self.services.remove(&id).unwrap(), self.checks.remove(&id)),
+            (_, Some("set")) => _ = self.checks.insert(id, check.clone()),
+            _ => _ = self.checks.remove(&id).unwrap(),
+        }
+    }
+
+    fn instances(&mut self) -> Vec<String> {
+        self.write();
+        let show = |(id, row): (_, &Value)| {
+            let status = self.checks.get(id).map_or("unchecked", |check| check["Status"].as_str().unwrap());
+            format!("{}:{} {status}", row["Address"].as_str().unwrap(), row["Port"])
+        };
+        let mut all: Vec<_> = self.services.iter().map(show).collect();
+        all.sort();
+        all
+    }
+}
+
+#[test]
+fn an_instance_has_the_names_of_consul_k8s() {
+    let mut sync = Fixture::listed();
+    let annotations = [("name", "api"), ("port", "admin"), ("tags", r"a\,b, c,"), ("meta-team", "x"), ("weight", "7")];
+    sync.service("web", &service("ClusterIP", &annotations));
+    sync.slice("web-1", &slice("web", &[(1, true)]));
+    sync.write();
+    let meta = json!({
+        "external-source": "kubernetes", "external-k8s-ns": "shop", "external-k8s-service": "web", "team": "x",
+        "external-k8s-ref-kind": "Pod", "external-k8s-ref-name": "pod1", "external-k8s-node-name": "n1",
+        "external-k8s-topology-zone": "a", "port-http": "80", "port-admin": "90",
+    });
+    let expected = json!({"ID": "api-3f61a08756e5", "Service": "api", "Address": "10.0.0.1", "Port": 9090, "Meta": meta,
+        "Tags": ["k8s", "a,b", "c"], "Weights": {"Passing": 7, "Warning": 1}, "Locality": {"Zone": "a"}});
+    assert_eq!(Vec::from_iter(sync.services.into_values()), [expected]);
+}
+
+#[test]
+fn the_type_of_a_service_decides_its_addresses() {
+    let mut sync = Fixture::with_web();
+    sync.slice("web-2", &slice("web", &[(2, false), (3, false)]));
+    let pods = ["10.0.0.1:8080 passing", "10.0.0.2:8080 passing", "10.0.0.3:8080 critical"];
+    assert_eq!(sync.instances(), pods);
+    sync.service("web", &service("NodePort", &[]));
+    assert_eq!(sync.instances(), pods, "until the nodes are listed");
+    let addresses =
+        json!([{"type": "InternalIP", "address": "10.1.0.1"}, {"type": "ExternalIP", "address": "192.0.2.1"}]);
+    let node = node_address(&json!({"status": {"addresses": addresses}}).to_string());
+    sync.source.apply_node(Event::Listed([((String::new(), "n1".to_owned()), node)].into()));
+    assert_eq!(sync.instances(), ["192.0.2.1:30080 unchecked"]);
+    sync.source.apply_node(Event::Failed(Error::NoMatch));
+    assert_eq!(sync.instances(), ["192.0.2.1:30080 unchecked"]);
+    assert!(sync.mirror.problems()[0].contains("the nodes are unknown"));
+    let mut balancer = service("LoadBalancer", &[]);
+    sync.service("web", &balancer);
+    assert_eq!(sync.instances(), ["lb.example:80 unchecked"]);
+    balancer["spec"]["externalIPs"] = json!(["192.0.2.7"]);
+    sync.service("web", &balancer);
+    assert_eq!(sync.instances(), ["192.0.2.7:80 unchecked"]);
+    sync.service("web", &service("ClusterIP", &[("sync", "false"), ("port", "invalid")]));
+    assert!(sync.instances().is_empty() && sync.mirror.problems().is_empty());
+}
+
+#[test]
+fn a_renamed_port_waits_for_its_slices() {
+    let (mut sync, mut renamed) = (Fixture::with_web(), service("ClusterIP", &[]));
+    renamed["spec"]["ports"][0]["name"] = "main".into();
+    sync.service("web", &renamed);
+    assert!(sync.write().is_empty() && sync.mirror.problems()[0].contains("main"));
+}
+
+#[test]
+fn nothing_is_deleted_until_every_list_is_complete() {
+    let mut sync = Fixture { source: Source::default(), mirror: Mirror::default(), ..Fixture::with_web() };
+    sync.refresh();
+    sync.source.apply_service(Event::Listed(BTreeMap::new()));
+    assert_eq!(sync.instances().len(), 2);
+    sync.source.apply_slice(Event::Failed(Error::NoMatch));
+    assert_eq!(sync.instances().len(), 2);
+    sync.source.apply_slice(Event::Listed(BTreeMap::new()));
+    assert_eq!(sync.instances().len(), 0);
+}
+
+#[test]
+fn a_malformed_service_keeps_only_the_instances_that_may_still_serve() {
+    for annotation in [("port", "none"), ("weight", "0"), ("name", "a b"), ("name", "Consul"), ("sync", "no")] {
+        let mut sync = Fixture::with_web();
+        sync.service("web", &service("ClusterIP", &[annotation]));
+        assert!(sync.write().is_empty() && sync.mirror.problems()[0].contains(annotation.0));
+        sync.slice("web-1", &slice("web", &[(1, true), (2, false)]));
+        assert_eq!(sync.instances(), ["10.0.0.1:8080 passing"]);
+        sync.slice("web-1", &json!({"metadata": slice("web", &[])["metadata"], "endpoints": 1}));
+        assert_eq!(sync.instances().len(), 1);
+        sync.service("web", &Value::Null);
+        assert!(sync.instances().is_empty() && sync.mirror.problems().is_empty());
+    }
+}
+
+#[test]
+fn a_refused_service_stops_no_other_and_one_change_is_one_operation() {
+    let mut sync = Fixture::listed();
+    let mut pods = Vec::from_iter((0..200).map(|host| (host, true)));
+    for name in ["denied", "web"] {
+        sync.service(name, &service("ClusterIP", &[("name", name)]));
+        sync.slice(name, &slice(name, &pods));
+    }
+    assert_eq!(sync.write(), [128, 128, 128, 16]);
+    assert_eq!(sync.mirror.problems(), ["Service shop/denied: Permission denied"]);
+    pods[7].1 = false;
+    sync.slice("web", &slice("web", &pods));
+    assert_eq!(sync.write(), [1]);
+}
+
+#[test]
+fn any_history_ends_as_a_fresh_start_does_and_a_restart_writes_nothing() {
+    for seed in 0..100 {
+        let (mut rng, mut sync, mut fresh) = (Rng::new(seed), Fixture::listed(), Fixture::listed());
+        let names = ["a", "b", "c", "denied"];
+        for _ in 0..40 {
+            let [name, other] = [(); 2].map(|()| names[rng.below(4) as usize]);
+            let pods = Vec::from_iter((0..rng.below(4)).map(|_| (rng.below(4), rng.below(3) > 0)));
+            let (action, port) = (rng.below(8), ["http", "admin"][rng.below(2) as usize]);
+            for one in [&mut sync, &mut fresh] {
+                match action {
+                    0 => one.service(name, &Value::Null),
+                    1 => one.slice(name, &Value::Null),
+                    2 => one.service(name, &service("LoadBalancer", &[])),
+                    3 | 4 => one.service(name, &service("ClusterIP", &[("name", other), ("port", port)])),
+                    _ => one.slice(name, &slice(other, &pods)),
+                }
+            }
+            match rng.below(4) {
+                // A transaction is lost.
+                0 if sync.source.update(&sync.settings, &mut sync.mirror) => {
+                    sync.mirror.next_batch();
+                    sync.refresh();
+                }
+                1 => {}
+                _ => drop(sync.write()),
+            }
+        }
+        sync.write();
+        (fresh.services, fresh.checks) = (sync.services, sync.checks);
+        fresh.refresh();
+        assert!(fresh.write().is_empty(), "seed {seed}");
+        assert_eq!(fresh.mirror.problems(), sync.mirror.problems(), "seed {seed}");
+    }
+}
