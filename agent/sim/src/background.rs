@@ -11,7 +11,10 @@ use lictor_api::call::Act;
 use lictor_api::dispatch::leaves;
 use lictor_api::forward::hand_over;
 use lictor_api::host::Host as _;
-use lictor_api::tasks::{Task, acl, ca, conditions, dependencies, enrol, registration, replication, subscription, wan};
+use lictor_api::tasks::{
+    Task, acl, ca, conditions, dependencies, enrol, monitor, protection, refresh, registration, replication,
+    secondaries, subscription, verdicts, wan,
+};
 use lictor_catalog::model::Authority;
 use lictor_core::agent::LEAVE_TIMEOUT;
 use std::convert::Infallible;
@@ -88,6 +91,19 @@ async fn run(desk: &Desk, task: Task, peers: Vec<std::net::SocketAddr>, cache_fi
         Task::AgentCertificate => enrol::renew(desk, desk).await,
         Task::Acl => acl::run(desk).await,
         Task::Ca => ca::maintain(desk, None, || Ok::<_, Infallible>(tls::root(desk.secret()))).await,
+        Task::Monitor => {
+            let probe = |probe, _| async move {
+                let (wait, outcome) = lock(&desk.vantage).probe(&probe);
+                desk.pause(wait, desk.leadership()).await;
+                outcome
+            };
+            monitor::run(desk, &desk.state, probe).await;
+        }
+        Task::Verdicts => verdicts::run(desk, &desk.state).await,
+        Task::Bridge => lictor_migrate::bridge::run(desk, &desk.state).await,
+        Task::Protection => protection::run(desk).await,
+        Task::RemoteViews => refresh::remote_views(desk, desk.state.cache()).await,
+        Task::Secondaries => secondaries::run(desk, &desk.state).await,
         Task::WanProbes => wan::probe(desk).await,
         Task::Replication => {
             let key = || Ok::<_, Infallible>(IntermediateKey { public: Vec::new(), private: tls::KEY.into() });

@@ -87,6 +87,7 @@ pub(super) async fn look_up_name(desk: Arc<Desk>, name: &str) -> Option<Instance
 
 /// What a look-up in this catalog must return.
 pub(super) fn expected(store: &Store, service: &str) -> Instances {
-    let healthy = query::instances(store, service).filter(|instance| instance.status() <= Status::Warning);
+    let healthy = query::instances(store, service)
+        .filter(|instance| instance.status() <= Status::Warning || instance.is_retained());
     healthy.map(|instance| (instance.node.name.to_string(), instance.service.port)).collect()
 }

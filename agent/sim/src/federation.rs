@@ -1,25 +1,41 @@
 //! Several production datacenters in one world. The first is the primary.
 
 use super::dns;
+use super::host::{Desk, lock};
 use super::node::{Node, WAN_PORT};
 use super::production::Token;
 use super::task::{End, Origin};
-use super::world::{MS, Setup, World};
+use super::world::{MS, SECOND, Setup, World};
 use lictor_api::call::{Call, Method};
+use lictor_api::port::restore;
 use lictor_api::tasks::join;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_catalog::Store;
 use lictor_catalog::model::Secret;
 use lictor_config::facts::Facts;
 use lictor_config::{Resolved, WanConfig};
 use lictor_core::effect::WanEffect;
 use lictor_core::wan::WanPool;
 use lictor_gossip::Identity;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 /// The delay that a message gains between two datacenters, in ns.
 const DISTANCE: u64 = 40 * MS;
+
+/// Size from which a message waits behind other large ones, as in `runtime/src/rpc/pacing.rs`.
+const LARGE: usize = 16 << 10;
+
+/// The links between datacenters.
+#[derive(Default)]
+pub(super) struct Links {
+    /// Of each link and direction, in bytes per second.
+    bandwidth: Option<u64>,
+    /// When the large messages from one datacenter to another will have been sent.
+    idle_at: BTreeMap<(Option<usize>, Option<usize>), u64>,
+}
 
 /// The name of the datacenter with this number.
 pub(super) fn name(datacenter: usize) -> String {
@@ -29,7 +45,7 @@ pub(super) fn name(datacenter: usize) -> String {
 impl Node {
     pub(super) fn federate(&self, config: &mut Resolved) {
         let Some(datacenter) = self.datacenter else { return };
-        (config.datacenter, config.primary_datacenter) = (name(datacenter), name(0));
+        (config.datacenter, config.primary_datacenter) = (name(datacenter), name(self.primary));
         config.acl.tokens.replication = Secret::from(Token::Management.secret());
     }
 
@@ -83,15 +99,61 @@ impl World {
     /// The nodes that a client agent's DNS names for a service of another datacenter; `None` for SERVFAIL.
     #[doc(hidden)]
     pub fn look_up_remote(&mut self, client: usize, service: &str, datacenter: usize) -> Option<Vec<String>> {
-        let (result, name) = (Arc::new(Mutex::new(None)), format!("{service}.service.{}.consul.", name(datacenter)));
-        let slot = Arc::clone(&result);
-        self.spawn_own(client, async move |desk| {
-            let found = dns::look_up_name(desk, &name).await;
-            *super::host::lock(&slot) = Some(found);
-        });
-        self.run_until(5_000 * MS, |_| super::host::lock(&result).is_some());
-        let instances = super::host::lock(&result).take()??;
+        self.look_up_nodes(client, format!("{service}.service.{}.consul.", name(datacenter)))
+    }
+
+    /// As [`World::look_up_remote`], for any name.
+    #[doc(hidden)]
+    pub fn look_up_nodes(&mut self, node: usize, name: String) -> Option<Vec<String>> {
+        let instances = self.result(node, 5 * SECOND, async move |desk| dns::look_up_name(desk, &name).await)??;
         Some(instances.into_iter().map(|(node, _)| node).collect())
+    }
+
+    /// Restores a backup through this agent, and returns whether that has succeeded.
+    #[doc(hidden)]
+    pub fn restore_backup(&mut self, node: usize, backup: Store) -> bool {
+        let restore =
+            async move |desk: Arc<Desk>| restore::restore(&*desk, &backup, None, &Token::Management.secret()).await;
+        matches!(self.result(node, 60 * SECOND, restore), Some(Ok(())))
+    }
+
+    fn result<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &mut self,
+        node: usize,
+        timeout: u64,
+        task: impl FnOnce(Arc<Desk>) -> F,
+    ) -> Option<T> {
+        let result = Arc::new(Mutex::new(None));
+        let (slot, task) = (Arc::clone(&result), task(Arc::clone(&self.process(node)?.desk)));
+        self.spawn_own(node, async move |_| {
+            let output = task.await;
+            *lock(&slot) = Some(output);
+        });
+        self.run_until(timeout, |_| lock(&result).is_some());
+        lock(&result).take()
+    }
+
+    /// Sets a machine's `primary_datacenter` for its next start.
+    #[doc(hidden)]
+    pub fn set_primary(&mut self, node: usize, primary: usize) {
+        self.nodes[node].primary = primary;
+    }
+
+    /// Limits the links between datacenters, in bytes per second.
+    #[doc(hidden)]
+    pub fn set_bandwidth(&mut self, bandwidth: Option<u64>) {
+        self.links = Links { bandwidth, ..Links::default() };
+    }
+
+    /// Queues a message on its link, and returns the time until its end has been sent, in ns.
+    pub(super) fn transfer_time(&mut self, from: usize, to: usize, size: usize) -> u64 {
+        let (from, to) = (self.nodes[from].datacenter, self.nodes[to].datacenter);
+        let Some(bandwidth) = self.links.bandwidth.filter(|_| from != to) else { return 0 };
+        let (time, idle_at) =
+            (|size: usize| size as u64 * SECOND / bandwidth, self.links.idle_at.entry((from, to)).or_default());
+        let queued = idle_at.saturating_sub(self.now);
+        *idle_at = self.now + queued + time(size);
+        time(size) + if size < LARGE { queued.min(time(LARGE)) } else { queued }
     }
 
     /// The time that a message takes between two machines, in ns.
@@ -105,7 +167,11 @@ impl World {
         let Some(process) = self.process(node).filter(|_| self.nodes[node].server) else { return };
         let Some(datacenter) = self.nodes[node].datacenter else { return };
         let mut config = WanConfig::defaults(&process.facts.config);
-        let primary = self.nodes.iter().filter(|other| datacenter > 0 && other.server && other.datacenter == Some(0));
+        let primary = self.nodes[node].primary;
+        let primary = self
+            .nodes
+            .iter()
+            .filter(|other| datacenter != primary && other.server && other.datacenter == Some(primary));
         config.join = primary.map(|server| SocketAddr::new(server.ip, WAN_PORT).to_string()).collect();
         process.desk.state.federation().configure(&config);
         if !config.join.is_empty() {

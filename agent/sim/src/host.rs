@@ -61,6 +61,8 @@ pub(super) enum Given {
 
 /// The simulated host of one process.
 pub(super) struct Desk {
+    /// The endpoints as this machine reaches them, if it is a monitor.
+    pub(super) vantage: Mutex<crate::net::Net>,
     facts: Arc<Facts>,
     speakers: Speakers,
     recent: Recent,
@@ -106,8 +108,20 @@ impl Desk {
         let speakers = Speakers::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
         let state =
             State::new(Options::from_debug(&facts.config), &WanConfig::defaults(&facts.config), thresholds, None);
+        #[cfg(test)]
+        let state = state.with_bridge(crate::bridge_tests::Link);
         let (recent, dependencies, tls, outbox) = Default::default();
-        Self { facts, speakers, recent, state, dependencies, tls, outbox, turn: Mutex::new(turn) }
+        Self {
+            vantage: Mutex::default(),
+            facts,
+            speakers,
+            recent,
+            state,
+            dependencies,
+            tls,
+            outbox,
+            turn: Mutex::new(turn),
+        }
     }
 
     fn turn(&self) -> MutexGuard<'_, Turn> {

@@ -14,6 +14,8 @@
 #[cfg(test)]
 mod ageing_tests;
 mod background;
+#[cfg(test)]
+mod bridge_tests;
 mod bug;
 mod call;
 mod client;
@@ -24,6 +26,8 @@ mod dns;
 mod effects;
 mod fault;
 mod federation;
+#[cfg(test)]
+mod health_tests;
 mod history;
 mod host;
 mod invariant;

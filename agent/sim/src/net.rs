@@ -82,6 +82,8 @@ impl Net {
             | Probe::Udp { address, timeout }
             | Probe::Grpc { address, timeout, .. }
             | Probe::H2ping { address, timeout, .. } => (address, *timeout),
+            Probe::Expect { probe, .. } => return self.probe(probe),
+            Probe::Ping { host, timeout } => (host, *timeout),
             Probe::Alias { .. } => return (quick, Outcome::Lacking("no server was asked".to_owned())),
             Probe::Script { timeout, .. } | Probe::Docker { timeout, .. } => {
                 return (quick.min(*timeout), Outcome::Exited { code: Some(0), output: Captured::default() });
@@ -93,7 +95,7 @@ impl Net {
             Endpoint::Status(code) if http => (quick, answered(code)),
             Endpoint::Open if http => (quick, answered(200)),
             Endpoint::Status(_) | Endpoint::Open => (quick, Outcome::Connected),
-            Endpoint::Refuses => (quick, Outcome::Failed(format!("dial tcp {target}: connection refused"))),
+            Endpoint::Refuses => (quick, Outcome::Failed(format!("dial tcp {target}: connect: connection refused"))),
             Endpoint::Hangs => (timeout, Outcome::Failed(format!("{target}: timed out"))),
         }
     }

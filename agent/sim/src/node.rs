@@ -81,6 +81,8 @@ pub struct Node {
     pub(super) varies_dns: bool,
     /// Its number, in a world with several.
     pub(super) datacenter: Option<usize>,
+    /// The number of its `primary_datacenter`.
+    pub(super) primary: usize,
     /// As `peers`, in other datacenters.
     pub(super) wan_peers: Vec<lictor_gossip::Member>,
     /// How far its date is ahead.

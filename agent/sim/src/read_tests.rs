@@ -39,13 +39,13 @@ impl World {
         lock(&output).take().expect("the task ends")
     }
 
-    fn read(&mut self, node: usize, token: Token, target: &str, cache_control: &str) -> Reply {
+    pub(super) fn read(&mut self, node: usize, token: Token, target: &str, cache_control: &str) -> Reply {
         let request =
             Call { token: token.secret(), cache_control: cache_control.into(), ..call(Method::Get, target, "") };
         self.finish(node, async move |desk| dispatch::serve(&*desk, &request).await.0)
     }
 
-    fn manage(&mut self, method: Method, target: &str, body: &str) {
+    pub(super) fn manage(&mut self, method: Method, target: &str, body: &str) {
         assert_eq!(self.answer(self.leader().unwrap(), method, target, body, SECOND).unwrap().status, 200);
     }
 
@@ -56,7 +56,7 @@ impl World {
     }
 
     /// The number of instances, or `None` for SERVFAIL; and whether that took a request.
-    fn resolve(&mut self, node: usize, service: &str) -> (Option<usize>, bool) {
+    pub(super) fn resolve(&mut self, node: usize, service: &str) -> (Option<usize>, bool) {
         let service = service.to_owned();
         self.finish(node, async move |desk| {
             let start = desk.now();
@@ -71,8 +71,10 @@ impl World {
 
     fn restore(&mut self, backup: lictor_catalog::Store) {
         let token = Token::Management.secret();
-        self.finish(self.leader().unwrap(), async move |desk| port::restore::restore(&*desk, &backup, &token).await)
-            .unwrap();
+        self.finish(self.leader().unwrap(), async move |desk| {
+            port::restore::restore(&*desk, &backup, None, &token).await
+        })
+        .unwrap();
     }
 }
 

@@ -52,6 +52,8 @@ impl World {
     pub(super) fn request(&mut self, node: usize, id: u64, to: SocketAddr, request: Request, timeout: u64) {
         let target = self.owner(to.ip());
         let way = self.way(node, target) + if self.net.lost(&mut self.rng) { 200 * MS } else { 0 };
+        let size = if let Request::Unary { body, .. } = &request { body.len() } else { 0 };
+        let way = way + target.map_or(0, |target| self.transfer_time(node, target, size));
         let (now, life) = (self.now, self.nodes[node].life);
         // Across a partition a new connection fails, while TCP repeats a request on an existing one.
         let stood = self.rng.below(2) == 0;
@@ -67,7 +69,13 @@ impl World {
             (None, _) => self.at(now + CONNECT_TIMEOUT, node, answered(Err(Failed::NotSent))),
         }
         self.at(now + KEEP_ALIVE, node, Happening::KeepAlive { id, unanswered: false });
-        self.at(now + timeout, node, answered(Err(Failed::Lost)));
+        self.at(now + timeout, node, Happening::Timeout { id });
+    }
+
+    pub(super) fn time_out(&mut self, node: usize, id: u64) {
+        if !self.process(node).and_then(|process| process.asks.get(&id)).is_some_and(|asked| asked.is_arriving) {
+            self.answered(node, id, Err(Failed::Lost));
+        }
     }
 
     /// The node and process that a request still waits for.
@@ -144,8 +152,13 @@ impl World {
             if response.is_ok() && self.nodes[node].datacenter == self.nodes[asker.node].datacenter {
                 self.report_leader(node, asker.node);
             }
+            let transfer = self.transfer_time(node, asker.node, response.as_ref().map_or(0, Bytes::len));
+            let is_slow = transfer > 0 && self.nodes[asker.node].life == asker.life;
+            if let Some(asked) = self.running(asker.node).and_then(|process| process.asks.get_mut(&asker.id)) {
+                asked.is_arriving |= is_slow;
+            }
             let answered = Happening::Answered { id: asker.id, answer: response };
-            self.at_life(self.now + way, asker.node, asker.life, answered);
+            self.at_life(self.now + way + transfer, asker.node, asker.life, answered);
         } else if self.nodes[asker.node].life == asker.life {
             // TCP sends it again. If the partition lasts, the keep-alive of the waiting agent ends the connection.
             self.at(self.now + RESEND, node, Happening::Respond { asker, response });

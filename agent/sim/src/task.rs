@@ -72,6 +72,8 @@ impl Wake for TaskWaker {
 pub(super) struct Asked {
     pub(super) task: u64,
     pub(super) awaited: Awaited,
+    /// Whether a response from another datacenter has begun.
+    pub(super) is_arriving: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,7 +179,7 @@ impl World {
             Ask::Remote { to, .. } => self.remote(to.ip()),
         };
         let Some(process) = self.running(node) else { return };
-        process.asks.insert(id, Asked { task, awaited });
+        process.asks.insert(id, Asked { task, awaited, is_arriving: false });
         match ask {
             Ask::Write(command, deadline) => self.ask_agent(node, id, deadline, Event::Write { ticket: id, command }),
             Ask::ReadIndex(deadline) => self.ask_agent(node, id, deadline, Event::ReadIndex { ticket: id }),

@@ -91,6 +91,10 @@ pub(super) enum Happening {
         asker: Asker,
         response: Result<Bytes, Failed>,
     },
+    /// A request fails, unless its response is arriving.
+    Timeout {
+        id: u64,
+    },
     /// The agent that sent the request no longer waits.
     Abandoned(Asker),
     /// Checks whether the connection of a call is still alive.
@@ -146,6 +150,7 @@ pub struct World {
     pub(super) production: bool,
     pub(super) discovery: Discovery,
     pub(super) traffic: Traffic,
+    pub(super) links: super::federation::Links,
     /// Nodes behind a firewall that admits only the answers to their own TCP requests.
     pub(super) firewalled: BTreeSet<usize>,
     /// The name server.
@@ -183,6 +188,7 @@ impl World {
             production: false,
             discovery: Discovery::new(setup.seed),
             traffic: Traffic::default(),
+            links: super::federation::Links::default(),
             firewalled: BTreeSet::new(),
             setup,
             hosts: BTreeMap::new(),
@@ -297,6 +303,7 @@ impl World {
             Happening::KeepAlive { id, unanswered } => self.keep_alive(node, id, unanswered),
             Happening::Resend { id, request } => self.resend(node, id, request),
             Happening::Abandoned(asker) => self.abandon(node, Origin::Remote(asker)),
+            Happening::Timeout { id } => self.time_out(node, id),
             Happening::Due { id } => self.due(node, id),
             Happening::Dialled { from, life, dial, body } => self.dialled(node, (from, life, dial), body),
             Happening::Frame { from, pipe } => self.frame(node, from, pipe),
@@ -539,6 +546,7 @@ pub(super) fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng
         process: None,
         varies_dns: true,
         datacenter: None,
+        primary: 0,
         wan_peers: Vec::new(),
         lineage: None,
         date_error_ms: drift % 200,
@@ -571,7 +579,7 @@ impl Happening {
             Self::Hub(_) => 5,
             Self::HubTimer => 6,
             Self::Asked { .. } => 7,
-            Self::Answered { .. } => 8,
+            Self::Answered { .. } | Self::Timeout { .. } => 8,
             Self::KeepAlive { .. } => 9,
             Self::Due { .. } => 10,
             Self::Abandoned(_) => 11,

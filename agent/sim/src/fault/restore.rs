@@ -23,7 +23,7 @@ pub(super) fn restore(storm: &mut Storm) -> bool {
         storm.note(format!("server {node} restores the state at index {}", backup.index()));
     }
     let token = Token::Management.secret();
-    storm.world.spawn_own(node, async move |desk| restore::restore(&*desk, &backup, &token).await);
+    storm.world.spawn_own(node, async move |desk| restore::restore(&*desk, &backup, None, &token).await);
     true
 }
 

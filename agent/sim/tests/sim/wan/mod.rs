@@ -1,5 +1,7 @@
 //! Two and three production datacenters under faults. Each has three servers and a client agent; the first is the primary.
 
+mod disasters;
+
 use crate::replay;
 use lictor_api::call::Method::{self, Delete, Get, Put};
 use lictor_api::call::Reply;
@@ -20,6 +22,7 @@ struct Federation {
     world: World,
     rng: Rng,
     datacenters: usize,
+    primary: usize,
     /// Makes names unique.
     counter: u64,
     /// The numbers of global tokens whose creation was acknowledged, and whose deletion was not requested.
@@ -45,8 +48,16 @@ fn accessor(token: u64) -> Uuid {
 impl Federation {
     fn new(seed: u64, datacenters: usize) -> Self {
         let world = World::federated(Setup::new(replay::algorithm(), seed, SERVERS, 1), datacenters);
-        let mut all =
-            Self { world, rng: Rng::new(seed), datacenters, counter: 0, tokens: vec![], deleted: vec![], keys: vec![] };
+        let mut all = Self {
+            world,
+            rng: Rng::new(seed),
+            datacenters,
+            primary: 0,
+            counter: 0,
+            tokens: vec![],
+            deleted: vec![],
+            keys: vec![],
+        };
         let policy = json!({"Name": POLICY, "Rules": r#"key_prefix "" { policy = "write" }"#});
         assert_eq!(all.request(0, Put, "/v1/acl/policy", &policy).status, 200);
         all.settle();
@@ -159,7 +170,7 @@ impl Federation {
                 self.world.net.cut.extend(outside.flat_map(|to| nodes.iter().map(move |from| (*from, to))));
             }
             6 => (self.world.net.loss, self.world.net.twice) = (5, 5),
-            _ => self.world.leader_of(0).into_iter().for_each(|leader| self.world.rotate_root(leader)),
+            _ => self.world.leader_of(self.primary).into_iter().for_each(|leader| self.world.rotate_root(leader)),
         }
     }
 
@@ -187,7 +198,9 @@ impl Federation {
     }
 
     fn difference(&self) -> Option<String> {
-        let Some(leader) = self.world.leader_of(0) else { return Some("the primary has no leader".to_owned()) };
+        let Some(leader) = self.world.leader_of(self.primary) else {
+            return Some("the primary has no leader".to_owned());
+        };
         let primary = &self.world.process(leader)?.view.store;
         let root = |store: &Store| store.authority().map(|root| root.id.clone());
         (0..self.datacenters).find_map(|datacenter| {

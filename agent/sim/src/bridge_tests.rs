@@ -1,0 +1,228 @@
+//! A move over the bridge. A second simulated cluster stands in for Consul, behind a link that delays and loses requests.
+
+use crate::host::lock;
+use crate::{Kind, MS, SECOND, Setup, World};
+use futures_util::future::{BoxFuture, poll_fn};
+use lictor_api::call::Method::{self, Get, Put};
+use lictor_api::call::{Call, Reply};
+use lictor_api::http::bridge::Connection;
+use lictor_api::state::bridge::{SendError, Transport};
+use lictor_base::rng::Rng;
+use lictor_catalog::Store;
+use lictor_consensus::Algorithm;
+use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::task::{Poll, Waker};
+
+const CLIENTS: [usize; 2] = [3, 4];
+const BRIDGE: &str = "/v1/operator/bridge";
+
+type Slot = Arc<Mutex<(Option<Reply>, Option<Waker>)>>;
+
+thread_local! {
+    static SENT: RefCell<Vec<(Call, Slot)>> = RefCell::default();
+}
+
+#[derive(Debug)]
+pub(super) struct Link;
+
+impl Transport for Link {
+    fn send<'a>(&'a self, _: &'a Connection, _: &'a str, call: &'a Call) -> BoxFuture<'a, Result<Reply, SendError>> {
+        let slot = Slot::default();
+        SENT.with_borrow_mut(|sent| sent.push((call.clone(), Arc::clone(&slot))));
+        Box::pin(poll_fn(move |context| {
+            let mut slot = lock(&slot);
+            slot.1 = Some(context.waker().clone());
+            slot.0.take().map_or(Poll::Pending, |reply| Poll::Ready(Ok(reply)))
+        }))
+    }
+
+    fn compute(&self, work: &mut dyn FnMut()) {
+        work();
+    }
+}
+
+struct Move {
+    consul: World,
+    lictor: World,
+    rng: Rng,
+    delayed: Vec<(u64, Call, Slot)>,
+    served: Vec<(usize, Slot)>,
+    is_cut: bool,
+    is_writing: bool,
+    /// Each creates a key unless it exists: whether at Consul, the key, and the operation, which is also its value.
+    writes: Vec<(bool, String, usize)>,
+}
+
+fn store(world: &World) -> Store {
+    let stores = (0..3).filter_map(|server| world.process(server)).map(|process| &process.view.store);
+    stores.max_by_key(|store| store.index()).unwrap().clone()
+}
+
+impl Move {
+    fn step(&mut self) {
+        let now = self.lictor.now;
+        for (call, slot) in SENT.take().into_iter().filter(|_| !self.is_cut) {
+            // Some writes arrive after the snapshot.
+            let is_late = call.path.starts_with("/v1/kv/") && self.rng.below(3) == 0;
+            self.delayed.push((now + self.rng.below(if is_late { 5 * SECOND } else { 10 * MS }), call, slot));
+        }
+        let mut replies = Vec::new();
+        for (_, call, slot) in self.delayed.extract_if(.., |(due, ..)| *due <= now) {
+            let leader = self.consul.leader().unwrap();
+            match call.path.as_str() {
+                "/v1/snapshot" => {
+                    let mut archive = Vec::new();
+                    lictor_core::archive::write(&self.consul.process(leader).unwrap().view, None, &mut archive)
+                        .unwrap();
+                    replies.push((Reply::json(archive), slot));
+                }
+                // Both worlds have the same addresses.
+                "/v1/status/leader" => replies.push((Reply::json("\"consul\""), slot)),
+                "/v1/agent/self" => {
+                    replies.push((Reply::json(r#"{"Config": {"Server": true, "Datacenter": "dc1"}}"#), slot))
+                }
+                _ => self.served.push((self.consul.operate(leader, Kind::Other, call), slot)),
+            }
+        }
+        self.consul.run(10 * MS);
+        let reply = |operation: usize| self.consul.history[operation].reply.clone();
+        let done = self.served.extract_if(.., |(operation, _)| reply(*operation).is_some());
+        replies.extend(done.map(|(operation, slot)| (reply(operation).unwrap(), slot)));
+        for (reply, slot) in replies.into_iter().filter(|_| !self.is_cut) {
+            let mut slot = lock(&slot);
+            slot.0 = Some(reply);
+            slot.1.take().into_iter().for_each(Waker::wake);
+        }
+        (0..3).for_each(|server| self.lictor.poll_woken(server));
+        self.lictor.run(10 * MS);
+        if self.is_writing && self.rng.below(10) == 0 {
+            let (node, key) = (self.rng.below(5) as usize, format!("k{}", self.writes.len() / 2));
+            let at_consul = CLIENTS.contains(&node) && self.consul.process(node).is_some();
+            let world = if at_consul { &mut self.consul } else { &mut self.lictor };
+            let value = world.history.len().to_string();
+            self.writes.push((at_consul, key.clone(), world.call(node, Put, &format!("/v1/kv/{key}?cas=0"), &value)));
+        }
+    }
+
+    #[track_caller]
+    fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
+        let end = self.lictor.now + 120 * SECOND;
+        while !holds(self) {
+            assert!(self.lictor.now < end, "{what}: {:?}", self.request(3, Get, BRIDGE, &Value::Null).body);
+            self.step();
+        }
+    }
+
+    fn run(&mut self, span: u64) {
+        (0..span / (10 * MS)).for_each(|_| self.step());
+    }
+
+    fn request(&mut self, node: usize, method: Method, target: &str, body: &Value) -> Reply {
+        let operation = self.lictor.call(node, method, target, &body.to_string());
+        self.until("a response", |this| this.lictor.history[operation].ended.is_some());
+        self.lictor.history[operation].reply.clone().unwrap_or(Reply::empty(0))
+    }
+
+    fn fault(&mut self) {
+        let leader = self.lictor.leader().unwrap_or(0);
+        match self.rng.below(4) {
+            0 => self.lictor.crash(leader, true),
+            1 => self.lictor.net.partition(&[&[leader], &Vec::from_iter((0..5).filter(|node| *node != leader))]),
+            2 => self.is_cut = true,
+            _ => {}
+        }
+        self.run(4 * SECOND);
+        self.is_cut = false;
+        self.lictor.net.heal();
+        if self.lictor.process(leader).is_none() {
+            self.lictor.start(leader);
+        }
+    }
+
+    fn await_mirror(&mut self, client: usize, in_consul: bool) {
+        self.until("a mirror", |this| {
+            let (store, name) =
+                (store(if in_consul { &this.consul } else { &this.lictor }), &this.lictor.nodes[client].name);
+            store.node(name).is_some_and(|node| node.is_mirror()) && store.service(name, "web").is_some()
+        });
+    }
+
+    fn move_client(&mut self, client: usize, to_lictor: bool) {
+        let (from, to) =
+            if to_lictor { (&mut self.consul, &mut self.lictor) } else { (&mut self.lictor, &mut self.consul) };
+        from.crash(client, false);
+        to.nodes[client].records = from.nodes[client].records.clone();
+        to.start(client);
+        self.fault();
+        self.await_mirror(client, to_lictor);
+    }
+
+    fn start(seed: u64) -> Self {
+        SENT.take();
+        let setup = Setup::new([Algorithm::Raft, Algorithm::Paxos][seed as usize % 2], seed, 3, 2);
+        let (mut consul, mut lictor) = (World::started(setup.clone()), World::new(setup));
+        (0..3).for_each(|server| lictor.start(server));
+        CLIENTS
+            .iter()
+            .for_each(|client| _ = consul.call(*client, Put, "/v1/agent/service/register", r#"{"Name": "web"}"#));
+        [&mut consul, &mut lictor].into_iter().for_each(|world| world.run(15 * SECOND));
+        assert!(lictor.restore_backup(0, store(&consul).without_staging()));
+        let (delayed, served, writes) = Default::default();
+        let mut this =
+            Self { consul, lictor, rng: Rng::new(seed), delayed, served, writes, is_cut: false, is_writing: false };
+        let response = this.request(0, Put, BRIDGE, &json!({"Addresses": ["http://consul"]}));
+        assert_eq!(response.status, 200, "{response:?}");
+        Self { is_writing: true, ..this }
+    }
+}
+
+#[test]
+fn a_move_under_faults_loses_no_write_and_no_lock() {
+    for seed in 0..std::env::var("LICTOR_SEEDS").map_or(4, |count| count.parse().unwrap()) {
+        println!("seed {seed}");
+        let mut all = Move::start(seed);
+        let finish = |all: &mut Move| all.request(3, Put, &format!("{BRIDGE}/finish"), &Value::Null);
+        CLIENTS.into_iter().for_each(|client| all.await_mirror(client, false));
+        [(4, true), (3, true), (4, false)]
+            .into_iter()
+            .for_each(|(client, to_lictor)| all.move_client(client, to_lictor));
+        finish(&mut all);
+        all.run(15 * SECOND);
+        assert!(store(&all.lictor).defers_to_consul(), "an agent is alive in Consul");
+        let session: Value =
+            serde_json::from_slice(&all.request(3, Put, "/v1/session/create", &json!({})).body).unwrap();
+        let session = session["ID"].as_str().unwrap();
+        assert_eq!(all.request(3, Put, &format!("/v1/kv/lock?acquire={session}"), &Value::Null).body, "true");
+        all.move_client(4, true);
+        for _ in 0..10 {
+            if store(&all.lictor).defers_to_consul() {
+                finish(&mut all);
+                let span = all.rng.below(2 * SECOND);
+                all.run(span);
+                all.fault();
+                all.run(15 * SECOND);
+            }
+        }
+        all.is_writing = false;
+        all.run(15 * SECOND);
+
+        let (store, mut winners) = (store(&all.lictor), BTreeMap::new());
+        assert!(!store.defers_to_consul(), "{:?}", all.request(3, Get, BRIDGE, &Value::Null));
+        assert_eq!(store.key("lock").unwrap().entry().session, session.parse().ok());
+        for (at_consul, key, operation) in &all.writes {
+            let reply = &if *at_consul { &all.consul } else { &all.lictor }.history[*operation].reply;
+            if reply.as_ref().is_some_and(|reply| reply.body == "true") {
+                assert_eq!(winners.insert(key, operation), None, "{key} was created twice");
+                assert_eq!(
+                    store.key(key).map(|row| row.entry().value),
+                    Some(operation.to_string().as_bytes()),
+                    "{key}"
+                );
+            }
+        }
+        assert!(winners.len() > all.writes.len() / 4);
+    }
+}

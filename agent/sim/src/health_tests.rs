@@ -1,0 +1,188 @@
+//! Minimums and monitors in a production cluster, across elections, restarts and partitions. `.ci/seeds` runs 300 seeds.
+
+use crate::host::lock;
+use crate::net::Endpoint;
+use crate::network_tests::each_seed;
+use crate::production::Token;
+use crate::{MS, SECOND, Setup, World};
+use lictor_api::call::Method;
+use lictor_base::rng::Rng;
+use lictor_catalog::{Status, Store, query};
+use lictor_config::MonitorConfig;
+use lictor_consensus::Algorithm;
+use serde_json::{Value, json};
+use std::ops::Range;
+
+const CLIENTS: Range<usize> = 3..9;
+const EXTERNAL: &str = "10.8.0.1:5432";
+
+fn address(node: usize) -> String {
+    format!("10.9.0.{node}:80")
+}
+
+/// Each client agent has an instance of `web`, whose minimum is 50 %.
+fn cluster(algorithm: Algorithm, seed: u64, is_probed: bool) -> World {
+    let mut world = World::production(Setup::new(algorithm, seed, 3, CLIENTS.len()));
+    world.run(10 * SECOND);
+    let meta = json!({"lictor-min-available": "50%", "lictor-probe": is_probed.to_string()});
+    world.manage(
+        Method::Put,
+        "/v1/config",
+        &json!({"Kind": "service-defaults", "Name": "web", "Meta": meta}).to_string(),
+    );
+    for node in CLIENTS {
+        world.serve_web(node, Endpoint::Open);
+        let check = json!({"HTTP": format!("http://{}", address(node)), "Interval": "1s", "Timeout": "1s", "DeregisterCriticalServiceAfter": "1m"});
+        let body = json!({"Name": "web", "Address": format!("10.9.0.{node}"), "Port": 80, "Check": check}).to_string();
+        assert_eq!(
+            world.answer(node, Method::Put, "/v1/agent/service/register", &body, 10 * SECOND).unwrap().status,
+            200
+        );
+    }
+    assert!(world.run_until(30 * SECOND, |world| world.offered().len() == CLIENTS.len()));
+    world.run(SECOND);
+    world
+}
+
+impl World {
+    fn serve_web(&mut self, node: usize, endpoint: Endpoint) {
+        self.net.endpoints.insert(format!("http://{}", address(node)), endpoint);
+    }
+
+    fn newest_store(&self) -> &Store {
+        (0..3).filter_map(|server| Some(&self.process(server)?.view.store)).max_by_key(|store| store.index()).unwrap()
+    }
+
+    fn offered(&self) -> Vec<String> {
+        let usable = query::instances(self.newest_store(), "web")
+            .filter(|one| one.status() == Status::Passing || one.is_retained());
+        usable.map(|one| format!("{}:80", one.service.address)).collect()
+    }
+
+    /// Makes a running agent a monitor that reaches these addresses.
+    fn monitor(&self, node: usize, reaches: impl Fn(&str) -> bool) {
+        let Some(process) = self.process(node) else { return };
+        process
+            .desk
+            .state
+            .monitoring()
+            .configure(MonitorConfig::new(&["10.0.0.0/8"], Token::of_service("web").secret().into()));
+        let endpoint =
+            |address: String| (address.clone(), if reaches(&address) { Endpoint::Open } else { Endpoint::Hangs });
+        lock(&process.desk.vantage).endpoints = CLIENTS.map(address).chain([EXTERNAL.into()]).map(endpoint).collect();
+    }
+
+    fn disturb_servers(&mut self, rng: &mut Rng) {
+        self.net.heal();
+        let Some(leader) = self.leader().filter(|_| (0..3).all(|server| self.process(server).is_some())) else {
+            return;
+        };
+        match rng.below(4) {
+            0 => {
+                self.crash(leader, true);
+                self.start_later(leader, 4 * SECOND);
+            }
+            1 => self.net.partition(&[&[leader], &Vec::from_iter((0..CLIENTS.end).filter(|node| *node != leader))]),
+            2 => self.pause(leader, 3 * SECOND),
+            _ => {}
+        }
+    }
+
+    /// Only coordinates may be written, which no verdict touches.
+    fn assert_steady(&mut self) {
+        let mut last = self.newest_store().clone();
+        let has_written = self.run_until(40 * SECOND, |world| {
+            let store = world.newest_store();
+            let is_new = |index| index > last.index();
+            let places = store.nodes().filter(|node| store.coordinate(&node.name) != last.coordinate(&node.name));
+            let has_written = is_new(store.index()) && store.index().0 - last.index().0 > places.count() as u64;
+            if is_new(store.index()) {
+                last = store.clone();
+            }
+            has_written
+        });
+        assert!(!has_written, "entry {} was written", last.index());
+    }
+}
+
+#[test]
+fn answers_keep_the_minimum_and_nothing_is_deregistered() {
+    each_seed(1, |algorithm, seed| {
+        let (mut world, mut rng) = (cluster(algorithm, seed, false), Rng::new(seed));
+        CLIENTS.for_each(|node| assert_eq!(world.resolve(node, "web").0, Some(6)));
+        // Four fail all along, and the others flap.
+        CLIENTS.for_each(|node| world.serve_web(node, Endpoint::Status(503)));
+        for _ in 0..10 {
+            world.disturb_servers(&mut rng);
+            let client = CLIENTS.start + rng.below(6) as usize;
+            match rng.below(4) {
+                0 => world.net.partition(&[&[0, 1, 2, 3], &[4, 5, 6, 7, 8]]),
+                1 => {
+                    world.crash(client, false);
+                    world.start(client);
+                }
+                _ => {}
+            }
+            for _ in 0..6 {
+                let states =
+                    [Endpoint::Open, Endpoint::Status(429), Endpoint::Status(500), Endpoint::Hangs, Endpoint::Refuses];
+                world.serve_web(3 + rng.below(2) as usize, states[rng.below(5) as usize]);
+                assert!(!world.run_until(2 * SECOND, |world| world.offered().len() < 3));
+                assert!(world.resolve(client, "web").0.is_none_or(|count| count >= 3));
+            }
+            let reply = world.read(client, Token::Management, "/v1/health/service/web?passing&stale", "");
+            assert!(reply.status != 200 || serde_json::from_slice::<Vec<Value>>(&reply.body).unwrap().len() >= 3);
+        }
+        world.net.heal();
+        CLIENTS.for_each(|node| world.serve_web(node, Endpoint::Open));
+        assert!(world.run_until(120 * SECOND, |world| world.offered().len() == 6));
+        world.serve_web(8, Endpoint::Refuses);
+        assert!(world.run_until(180 * SECOND, |world| query::instances(world.newest_store(), "web").count() == 5));
+    });
+}
+
+#[test]
+fn one_isolated_monitor_changes_nothing_and_a_majority_does() {
+    each_seed(1, |algorithm, seed| {
+        let (mut world, mut rng) = (cluster(algorithm, seed, true), Rng::new(seed));
+        let check = json!({"Name": "up", "ServiceID": "web", "Status": "passing", "Definition": {"TCP": EXTERNAL, "Interval": "2s"}});
+        let node = json!({"Node": "ext", "Address": "10.8.0.1", "NodeMeta": {"external-node": "true"}, "Service": {"Service": "web"}, "Check": check});
+        world.manage(Method::Put, "/v1/catalog/register", &node.to_string());
+        let monitors = [rng.below(3) as usize, 3, 4];
+        let isolated = monitors[rng.below(3) as usize];
+        let set = |world: &World, lost: &[&str]| {
+            monitors.map(|node| world.monitor(node, |to| node != isolated && !lost.contains(&to)))
+        };
+        for round in 0..40 {
+            set(&world, &[]);
+            assert!(!world.run_until(1500 * MS, |world| world.offered().len() < 7), "{:?}", world.offered());
+            if round % 8 == 4 {
+                world.disturb_servers(&mut rng);
+            }
+        }
+        world.net.heal();
+        world.run(40 * SECOND);
+        set(&world, &[EXTERNAL, &address(8)]);
+        assert!(world.run_until(30 * SECOND, |world| world.offered().len() == 5));
+        // When monitors reach no instance, all count as reachable.
+        monitors.into_iter().for_each(|node| world.monitor(node, |to| to == EXTERNAL));
+        assert!(!world.run_until(15 * SECOND, |world| world.offered().len() < 5));
+        assert_eq!(world.offered().len(), 7);
+        monitors.into_iter().for_each(|node| world.monitor(node, |to| to != address(8)));
+        world.run(60 * SECOND);
+        world.assert_steady();
+        assert_eq!(world.offered().len(), 6);
+    });
+}
+
+#[test]
+fn vanished_machines_are_retained_only_without_monitors_and_for_ten_minutes() {
+    for (monitors, seconds) in [(0..3, 30), (0..0, 630)] {
+        let mut world = cluster(Algorithm::Raft, 1, false);
+        monitors.clone().for_each(|node| world.monitor(node, |to| to == address(3)));
+        (4..9).for_each(|node| world.crash(node, true));
+        world.run((seconds - 30) * SECOND);
+        assert!(world.offered().len() >= 3);
+        assert!(world.run_until(30 * SECOND, |world| world.offered() == [address(3)]), "{monitors:?}");
+    }
+}
