@@ -1,0 +1,43 @@
+{{- define "lictor.tokensPod" -}}
+{{- $release := .root.Release.Name -}}
+{{ include "lictor.pod" . }}
+      {{- include "lictor.apiClient" . | nindent 6 }}
+      command: [sh, -c, {{ .root.Files.Get "tokens.sh" | toJson }}, tokens.sh, {{ quote $release }}]
+      args:
+        {{- if .root.Values.client.enabled }}
+        - client
+        - |
+          node_prefix "{{ $release }}-client-" { policy = "write" }
+          service_prefix "" { policy = "read" }
+        {{- end }}
+        {{- with .root.Values.sync }}
+        {{- if .enabled }}
+        - sync
+        - |
+          node "{{ .nodeName }}" { policy = "write" }
+          session "{{ .nodeName }}" { policy = "write" }
+          key "lictor-sync/{{ .nodeName }}" { policy = "write" }
+          {{- range .servicePrefixes }}
+          service_prefix {{ quote . }} { policy = "write" }
+          {{- end }}
+          {{- if not (has "" .servicePrefixes) }}
+          service_prefix "" { policy = "read" }
+          {{- end }}
+        {{- end }}
+        {{- end }}
+  restartPolicy: OnFailure
+{{- end }}
+
+{{- if or .Values.client.enabled .Values.sync.enabled }}
+{{- $values := merge (pick .Values.sync "resources") (dict "annotations" dict) (pick .Values.server "nodeSelector" "tolerations" "priorityClassName") }}
+{{- $it := dict "root" . "component" "tokens" "values" $values "files" (list "management-token" "client-token" "sync-token") }}
+{{- $pod := include "lictor.tokensPod" $it }}
+# No hook: with --wait, Helm would run it only after the pods that need it are ready. A Job is immutable, so its name has a hash.
+apiVersion: batch/v1
+kind: Job
+{{- $name := printf "%s-tokens-%s" .Release.Name (print $pod .Release.Revision | sha256sum | trunc 8) }}
+metadata: {{- include "lictor.metadata" (set $it "name" $name) | nindent 2 }}
+spec:
+  activeDeadlineSeconds: 86400
+  template: {{- nindent 4 $pod }}
+{{- end }}
