@@ -57,3 +57,13 @@ prints() {
   echo "$output"
   [[ $output =~ $1 ]]
 }
+
+# certificate NAME SUBJECT OPTION...
+certificate() {
+  openssl req -x509 -newkey rsa:2048 -nodes -days 1 -keyout "$1.key" -out "$1.pem" -subj "$2" "${@:3}" 2>>openssl.log
+}
+
+start_etcd() {
+  etcd --data-dir etcd --unsafe-no-fsync --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
+    --listen-peer-urls http://127.0.0.1:2380 >etcd.log 2>&1 &
+}

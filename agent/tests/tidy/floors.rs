@@ -42,7 +42,7 @@ const LAYERS: [(&str, &[&[&str]]); 2] = [
 ];
 
 /// The modules of those crates that log. Scripts filter by a line's module, so a line that moves names a `target`.
-const LOGGING: &[&str] = &["agent", "conditions", "forward", "http", "owned", "server", "tasks", "wan"];
+const LOGGING: &[&str] = &["agent", "conditions", "forward", "http", "owned", "server", "state", "tasks", "wan"];
 
 /// The modules of its own crate that a file names, its tests not counted.
 fn named(text: &str) -> BTreeSet<&str> {

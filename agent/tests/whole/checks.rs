@@ -18,11 +18,17 @@ async fn a_check_is_run_on_demand_and_its_changes_are_kept() {
     let agent = cluster.agent(1, "s1", &["-server", "-bootstrap-expect=1", "-enable-script-checks"]);
     cluster.leader(std::slice::from_ref(&agent)).await;
     let code = cluster.dir.join("code");
-    write(&code, "0");
-    let script = format!("echo disk; exit $(cat {})", code.display());
+    // The history is the catalog's, so each status must arrive there before the next.
+    let is_stored = async |status| {
+        (cluster.json(&agent, &format!("/v1/health/state/{status}?filter=CheckID==disk")).await != json!([]))
+            .then_some(())
+    };
+    let script = format!("until [ -s {0} ]; do sleep 0.1; done; echo disk; exit $(cat {0})", code.display());
     let check = json!({"ID": "disk", "Name": "disk", "Args": ["sh", "-c", script], "Interval": "1h"});
     cluster.put(&agent, "/v1/agent/check/register", check.to_string()).await.unwrap();
-    becomes(&cluster, &agent, "disk", "passing").await;
+    until("the first status", async || is_stored("critical").await).await;
+    write(&code, "0");
+    until("the first result", async || is_stored("passing").await).await;
 
     write(&code, "2");
     assert_eq!(lictor(Some(&agent), &["check", "run", "disk"]), (2, "critical\ndisk\n\n".to_owned(), String::new()));

@@ -97,14 +97,14 @@ fn spawn(command: &mut Command, name: &Path) -> (Child, PathBuf) {
 }
 
 /// The metadata service, and an EC2 whose second page has the server.
-fn aws(request: &Request, server: &str) -> (u16, String) {
+fn aws(request: &Request, server: &str, token: &str) -> (u16, String) {
     let role = json!({"Code": "Success", "AccessKeyId": "ROLE", "SecretAccessKey": "swordfish", "Token": "swordfish",
         "Expiration": "2200-01-01T00:00:00Z"});
     let next = |token: &str| format!("<R><reservationSet/><nextToken>{token}</nextToken></R>");
     let tag = (request.parameter("Filter.1.Name"), request.parameter("Filter.1.Value.1"));
     let body = match (request.path.as_str(), tag.0.as_str(), tag.1.as_str()) {
-        ("/latest/api/token", ..) => "session".to_owned(),
-        (path, ..) if path != "/" && request.header("x-aws-ec2-metadata-token") != "session" => {
+        ("/latest/api/token", ..) => token.to_owned(),
+        (path, ..) if path != "/" && request.header("x-aws-ec2-metadata-token") != token => {
             return (401, String::new());
         }
         ("/latest/meta-data/placement/region", ..) => "eu-north-1".to_owned(),
@@ -131,7 +131,7 @@ async fn aws_finds_instances_with_each_source_of_credentials() {
     }
     let setup = Setup::new().await;
     let server = setup.server.ip.to_string();
-    setup.cloud.serve(move |request| aws(request, &server));
+    setup.cloud.serve(move |request| aws(request, &server, "session"));
     let entry = r#"provider=aws tag_key=role tag_value="a=b c""#;
     let profile = setup.file("credentials", "[default]\naws_access_key_id=PROFILE\naws_secret_access_key=swordfish\n");
     let keys = [("AWS_ACCESS_KEY_ID", "ENV"), ("AWS_SECRET_ACCESS_KEY", "swordfish"), ("AWS_REGION", "us-west-2")];
@@ -154,6 +154,37 @@ async fn aws_finds_instances_with_each_source_of_credentials() {
     setup
         .logs(&format!("{entry} region=a"), &[("AWS_EC2_METADATA_DISABLED", "true")], "found no AWS credentials")
         .await;
+}
+
+#[tokio::test]
+async fn aws_assumes_the_role_of_a_profile_without_imdsv2_and_while_it_is_throttled() {
+    if !is_isolated() {
+        return;
+    }
+    let setup = Setup::new().await;
+    let (server, searches) = (setup.server.ip.to_string(), AtomicU8::new(0));
+    setup.cloud.serve(move |request| match (request.path.as_str(), request.parameter("Action")) {
+        ("/latest/api/token", _) => (405, String::new()),
+        (_, action) if action.starts_with("AssumeRole") => {
+            let keys = "<AccessKeyId>ASIAASSUMED123456789</AccessKeyId><SecretAccessKey>swordfish</SecretAccessKey>\
+                        <SessionToken>swordfish</SessionToken><Expiration>2200-01-01T00:00:00Z</Expiration>";
+            (200, format!("<{action}Response><{action}Result><Credentials>{keys}</Credentials></{action}Result></{action}Response>"))
+        }
+        ("/", _) if searches.fetch_add(1, Ordering::Relaxed) % 2 == 0 => (503, "<Code>RequestLimitExceeded</Code>".to_owned()),
+        _ => aws(request, &server, ""),
+    });
+    let (entry, role) =
+        (r#"provider=aws tag_key=role tag_value="a=b c""#, "role_arn = arn:aws:iam::123456789012:role/a");
+    let identity = setup.file("identity", "swordfish");
+    let config = setup.file("config", &format!(
+        "[default]\n{role}\ncredential_source = Ec2InstanceMetadata\n[profile chain]\n{role}\nsource_profile = default\n\
+         [profile web]\n{role}\nweb_identity_token_file = {identity}\n"
+    ));
+    for profile in ["default", "chain", "web"] {
+        setup.joins(entry, &[("AWS_CONFIG_FILE", &config), ("AWS_PROFILE", profile)]).await;
+        assert!(setup.last_authorization().contains("ASSUMED"), "{profile}");
+    }
+    setup.logs(entry, &[("AWS_EC2_METADATA_V1_DISABLED", "true")], "found no AWS region").await;
 }
 
 #[tokio::test]

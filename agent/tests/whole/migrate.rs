@@ -26,7 +26,10 @@ async fn a_production_cluster_takes_a_snapshot_of_consul() {
     let before = secure.client(4, "before").await;
     let (code, out, err) =
         lictor(Some(&before), &["snapshot", "restore", &format!("-token={}", secure.root), SNAPSHOT]);
-    assert!(code == 0 && !out.contains("config entries"), "{out}{err}");
+    assert!(
+        code == 0 && out.matches("config entries").count() == 1 && out.contains("MeshDestinationsOnly"),
+        "{out}{err}"
+    );
 
     // An agent gets a certificate of the imported root, and so does a service with its old token.
     secure.healthy().await;
@@ -58,9 +61,12 @@ fn consul_directory(dir: &std::path::Path) {
     };
     let hour = 3_600_000_000_000_u64;
     let expires = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 3000;
+    let sidecar = json!({"ID": "db-sidecar-proxy", "Service": "db-sidecar-proxy", "Kind": "connect-proxy", "Port": 1,
+                         "Proxy": {"DestinationServiceName": "db", "DestinationServiceID": "db"}});
     let files = [
         ("services/1", json!({"Service": {"ID": "web-1", "Service": "web", "Port": 80, "Tags": null}})),
         ("services/2", json!({"Service": {"ID": "db", "Service": "db"}})),
+        ("services/6", json!({"Service": sidecar, "LocallyRegisteredAsSidecar": true})),
         ("services/3.tmp", json!({"Service": {"ID": "unfinished", "Service": "unfinished"}})),
         ("services/configs/4", json!({})),
         ("checks/1", check("reported", "web-1", json!({"TTL": hour}))),
@@ -85,9 +91,11 @@ async fn a_data_directory_of_consul_is_taken_over_once() {
     let mut agent = cluster.agent(1, "moved", &["-server", "-bootstrap", "-enable-local-script-checks"]);
     cluster.leader(std::slice::from_ref(&agent)).await;
     let names = |rows: &Value| rows.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
-    assert_eq!(names(&cluster.json(&agent, "/v1/agent/services").await), ["db", "web-1"]);
+    assert_eq!(names(&cluster.json(&agent, "/v1/agent/services").await), ["db", "db-sidecar-proxy", "web-1"]);
     let checks = cluster.json(&agent, "/v1/agent/checks").await;
-    assert_eq!(names(&checks), ["_service_maintenance:db", "reported", "silent"], "a stored script is not local");
+    let expected =
+        ["_service_maintenance:db", "reported", "service:db-sidecar-proxy:1", "service:db-sidecar-proxy:2", "silent"];
+    assert_eq!(names(&checks), expected, "a stored script is not local");
     let statuses = ["reported", "silent"].map(|id| checks[id]["Status"].clone());
     assert_eq!((statuses, &checks["reported"]["Output"]), (["warning".into(), "critical".into()], &json!("so so")));
     let log = agent.log();
@@ -130,7 +138,31 @@ async fn a_move_is_checked_before_and_verified_afterwards() {
     let verify = |token: &str| lictor(Some(&new), &["migrate", "verify", &from, token]);
     restore(&new).await;
     // A restore removes a server's own rows for a moment.
+    for agent in [&old, &new] {
+        let servers = format!("/v1/catalog/service/consul?token={OLD_ROOT}");
+        until("the server's rows", async || cluster.json(agent, &servers).await.get(0).map(drop)).await;
+    }
     until("equal clusters", async || (verify(&root).0 == 0).then_some(())).await;
+    let put = async |agent, path: &str, body: Value| {
+        let response = cluster.put(agent, &format!("/v1/{path}?token={OLD_ROOT}"), body.to_string()).await.unwrap();
+        assert_eq!(response.0, 200, "{response:?}");
+    };
+    let node = json!({"Node": "moved", "Address": "10.0.0.1", "Checks": [{"Name": "serfHealth"}, {"Name": "disk"}]});
+    let saved = cluster.dir.join("saved.snap").display().to_string();
+    put(&old, "catalog/register", node.clone()).await;
+    put(&new, "catalog/register", node).await;
+    assert_eq!(lictor(Some(&old), &["snapshot", "save", &root, &saved]).0, 0);
+    put(&old, "catalog/deregister", json!({"Node": "moved"})).await;
+    let (code, out, _) = verify(&root);
+    assert!(code == 1 && out.contains("\"moved\" is not in Consul"), "{out}");
+    let verify_saved = || lictor(Some(&new), &["migrate", "verify", &from, &root, "-snapshot", &saved]);
+    assert_eq!(verify_saved().0, 0);
+    put(&new, "catalog/deregister", json!({"Node": "moved", "CheckID": "disk"})).await;
+    let sources = json!([{"Name": "a", "Action": "deny"}]);
+    put(&old, "config", json!({"Kind": "service-intentions", "Name": "b", "Sources": sources})).await;
+    let (code, out, _) = verify_saved();
+    assert!(code == 2 && ["moved/disk", "service-intentions/b", "a/b"].iter().all(|row| out.contains(row)), "{out}");
+
     assert_eq!(lictor(Some(&new), &["kv", "put", &root, "counter", "swordfish"]).0, 0);
     assert_eq!(lictor(Some(&new), &["acl", "role", "delete", &root, "-name=operators"]).0, 0);
     let (code, out, _) = verify(&root);

@@ -5,6 +5,7 @@ use crate::dig;
 use crate::port::client::certificate_of;
 use crate::production::Secure;
 use crate::secure_ops::{refuse, succeed};
+use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
 use std::fs;
@@ -125,6 +126,9 @@ async fn a_secondary_serves_the_primary_and_restarts_without_it() {
     shows(&secure, &near, "/v1/catalog/service/web?dc=dc2", r#""ServicePort":81"#).await;
     server.kill();
     assert!(diagnosed(&near, &secure.root, "datacenter-lost").await.contains("dc2"));
+    resolves(&near, "web.query.consul", &far).await;
+    let (code, _) = dig::ask(secure.servers[0].ip, "web.query.consul", RecordType::A).await.unwrap();
+    assert_eq!(code, ResponseCode::ServFail);
     for command in [&["keyring", "-list"][..], &["operator", "usage", "instances", "-all-datacenters"]] {
         let (code, out, warning) = lictor(Some(&near), &[command, &[&root]].concat());
         assert!(code == 0 && out.contains("dc1") && warning.contains("left out: dc2"), "{out}{warning}");
@@ -179,6 +183,11 @@ async fn a_failed_or_repeated_attempt_changes_nothing() {
     secure.servers[0].start();
     secure.healthy().await;
     succeed(folder, &add);
+    let stranger = crate::stand_in::StandIn::start(secure.cluster.ip(99), None).await;
+    let mut invite = tokio::process::Command::new(crate::cluster::LICTOR);
+    invite.args(["secure", "join-token", "-node=web1", "-folder"]).arg(folder).env("CONSUL_HTTP_ADDR", &stranger.url);
+    assert!(invite.output().await.unwrap().status.success());
+    assert!(stranger.requests().is_empty(), "the folder's token goes only to its servers");
     let first = settings(&secure, "dc2-server1");
     assert_eq!(first["advertise_addr_wan"], "127.0.0.9");
     assert!(!first.to_string().contains(&secure.root), "the management token stays in the primary");
@@ -201,4 +210,33 @@ async fn doctor_explains_a_secondary_that_has_never_reached_its_primary() {
     let config = format!("-config-dir={}", secure.folder.join("dc2-server1").display());
     let (code, report, _) = lictor(Some(&server), &["doctor", &config]);
     assert!(code == 2 && report.contains("No other datacenter"), "{report}");
+}
+
+#[tokio::test]
+async fn the_folder_repairs_a_replication_token_and_follows_a_promotion() {
+    let mut secure = Secure::new(1).await;
+    let add = |secure: &Secure, name, host| {
+        succeed(&secure.folder, &["add-datacenter", "-datacenter", name, &server_flag(secure, host)])
+    };
+    add(&secure, "dc2", 11);
+    let mut server = secondary_server(&secure, 1, &[]).await;
+    shows(&secure, &server, "/v1/operator/replication", r#""Running":true"#).await;
+    let secret = settings(&secure, "dc2-server1")["acl"]["tokens"]["replication"].as_str().unwrap().to_owned();
+    let token = secure.ask(&secure.servers[0], &secret, "GET", "/v1/acl/token/self", Value::Null).await.1;
+    let token: Value = serde_json::from_str(&token).unwrap();
+    for (kind, id) in [("policy", &token["Policies"][0]["ID"]), ("token", &token["AccessorID"])] {
+        secure.order("DELETE", &format!("/v1/acl/{kind}/{}", id.as_str().unwrap()), Value::Null).await;
+        shows(&secure, &secure.servers[0], "/v1/operator/replication", "refuses acl.tokens.replication").await;
+        assert!(add(&secure, "dc2", 11).contains("valid again"), "{kind}");
+        shows(&secure, &secure.servers[0], "/v1/operator/replication", r#""Problem":"""#).await;
+    }
+
+    secure.servers[0].kill();
+    server.kill();
+    let server = secondary_server(&secure, 1, &[r#"-hcl=primary_datacenter = "dc2""#]).await;
+    shows(&secure, &server, "/v1/catalog/nodes", "dc2-server1").await;
+    assert_eq!(secure.ask(&server, &secure.root, "DELETE", "/v1/operator/replication", Value::Null).await.0, 200);
+    shows(&secure, &server, "/v1/operator/replication", r#""Enabled":false"#).await;
+    add(&secure, "dc3", 21);
+    assert_eq!(settings(&secure, "dc3-server1")["primary_datacenter"], "dc2");
 }

@@ -113,10 +113,19 @@ async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() 
     let file = cluster.dir.join("dc2.snap").display().to_string();
     let (code, _, error) = lictor(Some(&servers[0]), &["snapshot", "save", "-datacenter=dc2", &file]);
     assert_eq!(code, 0, "{error}");
-    assert!(lictor(None, &["snapshot", "inspect", "-kvdetails", &file]).1.contains("far"));
+    let content = lictor(None, &["snapshot", "inspect", "-kvdetails", &file]).1;
+    assert!(content.contains("far") && content.contains("Datacenter   dc2"), "{content}");
     let (code, _, error) = lictor(Some(&servers[0]), &["snapshot", "restore", "-datacenter=dc2", &file]);
     assert_eq!(code, 1, "{error}");
     response(&cluster, &servers[0], "", "/v1/kv/far", (404, "")).await;
+    for (server, warning) in
+        servers.iter().zip(["Warning: the snapshot is of datacenter dc2, and has replaced the data of dc1\n", ""])
+    {
+        assert_eq!(
+            lictor(Some(server), &["snapshot", "restore", &file]),
+            (0, "Restored snapshot\n".into(), warning.into())
+        );
+    }
 
     servers.iter_mut().for_each(Agent::kill);
     servers[0].start();
@@ -252,4 +261,69 @@ async fn a_secondary_without_acls_stores_no_token() {
     let secondary = server(&cluster, 11, &(config + &joins(&cluster)));
     let status = response(&cluster, &secondary, "", "/v1/operator/replication", (200, "but not here")).await;
     assert!(status.contains(r#""Running":false"#), "{status}");
+}
+
+async fn trouble(cluster: &Cluster, agent: &Agent, text: &str) {
+    response(cluster, agent, ROOT, "/v1/health/troubles", (200, text)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_primary_that_is_rebuilt_from_an_old_backup_is_copied_and_returned_tokens_are_reported() {
+    let cluster = Cluster::new();
+    let mut primary = server(&cluster, 1, &acl(&format!(r#"initial_management = "{ROOT}""#)));
+    let secondary = server(&cluster, 11, &(acl(&format!(r#"replication = "{ROOT}""#)) + &joins(&cluster)));
+    response(&cluster, &secondary, ROOT, "/v1/acl/token/self", (200, ROOT)).await;
+    let file = cluster.dir.join("dc1.snap").display().to_string();
+    let snapshot = |agent: &Agent, verb| lictor(Some(agent), &["snapshot", verb, &format!("-token={ROOT}"), &file]);
+    let revoked = put(&cluster, &secondary, "/v1/acl/token", json!({})).await;
+    let accessor = revoked["AccessorID"].as_str().unwrap();
+    let revoke =
+        async || ask(&cluster, &secondary, ROOT, "DELETE", &format!("/v1/acl/token/{accessor}"), &Value::Null).await.0;
+    assert_eq!((snapshot(&primary, "save").0, revoke().await), (0, 200));
+    let later = put(&cluster, &secondary, "/v1/acl/token", json!({})).await;
+    let later = later["SecretID"].as_str().unwrap();
+    response(&cluster, &secondary, later, "/v1/acl/token/self", (200, "")).await;
+
+    primary.kill();
+    std::fs::remove_dir_all(&primary.dir).unwrap();
+    primary.start();
+    response(&cluster, &primary, ROOT, "/v1/acl/token/self", (200, ROOT)).await;
+    assert_eq!(snapshot(&primary, "restore").0, 0);
+    response(&cluster, &secondary, later, "/v1/acl/token/self", (403, "")).await;
+    trouble(&cluster, &secondary, accessor).await;
+
+    assert_eq!(revoke().await, 200);
+    let (_, _, warning) = snapshot(&primary, "restore");
+    assert!(warning.ends_with(&format!("have returned: {accessor}\n")), "{warning}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_clusters_of_one_name_report_each_other() {
+    let cluster = Cluster::new();
+    let servers = [server(&cluster, 1, ""), server(&cluster, 2, &joins(&cluster))];
+    trouble(&cluster, &servers[0], "is also named dc1: server2.dc1").await;
+    trouble(&cluster, &servers[1], "is also named dc1: server1.dc1").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_datacenter_is_known_after_gossip_has_forgotten_it() {
+    let cluster = Cluster::new();
+    let timing = r#"reconnect_timeout_wan = "1s" gossip_wan { probe_interval = "200ms" probe_timeout = "100ms" }"#;
+    let (mut home, mut away) = (server(&cluster, 1, timing), server(&cluster, 11, &joins(&cluster)));
+    response(&cluster, &home, "", "/v1/catalog/nodes?dc=dc2", (200, "server11")).await;
+    away.kill();
+    until("the expiry", async || home.log().contains("has failed for longer than reconnect_timeout_wan").then_some(()))
+        .await;
+    trouble(&cluster, &home, "dc2 is unreachable").await;
+    let ip = home.ip;
+    let code = async || dig::ask(ip, "consul.service.dc2.consul", RecordType::A).await.unwrap().0;
+    assert_eq!(code().await, ResponseCode::ServFail);
+    assert_eq!(lictor(Some(&home), &["force-leave", "-wan", "server11.dc2"]).0, 0);
+    assert_eq!(code().await, ResponseCode::NXDomain);
+
+    home.kill();
+    crate::cluster::write(&home.dir.join("wan-peers"), "{");
+    home.start();
+    trouble(&cluster, &home, "wan-peers is damaged").await;
+    assert_eq!(code().await, ResponseCode::ServFail);
 }

@@ -35,12 +35,16 @@ const SPARED: &[&str] = &[
 ];
 
 /// Operations that cannot succeed on the single agent of a test: there is no other server to lead, nothing to recover,
-/// no lock that is held, no metrics server, no key to sign, no key of gossip, and no primary datacenter.
+/// no lock that is held, no metrics server, no key to sign, no key of gossip, no primary datacenter, and no Consul.
 const FRUITLESS: &[&str] = &[
     "postOperatorRaftTransferLeader",
     "putOperatorRaftTransferLeader",
     "getOperatorRaftRecover",
     "putOperatorReplication",
+    "putOperatorBridge",
+    "deleteOperatorBridge",
+    "putOperatorBridgeConfirm",
+    "putOperatorBridgeFinish",
     "getLockSequencerByKey",
     "getCoordinateNodeByNode",
     "putInternalConnectSign",

@@ -23,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 33] = [
+const TABLE: [(&str, &str); 35] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -45,6 +45,9 @@ const TABLE: [(&str, &str); 33] = [
     ("/registration", "--YYooY"),
     ("/status", "--YYooY"),
     ("/echo", "--YYYYY"),
+    // No caller is a live member, and no service has a minimum.
+    ("/monitor", "--ooooo"),
+    ("/protected", "--ooooo"),
     ("/save", "-------"),
     ("/save/2", "------Y"),
     ("/letters", "-----Y-"),
@@ -97,6 +100,7 @@ fn request(path: &str, token: &str) -> Bytes {
             let key = lictor_agent::ca::authority::generate().unwrap().public;
             encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token })
         }
+        "/monitor" => encode(&(token, [0_u8; 5])),
         "/settings" => encode(&AskedSettings { datacenter, node, token, passed: false }),
         _ => Bytes::new(),
     }

@@ -1,6 +1,7 @@
 //! `lictor sidecar`.
 
 mod mesh;
+mod servers;
 mod supervision;
 mod traffic;
 

@@ -2,9 +2,9 @@
 
 use super::{Sidecar, states};
 use crate::cluster::{Agent, Cluster, LICTOR, lictor, skipped, until, write};
-use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGKILL, SIGTERM};
+use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGKILL, SIGPROF, SIGTERM, SIGTTIN};
 use std::net::TcpListener;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Prints its process id and each line of its input, and exits with the code on a line `exit N`.
@@ -107,6 +107,9 @@ async fn a_mistake_is_one_error_before_the_program_starts() {
         ("-name=web -address=0.0.0.0", touch, "Invalid service address"),
         ("-name=web -drain=5", touch, "-drain=5: write a number and a unit"),
         ("-name=web -bind=127.0.0.1", touch, "-bind configures the embedded agent"),
+        ("-name=web -stop-signal=KILL", touch, "write TERM, INT"),
+        ("-name=web -wait-for=db", touch, "name an -upstream"),
+        ("-name=web -idle-timeout=db=1s", touch, "not the name of an upstream"),
         ("-port=80", touch, "also give -name"),
         ("-service=two.hcl", touch, "it defines 2 services"),
         ("-service=script.hcl", touch, "Scripts are disabled"),
@@ -176,7 +179,7 @@ async fn a_failed_program_is_restarted_and_stays_in_an_operators_maintenance() {
 #[tokio::test]
 async fn a_killed_sidecar_fails_and_its_successor_starts_afresh() {
     let setup = Setup::new().await;
-    let program = ["sh", "-c", "trap 'echo term; exit' TERM; echo ready; while :; do sleep 0.05; done"];
+    let program = ["sh", "-c", "(trap 'echo term; exit' TERM; echo ready; while :; do sleep 0.05; done); true"];
     let killed = setup.sidecar("-name=web -id=w -drain=1h", &program);
     killed.prints("ready").await;
     setup.web_becomes(&["passing"]).await;
@@ -224,4 +227,47 @@ async fn as_pid_1_sidecar_and_agent_reap_orphans() {
     command.arg(format!("trap 'exit 5' TERM; {ORPHAN}; kill 1; while :; do sleep 0.05; done"));
     assert_eq!(Sidecar::spawn(&cluster, command).exit_code().await, 5);
     assert!(reaped.exists());
+}
+
+#[tokio::test]
+async fn the_default_check_tests_the_published_address_and_upstreams_outlast_the_program() {
+    let setup = Setup::new().await;
+    let program = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (port, ip) = (program.local_addr().unwrap().port(), setup.cluster.ip(9));
+    let mut sidecar = setup
+        .sidecar(&format!("-name=web -port={port} -drain=0 -grace=1h -upstream-bind={ip} -http-upstream=db:9000"), &[]);
+    sidecar.logs("listens on loopback").await;
+    setup.web_becomes(&["critical"]).await;
+    let published = TcpListener::bind((setup.agent.ip, port)).unwrap();
+    setup.web_becomes(&["passing"]).await;
+    sidecar.signal(SIGTERM);
+    setup.web_becomes(&[]).await;
+    assert_eq!(setup.cluster.http.get(format!("http://{ip}:9000")).send().await.unwrap().status(), 503);
+    drop((program, published));
+    assert_eq!(sidecar.exit_code().await, 0);
+}
+
+#[tokio::test]
+async fn neither_a_full_log_nor_a_signal_suspends_the_sidecar_and_its_successor_stays_registered() {
+    let setup = Setup::new().await;
+    let (_unread, log) = std::io::pipe().unwrap();
+    let mut command = Command::new(LICTOR);
+    command.args([
+        "sidecar",
+        &format!("-http-addr={}:8500", setup.agent.ip),
+        "-name=web",
+        "-drain=1s",
+        "-stop-signal=USR1",
+        "--",
+    ]);
+    command.args(["sh", "-c", "trap '' TTIN; trap 'exit 5' USR1; yes >&2 & wait"]).stdin(Stdio::null()).stderr(log);
+    let mut old = Sidecar { child: command.spawn().unwrap(), path: setup.cluster.dir.clone() };
+    setup.web_becomes(&["passing"]).await;
+    let new = setup.sidecar("-name=web", &[]);
+    new.logs("is healthy").await;
+    for signal in [SIGTTIN, SIGPROF, SIGTERM] {
+        old.signal(signal);
+    }
+    assert_eq!(old.exit_code().await, 5);
+    assert_eq!(states(&setup.cluster, &setup.agent, "", "web").await, ["passing"]);
 }

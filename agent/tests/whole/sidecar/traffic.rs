@@ -7,13 +7,17 @@ use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 use nix::sys::signal::kill;
 use serde_json::json;
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-const RULES: &str = r#"service "web" { policy = "read" } node_prefix "" { policy = "read" }"#;
+pub(super) const RULES: &str = r#"service "web" { policy = "read" } node_prefix "" { policy = "read" }"#;
 
-/// GET requests at a fixed rate: `LICTOR_RATE` a second, by default 200.
+/// Requests at a fixed rate: `LICTOR_RATE` a second, by default 200.
 pub(super) struct Load {
     /// The body of each response, or why there was none.
     results: Arc<Mutex<Vec<Result<String, String>>>>,
@@ -23,6 +27,10 @@ pub(super) struct Load {
 
 impl Load {
     pub(super) fn start(http: reqwest::Client, url: String) -> Self {
+        Self::repeat(http.get(url))
+    }
+
+    pub(super) fn repeat(request: reqwest::RequestBuilder) -> Self {
         let rate = std::env::var("LICTOR_RATE").map_or(200, |rate| rate.parse().unwrap());
         let results = Arc::new(Mutex::new(Vec::new()));
         let recorded = Arc::clone(&results);
@@ -34,7 +42,7 @@ impl Load {
                 while requests.len() >= 64 {
                     requests.join_next().await;
                 }
-                let (request, recorded) = (http.get(&url), Arc::clone(&recorded));
+                let (request, recorded) = (request.try_clone().unwrap(), Arc::clone(&recorded));
                 requests.spawn(async move {
                     let result = async { request.send().await?.error_for_status()?.text().await }.await;
                     recorded.lock().unwrap().push(result.map_err(|error| format!("{error:?}")));
@@ -79,7 +87,7 @@ pub(super) fn at(agent: &Agent) -> String {
     format!("-http-addr={}:8500", agent.ip)
 }
 
-async fn web_becomes(secure: &Secure, expected: &[&str]) {
+pub(super) async fn web_becomes(secure: &Secure, expected: &[&str]) {
     let states = async || states(&secure.cluster, &secure.servers[0], &secure.root, "web").await;
     until(&format!("web as {expected:?}"), async || (states().await == expected).then_some(())).await;
 }
@@ -217,4 +225,51 @@ async fn a_plain_balancer_prefers_the_zone_of_its_agent() {
         !names.into_iter().any(|name| name.to_string_lossy().starts_with("lictor-sidecar-")),
         "its data is removed"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_change_among_2000_instances_costs_less_than_10_kb() {
+    let mut secure = Secure::new(1).await;
+    let (agent, reader) = (secure.client(11, "a").await, secure.token("reader", RULES).await);
+    secure
+        .put(&agent, &secure.root, "/v1/catalog/register", json!({"Node": "n", "Address": secure.cluster.ip(30)}))
+        .await;
+    let operation = |verb, port: u16| json!({"Service": {"Verb": verb, "Node": "n", "Service": {"ID": port.to_string(), "Service": "web", "Port": port}}});
+    for first in (1..=2000).step_by(50) {
+        secure
+            .put(&agent, &secure.root, "/v1/txn", (first..first + 50).map(|port| operation("set", port)).collect())
+            .await;
+    }
+    let (ip, target, bytes) = (secure.cluster.ip(20), (agent.ip, 8500), Arc::new(AtomicUsize::new(0)));
+    let (relay, counter) = (TcpListener::bind((ip, 8500)).await.unwrap(), Arc::clone(&bytes));
+    tokio::spawn(async move {
+        loop {
+            let (near, far) =
+                (relay.accept().await.unwrap().0.into_split(), TcpStream::connect(target).await.unwrap().into_split());
+            for (mut source, mut sink) in [(near.0, far.1), (far.0, near.1)] {
+                let (counter, mut buffer) = (Arc::clone(&counter), vec![0; 65_536]);
+                tokio::spawn(async move {
+                    while let Ok(count @ 1..) = source.read(&mut buffer).await {
+                        counter.fetch_add(count, Relaxed);
+                        let _ = sink.write_all(&buffer[..count]).await;
+                    }
+                });
+            }
+        }
+    });
+    let flags = format!("-http-addr={ip}:8500 -token={reader} -zone=a -upstream-bind={ip} -upstream=web:9000");
+    let sidecar = Sidecar::start(&secure.cluster, &flags, &[]);
+    sidecar.logs("count=2000").await;
+    let before = bytes.load(Relaxed);
+    for port in 1..=10 {
+        secure.put(&agent, &secure.root, "/v1/txn", json!([operation("delete", port)])).await;
+        sidecar.logs(&format!("count={}", 2000 - port)).await;
+    }
+    let cost = (bytes.load(Relaxed) - before) / 10;
+    println!("{before} bytes at the start, and {cost} for each change");
+    assert!(cost < 10_000);
+
+    drop(sidecar);
+    secure.servers[0].kill();
+    Sidecar::start(&secure.cluster, &flags, &[]).logs("count=1990").await;
 }

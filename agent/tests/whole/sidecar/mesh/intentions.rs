@@ -51,7 +51,7 @@ async fn connections_need_an_intention_and_both_identities() {
 
     let extension = json!({"Name": "builtin/ext-authz", "Required": true});
     mesh.write(json!({"Kind": "service-defaults", "Name": "db", "EnvoyExtensions": [extension]})).await;
-    db.logs("\"builtin/ext-authz\" is required, so all traffic is denied").await;
+    db.logs("\"builtin/ext-authz\", so all traffic is denied").await;
     mesh.connects(9000, false).await;
 }
 

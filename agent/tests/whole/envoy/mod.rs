@@ -1,6 +1,12 @@
 //! Real Envoys as sidecars and gateways of a production cluster, each with the token of its own service. `ENVOY` names the
 //! program.
 
+mod discovery;
+mod fields;
+mod isolation;
+mod overrides;
+mod vault;
+
 use crate::cluster::{Agent, Cluster, LICTOR, lictor, raw, skipped, until};
 use crate::production::Secure;
 use bytes::Bytes;
@@ -55,6 +61,7 @@ impl Drop for Envoy {
 
 struct Mesh {
     secure: Secure,
+    /// Empty for the built-in proxy.
     program: String,
     /// How Envoys reach their agent.
     grpc: Vec<String>,
@@ -93,13 +100,20 @@ impl Mesh {
         let log = File::create(self.secure.cluster.dir.join(format!("envoy-{ip}.log"))).unwrap();
         let mut command = Command::new(LICTOR);
         command.args(["connect", "envoy", "-envoy-binary", &self.program, "-admin-bind", &format!("{ip}:19000")]);
-        // Envoy keeps the keys of a removed filter chain while it drains.
-        let drain = arguments.contains(&"terminating").then_some(["--drain-time-s", "1", "--disable-hot-restart"]);
-        command.args(&self.grpc).args(arguments).args(["--", "--concurrency", "1"]);
-        command
-            .args(drain.iter().flatten())
-            .env("CONSUL_HTTP_ADDR", format!("{}:8500", agent.ip))
-            .env("CONSUL_HTTP_TOKEN", secret);
+        // A replaced filter chain keeps its connections and keys while it drains.
+        command.args(&self.grpc).args(arguments).args([
+            "--",
+            "--concurrency",
+            "1",
+            "--drain-time-s",
+            "1",
+            "--disable-hot-restart",
+        ]);
+        if self.program.is_empty() {
+            command = Command::new(LICTOR);
+            command.args(["connect", "proxy"]).args(arguments);
+        }
+        command.env("CONSUL_HTTP_ADDR", format!("{}:8500", agent.ip)).env("CONSUL_HTTP_TOKEN", secret);
         let child = command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
         Envoy { child, ip, accessor }
     }
@@ -131,6 +145,11 @@ impl Mesh {
     async fn expect(&self, envoy: &Envoy, port: u16, path: &str, text: &str) {
         let what = format!("{text:?} at {}:{port}{path}", envoy.ip);
         until(&what, async || self.fetch(envoy, port, path).await.starts_with(text).then_some(())).await;
+    }
+
+    async fn expect_trouble(&self, text: &str, is_present: bool) {
+        let troubles = async || self.secure.order("GET", "/v1/health/troubles", Value::Null).await.replace('\\', "");
+        until(text, async || (troubles().await.contains(text) == is_present).then_some(())).await;
     }
 
     async fn serial(&self, envoy: &Envoy) -> Value {
@@ -209,14 +228,17 @@ async fn sidecars_follow_intentions_routes_and_health() {
         mesh.expect(&web, UPSTREAM, "/", expected).await;
     }
 
-    let extensions = json!([{"Name": "builtin/lua", "Required": true, "Arguments": {"ProxyType": "connect-proxy", "Listener": "inbound", "Script": "x"}}]);
+    let extensions = json!([{"Name": "builtin/lua", "Arguments": {"ProxyType": "connect-proxy", "Listener": "inbound", "Script": "x"}}]);
     mesh.entry(json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http", "EnvoyExtensions": extensions}))
         .await;
     mesh.expect(&web, UPSTREAM, "/", "RBAC: access denied").await;
     mesh.expect(&api, 21500, "/health", "closed").await;
-    assert!(client.log().contains("\"builtin/lua\" is required, so all traffic is denied"));
+    assert!(client.log().contains("\"builtin/lua\", so all traffic is denied"));
 
+    mesh.expect_trouble("has the extension builtin/lua", true).await;
     mesh.secure.order("DELETE", &format!("/v1/acl/token/{}", web.accessor), Value::Null).await;
+    let is_closed = async || (!mesh.fetch(&web, 19000, "/listeners").await.contains("public_listener")).then_some(());
+    until("the end of the listener with the old intentions", is_closed).await;
     mesh.expect_connected(&web, 0).await;
     mesh.expect_connected(&api, 1).await;
     assert!(!client.log().contains("Envoy rejected"), "{}", client.log());
@@ -225,7 +247,7 @@ async fn sidecars_follow_intentions_routes_and_health() {
 #[tokio::test]
 async fn a_listener_that_envoy_rejects_does_not_keep_its_old_intentions() {
     let Some(program) = program() else { return };
-    let (mesh, client, web, _api) = sidecars(program).await;
+    let (mesh, _client, web, _api) = sidecars(program).await;
     let defaults = |logs: Value| json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}, "AccessLogs": logs});
     mesh.entry(defaults(json!({"Enabled": true, "TextFormat": "%BOGUS%"}))).await;
     for (action, expected) in [("deny", "RBAC: access denied"), ("allow", "api")] {
@@ -234,12 +256,12 @@ async fn a_listener_that_envoy_rejects_does_not_keep_its_old_intentions() {
     }
     mesh.entry(defaults(json!({}))).await;
 
-    // RE2 refuses this count.
-    let permissions = json!([{"Action": "allow", "HTTP": {"PathRegex": "/[a-z]{1,2000}"}}]);
+    // RE2 refuses the product of the counts.
+    let permissions = json!([{"Action": "allow", "HTTP": {"PathRegex": "(a{50}){50}"}}]);
     let sources = json!([{"Name": "web", "Action": "deny"}, {"Name": "other", "Permissions": permissions}]);
     mesh.entry(json!({"Kind": "service-intentions", "Name": "api", "Sources": sources})).await;
     until("a refusal", async || (mesh.fetch(&web, UPSTREAM, "/").await != "api").then_some(())).await;
-    until("the cause", async || client.log().contains("Envoy rejected").then_some(())).await;
+    mesh.expect_trouble(r#"from the service-intentions "api""#, true).await;
     let sources = json!([{"Name": "web", "Action": "allow"}]);
     mesh.entry(json!({"Kind": "service-intentions", "Name": "api", "Sources": sources})).await;
     mesh.expect(&web, UPSTREAM, "/", "api").await;

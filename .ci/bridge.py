@@ -1,0 +1,214 @@
+"""The steps of .ci/bridge. Times are printed, and only generous limits are asserted."""
+
+import json
+import os
+import signal
+import time
+
+from bridge_fleet import ROOT, Agent, Programs, run, until
+
+RULES = """node_prefix "" { policy = "read" } node_prefix "m" { policy = "write" } session_prefix "m" { policy = "write" }
+    service_prefix "" { policy = "read" } service_prefix "web" { policy = "write" } key_prefix "app/" { policy = "write" }
+    query_prefix "" { policy = "read" }"""
+MANAGEMENT = {"Policies": [{"Name": "global-management"}]}
+NARROW = {"Policies": [{"Name": "app"}]}
+FROM = "-from=https://127.0.0.10:8501"
+
+
+def register(machine, port=80):
+    check = {"TTL": "1h", "Status": "passing"}
+    machine.put("agent/service/register", {"Name": "web", "Port": port, "Meta": {"empty": ""}, "Check": check, "Connect": {"SidecarService": {}}}, "")
+    machine.put("agent/check/pass/service:web", None, "")
+    return True
+
+
+def bridge(*arguments, code=0):
+    return run("lictor", "migrate", "bridge", *arguments, code=code)
+
+
+def status():
+    return servers[0].get("operator/bridge")
+
+
+def settle():
+    until("all instances on both sides", lambda: all(len(agent.passing()) == 3 for agent in [consul, *machines]))
+    for program in ("consul", "lictor"):
+        names = [machine.name for machine in machines if machine.program == program]
+        until(f"{names} in {program}", lambda: (status()["Machines"] or {}).get(program.title()) == names)
+    until("no problem", lambda: not status()["Problems"])
+    for machine in machines:
+        other = consul if machine.program == "lictor" else servers[0]
+        until("a mirror", lambda: "lictor-mirror" in str(other.get(f"health/node/{machine.name}")) and len(other.passing()) == 3)
+        machine.is_settled = True
+
+
+def watchers_hear():
+    value = time.monotonic_ns()
+    machines[0].put("kv/app/watched", value, "")
+    until("watchers", lambda: all(programs.seen.get(machine, [0])[0] == value for machine in machines), 15)
+
+
+def move(machine, program, how):
+    time.sleep(max(0, moves[-1] + 90 - time.monotonic()) if 0 < len(moves) < 3 else 0)
+    moves.append(time.monotonic())
+    index = machine.request("GET", "health/service/web")[2]
+    machine.stop(how)
+    machine.start(program)
+    settle()
+    print(f"ok: {machine.name} has moved to {program} after {how.name} in {time.monotonic() - moves[-1]:.1f} s")
+    watchers_hear()
+    assert program == "consul" or machine.request("GET", f"health/service/web?index={index}&wait=5m")[2] > index
+
+
+def changes_cross(machine, own, other):
+    def crosses(what, port):
+        until(what, lambda: own.passing().get(machine.name) == port)
+        print(f"ok: {what} in {machine.program} crosses in {until(what, lambda: other.passing().get(machine.name) == port, 15):.1f} s")
+
+    machine.put("agent/check/fail/service:web")
+    crosses("a failing check", None)
+    register(machine, 81)
+    crosses("a new port", 81)
+    machine.put("agent/maintenance?enable=true")
+    crosses("maintenance", None)
+    machine.put("agent/maintenance?enable=false")
+    crosses("its end", 81)
+    machine.stop()
+    crosses("a killed machine", None)
+    machine.start(machine.program)
+    settle()
+
+
+def copies_follow(moved):
+    token = consul.put("acl/token", NARROW)
+    assert moved.get("health/service/web", token["SecretID"])
+    consul.expect("DELETE", f"acl/token/{token['AccessorID']}")
+    took = until("a deleted token", lambda: moved.request("GET", "health/service/web", None, token["SecretID"])[0] == 403, 15)
+    print(f"ok: a new token works at once, and a deleted one fails after {took:.1f} s")
+    token = moved.put("acl/token", NARROW)
+    assert consul.get("acl/token/self", token["SecretID"]) and moved.request("PUT", "kv/other", 1, token["SecretID"])[0] == 403
+    moved.put("config", {"Kind": "service-defaults", "Name": "web", "Protocol": "http"})
+    moved.expect("POST", "connect/intentions", {"SourceName": "a", "DestinationName": "web", "Action": "allow"})
+    moved.expect("POST", "query", {"Name": "near", "Service": {"Service": "web"}})
+    moved.put("catalog/register", {"Node": "external", "Address": "192.0.2.1", "Service": {"Service": "db"}})
+    for agent in (moved, consul):
+        assert agent.get("config/service-defaults/web")["Protocol"] == "http" and agent.get("query/near/execute")["Nodes"]
+        assert agent.get("connect/intentions/check?source=a&destination=web")["Allowed"]
+        until("an external node", lambda: agent.passing("db"))
+    assert "cannot change" in moved.request("PUT", "connect/ca/configuration", {"Provider": "consul", "Config": {}})[1]
+    run("lictor", "lock", "at-a-server", "true")
+    print("ok: writes go to Consul, and are copied")
+
+
+def versions():
+    """The index of every mirrored service and check."""
+    nodes = [node for side in (consul, servers[0]) for node in side.get("internal/ui/nodes") if "lictor-mirror" in (node["Meta"] or {})]
+    rows = [(node["Node"], row) for node in nodes for row in (node["Services"] or []) + (node["Checks"] or [])]
+    return {(node, row.get("ID") or row["CheckID"], row["ModifyIndex"]) for node, row in rows}
+
+
+def failures_delete_nothing():
+    before = versions()
+    consul.put(f"acl/token/{bridge_token['AccessorID']}", {"Policies": []})
+    until("a trouble", lambda: "global-management" in run("lictor", "troubles", code=None))
+    consul.put(f"acl/token/{bridge_token['AccessorID']}", MANAGEMENT)
+    settle()
+    run("ip", "rule", "add", "pref", "1", "to", consul.ip, "dport", "8501", "blackhole")
+    until("a trouble", lambda: "Consul does not respond" in run("lictor", "troubles", code=None))
+    assert servers[1].request("GET", "kv/app/watched?stale")[0] == 500
+    run("ip", "rule", "del", "pref", "1")
+    settle()
+    assert versions() == before
+    print("ok: a narrow token and a cut link are troubles, and delete nothing")
+
+
+def kill_leader():
+    [leader] = [server for server in servers if servers[0].get("status/leader").startswith(server.ip)]
+    leader.stop()
+    time.sleep(3)
+    leader.start("lictor")
+    until("a leader", status)
+
+
+def large_catalog():
+    def instance(node, number, status="passing"):
+        check = {"Node": node, "CheckID": f"c{number}", "Name": "c", "ServiceID": f"s{number}", "Status": status}
+        return [{"Service": {"Verb": "set", "Node": node, "Service": {"ID": f"s{number}", "Service": f"s{number}"}}}, {"Check": {"Verb": "set", "Check": check}}]
+
+    for node in (f"n{number}" for number in range(500)):
+        consul.put("txn", sum((instance(node, number) for number in range(10)), [{"Node": {"Verb": "set", "Node": {"Node": node, "Address": "192.0.2.2"}}}]))
+    until("5,000 instances", lambda: len(servers[0].passing("s9")) == 500)
+    before = versions()
+    consul.put("txn", instance("n7", 9, "critical")[1:])
+    took = until("a change", lambda: len(servers[0].passing("s9")) == 499)
+    assert len(versions() - before) == 1
+    print(f"ok: with 500 nodes and 5,000 instances, one change is one write, after {took:.1f} s")
+
+
+# The rule for local addresses comes later, so that a link can be cut.
+run("sh", "-ec", "ip rule add pref 2 table local; ip rule del pref 0")
+for kind in (["ca", "create"], ["cert", "create", "-server"], ["cert", "create", "-client"]):
+    run("consul", "tls", *kind)
+consul = Agent("old", 10, 1).start("consul")
+servers = [Agent(f"new{number}", 20 + number, 3).start("lictor") for number in (1, 2, 3)]
+until("Consul", lambda: consul.put("acl/policy", {"Name": "app", "Rules": RULES}))
+bridge_token = consul.put("acl/token", MANAGEMENT)
+machines = [Agent(f"m{number}", 30 + number, 0, consul.put("acl/token", NARROW)["SecretID"]).start("consul") for number in (1, 2, 3)]
+for one in machines:
+    until("a registration", lambda: register(one))
+for key in ("counter", "watched"):
+    consul.put(f"kv/app/{key}", 0)
+until("instances", lambda: len(consul.passing()) == 3)
+programs, moves = Programs(machines), []
+os.environ |= {
+    "CONSUL_HTTP_ADDR": "https://127.0.0.21:8501", "CONSUL_HTTP_TOKEN": ROOT, "CONSUL_TLS_SERVER_NAME": "server.dc1.consul",
+    "CONSUL_CACERT": "consul-agent-ca.pem", "CONSUL_CLIENT_CERT": "dc1-client-consul-0.pem", "CONSUL_CLIENT_KEY": "dc1-client-consul-0-key.pem",
+}  # fmt: skip
+until("lictor", status)
+assert "restore a new snapshot" in bridge("start", FROM, code=1)
+run("consul", "snapshot", "save", "-http-addr=https://127.0.0.10:8501", "consul.snap")
+run("lictor", "snapshot", "restore", "consul.snap")
+try:
+    bridge("start", FROM)
+    settle()
+    bridge("stop")
+    assert not versions() and len(consul.passing()) == 3 and servers[0].request("PUT", "kv/a", 1)[0] == 500
+    print(bridge("start", FROM, f"-token={bridge_token['SecretID']}"), end="")
+    move(machines[0], "lictor", signal.SIGTERM)
+    copies_follow(machines[0])
+    changes_cross(machines[0], servers[0], consul)
+    changes_cross(machines[2], consul, servers[0])
+    move(machines[1], "lictor", signal.SIGKILL)
+    assert "m3" in bridge("finish", code=1) and "-force" in bridge("stop", code=1)
+    time.sleep(15)
+    idle = versions()
+    failures_delete_nothing()
+    kill_leader()
+    time.sleep(max(0, moves[-1] + 180 - time.monotonic()))
+    assert versions() == idle, versions() ^ idle
+    print("ok: mirrors outlast 150 s, and an idle bridge writes nothing")
+    move(machines[2], "lictor", signal.SIGTERM)
+    move(machines[0], "consul", signal.SIGTERM)
+    move(machines[0], "lictor", signal.SIGTERM)
+    large_catalog()
+
+    held, ended, later = (machines[1].put("session/create", {"LockDelay": "60s"})["ID"] for _ in range(3))
+    assert machines[1].put(f"kv/held?acquire={held}") and machines[1].put(f"kv/delayed?acquire={ended}")
+    machines[1].put(f"session/destroy/{ended}")
+    servers[0].put("operator/bridge/finish")
+    kill_leader()
+    print(bridge("finish"), end="")
+    assert not any(machines[2].put(f"kv/{key}?acquire={later}") for key in ("held", "delayed"))
+    assert machines[2].get(f"session/info/{held}")[0]["NodeChecks"] == ["serfHealth"]
+    watchers_hear()
+    time.sleep(30)
+    programs.check(machines[0])
+    assert not status()["Problems"] and "has finished" in bridge("start", FROM, code=1)
+    consul.put("kv/late", 1)
+    until("a trouble", lambda: "writes that lictor lacks" in run("lictor", "troubles", code=None))
+    bridge("stop")
+    assert not versions() and len(machines[0].passing()) == 3 and machines[0].passing("db") and consul.passing("db")
+    print("ok: a later write is a trouble, and stop removes only mirrors")
+except (AssertionError, OSError):
+    print(json.dumps(status(), indent=1))
+    raise

@@ -1,0 +1,278 @@
+"""The test behind `.ci/health`. Each agent has its own address and its own group, by which the firewall tells its packets."""
+
+import contextlib
+import glob
+import http.server
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import threading
+import time
+import urllib.request
+from pathlib import Path
+
+SERVERS, MONITORS, WORKERS = [11, 12, 13], [14, 15, 16], [21, 22, 23, 24, 25, 26]
+CLIENT, EXTERNAL, OUTSIDE = WORKERS[0], 90, 200
+agents, instances, statuses, requested = {}, {}, {}, set()
+
+
+def ip(host):
+    return f"127.0.0.{host}"
+
+
+def run(*command, **options):
+    return subprocess.run(command, check=True, capture_output=True, text=True, **options).stdout
+
+
+def spawn(name, *command, **options):
+    with open(f"{name}.log", "a") as log:
+        return subprocess.Popen(command, stdout=log, stderr=log, **options)
+
+
+def api(path, body=None, host=CLIENT, token=None):
+    data, method = (None, "GET") if body is None else (json.dumps(body).encode(), "PUT")
+    request = urllib.request.Request(f"http://{ip(host)}:8500/v1/{path}", data, {"X-Consul-Token": token or ROOT}, method=method)
+    return json.loads(urllib.request.urlopen(request, timeout=20).read() or "null")
+
+
+def within(seconds, what, holds):
+    start = time.monotonic()
+    while time.monotonic() < start + seconds:
+        with contextlib.suppress(OSError):
+            if holds():
+                return print(f"ok after {time.monotonic() - start:4.1f} s: {what}")
+        time.sleep(0.1)
+    raise AssertionError(what, api("health/troubles")[:5], api("health/votes")[:10])
+
+
+def throughout(seconds, what, holds):
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        assert holds(), (what, counts())
+        time.sleep(0.2)
+    print(f"ok for {seconds} s: {what}")
+
+
+@contextlib.contextmanager
+def dropped(*rules):
+    chain = "".join(f"{rule} drop;" for rule in rules)
+    run("nft", f"table inet faults {{ chain out {{ type filter hook output priority 0; {chain} }}; }}")
+    yield
+    run("nft", "delete table inet faults")
+
+
+def start(host):
+    config = f"secure/server{host - 10}" if host in SERVERS else f"etc{host}"
+    flags = [f"-config-dir={config}", f"-node=n{host}", f"-bind={ip(host)}", f"-client={ip(host)}", f"-data-dir=data{host}"]
+    agents[host] = spawn(host, "lictor", "agent", *flags, "-grpc-port=8502", '-hcl=check_flap_half_life="10s"', group=host)
+
+
+def kill(host):
+    agents[host].kill()
+    agents[host].wait()
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        requested.add(self.server.server_address[0])
+        self.send_response(302 if self.path == "/away" else statuses.get(self.server.server_address[0], 200))
+        self.send_header("Location", f"http://{ip(OUTSIDE)}:80/")
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+def serve(host, port=80):
+    server = instances[host, port] = http.server.ThreadingHTTPServer((ip(host), port), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+
+
+def respond(status, hosts=WORKERS):
+    statuses.update({ip(host): status for host in hosts})
+
+
+def resolve(name="web", host=CLIENT):
+    return set(run("dig", "+short", "+tcp", "-p8600", f"@{ip(host)}", f"{name}.service.consul").split())
+
+
+def counts():
+    """The instances of `web` for each kind of client. consul-template filters by `Checks` again."""
+    rows = api("health/service/web?passing&stale")
+    found = [len(resolve()), sum(all(check["Status"] == "passing" for check in row["Checks"]) for row in rows)]
+    if shutil.which("envoy"):
+        clusters = urllib.request.urlopen("http://127.0.0.1:19000/clusters").read().decode()
+        found.append(len(re.findall(r"^web\..*health_flags::healthy", clusters, re.MULTILINE)))
+    return set(found)
+
+
+def configure(meta):
+    api("config", {"Kind": "service-defaults", "Name": "web", "Meta": meta})
+
+
+def token_of(service):
+    return api("acl/token", {"ServiceIdentities": [{"ServiceName": service}]})["SecretID"]
+
+
+def external(name, definition, **meta):
+    check = {"Name": name, "ServiceID": name, "Definition": {"Interval": "2s"} | definition}
+    node = {"Node": name, "Address": ip(EXTERNAL), "NodeMeta": {"external-node": "true"} | meta}
+    api("catalog/register", node | {"Service": {"Service": name}, "Check": check})
+
+
+def is_critical(name, reason):
+    return not resolve(name) and all(reason in check["Output"] for check in api(f"health/checks/{name}"))
+
+
+def set_up():
+    for host in SERVERS:
+        start(host)
+    within(60, "servers", lambda: len(api("health/service/consul", host=SERVERS[0])) == 3)
+    api("acl/policy", {"Name": "m", "Rules": 'service_prefix "" { policy = "write" } node_prefix "" { policy = "write" }'}, SERVERS[0])
+    token = api("acl/token", {"Policies": [{"Name": "m"}]}, SERVERS[0])["SecretID"]
+    for host in MONITORS + WORKERS:
+        invitation = re.search(r"-invitation=\S+", run("lictor", "secure", "join-token", f"-node=n{host}"))[0]
+        run("lictor", "secure", "join", invitation, f"-folder=etc{host}")
+        if host in MONITORS:
+            Path(f"etc{host}/monitor.json").write_text(json.dumps({"monitor": {"allow": ["127.0.0.0/25"]}, "acl": {"tokens": {"monitor": token}}}))
+        start(host)
+    within(60, "client agents", lambda: len(api("catalog/nodes")) == 12)
+    for host in WORKERS:
+        serve(host)
+        serve(host, 81)
+        check = {"HTTP": f"http://{ip(host)}", "Interval": "1s", "DeregisterCriticalServiceAfter": "1m"}
+        proxy = {"SidecarService": {"Port": 81, "Checks": [{"AliasService": "web"}]}}
+        api("agent/service/register", {"Name": "web", "Port": 80, "Check": check, "Connect": proxy}, host, token_of("web"))
+    if shutil.which("envoy"):
+        proxy, token = {"Proxy": {"Upstreams": [{"DestinationName": "web", "LocalBindPort": 9000}]}}, token_of("app")
+        api("agent/service/register", {"Name": "app", "Port": 1, "Connect": {"SidecarService": proxy}}, token=token)
+        flags = [f"-http-addr={ip(CLIENT)}:8500", f"-grpc-addr={ip(CLIENT)}:8502", f"-token={token}"]
+        spawn("envoy", "lictor", "connect", "envoy", "-sidecar-for=app", *flags)
+    else:
+        print("NOT RUN: Envoy")
+    configure({"lictor-min-available": "50%"})
+    within(60, "six instances", lambda: counts() == {6})
+
+
+def minimum():
+    def holds():
+        return min(counts()) >= 3
+
+    respond(503)
+    throughout(40, "a shared dependency fails", holds)
+    for host in WORKERS[1:]:
+        agents[host].terminate()
+        agents[host].wait()
+        start(host)
+    within(15, "agents restart", lambda: len(api("health/service/web")) == 6 and counts() == {3})
+    leader = int(api("status/leader").split(":")[0].split(".")[-1])
+    kill(leader)
+    throughout(30, "an election", lambda: counts() == {3})
+    for host in SERVERS:
+        kill(host)
+    throughout(30, "no servers", lambda: len(resolve()) == 3)
+    for host in SERVERS:
+        start(host)
+    respond(200)
+    within(60, "nothing was deregistered", lambda: counts() == {6})
+    sides = WORKERS[1:], [*SERVERS, *MONITORS, CLIENT]
+    rules = [f"meta skgid {{ {str(one)[1:-1]} }} ip daddr {{ {','.join(map(ip, other))} }} th dport 8301" for one, other in (sides, sides[::-1])]
+    with dropped(*rules):
+        throughout(45, "five agents lose gossip", holds)
+        assert counts() == {3} and len(resolve(host=WORKERS[1])) == 3
+    within(90, "they return", lambda: counts() == {6})
+    throughout(20, "all checks flap", lambda: respond((200, 500)[int(time.time()) % 2]) or holds())
+    respond(200)
+    within(23, "damping ends", lambda: counts() == {6})
+    for host in WORKERS[1:]:
+        instances[host, 80].shutdown()
+        instances[host, 80].server_close()
+    within(5, "killed instances are not retained", lambda: counts() == {1})
+    for host in WORKERS[1:]:
+        serve(host)
+    within(30, "they return", lambda: counts() == {6})
+    with dropped(f"ip daddr {ip(WORKERS[1])}-{ip(WORKERS[-1])}", f"meta skgid {WORKERS[1]}-{WORKERS[-1]}"):
+        within(30, "vanished machines are not retained", lambda: counts() == {1})
+    within(90, "they return", lambda: counts() == {6})
+
+
+def reachability():
+    configure({"lictor-probe": "true"})
+    for host in MONITORS:
+        agents[host].send_signal(signal.SIGHUP)
+    with dropped(f"meta skgid != {WORKERS[1]} ip daddr {ip(WORKERS[1])} tcp dport 80-81"):
+        within(30, "a firewalled instance leaves", lambda: counts() == {5})
+    within(30, "it returns", lambda: counts() == {6})
+
+
+def databases():
+    programs = Path(max(glob.glob("/usr/lib/postgresql/*/bin")))
+    os.mkdir("pg")
+    shutil.chown("pg", "postgres")
+    run(programs / "initdb", "--no-sync", "pg", user="postgres")
+    postgres = spawn("postgres", programs / "postgres", "-D", "pg", "-h", ip(EXTERNAL), "-k", "", user="postgres")
+    redis = spawn("redis", "redis-server", "--bind", ip(EXTERNAL), "--replica-serve-stale-data", "no")
+    for name in "postgres", "redis":
+        external(name, {"TCP": f"{name}://{ip(EXTERNAL)}"}, **{"external-probe": "true"})
+        api("agent/service/register", {"Name": name, "Check": {"TCP": f"{name}://{ip(EXTERNAL)}", "Interval": "2s", "Timeout": "1s"}})
+
+    def all_pass():
+        return len(resolve("postgres")) == len(resolve("redis")) == 2 and counts() == {6}
+
+    within(15, "databases pass", all_pass)
+    within(15, "pings pass", lambda: sum(one["Output"] == "Node alive or reachable" for one in api("health/state/passing")) == 2)
+    session = spawn("psql", programs / "psql", "-h", ip(EXTERNAL), "-U", "postgres", stdin=subprocess.PIPE)
+    before = api("health/node/redis")
+    with dropped(f"meta skgid {MONITORS[0]} th dport != 8300-8301 th sport != 8301"):
+        throughout(20, "one isolated monitor changes nothing", lambda: all_pass() and api("health/node/redis") == before)
+        assert "critical" in str(api("health/votes?service=redis"))
+    within(30, "all votes pass", lambda: all(vote["Status"] == "passing" for one in api("health/votes") for vote in one["Votes"]))
+    with dropped("ip protocol icmp"):
+        within(25, "pings fail", lambda: "Node not live" in str(api("health/node/redis")))
+    within(25, "they pass again", all_pass)
+    kill(MONITORS[1])
+    postgres.terminate()
+    within(4, "PostgreSQL rejects sessions, with one monitor dead", lambda: is_critical("postgres", "57P03"))
+    session.kill()
+    within(15, "PostgreSQL is gone", lambda: is_critical("postgres", "connection refused"))
+    start(MONITORS[1])
+    redis.send_signal(signal.SIGSTOP)
+    within(6, "Redis is stopped", lambda: is_critical("redis", "timed out"))
+    redis.send_signal(signal.SIGCONT)
+    within(30, "Redis continues", lambda: len(resolve("redis")) == 2)
+    run("redis-cli", "-h", ip(EXTERNAL), "replicaof", ip(EXTERNAL), "1")
+    within(4, "Redis has no master", lambda: not resolve("redis") and "MASTERDOWN" in str(api("health/node/redis")))
+
+
+def allow():
+    serve(EXTERNAL)
+    serve(OUTSIDE)
+    external("direct", {"HTTP": f"http://{ip(OUTSIDE)}"})
+    external("redirected", {"HTTP": f"http://{ip(EXTERNAL)}/away"})
+    within(20, "refusals are a trouble", lambda: "monitor.allow (and 1 more)" in str(api("health/troubles")))
+    assert ip(OUTSIDE) not in requested
+
+
+def scale():
+    spawn("target", "lictor", "agent", "-dev", "-log-level=error", f"-bind={ip(91)}", f"-client={ip(91)}", "-hcl=limits { http_max_conns_per_client = 2000 }")
+    for number in range(5000):
+        external(f"many{number}", {"HTTP": f"http://{ip(91)}:8500/v1/status/leader?{number}", "Interval": "10s"})
+
+    def all_pass():
+        return not any(check["Node"].startswith("many") for check in api("health/state/critical"))
+
+    within(60, "5,000 targets pass", all_pass)
+    throughout(45, "they keep passing", all_pass)
+    assert sum(vote["Status"] == "passing" for one in api("health/votes") for vote in one["Votes"]) >= 15000
+    peaks = [int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{agents[host].pid}/status").read_text())[1]) >> 10 for host in MONITORS]
+    print(f"peak memory of the monitors: {peaks} MiB")
+    assert max(peaks) < 100
+
+
+run("lictor", "secure", "init", *(f"-server={ip(host)}" for host in SERVERS))
+ROOT = Path("secure/operator/management-token").read_text().strip()
+for step in set_up, minimum, reachability, databases, allow, scale:
+    step()

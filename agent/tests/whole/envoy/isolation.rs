@@ -1,0 +1,70 @@
+//! Changes and mistakes that must leave other traffic alone.
+
+use super::*;
+
+#[tokio::test]
+async fn a_bad_route_or_a_missing_file_breaks_one_service_of_a_gateway() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    for (host, name) in [(20, "shop"), (21, "mail")] {
+        let ip = mesh.secure.cluster.ip(host);
+        application(ip, name).await;
+        mesh.secure
+            .order(
+                "PUT",
+                "/v1/catalog/register",
+                json!({"Node": name, "Address": ip, "Service": {"Service": name, "Port": 8080}}),
+            )
+            .await;
+    }
+    for (name, regex) in [("bad", "(a{50}){50}"), ("shop", "/a.*")] {
+        mesh.entry(
+            json!({"Kind": "service-router", "Name": name, "Routes": [{"Match": {"HTTP": {"PathRegex": regex}}}]}),
+        )
+        .await;
+    }
+    let exit = |file: &str| json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "shop"}, {"Name": "mail", "CAFile": file}]});
+    let listener = |port, name| json!({"Port": port, "Protocol": "http", "Services": [{"Name": name, "Hosts": ["shop.example"]}, {"Name": "bad"}]});
+    mesh.entry(exit("")).await;
+    mesh.entry(
+        json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": [listener(8000, "shop"), listener(8001, "mail")]}),
+    )
+    .await;
+    mesh.intention("in", "*", json!({"Action": "allow"})).await;
+    let start = async |kind, ip: Ipv4Addr, services: &[&str]| {
+        let arguments = ["-gateway", kind, "-register", "-service", services[0], "-address", &format!("{ip}:8443")];
+        mesh.envoy(&client, ip, mesh.token(services).await, &arguments)
+    };
+    let _exit = start("terminating", mesh.secure.cluster.ip(22), &["out", "shop", "mail"]).await;
+    let ingress = start("ingress", mesh.secure.cluster.ip(23), &["in"]).await;
+    mesh.expect(&ingress, 8000, "/", "shop").await;
+    mesh.expect(&ingress, 8001, "/", "mail").await;
+    mesh.expect_trouble(r#"without the services ["bad"]"#, true).await;
+    mesh.secure.order("DELETE", "/v1/config/service-router/bad", Value::Null).await;
+
+    let file = mesh.secure.cluster.dir.join("later.pem");
+    mesh.entry(exit(file.to_str().unwrap())).await;
+    mesh.expect_trouble("later.pem", true).await;
+    assert_ne!(mesh.fetch(&ingress, 8001, "/").await, "mail", "it is not served in plain text");
+    assert_eq!(mesh.fetch(&ingress, 8000, "/").await, "shop");
+    std::fs::copy(mesh.secure.folder.join("operator/consul-agent-ca.pem"), file).unwrap();
+    mesh.expect_trouble("envoy-rejection", false).await;
+}
+
+#[tokio::test]
+async fn ext_authz_follows_its_server_and_denies_without_it() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    let guard = mesh.service(&client, 22, "guard", &[]).await;
+    let (_api, web) =
+        (mesh.service(&client, 20, "api", &["guard"]).await, mesh.service(&client, 21, "web", &["api"]).await);
+    let arguments = json!({"Config": {"HttpService": {"Target": {"Service": {"Name": "guard"}, "Timeout": "10s"}, "PathPrefix": "/check"}}});
+    mesh.entry(json!({"Kind": "service-defaults", "Name": "api", "EnvoyExtensions": [{"Name": "builtin/ext-authz", "Arguments": arguments}]})).await;
+    mesh.intention("web", "api", json!({"Action": "allow"})).await;
+    mesh.intention("api", "guard", json!({"Permissions": [{"Action": "allow", "HTTP": {"PathExact": "/check/open"}}]}))
+        .await;
+    mesh.expect(&web, UPSTREAM, "/open", "api").await;
+    mesh.expect(&web, UPSTREAM, "/other", "RBAC").await;
+    drop(guard);
+    assert_eq!(mesh.fetch(&web, UPSTREAM, "/open").await, "");
+}
