@@ -679,7 +679,7 @@ fn mistakes_are_answered_in_consuls_words() {
     let elsewhere = world.ask("GET /v1//kv/a/../b%2F%2Fc?recurse&separator=/");
     assert_eq!(elsewhere.status, 301);
     assert_eq!(header(&elsewhere, "location"), Some("/v1/kv/b%2F%2Fc?recurse=&separator=%2F"));
-    check("PUT //v1/agent/leave", world, "301 ");
+    check("PUT //v1/agent/leave", world, "307 ");
     check("PUT /v1/kv/%2Flead\n1", world, "200 true");
     assert!(world.view.store.key("/lead").is_some());
     let cached = Call { cache_control: "max-age=x".to_owned(), ..call("GET /v1/catalog/nodes") };

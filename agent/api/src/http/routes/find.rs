@@ -41,7 +41,9 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
     if let Cow::Owned(clean) = clean(path) {
         let params = call.params.without_headers();
         let query = if params == Params::default() { String::new() } else { format!("?{}", params.encode()) };
-        return Found::Answer(Reply::empty(301).with("location", clean + &query));
+        // Go's client follows 301 with GET, and would take that for the success of its write.
+        let status = if matches!(call.method, Method::Put | Method::Post | Method::Delete) { 307 } else { 301 };
+        return Found::Answer(Reply::empty(status).with("location", clean + &query));
     }
     if is_blocked(&facts.config.http_config.block_endpoints, path) {
         return Found::Answer(Reply::text(403, "Endpoint is blocked by agent configuration"));
