@@ -8,8 +8,9 @@ use crate::cli::format::{self, Format};
 use crate::cli::table;
 use crate::cli::verb::{Failure, Output, World};
 use clap::{ArgMatches, Command};
+use lictor_catalog::bridge::MIRROR;
 use lictor_catalog::mesh::Kind;
-use lictor_catalog::model::AclPolicy;
+use lictor_catalog::model::{AclPolicy, SERF_HEALTH};
 use lictor_migrate::SERVERS_SERVICE;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -123,7 +124,7 @@ const TABLES: &[Table] = &[
     Table {
         name: "intentions",
         source: Source::List("/v1/connect/intentions"),
-        key: &["SourceName", "DestinationName"],
+        key: &["SourcePeer", "SourceName", "DestinationName"],
         fields: &["Action", "Permissions", "Description"],
     },
     Table { name: "CA roots", source: Source::Roots, key: &["ID"], fields: &["RootCert"] },
@@ -150,12 +151,15 @@ pub(super) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     check_sides(&consul, &lictor)?;
     let servers = servers(&consul).map_err(super::reading("the servers"))?;
     let saved = word(matches, "snapshot").map(|path| saved::read(&path)).transpose()?;
-    let present = nodes(&consul, "/v1/catalog/nodes", |_| true).map_err(super::reading("the nodes"))?;
+    // A mirror in Consul is a copy of lictor's rows, so it proves nothing about them.
+    let present = nodes(&consul, "/v1/catalog/nodes", |node| node["Meta"][MIRROR].is_null());
+    let present = present.map_err(super::reading("the nodes"))?;
     let agents = client_agents(&lictor).map_err(Failure::doing("Error reading the agents of lictor"))?;
     let mut comparisons = Vec::new();
     for table in TABLES {
         let what = format!("the {}", table.name);
         let mut old = table.read(&consul).map_err(super::reading(&what))?;
+        old.retain(|row| table.key[0] != "Node" || row["Node"].as_str().is_none_or(|node| present.contains(node)));
         old.extend(saved.iter().flat_map(|store| saved::rows(store, table.name, &present)));
         old.retain(|row| !is_of_server(table, row, &servers));
         let new = table.read(&lictor).map_err(Failure::doing(format!("Error reading {what} of lictor")))?;
@@ -190,7 +194,7 @@ fn servers(client: &Client) -> Result<BTreeSet<String>, ClientError> {
 }
 
 fn client_agents(client: &Client) -> Result<BTreeSet<String>, ClientError> {
-    Ok(&nodes(client, "/v1/health/state/any", |check| check["CheckID"] == "serfHealth")? - &servers(client)?)
+    Ok(&nodes(client, "/v1/health/state/any", |check| check["CheckID"] == SERF_HEALTH)? - &servers(client)?)
 }
 
 /// A cluster would pass a comparison with itself, which happens while `CONSUL_HTTP_ADDR` still names Consul.
@@ -210,7 +214,7 @@ fn check_sides(consul: &Client, lictor: &Client) -> Result<(), Failure> {
 
 /// Whether a row only describes a server of Consul.
 fn is_of_server(table: &Table, row: &Value, servers: &BTreeSet<String>) -> bool {
-    let is_own = table.key == ["Node"] || row["ServiceName"] == SERVERS_SERVICE || row["CheckID"] == "serfHealth";
+    let is_own = table.key == ["Node"] || row["ServiceName"] == SERVERS_SERVICE || row["CheckID"] == SERF_HEALTH;
     is_own && row["Node"].as_str().is_some_and(|node| servers.contains(node))
 }
 
@@ -243,7 +247,12 @@ impl Table {
     }
 
     fn id(&self, row: &Value) -> String {
-        self.key.iter().map(|field| row[field].as_str().unwrap_or_default()).collect::<Vec<_>>().join("/")
+        let part = |field: &&str| match (*field, row[field].as_str()?) {
+            (_, "") => None,
+            ("CheckID", MIRROR) => Some(SERF_HEALTH),
+            (_, text) => Some(text),
+        };
+        self.key.iter().filter_map(part).collect::<Vec<_>>().join("/")
     }
 
     fn compare(&self, old: &[Value], new: &[Value]) -> Comparison {
@@ -294,9 +303,9 @@ fn is_preserved(field: &str, old_row: &Value, new_row: &Value) -> bool {
     }
 }
 
-/// The metadata of a node, except what each agent sets by itself.
+/// The metadata of a node, except what agents and the bridge set by themselves.
 fn without_agent_keys(meta: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    meta.as_object().into_iter().flatten().filter(|(key, _)| !key.starts_with("consul-"))
+    meta.as_object().into_iter().flatten().filter(|(key, _)| !key.starts_with("consul-") && *key != MIRROR)
 }
 
 /// Releases differ in which empty fields they leave out.
@@ -407,6 +416,23 @@ mod tests {
             not_compared: Vec::new(),
         };
         assert_eq!(compare("keys", &old, &new), expected);
+    }
+
+    #[test]
+    fn the_marks_of_a_mirror_are_no_difference() {
+        let check = |id: &str| json!([{"Node": "n", "CheckID": id}]);
+        assert_eq!(compare("checks", &check(SERF_HEALTH), &check(MIRROR)).equal, 1);
+        assert_eq!(
+            compare("nodes", &json!([{"Node": "n"}]), &json!([{"Node": "n", "Meta": {MIRROR: "true"}}])).equal,
+            1
+        );
+    }
+
+    #[test]
+    fn the_intention_of_a_peer_is_another_row() {
+        let intention = |peer: &str| json!({"SourcePeer": peer, "SourceName": "a", "DestinationName": "b"});
+        let comparison = compare("intentions", &json!([intention("far"), intention("")]), &json!([intention("")]));
+        assert_eq!(comparison.missing, ["far/a/b"]);
     }
 
     #[test]
