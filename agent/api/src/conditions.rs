@@ -128,7 +128,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 const fn delay(kind: ConditionKind) -> Duration {
     use ConditionKind as Kind;
     Duration::from_secs(match kind {
-        // Longer than the lock-delay, after which a standby takes over.
+        // Time for a standby to take over.
         Kind::SyncStopped => 20,
         Kind::ServiceCertificate | Kind::DiskLow | Kind::ClockSkew | Kind::SecondaryStalled => 15,
         Kind::TwoPrimaries | Kind::DuplicateDatacenter => 10,

@@ -4,9 +4,9 @@
 //! acknowledged write, however late a server learns of the import.
 
 use crate::call::{Call, Method, Plan, Reply};
-use crate::forward::consul::{COPY_TIMEOUT, Consul, TIMEOUT, await_store};
+use crate::forward::consul::{COPY_TIMEOUT, Consul, TIMEOUT};
 use crate::forward::{RequestContext, Wait, current, repeat};
-use crate::host::{Attempt, Host, Operation, sleep, unless};
+use crate::host::{Attempt, Host, Operation, await_store, sleep, unless};
 use crate::http::route::Route;
 use crate::http::{Context, session};
 use crate::state::bridge::SendError;
@@ -33,12 +33,8 @@ const MIRROR_POLLS: u32 = 30;
 const STOPPED: &str =
     "the bridge was stopped, and this data has its home in Consul: start the bridge, or restore a snapshot";
 
-fn is_among(route: &Route, prefixes: &[&str]) -> bool {
-    prefixes.iter().any(|prefix| route.pattern.template().starts_with(prefix))
-}
-
 pub(super) fn has_home_of(route: &Route) -> bool {
-    is_among(route, &REMOTE) || (!route.only_reads() && (is_among(route, &COPIED) || is_among(route, &[CA, CATALOG])))
+    route.is_among(&REMOTE) || (!route.only_reads() && (route.is_among(&COPIED) || route.is_among(&[CA, CATALOG])))
 }
 
 fn phase(store: &Store) -> Option<Phase> {
@@ -49,7 +45,7 @@ fn phase(store: &Store) -> Option<Phase> {
 pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> Option<Attempt<Reply>> {
     let failed = |text: &str| Some(Attempt::Done(Reply::text(500, text)));
     let is_read = request.route.only_reads();
-    if is_among(request.route, &[CATALOG]) && is_for_own_node(host, request.call) {
+    if request.route.is_among(&[CATALOG]) && is_for_own_node(host, request.call) {
         return None;
     }
     loop {
@@ -85,7 +81,7 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
             Ok(_) | Err(_) => return Some(Attempt::Lost),
         }
         // So that its caller reads its own write.
-        if reply.status == 200 && is_among(request.route, &COPIED) && !is_among(request.route, &REMOTE) {
+        if reply.status == 200 && request.route.is_among(&COPIED) && !request.route.is_among(&REMOTE) {
             await_store(host, COPY_TIMEOUT, |store| copies_version(store) != before).await;
         }
         return Some(Attempt::Done(reply));
@@ -111,7 +107,7 @@ async fn exchange<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestCo
     if let Some(name) = ["sequencer", "sequence"].into_iter().find(|name| call.params.has(name)) {
         return Err(Reply::text(400, format!("?{name} is not available until the move from Consul has finished")));
     }
-    let is_sequencer = is_among(request.route, &[SEQUENCER]);
+    let is_sequencer = request.route.is_among(&[SEQUENCER]);
     match request.route.pattern.template() {
         CA => return Err(Reply::text(500, "the CA cannot change until the move from Consul has finished")),
         "/v1/session/create" => call.body = new_session(host, consul, request.call).await?.to_string().into(),

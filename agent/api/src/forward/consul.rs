@@ -2,13 +2,13 @@
 
 use crate::acl::digest;
 use crate::call::{Call, Method, Params, Reply};
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, await_store, sleep, unless};
 use crate::http::acl::FILTERED;
 use crate::http::bridge::Connection;
 use crate::state::bridge::{BridgeState, SendError};
+use lictor_catalog::Store;
 use lictor_catalog::bridge::Bridge;
 use lictor_catalog::model::AclPolicy;
-use lictor_catalog::{Index, Store};
 use serde_json::Value;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -172,19 +172,6 @@ impl<'a, H: Host> Consul<'a, H> {
         let mut result = None;
         self.state.transport.compute(&mut || result = Some(work()));
         result.unwrap_or_else(work)
-    }
-}
-
-/// Waits until this server's store satisfies a condition, and returns whether it does.
-pub(crate) async fn await_store<H: Host>(host: &H, timeout: Duration, holds: impl Fn(&Store) -> bool) -> bool {
-    let deadline = host.now() + timeout;
-    loop {
-        let view = host.view();
-        let (is_met, next) = (holds(&view.store), Index(view.applied.0 + 1));
-        drop(view);
-        if is_met || host.now() >= deadline || !host.reach(next, deadline).await {
-            return is_met;
-        }
     }
 }
 

@@ -5,6 +5,7 @@ mod timing;
 
 pub use attempt::{Attempt, Operation};
 #[doc(hidden)]
+pub(crate) use timing::await_store;
 pub use timing::{sleep, unless};
 
 use crate::acl::{Issuers, Speakers};

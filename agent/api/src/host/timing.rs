@@ -2,6 +2,7 @@
 
 use super::Host;
 use futures_util::future::{Either, select};
+use lictor_catalog::{Index, Store};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -10,6 +11,19 @@ pub async fn sleep<H: Host>(host: &H, span: Duration) {
     let deadline = host.now() + span;
     while host.now() < deadline {
         host.pause(deadline.since(host.now()), host.leadership()).await;
+    }
+}
+
+/// Waits until this server's store satisfies a condition, and returns whether it does.
+pub(crate) async fn await_store<H: Host>(host: &H, timeout: Duration, holds: impl Fn(&Store) -> bool) -> bool {
+    let deadline = host.now() + timeout;
+    loop {
+        let view = host.view();
+        let (is_met, next) = (holds(&view.store), Index(view.applied.0 + 1));
+        drop(view);
+        if is_met || host.now() >= deadline || !host.reach(next, deadline).await {
+            return is_met;
+        }
     }
 }
 

@@ -144,6 +144,10 @@ impl Route {
         self.method == Method::Get || self.pattern.template().starts_with("/v1/discovery-chain/")
     }
 
+    pub(crate) fn is_among(&self, prefixes: &[&str]) -> bool {
+        prefixes.iter().any(|prefix| self.pattern.template().starts_with(prefix))
+    }
+
     /// Whether a refusal tells the index of the catalog, as in Consul.
     pub(super) fn tells_index(&self) -> bool {
         let pattern = self.pattern.template();

@@ -3,13 +3,13 @@
 use super::{federated, federation, is_secondary, outgoing_token, send};
 use crate::call::{Call, Method, Params, Reply};
 use crate::forward::{RequestContext, Wait, budget_ms, given_up, pass, servers};
-use crate::host::{Attempt, Host, Operation};
+use crate::host::{Attempt, Host, Operation, await_store};
 use crate::http::options;
 use crate::http::route::{Route, ServedBy};
 use crate::http::wan::{MISSING, primary};
 use crate::rpc::wan::{Request, SHARED_INDEX, WanError};
 use crate::rpc::{self, Answered};
-use lictor_catalog::{AclCommand, Command, Index};
+use lictor_catalog::{AclCommand, Command, Index, Store};
 use lictor_core::server::tags::ServerTags;
 use lictor_core::wan::is_federated;
 use std::net::SocketAddr;
@@ -33,12 +33,8 @@ const MESH: [&str; 2] = ["/v1/config", "/v1/connect/intentions"];
 /// The other writes that are always the primary's. For tokens, the command decides.
 const SHARED: [&str; 3] = ["/v1/connect/ca/configuration", "/v1/acl/policy", "/v1/acl/role"];
 
-fn is_among(route: &Route, prefixes: &[&str]) -> bool {
-    prefixes.iter().any(|prefix| route.pattern.template().starts_with(prefix))
-}
-
 fn is_write_among(route: &Route, prefixes: &[&str]) -> bool {
-    !route.only_reads() && is_among(route, prefixes)
+    !route.only_reads() && route.is_among(prefixes)
 }
 
 /// Where a call goes that this agent does not handle itself.
@@ -64,16 +60,16 @@ pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
     let (route, config) = (request.route, &host.facts().config);
     let named = options::remote_datacenter(host.facts(), request.call);
     if !config.server {
-        let is_event = named.is_some() && is_among(route, &[EVENTS]);
+        let is_event = named.is_some() && route.is_among(&[EVENTS]);
         return (is_event && !federated_servers(host).is_empty()).then_some(Destination::Server);
     }
     let remote = federated(host).and_then(|federation| {
-        let crosses = route.served_by == ServedBy::Catalog || is_among(route, &[EVENTS]);
+        let crosses = route.served_by == ServedBy::Catalog || route.is_among(&[EVENTS]);
         let in_body = (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &["/v1/coordinate/update"]))
             .then(|| request.call.body_field("Datacenter"))
             .flatten();
         let name = in_body.or_else(|| named.map(str::to_owned))?;
-        (crosses && !is_among(route, &EVERYWHERE) && federation.knows(&name)).then_some(Destination::Datacenter(name))
+        (crosses && !route.is_among(&EVERYWHERE) && federation.knows(&name)).then_some(Destination::Datacenter(name))
     });
     let is_shared = || named.is_none() && (is_write_among(route, &MESH) || is_write_among(route, &SHARED));
     let to_primary = is_shared() && is_secondary(host, &host.view().store);
@@ -82,7 +78,7 @@ pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
 
 /// Whether this server takes a call that an agent otherwise serves only for its own clients.
 pub(crate) fn accepts_forwarded<H: Host>(host: &H, route: &Route) -> bool {
-    federated(host).is_some() && is_among(route, &[EVENTS, KEYRING])
+    federated(host).is_some() && route.is_among(&[EVENTS, KEYRING])
 }
 
 /// This datacenter's servers that know another one, in random order.
@@ -137,16 +133,9 @@ async fn to_primary<H: Host>(host: &H, request: &RequestContext<'_>) -> Reply {
     let mut reply = send_call(host, request, &primary, true).await;
     let written = reply.header(SHARED_INDEX).and_then(|index| index.parse().ok()).map(Index);
     reply.headers.retain(|(name, _)| name != SHARED_INDEX);
-    let deadline = host.now() + COPY_TIMEOUT;
-    loop {
-        let view = host.view();
-        let copied = view.store.replication().and_then(|replication| replication.version).map(|version| version.index);
-        let next = Index(view.applied.0 + 1);
-        drop(view);
-        if copied >= written || !host.reach(next, deadline).await {
-            return reply;
-        }
-    }
+    let copied = |store: &Store| Some(store.replication()?.version?.index);
+    await_store(host, COPY_TIMEOUT, |store| copied(store) >= written).await;
+    reply
 }
 
 /// Reads a path of another datacenter, without a token.
