@@ -12,7 +12,8 @@ RULES = """node_prefix "" { policy = "read" } node_prefix "m" { policy = "write"
     query_prefix "" { policy = "read" }"""
 MANAGEMENT = {"Policies": [{"Name": "global-management"}]}
 NARROW = {"Policies": [{"Name": "app"}]}
-FROM = "-from=https://127.0.0.10:8501"
+# The bridge begins with the first, which falls silent later.
+FROM = [f"-from=https://127.0.0.{host}:8501" for host in (11, 12, 10)]
 
 
 def register(machine, port=80):
@@ -57,6 +58,7 @@ def move(machine, program, how):
     settle()
     print(f"ok: {machine.name} has moved to {program} after {how.name} in {time.monotonic() - moves[-1]:.1f} s")
     watchers_hear()
+    until("a prune at every server", lambda: program == "consul" or all(row["Name"] != machine.name for one in former for row in one.get("agent/members")))
     assert program == "consul" or machine.request("GET", f"health/service/web?index={index}&wait=5m")[2] > index
 
 
@@ -113,13 +115,25 @@ def failures_delete_nothing():
     until("a trouble", lambda: "global-management" in run("lictor", "troubles", code=None))
     consul.put(f"acl/token/{bridge_token['AccessorID']}", MANAGEMENT)
     settle()
-    run("ip", "rule", "add", "pref", "1", "to", consul.ip, "dport", "8501", "blackhole")
+    run("ip", "rule", "add", "pref", "1", "to", "127.0.0.8/29", "dport", "8501", "blackhole")
     until("a trouble", lambda: "Consul does not respond" in run("lictor", "troubles", code=None))
     assert servers[1].request("GET", "kv/app/watched?stale")[0] == 500
     run("ip", "rule", "del", "pref", "1")
     settle()
     assert versions() == before
     print("ok: a narrow token and a cut link are troubles, and delete nothing")
+
+
+def silent_server_is_left(moved):
+    """Only its HTTPS port is cut, since Consul's own agents would hang at a frozen server."""
+    session = moved.put("session/create", {"TTL": "10s"})["ID"]
+    run("ip", "rule", "add", "pref", "1", "from", former[1].ip, "sport", "8501", "blackhole")
+    start = time.monotonic()
+    moved.put(f"session/renew/{session}")
+    time.sleep(1)
+    watchers_hear()
+    print(f"ok: a renewal and the watchers leave a silent server within {time.monotonic() - start:.1f} s")
+    run("ip", "rule", "del", "pref", "1")
 
 
 def kill_leader():
@@ -149,7 +163,8 @@ def large_catalog():
 run("sh", "-ec", "ip rule add pref 2 table local; ip rule del pref 0")
 for kind in (["ca", "create"], ["cert", "create", "-server"], ["cert", "create", "-client"]):
     run("consul", "tls", *kind)
-consul = Agent("old", 10, 1).start("consul")
+former = [Agent(f"old{number}", 10 + number, 3).start("consul") for number in (0, 1, 2)]
+consul = former[0]
 servers = [Agent(f"new{number}", 20 + number, 3).start("lictor") for number in (1, 2, 3)]
 until("Consul", lambda: consul.put("acl/policy", {"Name": "app", "Rules": RULES}))
 bridge_token = consul.put("acl/token", MANAGEMENT)
@@ -165,17 +180,18 @@ os.environ |= {
     "CONSUL_CACERT": "consul-agent-ca.pem", "CONSUL_CLIENT_CERT": "dc1-client-consul-0.pem", "CONSUL_CLIENT_KEY": "dc1-client-consul-0-key.pem",
 }  # fmt: skip
 until("lictor", status)
-assert "restore a new snapshot" in bridge("start", FROM, code=1)
+assert "restore a new snapshot" in bridge("start", *FROM, code=1)
 run("consul", "snapshot", "save", "-http-addr=https://127.0.0.10:8501", "consul.snap")
 run("lictor", "snapshot", "restore", "consul.snap")
 try:
-    bridge("start", FROM)
+    bridge("start", *FROM)
     settle()
     bridge("stop")
     assert not versions() and len(consul.passing()) == 3 and servers[0].request("PUT", "kv/a", 1)[0] == 500
-    print(bridge("start", FROM, f"-token={bridge_token['SecretID']}"), end="")
+    print(bridge("start", *FROM, f"-token={bridge_token['SecretID']}"), end="")
     move(machines[0], "lictor", signal.SIGTERM)
     copies_follow(machines[0])
+    silent_server_is_left(machines[0])
     changes_cross(machines[0], servers[0], consul)
     changes_cross(machines[2], consul, servers[0])
     move(machines[1], "lictor", signal.SIGKILL)
@@ -203,7 +219,7 @@ try:
     watchers_hear()
     time.sleep(30)
     programs.check(machines[0])
-    assert not status()["Problems"] and "has finished" in bridge("start", FROM, code=1)
+    assert not status()["Problems"] and "has finished" in bridge("start", *FROM, code=1)
     consul.put("kv/late", 1)
     until("a trouble", lambda: "writes that lictor lacks" in run("lictor", "troubles", code=None))
     bridge("stop")

@@ -64,7 +64,7 @@ class Agent:
         Path(f"{name}.json").write_text(json.dumps(config))
 
     def start(self, program):
-        joins = [f"-retry-join=127.0.0.{host}" for host in ([10] if program == "consul" else [21, 22, 23])]
+        joins = [f"-retry-join=127.0.0.{host}" for host in ([10, 11, 12] if program == "consul" else [21, 22, 23])]
         with open(f"{self.name}-{program}.log", "a") as log:
             self.process = subprocess.Popen([program, "agent", f"-config-file={self.name}.json", *joins], stdout=log, stderr=log)
         self.program = program

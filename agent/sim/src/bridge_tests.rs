@@ -18,20 +18,27 @@ use std::task::{Poll, Waker};
 
 const CLIENTS: [usize; 2] = [3, 4];
 const BRIDGE: &str = "/v1/operator/bridge";
+/// All of them lead to the leader of that cluster.
+const ADDRESSES: [&str; 2] = ["http://first", "http://second"];
 
 type Slot = Arc<Mutex<(Option<Reply>, Option<Waker>)>>;
 
 thread_local! {
-    static SENT: RefCell<Vec<(Call, Slot)>> = RefCell::default();
+    static SENT: RefCell<Vec<(String, Call, Slot)>> = RefCell::default();
 }
 
 #[derive(Debug)]
 pub(super) struct Link;
 
 impl Transport for Link {
-    fn send<'a>(&'a self, _: &'a Connection, _: &'a str, call: &'a Call) -> BoxFuture<'a, Result<Reply, SendError>> {
+    fn send<'a>(
+        &'a self,
+        _: &'a Connection,
+        address: &'a str,
+        call: &'a Call,
+    ) -> BoxFuture<'a, Result<Reply, SendError>> {
         let slot = Slot::default();
-        SENT.with_borrow_mut(|sent| sent.push((call.clone(), Arc::clone(&slot))));
+        SENT.with_borrow_mut(|sent| sent.push((address.to_owned(), call.clone(), Arc::clone(&slot))));
         Box::pin(poll_fn(move |context| {
             let mut slot = lock(&slot);
             slot.1 = Some(context.waker().clone());
@@ -48,9 +55,12 @@ struct Move {
     consul: World,
     lictor: World,
     rng: Rng,
-    delayed: Vec<(u64, Call, Slot)>,
-    served: Vec<(usize, Slot)>,
-    is_cut: bool,
+    delayed: Vec<(u64, String, Call, Slot)>,
+    served: Vec<(usize, String, Slot)>,
+    /// The addresses whose requests and responses are lost.
+    silent: &'static [&'static str],
+    /// A former agent that only the second server still lists.
+    unpruned: Option<String>,
     is_writing: bool,
     /// Each creates a key unless it exists: whether at Consul, the key, and the operation, which is also its value.
     writes: Vec<(bool, String, usize)>,
@@ -64,15 +74,24 @@ fn store(world: &World) -> Store {
 impl Move {
     fn step(&mut self) {
         let now = self.lictor.now;
-        for (call, slot) in SENT.take().into_iter().filter(|_| !self.is_cut) {
+        for (address, call, slot) in SENT.take().into_iter().filter(|(address, ..)| !self.silent.contains(&&**address))
+        {
             // Some writes arrive after the snapshot.
-            let is_late = call.path.starts_with("/v1/kv/") && self.rng.below(3) == 0;
-            self.delayed.push((now + self.rng.below(if is_late { 5 * SECOND } else { 10 * MS }), call, slot));
+            let is_late = call.path.starts_with("/v1/kv/k") && self.rng.below(3) == 0;
+            self.delayed.push((now + self.rng.below(if is_late { 5 * SECOND } else { 10 * MS }), address, call, slot));
         }
         let mut replies = Vec::new();
-        for (_, call, slot) in self.delayed.extract_if(.., |(due, ..)| *due <= now) {
+        for (_, address, call, slot) in self.delayed.extract_if(.., |(due, ..)| *due <= now) {
             let leader = self.consul.leader().unwrap();
+            let differs = address == ADDRESSES[1] && self.unpruned.is_some();
             match call.path.as_str() {
+                "/v1/agent/members" if differs => {
+                    replies.push((Reply::json(json!([{"Name": self.unpruned, "Status": 3}]).to_string()), slot));
+                }
+                path if differs && path.strip_prefix("/v1/agent/force-leave/") == self.unpruned.as_deref() => {
+                    self.unpruned = None;
+                    replies.push((Reply::empty(200), slot));
+                }
                 "/v1/snapshot" => {
                     let mut archive = Vec::new();
                     lictor_core::archive::write(&self.consul.process(leader).unwrap().view, None, &mut archive)
@@ -84,14 +103,15 @@ impl Move {
                 "/v1/agent/self" => {
                     replies.push((Reply::json(r#"{"Config": {"Server": true, "Datacenter": "dc1"}}"#), slot))
                 }
-                _ => self.served.push((self.consul.operate(leader, Kind::Other, call), slot)),
+                _ => self.served.push((self.consul.operate(leader, Kind::Other, call), address, slot)),
             }
         }
         self.consul.run(10 * MS);
         let reply = |operation: usize| self.consul.history[operation].reply.clone();
-        let done = self.served.extract_if(.., |(operation, _)| reply(*operation).is_some());
-        replies.extend(done.map(|(operation, slot)| (reply(operation).unwrap(), slot)));
-        for (reply, slot) in replies.into_iter().filter(|_| !self.is_cut) {
+        let done = self.served.extract_if(.., |(operation, ..)| reply(*operation).is_some());
+        let done = done.filter(|(_, address, _)| !self.silent.contains(&&**address));
+        replies.extend(done.map(|(operation, _, slot)| (reply(operation).unwrap(), slot)));
+        for (reply, slot) in replies {
             let mut slot = lock(&slot);
             slot.0 = Some(reply);
             slot.1.take().into_iter().for_each(Waker::wake);
@@ -128,14 +148,15 @@ impl Move {
 
     fn fault(&mut self) {
         let leader = self.lictor.leader().unwrap_or(0);
-        match self.rng.below(4) {
+        match self.rng.below(5) {
             0 => self.lictor.crash(leader, true),
             1 => self.lictor.net.partition(&[&[leader], &Vec::from_iter((0..5).filter(|node| *node != leader))]),
-            2 => self.is_cut = true,
+            2 => self.silent = &ADDRESSES,
+            3 => self.silent = &ADDRESSES[..1],
             _ => {}
         }
         self.run(4 * SECOND);
-        self.is_cut = false;
+        self.silent = &[];
         self.lictor.net.heal();
         if self.lictor.process(leader).is_none() {
             self.lictor.start(leader);
@@ -171,12 +192,49 @@ impl Move {
         [&mut consul, &mut lictor].into_iter().for_each(|world| world.run(15 * SECOND));
         assert!(lictor.restore_backup(0, store(&consul).without_staging()));
         let (delayed, served, writes) = Default::default();
-        let mut this =
-            Self { consul, lictor, rng: Rng::new(seed), delayed, served, writes, is_cut: false, is_writing: false };
-        let response = this.request(0, Put, BRIDGE, &json!({"Addresses": ["http://consul"]}));
+        let mut this = Self {
+            consul,
+            lictor,
+            rng: Rng::new(seed),
+            delayed,
+            served,
+            writes,
+            silent: &[],
+            unpruned: None,
+            is_writing: false,
+        };
+        let response = this.request(0, Put, BRIDGE, &json!({"Addresses": ADDRESSES}));
         assert_eq!(response.status, 200, "{response:?}");
         Self { is_writing: true, ..this }
     }
+}
+
+#[test]
+fn a_server_that_has_missed_a_prune_gets_another() {
+    let mut all = Move::start(0);
+    all.move_client(3, true);
+    all.unpruned = Some(all.lictor.nodes[3].name.clone());
+    all.until("the prune", |all| all.unpruned.is_none());
+}
+
+#[test]
+fn watchers_and_renewals_leave_a_frozen_server() {
+    let mut all = Move::start(0);
+    all.run(3 * SECOND);
+    let session = all.request(0, Put, "/v1/session/create", &json!({"TTL": "10s"}));
+    let session: Value = serde_json::from_slice(&session.body).unwrap();
+    all.request(0, Put, "/v1/kv/watched", &json!(1));
+    let index = all.request(0, Get, "/v1/kv/watched", &Value::Null).index().unwrap();
+    let watchers =
+        [0, 1, 2].map(|server| all.lictor.call(server, Get, &format!("/v1/kv/watched?raw&index={index}"), ""));
+    all.run(SECOND);
+    all.silent = &ADDRESSES[..1];
+    all.consul.call(0, Put, "/v1/kv/watched", "2");
+    let renewal = all.lictor.call(1, Put, &format!("/v1/session/renew/{}", session["ID"].as_str().unwrap()), "");
+    all.run(4 * SECOND);
+    let reply = |operation: usize| all.lictor.history[operation].reply.clone().unwrap();
+    assert_eq!(watchers.map(|watcher| reply(watcher).body), ["2"; 3]);
+    assert_eq!(reply(renewal).status, 200);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! acknowledged write, however late a server learns of the import.
 
 use crate::call::{Call, Method, Plan, Reply};
-use crate::forward::consul::{COPY_TIMEOUT, Consul, TIMEOUT};
+use crate::forward::consul::{COPY_TIMEOUT, Consul, TIMEOUT, escape};
 use crate::forward::{RequestContext, Wait, current, repeat};
 use crate::host::{Attempt, Host, Operation, await_store, sleep, unless};
 use crate::http::route::Route;
@@ -13,7 +13,6 @@ use crate::state::bridge::SendError;
 use lictor_catalog::bridge::{MIRROR, Phase};
 use lictor_catalog::model::{CheckId, SERF_HEALTH, Sequencer};
 use lictor_catalog::{Command, SessionCommand, Store};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -64,7 +63,8 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
                 sleep(host, POLL_INTERVAL).await;
             }
         };
-        let before = copies_version(&host.view().store);
+        let has_copy = request.route.is_among(&COPIED) && !request.route.is_among(&REMOTE);
+        let before = has_copy.then(|| copies_version(&host.view().store));
         let reply = match unless(is_over, exchange(host, &consul, request)).await {
             Some(Ok(reply)) => reply,
             Some(Err(refusal)) => return Some(Attempt::Done(refusal)),
@@ -81,7 +81,7 @@ pub(super) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
             Ok(_) | Err(_) => return Some(Attempt::Lost),
         }
         // So that its caller reads its own write.
-        if reply.status == 200 && request.route.is_among(&COPIED) && !request.route.is_among(&REMOTE) {
+        if let Some(before) = before.filter(|_| reply.status == 200) {
             await_store(host, COPY_TIMEOUT, |store| copies_version(store) != before).await;
         }
         return Some(Attempt::Done(reply));
@@ -167,7 +167,7 @@ async fn new_session<H: Host>(host: &H, consul: &Consul<'_, H>, call: &Call) -> 
     let local = host.local();
     let is_client =
         local.members.iter().any(|member| member.name == session.node && member.is_live() && !member.is_server());
-    let path = format!("health/node/{}", utf8_percent_encode(&session.node, NON_ALPHANUMERIC));
+    let path = format!("health/node/{}", escape(&session.node));
     let mut liveness = SERF_HEALTH;
     for _ in 0..MIRROR_POLLS {
         let (checks, _) = consul.get(&path, 0).await.map_err(|error| Reply::text(500, error.to_string()))?;

@@ -6,10 +6,14 @@ use crate::host::{Host, await_store, sleep, unless};
 use crate::http::acl::FILTERED;
 use crate::http::bridge::Connection;
 use crate::state::bridge::{BridgeState, SendError};
+use futures_util::future::join_all;
 use lictor_catalog::Store;
 use lictor_catalog::bridge::Bridge;
 use lictor_catalog::model::AclPolicy;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -17,6 +21,9 @@ use std::time::Duration;
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a blocking query of the bridge waits.
 const WAIT: Duration = Duration::from_secs(30);
+/// A frozen server is left within half of the shortest TTL of a session.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a request waits for the copy of a new row.
 pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -54,27 +61,108 @@ impl<'a, H: Host> Consul<'a, H> {
         Self::new(host, serde_json::from_str(bridge.connection().reveal()).ok()?)
     }
 
+    /// Keeps finding the servers that are frozen or cut off. A blocking query cannot tell those from an idle one.
+    pub async fn probe(&self) {
+        let (addresses, call) = (&self.connection.addresses, &self.call(Method::Get, "status/leader", &Value::Null));
+        loop {
+            let send = |address| self.state.transport.send(&self.connection, address, call);
+            let results =
+                join_all(addresses.iter().map(|address| unless(sleep(self.host, PROBE_TIMEOUT), send(address)))).await;
+            let has_alternative = results.iter().any(|result| matches!(result, Some(Ok(_))));
+            let silent = addresses.iter().zip(results).filter(|(_, result)| result.is_none() && has_alternative);
+            *self.state.silent() = silent.map(|(address, _)| address.clone()).collect();
+            sleep(self.host, PROBE_INTERVAL).await;
+        }
+    }
+
+    fn avoids(&self, address: &str) -> bool {
+        let silent = self.state.silent();
+        silent.contains(address) && self.connection.addresses.iter().any(|other| !silent.contains(other))
+    }
+
+    /// A request that can be repeated does not wait for a server that falls silent.
+    async fn attempt(&self, address: &str, call: &Call) -> Result<Reply, SendError> {
+        const SILENT: &str = "a server does not respond to probes";
+        if self.avoids(address) {
+            return Err(SendError::NotSent(SILENT.to_owned()));
+        }
+        let falls_silent = async {
+            while !(is_repeatable(call) && self.avoids(address)) {
+                sleep(self.host, PROBE_INTERVAL).await;
+            }
+        };
+        let sent = self.state.transport.send(&self.connection, address, call);
+        unless(falls_silent, sent).await.unwrap_or_else(|| Err(SendError::Lost(SILENT.to_owned())))
+    }
+
     /// Tries each address, unless a write may have arrived.
     ///
     /// # Errors
     /// That of the last attempt.
     pub async fn send(&self, call: &Call, timeout: Duration) -> Result<Reply, SendError> {
         let (addresses, first) = (&self.connection.addresses, self.state.turn.load(Relaxed));
-        let mut error = SendError::NotSent("it has no address".to_owned());
+        let (mut call, mut error) = (Cow::Borrowed(call), SendError::NotSent("it has no address".to_owned()));
         for turn in first..first + addresses.len() {
-            let sent = self.state.transport.send(&self.connection, &addresses[turn % addresses.len()], call);
-            let result = unless(sleep(self.host, timeout), sent).await;
+            let result =
+                unless(sleep(self.host, timeout), self.attempt(&addresses[turn % addresses.len()], &call)).await;
             // A server without a leader responds, but is of no use.
             if !matches!(&result, Some(Ok(reply)) if reply.status != 500 || !reply.body.ends_with(b"No cluster leader"))
             {
                 self.state.turn.fetch_max(turn + 1, Relaxed);
             }
-            match result.ok_or_else(|| SendError::Lost("the request has timed out".to_owned()))? {
-                Err(cause) if matches!(cause, SendError::NotSent(_)) || call.method == Method::Get => error = cause,
+            match result.ok_or_else(timed_out)? {
+                Err(cause @ SendError::NotSent(_)) => error = cause,
+                Err(cause) if is_repeatable(&call) => {
+                    // A second wait would outlast the caller's.
+                    call.to_mut().params = call.params.without("index");
+                    error = cause;
+                }
                 result => return result,
             }
         }
         Err(error)
+    }
+
+    /// Sends a request to every server, and returns the results of those that respond.
+    async fn broadcast(&self, call: &Call) -> Result<Vec<Result<Reply, ConsulError>>, SendError> {
+        let addresses = self.connection.addresses.iter();
+        let attempts = addresses.map(|address| unless(sleep(self.host, TIMEOUT), self.attempt(address, call)));
+        let (mut replies, mut error) = (Vec::new(), timed_out());
+        for result in join_all(attempts).await.into_iter().flatten() {
+            match result {
+                Ok(reply) => replies.push(success(call, reply)),
+                Err(cause) => error = cause,
+            }
+        }
+        if replies.is_empty() { Err(error) } else { Ok(replies) }
+    }
+
+    /// The members that any server knows, once for each. Their lists can differ for days.
+    ///
+    /// # Errors
+    /// As [`Self::list`], if no server gives its list.
+    pub async fn members(&self) -> Result<Vec<Value>, ConsulError> {
+        let call = self.call(Method::Get, "agent/members", &Value::Null);
+        let (mut members, mut error) = (Vec::new(), ConsulError::Malformed(call.path.clone()));
+        for reply in self.unfiltered(self.broadcast(&call)).await? {
+            match reply.and_then(|reply| self.parse::<Vec<Value>>(&call, &reply)) {
+                Ok(rows) => members.extend(rows),
+                Err(cause) => error = cause,
+            }
+        }
+        if members.is_empty() { Err(error) } else { Ok(members) }
+    }
+
+    /// Removes a former agent from the members of every server. Gossip would not take that to all of them.
+    ///
+    /// # Errors
+    /// If a server that knows the agent refuses, or none responds.
+    pub async fn prune(&self, node: &str) -> Result<(), ConsulError> {
+        let call = self.call(Method::Put, &format!("agent/force-leave/{}?prune", escape(node)), &Value::Null);
+        self.broadcast(&call).await?.into_iter().try_for_each(|result| match result {
+            Err(ConsulError::Status(_, _, text)) if text.contains("No node found") => Ok(()),
+            result => result.map(drop),
+        })
     }
 
     /// A request with the bridge's token. `target` is what follows `/v1/`.
@@ -93,16 +181,12 @@ impl<'a, H: Host> Consul<'a, H> {
     /// # Errors
     /// Also if the response is no success, or is filtered.
     pub async fn expect(&self, call: &Call, timeout: Duration) -> Result<Reply, ConsulError> {
-        let reply = self.send(call, timeout).await?;
-        match reply.status {
-            _ if reply.status == 403 || reply.header(FILTERED) == Some("true") => Err(ConsulError::Token),
-            200 => Ok(reply),
-            status => Err(ConsulError::Status(
-                status,
-                call.path.clone(),
-                String::from_utf8_lossy(&reply.body).trim().to_owned(),
-            )),
-        }
+        success(call, self.send(call, timeout).await?)
+    }
+
+    fn parse<T: DeserializeOwned>(&self, call: &Call, reply: &Reply) -> Result<T, ConsulError> {
+        self.compute(|| serde_json::from_slice(&reply.body))
+            .map_err(|_may_quote_a_secret| ConsulError::Malformed(call.path.clone()))
     }
 
     /// # Errors
@@ -124,23 +208,30 @@ impl<'a, H: Host> Consul<'a, H> {
             timeout += WAIT;
         }
         let reply = self.expect(&call, timeout).await?;
-        let value = self.compute(|| serde_json::from_slice(&reply.body)).or(Err(ConsulError::Malformed(call.path)))?;
-        Ok((value, reply.index().unwrap_or(0)))
+        Ok((self.parse(&call, &reply)?, reply.index().unwrap_or(0)))
     }
 
-    /// As [`Self::get`], for a list that is certainly complete. Before 1.11, Consul filters without saying so.
+    /// As [`Self::get`], for a list that is certainly complete.
     ///
     /// # Errors
     /// Also if the token is narrow, or has changed meanwhile.
     pub async fn list(&self, target: &str, index: u64) -> Result<(Vec<Value>, u64), ConsulError> {
-        let before = self.verify_access().await?;
-        let (rows, index) = self.get(target, index).await?;
+        let (rows, index) = self.unfiltered(self.get(target, index)).await?;
         match rows {
-            _ if self.verify_access().await? != before => Err(ConsulError::Token),
             Value::Array(rows) => Ok((rows, index)),
             Value::Null => Ok((Vec::new(), index)),
             _ => Err(ConsulError::Malformed(target.to_owned())),
         }
+    }
+
+    /// Before 1.11, Consul filters without saying so. So the token is checked before and after a read.
+    async fn unfiltered<T, E>(&self, read: impl Future<Output = Result<T, E>>) -> Result<T, ConsulError>
+    where
+        ConsulError: From<E>,
+    {
+        let before = self.verify_access().await?;
+        let result = read.await?;
+        if self.verify_access().await? == before { Ok(result) } else { Err(ConsulError::Token) }
     }
 
     /// An index that does not fall while Consul keeps its data.
@@ -172,6 +263,31 @@ impl<'a, H: Host> Consul<'a, H> {
         let mut result = None;
         self.state.transport.compute(&mut || result = Some(work()));
         result.unwrap_or_else(work)
+    }
+}
+
+/// For a segment of a path.
+#[must_use]
+pub fn escape(name: &str) -> impl std::fmt::Display {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
+    utf8_percent_encode(name, RESERVED)
+}
+
+fn is_repeatable(call: &Call) -> bool {
+    call.method == Method::Get || call.path.starts_with("/v1/session/renew/")
+}
+
+fn timed_out() -> SendError {
+    SendError::Lost("the request has timed out".to_owned())
+}
+
+fn success(call: &Call, reply: Reply) -> Result<Reply, ConsulError> {
+    match reply.status {
+        _ if reply.status == 403 || reply.header(FILTERED) == Some("true") => Err(ConsulError::Token),
+        200 => Ok(reply),
+        status => {
+            Err(ConsulError::Status(status, call.path.clone(), String::from_utf8_lossy(&reply.body).trim().to_owned()))
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use crate::call::{Call, Reply};
 use crate::http::bridge::{Connection, Machines};
 use futures_util::future::BoxFuture;
 use lictor_base::time::Instant;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -37,6 +37,8 @@ pub struct BridgeState {
     pub(crate) transport: Box<dyn Transport>,
     /// Which address is used. It rises with each failure.
     pub(crate) turn: AtomicUsize,
+    /// The addresses whose last probe has timed out.
+    silent: Mutex<BTreeSet<String>>,
     findings: Mutex<Findings>,
 }
 
@@ -66,7 +68,11 @@ impl Findings {
 
 impl BridgeState {
     pub(super) fn new(transport: Box<dyn Transport>) -> Self {
-        Self { transport, turn: AtomicUsize::new(0), findings: Mutex::default() }
+        Self { transport, turn: AtomicUsize::new(0), silent: Mutex::default(), findings: Mutex::default() }
+    }
+
+    pub(crate) fn silent(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.silent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn findings(&self) -> MutexGuard<'_, Findings> {

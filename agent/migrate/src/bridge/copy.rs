@@ -1,9 +1,9 @@
 //! Follows the rows of Consul that this cluster needs to serve requests: each list by a blocking query of its own.
 
-use super::{BridgeError, Context, POLL_INTERVAL, RETRY_DELAY, escape};
+use super::{BridgeError, Context, POLL_INTERVAL, RETRY_DELAY};
 use crate::snapshot::listed::{RowKind, convert};
 use futures_util::future::{join, join_all};
-use lictor_api::forward::consul::ConsulError;
+use lictor_api::forward::consul::{ConsulError, escape};
 use lictor_api::host::{Host, sleep};
 use lictor_api::http::wire::read_rfc3339;
 use lictor_catalog::bridge::BridgeCommand;

@@ -2,12 +2,12 @@
 
 use super::mirror::{Mirror, read_catalog};
 use super::plan::Side;
-use super::{BridgeError, Context, LOG, escape};
+use super::{BridgeError, Context, LOG};
 use crate::snapshot::{self, Snapshot, Target};
 use futures_util::future::join_all;
 use lictor_api::authorize::By;
 use lictor_api::call::Method;
-use lictor_api::forward::consul::{ConsulError, TIMEOUT};
+use lictor_api::forward::consul::{ConsulError, TIMEOUT, escape};
 use lictor_api::host::{Host, sleep, unless};
 use lictor_api::http::bridge::Machines;
 use lictor_api::port::restore::stage;

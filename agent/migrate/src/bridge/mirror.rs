@@ -2,12 +2,12 @@
 
 use super::diff::request;
 use super::plan::{Action, Cluster, Member, Plan, Planner, Side};
-use super::{BridgeError, Context, RETRY_DELAY, escape, finish};
+use super::{BridgeError, Context, RETRY_DELAY, finish};
 use crate::snapshot::listed::{RowKind, convert};
 use futures_util::future::join;
 use futures_util::{StreamExt as _, stream};
 use lictor_api::call::Act;
-use lictor_api::forward::consul::{ConsulError, TIMEOUT};
+use lictor_api::forward::consul::{ConsulError, TIMEOUT, escape};
 use lictor_api::forward::current;
 use lictor_api::host::{Host, sleep, unless};
 use lictor_catalog::model::folded;
@@ -20,7 +20,6 @@ use std::time::Duration;
 
 /// Every node with its services and checks, at one index.
 const DUMP: &str = "internal/ui/nodes";
-const MEMBERS: &str = "agent/members";
 /// The most and the least time between two comparisons. Members have no blocking query.
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 const INTERVAL_MIN: Duration = Duration::from_millis(300);
@@ -45,13 +44,16 @@ pub(super) async fn read_members<H: Host>(context: &Context<'_, H>) -> Result<BT
     let member = |row: &Value| {
         // 3 has left, and 4 has failed.
         let (name, is_alive) = (row["Name"].as_str()?, row["Status"].as_u64()? < 3);
-        Some((
-            folded(name).into(),
-            Member { name: name.to_owned(), is_alive, is_server: row["Tags"]["role"] == "consul" },
-        ))
+        Some(Member { name: name.to_owned(), is_alive, is_server: row["Tags"]["role"] == "consul" })
     };
-    let members: Option<BTreeMap<_, _>> = context.consul.list(MEMBERS, 0).await?.0.iter().map(member).collect();
-    members.filter(|members| !members.is_empty()).ok_or_else(|| ConsulError::Malformed(MEMBERS.to_owned()))
+    let members: Option<_> = context.consul.members().await?.iter().map(member).collect();
+    members.map(by_name).ok_or_else(|| ConsulError::Malformed("agent/members".to_owned()))
+}
+
+/// A live member takes precedence over a former one of its name.
+fn by_name(mut members: Vec<Member>) -> BTreeMap<Arc<str>, Member> {
+    members.sort_by_key(|member| member.is_alive);
+    members.into_iter().map(|member| (folded(&member.name).into(), member)).collect()
 }
 
 pub(super) async fn read_lictor<H: Host>(Context { host, bridge, .. }: &Context<'_, H>) -> Result<Side, BridgeError> {
@@ -60,14 +62,12 @@ pub(super) async fn read_lictor<H: Host>(Context { host, bridge, .. }: &Context<
         .ok()
         .filter(|view| view.leading && view.store.bridge() == Some(bridge));
     let (store, local) = (view.ok_or(BridgeError::Outdated)?.store.clone(), host.local());
-    // A live member takes precedence over a former one of its name.
-    let members = [false, true]
-        .into_iter()
-        .flat_map(|is_alive| local.members.iter().filter(move |one| one.is_live() == is_alive));
-    let members = members.map(|one| {
-        (one.name.folded(), Member { name: one.name.to_string(), is_alive: one.is_live(), is_server: one.is_server() })
+    let members = local.members.iter().map(|one| Member {
+        name: one.name.to_string(),
+        is_alive: one.is_live(),
+        is_server: one.is_server(),
     });
-    Ok(Side { store, members: members.collect(), ..Side::default() })
+    Ok(Side { store, members: by_name(members.collect()), ..Side::default() })
 }
 
 pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
@@ -182,13 +182,7 @@ async fn act<H: Host>(
 ) -> (Arc<str>, Vec<Command>, Option<BridgeError>) {
     let (Context { host, consul, .. }, mut accepted, mut error) = (context, Vec::new(), None);
     match (cluster, action) {
-        (Cluster::Consul, Action::Prune(node)) => {
-            error = consul
-                .put(&format!("agent/force-leave/{}?prune", escape(&node)), &Value::Null)
-                .await
-                .err()
-                .map(Into::into);
-        }
+        (Cluster::Consul, Action::Prune(node)) => error = consul.prune(&node).await.err().map(Into::into),
         (Cluster::Lictor, Action::Prune(node)) => {
             drop(host.act(Act::ForceLeave { node, prune: true }, host.now() + TIMEOUT).await)
         }

@@ -13,7 +13,7 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use futures_util::future::join;
+use futures_util::future::{OptionFuture, join};
 use lictor_api::conditions::{Conditions, Source};
 use lictor_api::forward::CALL_TIMEOUT;
 use lictor_api::forward::consul::{Consul, ConsulError};
@@ -24,7 +24,6 @@ use lictor_catalog::bridge::{Bridge, BridgeCommand, Phase};
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Command, Outcome};
 use lictor_core::effect::Answer;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,15 +62,13 @@ pub async fn run<H: Host>(host: &H, state: &State) {
     let (Some(state), conditions) = (state.bridge(), state.conditions()) else { return };
     let duty = || {
         let view = host.view();
-        view.store
-            .bridge()
-            .filter(|_| view.leading)
-            .map(|bridge| (Arc::clone(bridge), view.epoch, view.store.last_restore()))
+        let term = view.leading.then(|| (view.epoch, view.store.last_restore()));
+        view.store.bridge().map(|bridge| (Arc::clone(bridge), term))
     };
     loop {
         let (leadership, current) = (host.leadership(), duty());
-        let Some((consul, bridge)) =
-            current.clone().and_then(|(bridge, ..)| Some((Consul::of(host, &bridge)?, bridge)))
+        let Some((consul, bridge, term)) =
+            current.clone().and_then(|(bridge, term)| Some((Consul::of(host, &bridge)?, bridge, term)))
         else {
             host.pause(IDLE_INTERVAL, leadership).await;
             continue;
@@ -81,10 +78,10 @@ pub async fn run<H: Host>(host: &H, state: &State) {
                 sleep(host, POLL_INTERVAL).await;
             }
         };
-        tracing::info!(target: LOG, phase = ?bridge.phase(), "this server runs the bridge to Consul");
         let context = Context { host, bridge, consul, state, conditions };
+        let work = || OptionFuture::from(term.map(|_| context.work()));
         // Boxed, so that a cluster without a bridge has a small task.
-        unless(changed, Box::pin(context.work())).await;
+        unless(changed, Box::pin(join(context.consul.probe(), work()))).await;
         let mut findings = state.findings();
         *findings = Findings { last_error: findings.last_error.take(), ..Findings::default() };
         conditions.set(Source::Bridge, None, host.now());
@@ -93,6 +90,7 @@ pub async fn run<H: Host>(host: &H, state: &State) {
 
 impl<H: Host> Context<'_, H> {
     async fn work(&self) {
+        tracing::info!(target: LOG, phase = ?self.bridge.phase(), "this server runs the bridge to Consul");
         loop {
             let result = match self.bridge.phase() {
                 Phase::Running => return join(mirror::run(self), copy::run(self)).await.0,
@@ -132,10 +130,4 @@ impl<H: Host> Context<'_, H> {
     async fn step(&self, command: BridgeCommand) -> Result<(), BridgeError> {
         self.write(Command::Bridge(Some(self.bridge.index()), command)).await
     }
-}
-
-/// For a segment of a path.
-fn escape(name: &str) -> impl std::fmt::Display {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
-    utf8_percent_encode(name, RESERVED)
 }
