@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 /// Rows in one entry of the log. One has at most 512 KiB.
 const BATCH: usize = 32;
-/// After a list that this release of Consul does not have, and between two looks at its root.
+/// After a list that this release of Consul does not have, or has disabled.
 const RARE_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq)]
@@ -85,10 +85,19 @@ async fn compare_roots<H: Host>(context: &Context<'_, H>) {
         "Consul has another CA root, so proxies of both sides refuse each other: restore a new snapshot";
     let mut index = 0;
     loop {
-        // The other lists report an outage.
-        let Ok((roots, next)) = context.consul.get("connect/ca/roots", index).await else {
-            sleep(context.host, RARE_INTERVAL).await;
-            continue;
+        let (roots, next) = match context.consul.get("connect/ca/roots", index).await {
+            Ok(response) => response,
+            Err(ConsulError::Status(_, _, text)) if text.contains("Connect must be enabled") => {
+                context.report("roots", Ok(Vec::new()));
+                sleep(context.host, RARE_INTERVAL).await;
+                continue;
+            }
+            Err(error) => {
+                context.report("roots", Err(error.into()));
+                index = 0;
+                sleep(context.host, RETRY_DELAY).await;
+                continue;
+            }
         };
         let own = context
             .host
@@ -146,9 +155,7 @@ impl<H: Host> Follower<'_, H> {
             return Ok(vec![format!("intentions are not copied: {cause}")]);
         }
         let name = |row: &Value| {
-            ["Name", "AccessorID", "DestinationName", "Kind"]
-                .into_iter()
-                .find_map(|field| row[field].as_str().map(str::to_owned))
+            ["Name", "AccessorID", "Kind"].into_iter().find_map(|field| row[field].as_str().map(str::to_owned))
         };
         let unreadable = Vec::from_iter(errors.iter().filter_map(|(position, _)| rows.get(*position)));
         let describe = |(row, (_, cause)): (&&Value, &(usize, String))| {

@@ -88,6 +88,10 @@ async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError
     if !blockers.is_empty() {
         return Err(BridgeError::Blocked(blockers.join("; ")));
     }
+    let problems = context.state.findings().all_problems();
+    for problem in problems {
+        tracing::warn!(target: LOG, "the move from Consul finishes although {problem}");
+    }
     for note in report.iter().flat_map(|report| &report.notes) {
         tracing::warn!(target: LOG, "{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
     }
