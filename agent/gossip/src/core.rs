@@ -5,6 +5,7 @@ use super::check::Check;
 use super::cluster::OwnCluster;
 use super::config::GossipConfig;
 use super::diagnosis::Symptoms;
+use super::digest::Comparison;
 use super::exchange::Dialing;
 use super::identity::{Codec, Identity};
 use super::join::Ticket;
@@ -88,6 +89,7 @@ pub struct Gossip {
     pub(super) incarnation: u16,
     pub(super) card: Card,
     pub(super) table: Table,
+    pub(super) comparison: Comparison,
     pub(super) cluster: OwnCluster,
     pub(super) links: BTreeMap<SocketAddr, Link>,
     pub(super) suspicions: BTreeMap<Uuid, Suspicion>,
@@ -150,6 +152,7 @@ impl Gossip {
             incarnation: 0,
             card: Card { id: me.id, counter: me.counter, version: 1, name, tags: Arc::new(tags) },
             table: Table::default(),
+            comparison: Comparison::default(),
             cluster: OwnCluster::default(),
             links: BTreeMap::new(),
             suspicions: BTreeMap::new(),
@@ -293,7 +296,9 @@ impl Gossip {
                 }
             }
             Task::PushPull => {
-                self.push_pull(now);
+                if !self.can_skip_push_pull(now) {
+                    self.push_pull(now);
+                }
                 // As memberlist does: rarer in large clusters, where each costs more.
                 let stretch = (self.table.living().max(1) as f64 / 32.0).log2().ceil().max(0.0) + 1.0;
                 self.timers.set(now + self.config.push_pull_period.mul_f64(stretch), Task::PushPull);
@@ -435,8 +440,9 @@ impl Gossip {
         4 * ((self.table.living() + 2) as f64).log10().ceil() as u32
     }
 
-    pub(super) fn forget(&mut self, members: Vec<Uuid>) {
+    pub(super) fn forget(&mut self, now: Instant, members: Vec<Uuid>) {
         for id in members {
+            self.comparison.note_change(now);
             self.vivaldi.forget(id);
             self.coordinates.as_mut().and_then(|coordinates| coordinates.remove(&id));
             if let Some(member) = self.table.remove(id) {
@@ -447,7 +453,7 @@ impl Gossip {
     }
 
     fn reap(&mut self, now: Instant) {
-        self.forget(self.table.expired(now, self.config.reconnect_timeout, self.config.left_retention()));
+        self.forget(now, self.table.expired(now, self.config.reconnect_timeout, self.config.left_retention()));
         let verdict_max = Duration::from_secs(10);
         self.verdicts.retain(|_, (at, _)| now.since(*at) < verdict_max);
     }
@@ -455,6 +461,7 @@ impl Gossip {
     /// Ends every call: processes the members that it touched and schedules gossip if anything waits.
     pub(super) fn flush(&mut self, now: Instant) {
         while let Some(id) = self.touched.pop_first() {
+            self.comparison.note_change(now);
             if id != self.card.id {
                 self.settle(now, id);
             }

@@ -18,6 +18,7 @@ mod cluster;
 mod config;
 mod core;
 mod diagnosis;
+mod digest;
 mod exchange;
 pub mod identity;
 mod join;

@@ -14,7 +14,7 @@ use super::seal::Kind;
 use super::suspicion::{CONFIRMATIONS, Suspicion};
 use super::table::{Life, Step};
 use super::timers::Task;
-use super::wire::{self, Ask, Card, Doubt, Item};
+use super::wire::{self, Ask, Card, Digest, Doubt, Item};
 use bytes::Bytes;
 use foca::{Header, Message, Notification, Runtime, State, Timer};
 use lictor_base::time::Instant;
@@ -156,6 +156,9 @@ impl Gossip {
         if let Some(coordinate) = self.coordinate().filter(|_| acks) {
             wire::append(&mut payload, &wire::write(&Item::Coordinate(coordinate)), room);
         }
+        if acks && let Some(digest) = self.digest(now) {
+            wire::append(&mut payload, &wire::write(&Item::Digest(digest)), room);
+        }
         self.queue.fill(|item| wire::append(&mut payload, item, room));
         self.post(to.address, &payload);
     }
@@ -224,7 +227,9 @@ impl Gossip {
         if let Some(swim) = swim {
             let place =
                 items.iter().find_map(|item| if let Item::Coordinate(place) = item { Some(*place) } else { None });
-            self.take_swim(now, swim, place);
+            let digest =
+                items.iter().find_map(|item| if let Item::Digest(digest) = item { Some(*digest) } else { None });
+            self.take_swim(now, swim, place, digest);
         }
         for item in items {
             self.take_item(now, from, item);
@@ -232,7 +237,7 @@ impl Gossip {
         self.flush(now);
     }
 
-    fn take_swim(&mut self, now: Instant, swim: Swim, place: Option<Coordinate>) {
+    fn take_swim(&mut self, now: Instant, swim: Swim, place: Option<Coordinate>, digest: Option<Digest>) {
         let (me, src) = (self.me(), swim.header.src);
         if src.id == me.id {
             return self.rival(now, src);
@@ -262,6 +267,9 @@ impl Gossip {
         {
             self.vivaldi.observe(src.id, &place, round_trip);
             self.coordinates.as_mut().and_then(|coordinates| coordinates.insert(src.id, place));
+        }
+        if matches!(swim.header.message, Message::Ack(number) if self.probing.unanswered(&src) == Some(number)) {
+            self.compare_lists(now, src, digest);
         }
         if let Message::Ack(number) | Message::ForwardedAck { probe_number: number, .. } = swim.header.message {
             self.probing.answered(number);
@@ -318,7 +326,7 @@ impl Gossip {
                 return;
             }
             // Several at once, since this takes a pass over all members.
-            self.forget(self.table.longest_down(1 + self.config.members_max / 256));
+            self.forget(now, self.table.longest_down(1 + self.config.members_max / 256));
         }
         let Some(step) = self.table.hear(now, &news) else { return };
         self.touched.insert(id);
@@ -378,7 +386,7 @@ impl Gossip {
             Item::Pong { nonce, from } => self.check_answered(now, nonce, from),
             Item::Event(event) => self.take_event(event),
             // Read with the message that they came beside.
-            Item::Coordinate(_) | Item::Cluster(_) => {}
+            Item::Coordinate(_) | Item::Cluster(_) | Item::Digest(_) => {}
         }
     }
 

@@ -166,6 +166,11 @@ impl Events {
     pub(super) fn state(&self) -> (u64, Vec<UserEvent>) {
         (self.clock, self.known.values().map(|event| UserEvent::clone(event)).collect())
     }
+
+    /// Differs at an agent that has missed an event.
+    pub(super) fn summary(&self) -> (u64, usize) {
+        (self.clock, self.known.len())
+    }
 }
 
 impl Gossip {

@@ -58,6 +58,17 @@ pub(crate) enum Item {
     Coordinate(Coordinate),
     /// Beside every message of foca: the sender's cluster.
     Cluster(Lineage),
+    /// Beside an ack, unless the sender's list has just changed.
+    Digest(Digest),
+}
+
+/// Checksums of a list of members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Digest {
+    /// Of the live members and their cards.
+    pub(crate) live: u32,
+    /// Of all that a push/pull carries.
+    pub(crate) all: u32,
 }
 
 /// The first fields of an [`Item::Card`].

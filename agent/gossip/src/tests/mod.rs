@@ -5,6 +5,7 @@ mod clusters;
 mod inbound;
 mod keys;
 mod large;
+mod lists;
 mod world;
 
 use super::{Announcement, JoinError, JoinRefused, MemberEvent, MemberStatus, NotFired, Output};

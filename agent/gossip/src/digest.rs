@@ -1,0 +1,95 @@
+//! Compares lists of members by the digests beside acks. Equal lists need no push/pull, and one that lacks a live member gets
+//! it early. Earlier releases skip the item and send none, so with them push/pull stays periodic.
+
+use super::core::Gossip;
+use super::identity::{Identity, WireState};
+use super::wire::{self, Card, Digest};
+use lictor_base::time::Instant;
+use serde::Serialize;
+
+/// A list that has changed within this many probe periods has no digest: gossip is still at work.
+const SETTLING_PERIODS: u32 = 2;
+/// With so many other digests in a row, it is probably this list that is wrong.
+const MISMATCHES_MIN: u32 = 3;
+/// Early push/pulls for one list. Some differences last, such as those of allowed networks.
+const REPAIRS_MAX: u32 = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    changed: Instant,
+    /// Of the other members, since it takes a pass over all of them.
+    others: Option<Digest>,
+    /// The digest beside the last ack.
+    received: Option<Digest>,
+    mismatches: u32,
+    /// The digest of the live members at the last early push/pull, and how many there were for it.
+    repairs: (u32, u32),
+}
+
+impl Comparison {
+    pub(super) const fn note_change(&mut self, now: Instant) {
+        (self.changed, self.others, self.mismatches) = (now, None, 0);
+    }
+}
+
+impl Digest {
+    /// The order of rows has no effect, since each agent keeps its own apart.
+    fn with_member(self, who: Identity, card: Option<&Card>, state: MemberState) -> Self {
+        let start = (who, card.map(Card::age));
+        let live = if matches!(state, MemberState::Live(..)) { checksum(&start) } else { 0 };
+        Self { live: self.live.wrapping_add(live), all: self.all.wrapping_add(checksum(&(start, state))) }
+    }
+}
+
+#[derive(Clone, Copy, Serialize)]
+enum MemberState {
+    Live(WireState, u16),
+    Down { left: bool, pruned: bool },
+}
+
+fn checksum(record: &impl Serialize) -> u32 {
+    crc32c::crc32c(&wire::write(record))
+}
+
+impl Gossip {
+    pub(super) fn digest(&mut self, now: Instant) -> Option<Digest> {
+        let settling = self.config.probe_period.saturating_mul(SETTLING_PERIODS);
+        if now.since(self.comparison.changed) < settling {
+            return None;
+        }
+        let others = self.comparison.others.unwrap_or_else(|| self.digest_of_others());
+        self.comparison.others = Some(others);
+        let digest =
+            others.with_member(self.me(), Some(&self.card), MemberState::Live(WireState::Alive, self.incarnation));
+        Some(Digest { all: digest.all.wrapping_add(checksum(&self.events.summary())), ..digest })
+    }
+
+    fn digest_of_others(&self) -> Digest {
+        let entries = self.table.entries.values().filter(|entry| !self.is_excluded(&entry.who));
+        entries.fold(Digest::default(), |digest, entry| {
+            let state = match entry.is_live() {
+                true => MemberState::Live(entry.state.into(), entry.incarnation),
+                false => MemberState::Down { left: entry.has_left(), pruned: entry.pruned },
+            };
+            digest.with_member(entry.who, self.table.cards.get(&entry.who.id), state)
+        })
+    }
+
+    /// Takes what came beside an ack.
+    pub(super) fn compare_lists(&mut self, now: Instant, with: Identity, theirs: Option<Digest>) {
+        self.comparison.received = theirs;
+        let Some((own, theirs)) = self.digest(now).zip(theirs) else { return };
+        let Comparison { mismatches, repairs, .. } = &mut self.comparison;
+        *mismatches = if own.live == theirs.live { 0 } else { mismatches.saturating_add(1) };
+        let count = if repairs.0 == own.live { repairs.1 } else { 0 };
+        if *mismatches >= MISMATCHES_MIN && count < REPAIRS_MAX {
+            (*mismatches, *repairs) = (0, (own.live, count + 1));
+            self.sync(now, with.id, with.address, false);
+        }
+    }
+
+    /// The member that was probed last is as random as the partner of a push/pull. Each ack saves at most one.
+    pub(super) fn can_skip_push_pull(&mut self, now: Instant) -> bool {
+        self.comparison.received.take().is_some_and(|theirs| self.digest(now) == Some(theirs))
+    }
+}
