@@ -5,6 +5,7 @@ use super::core::Gossip;
 use super::exchange::Errand;
 use super::identity::Identity;
 use super::output::Output;
+use super::suspicion::Suspicion;
 use super::timers::Task;
 use super::wire::{self, Ask, Item};
 use foca::{Identity as _, State};
@@ -13,12 +14,20 @@ use std::time::Duration;
 
 const PINGS: u32 = 3;
 const PING_PERIOD: Duration = Duration::from_millis(330);
+pub(super) const CHECK_TIME: Duration = PING_PERIOD.saturating_mul(PINGS);
 const CHECKS_MAX: usize = 64;
+/// How many members each agent checks in a sweep, and the probe periods until its next.
+const SWEEP_MEMBERS: usize = 2;
+const SWEEP_PERIODS: u32 = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// Another member suspects it at this incarnation: does this agent agree?
     Confirm(u16),
+    /// This agent suspects it at this incarnation: is it still silent, while its machine says that nothing listens?
+    Ended(u16),
+    /// Several others have failed: has it too?
+    Sweep,
     /// It holds the id or the name of an agent that wants to join.
     Holder,
     /// It has this agent's id and a later counter, at another address.
@@ -33,6 +42,7 @@ pub(super) struct Check {
     purpose: Purpose,
     nonce: u64,
     pings: u32,
+    pub(super) is_refused: bool,
 }
 
 impl Gossip {
@@ -46,10 +56,10 @@ impl Gossip {
         }
         self.numbered += 1;
         let (check, nonce) = (self.numbered, self.rng.number());
-        self.checks.insert(check, Check { target, purpose, nonce, pings: 0 });
+        self.checks.insert(check, Check { target, purpose, nonce, pings: 0, is_refused: false });
         let suspected = match purpose {
-            Purpose::Confirm(incarnation) => Some((target.counter, incarnation)),
-            Purpose::Holder | Purpose::Rival | Purpose::Return => None,
+            Purpose::Confirm(incarnation) | Purpose::Ended(incarnation) => Some((target.counter, incarnation)),
+            Purpose::Holder | Purpose::Rival | Purpose::Return | Purpose::Sweep => None,
         };
         self.dial(now, target.address, Errand::Check(check), Ask::Ping { target: target.id, suspected });
         self.check_due(now, check);
@@ -77,7 +87,7 @@ impl Gossip {
     /// The dial of a check was answered. A missing answer decides nothing: a firewall may let only UDP through.
     pub(super) fn check_dialled(&mut self, now: Instant, number: u64, from: Identity, incarnation: u16) {
         let Some(check) = self.checks.get(&number).filter(|check| check.target.id == from.id) else { return };
-        if let Purpose::Confirm(suspected) = check.purpose
+        if let Purpose::Confirm(suspected) | Purpose::Ended(suspected) = check.purpose
             && incarnation > suspected
         {
             self.hear_alive(now, from, incarnation);
@@ -86,17 +96,23 @@ impl Gossip {
     }
 
     fn conclude(&mut self, now: Instant, number: u64, lives: bool) {
-        let Some(Check { target, purpose, .. }) = self.checks.remove(&number) else { return };
+        let Some(Check { target, purpose, is_refused, .. }) = self.checks.remove(&number) else { return };
         match (purpose, lives) {
-            (Purpose::Confirm(_), true) | (Purpose::Return, false) => {}
+            (Purpose::Confirm(_) | Purpose::Ended(_) | Purpose::Sweep, true) | (Purpose::Return, false) => {}
+            // The kernel accepts connections for a process that is paused or slow, so that one keeps its time.
+            (Purpose::Ended(incarnation), false) => {
+                let is_confirmed = self.suspicions.get(&target.id).is_some_and(Suspicion::is_confirmed);
+                if is_refused && is_confirmed && self.is_suspect(&target, incarnation) {
+                    self.declare_down(now, target.id);
+                }
+            }
+            (Purpose::Sweep, false) => self.found_silent(now, target),
             (Purpose::Return, true) => self.hear_alive(now, target, 0),
             (Purpose::Confirm(incarnation), false) => self.doubt(now, target, incarnation, self.card.id),
             (Purpose::Holder, _) => {
                 self.verdicts.insert(target, (now, lives));
-                let known = self.table.get(target.id).filter(|known| known.who == target);
-                if let (false, Some(incarnation)) = (lives, known.map(|known| known.incarnation)) {
-                    self.suspect(now, target, incarnation);
-                    self.doubt(now, target, incarnation, self.card.id);
+                if !lives {
+                    self.found_silent(now, target);
                 }
             }
             (Purpose::Rival, true) => {
@@ -104,6 +120,28 @@ impl Gossip {
                 self.out.push(Output::Clone { id: target.id, holder, joiner });
             }
             (Purpose::Rival, false) => self.outbid(now, target.counter),
+        }
+    }
+
+    pub(super) fn found_silent(&mut self, now: Instant, who: Identity) {
+        let known = self.table.get(who.id).filter(|known| known.who == who);
+        if let Some(incarnation) = known.map(|known| known.incarnation) {
+            self.suspect(now, who, incarnation);
+            self.doubt(now, who, incarnation, self.card.id);
+        }
+    }
+
+    /// Random probes take long to find the last of many failures. So once there are two, each agent checks the members whose
+    /// IDs follow its own.
+    pub(super) fn sweep(&mut self, now: Instant) {
+        if now < self.next_sweep || self.suspicions.values().filter(|one| one.is_confirmed()).nth(1).is_none() {
+            return;
+        }
+        self.next_sweep = now + self.config.probe_period.saturating_mul(SWEEP_PERIODS);
+        let following = self.table.entries.range(self.card.id..).chain(self.table.entries.range(..self.card.id));
+        let alive = following.filter(|(_, entry)| entry.state == State::Alive).map(|(_, entry)| entry.who);
+        for who in Vec::from_iter(alive.take(SWEEP_MEMBERS)) {
+            self.start_check(now, who, Purpose::Sweep);
         }
     }
 

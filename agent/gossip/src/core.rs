@@ -1,7 +1,7 @@
 //! [`Gossip`]: its state, its public methods, and what every call ends with. The parts that talk to foca are in `swim`,
 //! to peers over TCP in `exchange`, and joins in `join`.
 
-use super::check::Check;
+use super::check::{Check, Purpose};
 use super::cluster::OwnCluster;
 use super::config::GossipConfig;
 use super::diagnosis::Symptoms;
@@ -107,6 +107,7 @@ pub struct Gossip {
     pub(super) coordinates: Option<BTreeMap<Uuid, Coordinate>>,
     pub(super) dials: BTreeMap<u64, Dialing>,
     pub(super) checks: BTreeMap<u64, Check>,
+    pub(super) next_sweep: Instant,
     /// Verdicts of checks on holders of a name or id: when, and whether the holder is alive.
     pub(super) verdicts: BTreeMap<Identity, (Instant, bool)>,
     pub(super) tickets: BTreeMap<u64, Ticket>,
@@ -168,6 +169,7 @@ impl Gossip {
             coordinates: None,
             dials: BTreeMap::new(),
             checks: BTreeMap::new(),
+            next_sweep: now,
             verdicts: BTreeMap::new(),
             tickets: BTreeMap::new(),
             merges: VecDeque::new(),
@@ -316,6 +318,11 @@ impl Gossip {
                 self.timers.set(now + self.config.reap_period(), Task::Reap);
             }
             Task::Suspicion(id) => self.suspicion_due(now, id),
+            Task::Ended(who, incarnation) => {
+                if self.is_suspect(&who, incarnation) {
+                    self.start_check(now, who, Purpose::Ended(incarnation));
+                }
+            }
             Task::Fetch(id) => self.fetch(now, id),
             Task::Merge => self.merge_on(now),
             Task::Check(check) => self.check_due(now, check),

@@ -99,11 +99,13 @@ impl Gossip {
             Errand::Fallback { target, number } => self.fallback_answered(now, target, number, reply),
             Errand::Keys { ticket, id, name } => self.keys_told(now, ticket, (id, name), reply),
             Errand::Link(to) => self.link_answered(now, to, reply),
-            Errand::Check(check) => {
-                if let Ok(Reply::Pong { from, incarnation }) = reply {
-                    self.check_dialled(now, check, from, incarnation);
+            Errand::Check(check) => match reply {
+                Ok(Reply::Pong { from, incarnation }) => self.check_dialled(now, check, from, incarnation),
+                Err(JoinError::Dial(DialError::Refused)) => {
+                    self.checks.entry(check).and_modify(|check| check.is_refused = true);
                 }
-            }
+                _ => {}
+            },
         }
         self.flush(now);
     }
@@ -381,11 +383,7 @@ impl Gossip {
                 if waits =>
             {
                 self.probing.host_answered(&target);
-                let known = self.table.get(target.id).filter(|known| known.who == target);
-                if let Some(incarnation) = known.map(|known| known.incarnation) {
-                    self.suspect(now, target, incarnation);
-                    self.doubt(now, target, incarnation, self.card.id);
-                }
+                self.found_silent(now, target);
                 if matches!(reply, Ok(Reply::Refused(JoinRefused::NotMe))) {
                     self.meet_heir(now, target.id);
                 }

@@ -40,6 +40,15 @@ impl Suspicion {
         self.doubters.iter().any(|doubter| *doubter != id)
     }
 
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.doubters.len() > self.needed
+    }
+
+    /// When it would end in a small cluster, if that is sooner. The rest of the time is for a refutation to spread.
+    pub(super) fn early_deadline(&self, min: Duration) -> Option<Instant> {
+        (min < self.min).then(|| self.since + min)
+    }
+
     pub(super) fn deadline(&self) -> Instant {
         if self.needed == 0 {
             return self.since + self.min;

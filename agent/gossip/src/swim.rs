@@ -3,7 +3,7 @@
 //! answers probes; what is known of all members is in the [`table`](super::table), since foca searches its list from
 //! end to end.
 
-use super::check::Purpose;
+use super::check::{CHECK_TIME, Purpose};
 use super::config::GossipConfig;
 use super::core::{Gossip, Phase, Swimmer};
 use super::exchange::Errand;
@@ -434,13 +434,19 @@ impl Gossip {
         }
         let Some(suspicion) = self.suspicions.get_mut(&who.id) else { return };
         let news = suspicion.doubt(from);
-        let deadline = suspicion.deadline();
+        let (deadline, early) = (suspicion.deadline(), suspicion.early_deadline(self.config.suspicion_min));
         if news {
             let times = self.transmissions();
             let item = Item::Suspect(Doubt { who, incarnation, from });
             self.queue.push(Key::Suspect { who: who.id, from }, times, || wire::write(&item));
             self.urgent = true;
             self.timers.set(deadline, Task::Suspicion(who.id));
+        }
+        if let Some(early) = early.filter(|_| news) {
+            if from == self.card.id {
+                self.timers.set(now.max(early - CHECK_TIME), Task::Ended(who, incarnation));
+            }
+            self.sweep(now);
         }
         if !known && from != self.card.id {
             self.look_for_ourselves(now, who, incarnation);
@@ -458,7 +464,7 @@ impl Gossip {
         }
     }
 
-    fn is_suspect(&self, who: &Identity, incarnation: u16) -> bool {
+    pub(super) fn is_suspect(&self, who: &Identity, incarnation: u16) -> bool {
         let suspect = (*who, incarnation, State::Suspect);
         self.table.get(who.id).is_some_and(|known| (known.who, known.incarnation, known.state) == suspect)
     }
@@ -494,6 +500,12 @@ impl Gossip {
             let at = suspicion.deadline();
             return self.timers.set(at, Task::Suspicion(id));
         }
+        self.declare_down(now, id);
+    }
+
+    /// Ends a suspicion that was not refuted.
+    pub(super) fn declare_down(&mut self, now: Instant, id: Uuid) {
+        let Some(suspicion) = self.suspicions.get(&id) else { return };
         let (who, incarnation) = (suspicion.who, suspicion.incarnation);
         // An agent that receives nothing misses every refutation, so a verdict that is only its own is not passed on.
         // The other members have the suspicion, and their own timers.

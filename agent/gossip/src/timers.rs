@@ -16,6 +16,8 @@ pub(super) enum Task {
     Links,
     Reap,
     Suspicion(Uuid),
+    /// Check whether the process of a suspect with this incarnation has ended.
+    Ended(Identity, u16),
     /// Ask a member for its own card if gossip has not brought it.
     Fetch(Uuid),
     Dial(u64),

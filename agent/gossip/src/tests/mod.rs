@@ -2,6 +2,7 @@
 
 mod again;
 mod clusters;
+mod failures;
 mod inbound;
 mod keys;
 mod large;

@@ -41,6 +41,7 @@ pub(super) struct World {
     /// Lost packets in percent; TCP is not affected.
     pub(super) loss: u64,
     pub(super) tcp: bool,
+    pub(super) refuses_tcp: bool,
     pub(super) cuts: BTreeSet<(SocketAddr, SocketAddr)>,
     pub(super) firewalls: BTreeMap<SocketAddr, Blocked>,
     pub(super) setup: fn(&mut GossipConfig),
@@ -75,6 +76,7 @@ impl World {
             rng: Rng::new(seed),
             loss: 0,
             tcp: true,
+            refuses_tcp: false,
             cuts: BTreeSet::new(),
             firewalls: BTreeMap::new(),
             setup: |_| {},
@@ -199,7 +201,7 @@ impl World {
                 }
             }
             Arrival::Request { to, from, process, dial, body } => {
-                let result = match self.processes.get_mut(&to) {
+                let result = match self.processes.get_mut(&to).filter(|_| !self.refuses_tcp) {
                     Some(process) => Ok(process.gossip.request(now, &body)),
                     None => Err(DialError::Refused),
                 };

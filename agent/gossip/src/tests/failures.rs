@@ -1,0 +1,45 @@
+//! Many machines that fail at once.
+
+use super::world::{Blocked, World, address};
+use std::time::Duration;
+
+const MEMBERS: u16 = 100;
+/// Real IDs are random, so failed ones are rarely neighbours.
+const LOST: [u16; 10] = [7, 18, 19, 33, 41, 56, 62, 75, 77, 94];
+
+/// The time until the first member has seen a tenth of the others fail.
+fn detection(seed: u64, fail: impl Fn(&mut World, u16)) -> Duration {
+    let mut world = World::cluster(seed, MEMBERS);
+    world.run(15);
+    world.forget_events();
+    let start = world.now;
+    LOST.into_iter().for_each(|n| fail(&mut world, n));
+    world.run(15);
+    let times =
+        Vec::from_iter(world.failures().into_iter().filter(|(_, at, _)| *at == address(1)).map(|(when, ..)| when));
+    assert_eq!(times.len(), LOST.len());
+    times.into_iter().max().unwrap().since(start)
+}
+
+fn drop_packets(world: &mut World, n: u16) {
+    world.kill(n);
+    world.firewalls.insert(address(n), Blocked::Everything);
+}
+
+#[test]
+fn ended_processes_fail_sooner_than_silent_machines() {
+    for seed in 0..3 {
+        let (ended, silent) = (detection(seed, World::kill), detection(seed, drop_packets));
+        eprintln!("ended {ended:?}, silent {silent:?}");
+        assert!(ended < Duration::from_secs(7), "{ended:?}");
+        assert!((6..11).contains(&silent.as_secs()), "{silent:?}");
+    }
+}
+
+#[test]
+fn refused_connections_alone_fail_nobody() {
+    let mut world = World::cluster(1, 30);
+    (world.loss, world.refuses_tcp) = (20, true);
+    world.run(120);
+    assert_eq!(world.failures(), []);
+}
