@@ -28,8 +28,8 @@ use futures_util::future::join_all;
 use lictor_catalog::SplitMix64;
 use limiter::Limiter;
 use nix::sys::socket::{
-    AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind as bind_socket, listen, setsockopt, socket,
-    sockopt,
+    AddressFamily, Backlog, Shutdown, SockFlag, SockType, SockaddrStorage, bind as bind_socket, listen, setsockopt,
+    shutdown, socket, sockopt,
 };
 use resolver::Resolver;
 use std::hash::{BuildHasher as _, RandomState};
@@ -144,11 +144,14 @@ struct Shared<S, F> {
 }
 
 /// Tells threads to stop, also when serving is dropped halfway.
-struct StopOnDrop(Arc<AtomicBool>);
+struct StopOnDrop(Arc<AtomicBool>, Vec<Arc<UdpSocket>>);
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
+        for socket in &self.1 {
+            let _not_connected = shutdown(socket.as_raw_fd(), Shutdown::Read);
+        }
     }
 }
 
@@ -177,13 +180,14 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         admit: impl Admit,
         stop: impl Future<Output = ()>,
     ) -> io::Result<()> {
-        let stopping = StopOnDrop(Arc::default());
+        let stopping = StopOnDrop(Arc::default(), udp.into_iter().map(Arc::new).collect());
         tcp.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(tcp)?;
         let runtime = tokio::runtime::Handle::current();
-        let mut threads = Vec::with_capacity(udp.len());
-        for socket in udp {
-            let worker = Worker::new(socket, Arc::clone(&self.0), runtime.clone(), Arc::clone(&stopping.0))?;
+        let mut threads = Vec::new();
+        for socket in &stopping.1 {
+            let worker =
+                Worker::new(Arc::clone(socket), Arc::clone(&self.0), runtime.clone(), Arc::clone(&stopping.0))?;
             let thread = std::thread::Builder::new().name("dns".to_owned());
             threads.push(thread.spawn(move || worker.run())?);
         }

@@ -11,6 +11,14 @@ use std::time::Duration;
 pub struct Instant(pub u64);
 
 impl Instant {
+    /// The time until the clock's next multiple of `period`. Periodic tasks that sleep for it share one wake-up.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn until_tick(self, period: Duration) -> Duration {
+        let period = u64::try_from(period.as_nanos()).unwrap_or(u64::MAX).max(1);
+        Duration::from_nanos(period - self.0 % period)
+    }
+
     /// What a machine's clock shows at its boot: 20 years, so that it can express what happened before.
     #[doc(hidden)]
     pub const BOOT: Self = Self(20 * 365 * 86_400 * 1_000_000_000);

@@ -21,8 +21,8 @@ const BATCH: usize = 32;
 const QUESTION_MAX: usize = 4096;
 /// Maximum capacity, in bytes, that an output buffer keeps for the next answer.
 const REPLY_KEPT: usize = 4096;
-/// How often an idle thread checks whether it must stop.
-const LOOK_UP: Duration = Duration::from_millis(200);
+/// How often an idle thread checks whether it must stop. On Linux, the shutdown of its socket wakes it.
+const LOOK_UP: Duration = Duration::from_millis(if cfg!(target_os = "linux") { 5000 } else { 200 });
 
 /// One UDP socket and what answers on it.
 pub(super) struct Worker<S, F> {
@@ -37,13 +37,13 @@ pub(super) struct Worker<S, F> {
 impl<S: Source, F: CurrentSettings> Worker<S, F> {
     /// `stop`: when to end.
     pub(super) fn new(
-        socket: UdpSocket,
+        socket: Arc<UdpSocket>,
         shared: Arc<Shared<S, F>>,
         runtime: tokio::runtime::Handle,
         stop: Arc<AtomicBool>,
     ) -> io::Result<Self> {
         socket.set_read_timeout(Some(LOOK_UP))?;
-        Ok(Self { socket: Arc::new(socket), shared, runtime, rng: rng(), recent: Recent::default(), stop })
+        Ok(Self { socket, shared, runtime, rng: rng(), recent: Recent::default(), stop })
     }
 
     fn stopped(&self) -> bool {

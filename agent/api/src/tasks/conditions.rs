@@ -80,7 +80,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             conditions.set(Source::Wan, of_federation(host), host.now());
             conditions.log_changes(host.now());
             announce(host, conditions, &mut announced).await;
-            sleep(host, INTERVAL).await;
+            sleep(host, host.now().until_tick(INTERVAL)).await;
         }
     };
     join(local, examine_and_report(host, conditions)).await;

@@ -132,7 +132,7 @@ fn asker(local: &LocalView, client: IpAddr) -> Option<ServiceId> {
 pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
     let (facts, mut backoff) = (host.facts(), RETRY);
     loop {
-        sleep(host, INTERVAL).await;
+        sleep(host, host.now().until_tick(INTERVAL)).await;
         if dependencies.evict(&host.local(), host.now()) {
             sleep(host, EVICTION_INTERVAL).await;
         }

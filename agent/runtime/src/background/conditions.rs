@@ -90,7 +90,7 @@ async fn save_changes(conditions: &Conditions, data_dir: &Path) {
             let result = tokio::task::spawn_blocking(move || save(&dir, content)).await;
             saved = matches!(result, Ok(Ok(()))).then_some(active);
         }
-        tokio::time::sleep(SAVE_INTERVAL).await;
+        tokio::time::sleep(clock::now().until_tick(SAVE_INTERVAL)).await;
     }
 }
 

@@ -160,7 +160,7 @@ impl Connection {
             return std::future::pending().await;
         }
         loop {
-            sleep(CHECK_INTERVAL).await;
+            sleep(crate::os::clock::now().until_tick(CHECK_INTERVAL)).await;
             if self.caller.check_revocation(&*self.dispatcher).is_err() {
                 return;
             }

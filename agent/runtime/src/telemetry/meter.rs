@@ -495,9 +495,10 @@ fn path(route: &Route) -> String {
 pub async fn run(handle: Arc<crate::driver::handle::Handle>) {
     const SECOND: u64 = 1000;
     let length = u64::try_from(INTERVAL.as_millis()).unwrap_or(u64::MAX);
+    let step = if handle.facts.config.server { SECOND } else { length };
     let mut current = clock::unix_ms() / length;
     loop {
-        tokio::time::sleep(Duration::from_millis(SECOND - clock::unix_ms() % SECOND)).await;
+        tokio::time::sleep(Duration::from_millis(step - clock::unix_ms() % step)).await;
         handle.meter.heard(&handle.view.load());
         let next = clock::unix_ms() / length;
         if std::mem::replace(&mut current, next) != next {

@@ -62,7 +62,7 @@ impl Session {
     pub(crate) async fn ended(&self, tls: &Tls) {
         let mut checked = Arc::clone(&self.faces);
         while !self.remaining().is_zero() {
-            tokio::time::sleep(self.remaining().min(CHECK_INTERVAL)).await;
+            tokio::time::sleep(self.remaining().min(clock::now().until_tick(CHECK_INTERVAL))).await;
             let current = tls.faces.load_full();
             if !Arc::ptr_eq(&current, &checked) && !self.is_accepted_by(&current) {
                 return;
