@@ -138,7 +138,14 @@ impl World {
                     return self.respond(node, asker, Err(Failed::Refused(error.to_string())));
                 }
                 self.spawn(node, Origin::Own, async move |desk| {
-                    views::subscription(&*desk, &token, views::Format::Deltas, pipes.accept(&desk, client)).await;
+                    views::subscription(
+                        &*desk,
+                        &token,
+                        views::Format::Deltas,
+                        |view| caller.status(view),
+                        pipes.accept(&desk, client),
+                    )
+                    .await;
                     End::Nothing
                 });
                 self.respond(node, asker, Ok(Bytes::new()));

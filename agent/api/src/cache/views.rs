@@ -102,11 +102,13 @@ pub(crate) fn registration<H: ClusterMember>(host: &H, node: Option<&str>) -> Re
     view.caught_up.then_some(Registration { stamp, node }).ok_or(Unserved::NotCaughtUp)
 }
 
-/// Serves [`rpc::views::SUBSCRIBE`], until the stream fails or this server cannot serve it.
+/// Serves [`rpc::views::SUBSCRIBE`], until the stream fails or this server cannot serve it. `heartbeat` gives the
+/// content for one.
 pub async fn subscription<H: ClusterMember>(
     host: &H,
     token: &str,
     format: Format,
+    heartbeat: impl Fn(&View) -> Content,
     mut stream: impl Duplex<Bytes, Request>,
 ) {
     let mut pending = FuturesUnordered::new();
@@ -133,7 +135,10 @@ pub async fn subscription<H: ClusterMember>(
                 let Some(mut ready) = ready.flatten().collect::<Option<Vec<(u64, Response)>>>() else { return };
                 // A heartbeat vouches for the watches that are still open, so it must not overtake their updates.
                 ready.sort_by_key(|(_, response)| response.content == Content::Unchanged);
-                for (request, response) in ready {
+                for (request, mut response) in ready {
+                    if response.content == Content::Unchanged {
+                        response.content = heartbeat(&response.view);
+                    }
                     let age = response.view.age(host.now());
                     if stream.send(response.encode(host, token, request, age)).await.is_err() {
                         return;

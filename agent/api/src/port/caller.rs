@@ -6,6 +6,7 @@ use crate::authorize::{self, Filtered};
 use crate::ca::identity::AgentIdentity;
 use crate::cache::rows;
 use crate::host::{ClusterMember, Host};
+use crate::rpc::views::Content;
 use crate::rpc::wan::Greeting;
 use crate::rpc::{AskedPart, Hello};
 use lictor_catalog::model::folded;
@@ -125,6 +126,15 @@ impl Caller {
             return Err(PortError::Revoked(agent.node.clone()));
         }
         Ok(())
+    }
+
+    /// The response to its heartbeat.
+    pub fn status(&self, view: &View) -> Content {
+        let node = self.node(&view.store).and_then(|name| view.store.node(name));
+        Content::Status {
+            node: node.map(|node| node.create_index),
+            leader: view.leader.as_ref().map(|leader| leader.rpc),
+        }
     }
 
     /// The caller's node: by its certificate, or else by a greeting that has the node's id.

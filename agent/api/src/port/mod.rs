@@ -18,7 +18,9 @@ use crate::forward::{current, status};
 use crate::host::{ClusterMember, Host};
 use crate::http::registration;
 use crate::rpc::status::STATUS;
-use crate::rpc::views::{IDENTIFY, LEGACY_SUBSCRIBE, LEGACY_VIEW, REGISTRATION, SUBSCRIBE, VIEW};
+use crate::rpc::views::{
+    IDENTIFY, LEGACY_SUBSCRIBE, LEGACY_VIEW, REGISTRATION, SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, VIEW,
+};
 use crate::rpc::{
     self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
     wan as remote,
@@ -51,7 +53,10 @@ pub enum Endpoint {
     /// Several of [`Unary::BatchedCall`].
     Calls,
     Follow,
-    Subscribe(Format),
+    Subscribe {
+        format: Format,
+        status: bool,
+    },
     Save {
         token: bool,
     },
@@ -124,8 +129,9 @@ impl Endpoint {
             rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
             rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
             "/follow" => Self::Follow,
-            SUBSCRIBE => Self::Subscribe(Format::Deltas),
-            LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas),
+            SUBSCRIBE => Self::Subscribe { format: Format::Deltas, status: true },
+            SUBSCRIBE_WITHOUT_STATUS => Self::Subscribe { format: Format::Deltas, status: false },
+            LEGACY_SUBSCRIBE => Self::Subscribe { format: Format::LegacyDeltas, status: false },
             "/save" => Self::Save { token: false },
             "/save/2" | remote::SAVE => Self::Save { token: true },
             remote::HELLO => Self::RemoteHello,
@@ -227,14 +233,15 @@ pub fn admit<H: ClusterMember>(host: &H, caller: &Caller, path: &str) -> Result<
         | Endpoint::Unary(_)
         | Endpoint::Calls
         | Endpoint::Follow
-        | Endpoint::Subscribe(_)
+        | Endpoint::Subscribe { .. }
         | Endpoint::Save { .. } => {
             caller.check_cluster(host)?;
             caller.check_revocation(host)?;
         }
     }
     // Agents open a connection for each subscription.
-    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe(_)) && caller.subscribed.swap(true, Ordering::Relaxed)
+    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe { .. })
+        && caller.subscribed.swap(true, Ordering::Relaxed)
     {
         return Err(Unserved::Busy.into());
     }

@@ -20,6 +20,7 @@
 //! | `/view` | a `ViewRequest` | an `Update` and its rows |
 //! | `/subscribe/2` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows |
 //! | `/view/2`, `/subscribe/3` | as `/view` and `/subscribe/2` | the same, with digests and virtual addresses |
+//! | `/subscribe/4` | as `/subscribe/3` | the same; heartbeats also name the leader and the caller's registration |
 //! | `/identify/2` | the secret of a token | [`Told`], and the age of the server's state |
 //! | `/registration` | nothing | the `Registration` of the caller's node |
 //! | `/save` | [`AskedToSave`] | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |

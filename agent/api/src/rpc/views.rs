@@ -6,19 +6,30 @@
 use super::{AskedToFollow, Failed};
 use lictor_catalog::{Index, Scope};
 use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
 pub const VIEW: &str = "/view/2";
-pub const SUBSCRIBE: &str = "/subscribe/3";
+pub const SUBSCRIBE: &str = "/subscribe/4";
+/// Without [`Content::Status`].
+pub const SUBSCRIBE_WITHOUT_STATUS: &str = "/subscribe/3";
 /// The same messages, with fingerprints in place of digests, and without virtual addresses.
 pub const LEGACY_VIEW: &str = "/view";
 pub const LEGACY_SUBSCRIBE: &str = "/subscribe/2";
 pub const IDENTIFY: &str = "/identify/2";
 pub const REGISTRATION: &str = "/registration";
-pub(super) const PATHS: [&str; 7] =
-    [VIEW, SUBSCRIBE, LEGACY_VIEW, LEGACY_SUBSCRIBE, IDENTIFY, REGISTRATION, super::status::STATUS];
+pub(super) const PATHS: [&str; 8] = [
+    VIEW,
+    SUBSCRIBE,
+    SUBSCRIBE_WITHOUT_STATUS,
+    LEGACY_VIEW,
+    LEGACY_SUBSCRIBE,
+    IDENTIFY,
+    REGISTRATION,
+    super::status::STATUS,
+];
 
 /// Identifies a sequence of catalog states. A new cluster, a recovery and a restore each start another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,6 +99,8 @@ pub enum Content {
     UnknownToken,
     /// Rows follow that replace everything on these nodes in the version that the watch named.
     Delta { scope: Scope, version: u64, nodes: Vec<Arc<str>> },
+    /// As [`Self::Unchanged`], with what a request for the [`Registration`] would bring.
+    Status { node: Option<Index>, leader: Option<SocketAddr> },
 }
 
 /// What an agent's rows in the catalog rest on. When it changes, they may be gone.

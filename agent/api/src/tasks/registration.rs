@@ -1,13 +1,14 @@
 //! Notices when the catalog loses an agent's rows without its doing: in a restore, a recovery, or with its node.
 //!
-//! Anti-entropy alone would find out at its next full sync, a minute or more later. This task polls a few bytes instead.
+//! Anti-entropy alone would find out at its next full sync, a minute or more later. This task reads a few bytes instead: from the
+//! heartbeats of the cache's subscription, or by polling while there are none.
 
 use super::dependencies::Dependencies;
 use crate::cache::views;
 use crate::call::Act;
-use crate::host::{ClusterMember, Host};
+use crate::host::{ClusterMember, Host, unless};
 use crate::rpc::views::{REGISTRATION, Registration};
-use crate::state::cache::{Position, Relation};
+use crate::state::cache::{Heartbeat, Position, Relation};
 use crate::{forward, rpc};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -16,26 +17,39 @@ use lictor_core::server::tags::ServerTags;
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_gossip::MemberStatus;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Lengthens the interval in large clusters: all agents together poll at most 500 times a second.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(2);
+/// How late a heartbeat may be before a poll takes its place.
+const HEARTBEAT_GRACE: Duration = Duration::from_millis(250);
 /// Maximum number of failed servers that one poll tries.
 const FAILED_MAX: usize = 7;
 const TIMEOUT: Duration = Duration::from_millis(900);
 
 pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
+    let Some(state) = host.state() else { return };
+    let mut heartbeat: Option<Heartbeat> = None;
     let (mut position, mut node) = (Position::default(), None);
     let (mut first_poll, mut is_new) = (None, true);
     loop {
-        let (leadership, requested) = (host.leadership(), host.now());
-        if let Some(Registration { stamp, node: created }) = poll(host, &position).await {
+        let leadership = host.leadership();
+        let (requested, registration) = match heartbeat.filter(|one| !failed_servers(host).contains(&one.server)) {
+            Some(Heartbeat { requested, registration, .. }) => {
+                state.servers().set_reachable(Vec::new());
+                (requested, Some(registration))
+            }
+            None => (host.now(), poll(host, &position).await),
+        };
+        state.reaches_leader.store(registration.is_some(), Relaxed);
+        if let Some(Registration { stamp, node: created }) = registration {
             let relation = position.advance(&stamp, requested, host.now());
             let replaced = relation == Relation::Successor;
             if replaced {
                 host.speakers().invalidate(requested - stamp.age);
-                host.state().into_iter().for_each(|state| state.cache().lock().clear_responses());
+                state.cache().lock().clear_responses();
             }
             let is_newest = relation != Relation::Superseded && stamp.index == Some(position.index());
             let previous = node;
@@ -52,7 +66,9 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             }
         }
         let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
-        host.pause(INTERVAL.max(INTERVAL_PER_MEMBER * members), leadership).await;
+        let interval =
+            INTERVAL.max(INTERVAL_PER_MEMBER * members) + heartbeat.map_or(Duration::ZERO, |_| HEARTBEAT_GRACE);
+        heartbeat = unless(host.pause(interval, leadership), state.cache().next_heartbeat()).await;
     }
 }
 

@@ -2,9 +2,9 @@
 
 use crate::forward;
 use crate::host::{Host, sleep, unless};
-use crate::rpc::views::{Content, Duplex, Request, Update};
+use crate::rpc::views::{Content, Duplex, Registration, Request, Update};
 use crate::rpc::{BEAT, Failed};
-use crate::state::cache::ClientCache;
+use crate::state::cache::{ClientCache, Heartbeat};
 use futures_util::future::join;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
@@ -137,7 +137,7 @@ async fn receive_updates<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
     token: &str,
-    Connection { mut stream, age, cluster, .. }: Connection<H::Stream>,
+    Connection { server, mut stream, age, cluster }: Connection<H::Stream>,
 ) -> Result<(), Failed> {
     let (started, mut had_leader) = (host.now(), age < OUTDATED_AFTER);
     // Agents that subscribed together must not move on together.
@@ -166,6 +166,12 @@ async fn receive_updates<H: Subscriber>(
         let (update, rows) = response?;
         let (request, has_leader) = (update.request, update.stamp.age < OUTDATED_AFTER);
         let token_unknown = update.content == Content::UnknownToken;
+        if let (Content::Status { node, leader }, Some(state)) = (&update.content, host.state().filter(|_| has_leader))
+        {
+            state.servers().responded(server, *leader);
+            let registration = Registration { stamp: update.stamp, node: *node };
+            cache.publish_heartbeat(Heartbeat { server, requested: Instant(request), registration });
+        }
         cache.admit(host, token, update, rows);
         if in_flight == Some(request) {
             (in_flight, deadline) = (None, Instant(request) + BEAT);

@@ -22,6 +22,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_api::port::enrol::{self, NotEnrolled};
 use lictor_api::port::{self, Caller, Endpoint, MESSAGE_MAX, Peer, PortError, Unary};
+use lictor_api::rpc::views::Content;
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
     self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths, Saved,
@@ -267,7 +268,11 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
         }
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
         Endpoint::Follow => streamed(follow::feed(body, dispatcher).await?),
-        Endpoint::Subscribe(format) => streamed(subscription::serve(body, format, dispatcher).await?),
+        Endpoint::Subscribe { format, status } => {
+            let connection = Arc::clone(connection);
+            let heartbeat = move |view: &_| if status { connection.caller.status(view) } else { Content::Unchanged };
+            streamed(subscription::serve(body, format, heartbeat, dispatcher).await?)
+        }
         Endpoint::Save { token } => save(body, token, connection).await?,
         Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
         Endpoint::State => state(body, dispatcher, caller).await?,

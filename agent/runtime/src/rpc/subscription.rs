@@ -13,10 +13,11 @@ use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use lictor_api::cache::views;
-use lictor_api::rpc::views::{Duplex, LEGACY_SUBSCRIBE, Request, SUBSCRIBE, Update};
+use lictor_api::rpc::views::{Content, Duplex, LEGACY_SUBSCRIBE, Request, SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, Update};
 use lictor_api::rpc::{self, CALL_MAX, Failed};
 use lictor_api::tasks::subscription::Subscriber;
 use lictor_catalog::Store;
+use lictor_core::view::View;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
@@ -89,7 +90,8 @@ impl Subscriber for Dispatcher {
 
     async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
         let link = self.client.connect(server).await?;
-        Ok(if let Some(path) = [SUBSCRIBE, LEGACY_SUBSCRIBE].into_iter().find(|path| link.paths.serve(path)) {
+        let paths = [SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, LEGACY_SUBSCRIBE];
+        Ok(if let Some(path) = paths.into_iter().find(|path| link.paths.serve(path)) {
             Some(Stream::Subscribe(ClientEnd::open(link, path, token).await?))
         } else if link.paths.serve(follow::PATH) {
             Some(Stream::Follow(Feed::open(link, token).await?.into()))
@@ -128,13 +130,14 @@ impl<T: DeserializeOwned> Duplex<Bytes, T> for ServerEnd {
 pub(super) async fn serve(
     body: Incoming,
     format: views::Format,
+    heartbeat: impl Fn(&View) -> Content + Send + 'static,
     dispatcher: &Arc<Dispatcher>,
 ) -> Result<Pieces, BadBody> {
     let (stream, token, response) = ServerEnd::accept(body).await?;
     let dispatcher = Arc::clone(dispatcher);
     // Cooperative scheduling would suspend watches that are ready, and let a heartbeat overtake them.
-    task::spawn(tokio::task::unconstrained(
-        async move { views::subscription(&*dispatcher, &token, format, stream).await },
-    ));
+    task::spawn(tokio::task::unconstrained(async move {
+        views::subscription(&*dispatcher, &token, format, heartbeat, stream).await
+    }));
     Ok(response)
 }

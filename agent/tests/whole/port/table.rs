@@ -39,6 +39,7 @@ const TABLE: [(&str, &str); 35] = [
     ("/view", "--ooooY"),
     ("/view/2", "--ooooY"),
     ("/subscribe/3", "--ooooY"),
+    ("/subscribe/4", "--ooooY"),
     ("/follow", "--ooooY"),
     ("/subscribe/2", "--ooooY"),
     // It is about the node in the greeting, which the certificate or the node's id must confirm.
@@ -83,7 +84,7 @@ fn request(path: &str, token: &str) -> Bytes {
         "/part/3" | "/part/current" => encode(&AskedPart { scope, known: None, token, current: false }),
         "/view" | "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
         "/follow" => stream(encode(&watch)),
-        "/subscribe/2" | "/subscribe/3" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
+        "/subscribe/2" | "/subscribe/3" | "/subscribe/4" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
         "/save" => encode(&save),
         "/save/2" | "/wan/save" => encode(&(save, token)),
         "/relay/save" => encode(&(save, token, "dc2")),
@@ -107,7 +108,7 @@ fn request(path: &str, token: &str) -> Bytes {
 }
 
 async fn response(port: &Port, path: &str, token: &str) -> (u16, Bytes) {
-    if !matches!(path, "/follow" | "/subscribe/2" | "/subscribe/3") {
+    if !matches!(path, "/follow" | "/subscribe/2" | "/subscribe/3" | "/subscribe/4") {
         return port.post(path, request(path, token)).await;
     }
     let mut stream = port.stream(path, request(path, token)).await;

@@ -1,7 +1,10 @@
 //! Shares the cache between requests and background tasks.
 
 use super::Entries;
+use crate::rpc::views::Registration;
 use futures_util::task::AtomicWaker;
+use lictor_base::time::Instant;
+use std::net::SocketAddr;
 use std::panic::RefUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,6 +19,16 @@ struct Shared {
     entries: Mutex<Entries>,
     has_work: AtomicBool,
     subscriber: AtomicWaker,
+    heartbeat: Mutex<Option<Heartbeat>>,
+    heartbeat_reader: AtomicWaker,
+}
+
+/// What a subscription has learned of this agent's node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Heartbeat {
+    pub(crate) server: SocketAddr,
+    pub(crate) requested: Instant,
+    pub(crate) registration: Registration,
 }
 
 // `AtomicWaker` does not declare it, but a panic cannot leave it inconsistent.
@@ -32,6 +45,20 @@ impl ClientCache {
         change(&mut self.lock());
         self.0.has_work.store(true, Ordering::Release);
         self.0.subscriber.wake();
+    }
+
+    pub(crate) fn publish_heartbeat(&self, heartbeat: Heartbeat) {
+        *self.0.heartbeat.lock().unwrap_or_else(PoisonError::into_inner) = Some(heartbeat);
+        self.0.heartbeat_reader.wake();
+    }
+
+    /// Only one task may wait for it.
+    pub(crate) async fn next_heartbeat(&self) -> Heartbeat {
+        std::future::poll_fn(|context| {
+            self.0.heartbeat_reader.register(context.waker());
+            self.0.heartbeat.lock().unwrap_or_else(PoisonError::into_inner).take().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
     }
 
     /// Waits for the next [`ClientCache::want`]. Only one task may do so.
