@@ -36,6 +36,9 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(4);
 /// Servers without a problem are examined once in this many intervals.
 const HEALTHY_INTERVALS: u32 = 5;
+/// A client agent that has no problem and reaches a leader waits longer in a larger cluster.
+const QUIET_PER_MEMBER: Duration = Duration::from_millis(500);
+const QUIET_MAX: Duration = Duration::from_secs(60);
 /// Leadership may return to a server with a wrong date, for example by its priority.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(300);
 const SERVERS_MAX: usize = 7;
@@ -224,9 +227,12 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
 }
 
 async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
-    let (mut stored, mut intervals_left, mut next_handover) = (None, 0, host.now());
+    let (mut stored, mut intervals_left, mut next_handover) = (None, 0_u32, host.now());
+    let mut quiet_until = host.now();
     loop {
-        if intervals_left == 0 {
+        let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
+        let reaches_leader = host.state().is_some_and(|state| state.reaches_leader.load(Relaxed));
+        if intervals_left == 0 && !(host.now() < quiet_until && reaches_leader && stored.is_some()) {
             let (found, digest) = examine_servers(host).await;
             let is_skewed = found.iter().any(|one| one.kind() == Some(ConditionKind::ClockSkew));
             if is_skewed && host.now() >= next_handover && date::hand_over_if_wrong(host).await {
@@ -237,14 +243,16 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
                 crate::cache::reads::remove_expired(host);
             }
             (stored, intervals_left) = (digest, if is_settled { HEALTHY_INTERVALS } else { 1 });
+            let is_quiet = found.is_empty() && !host.facts().config.server;
+            quiet_until =
+                host.now() + if is_quiet { QUIET_MAX.min(QUIET_PER_MEMBER * members) } else { Duration::ZERO };
             conditions.set(Source::Servers, found, host.now());
         }
         if let Some(digest) = stored {
             stored = report(host, conditions, digest).await;
         }
-        intervals_left -= 1;
-        let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
-        sleep(host, INTERVAL.max(INTERVAL_PER_MEMBER * members)).await;
+        intervals_left = intervals_left.saturating_sub(1);
+        sleep(host, host.now().until_tick(INTERVAL.max(INTERVAL_PER_MEMBER * members))).await;
     }
 }
 

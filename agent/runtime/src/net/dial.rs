@@ -3,6 +3,7 @@
 use super::lookup::lookup;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -10,6 +11,9 @@ use tokio::net::{TcpSocket, TcpStream};
 
 /// RFC 8305, section 5.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// A write on a connection that has silently ended would have an unknown outcome.
+const SERVER_KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(4)).with_interval(Duration::from_secs(1)).with_retries(3);
 
 /// Connects to a host name or an IP address. The caller sets the timeout.
 ///
@@ -39,6 +43,13 @@ pub(crate) async fn member(source: Option<IpAddr>, to: SocketAddr) -> io::Result
     let has_other_route =
         source.is_some() && udp(to).and_then(|route| route.local_addr()).is_ok_and(|own| Some(own.ip()) != source);
     if has_other_route { race(vec![source, None], connect).await } else { connect(source).await }
+}
+
+/// As [`member`], for a lasting connection to a server of this datacenter.
+pub(crate) async fn server(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
+    let stream = member(source, to).await?;
+    SockRef::from(&stream).set_tcp_keepalive(&SERVER_KEEPALIVE)?;
+    Ok(stream)
 }
 
 /// A connected socket that does not block. Fails if there is no route.

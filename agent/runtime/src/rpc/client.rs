@@ -278,7 +278,8 @@ impl Client {
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(if class.is_remote() { REMOTE_PING_TIMEOUT } else { KEEP_ALIVE })
-            .keep_alive_while_idle(true)
+            // The many idle connections of client agents are left to TCP, whose probes wake no process.
+            .keep_alive_while_idle(self.engine().is_some())
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .max_frame_size(u32::try_from(frame_max).ok())

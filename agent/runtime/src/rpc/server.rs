@@ -51,6 +51,8 @@ const CONNECTIONS_MAX: usize = 16_384;
 /// effect.
 const STREAMS_MAX: u32 = 16_384;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// The silence before a ping. Callers that wait for something send their own much sooner.
+const IDLE_MAX: Duration = Duration::from_secs(75);
 /// Maximum time until a connection has passed the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent requests of a caller without a certificate, who can only enrol.
@@ -128,7 +130,7 @@ async fn connection(
     let mut serving = pin!(
         hyper::server::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
-            .keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_interval(IDLE_MAX)
             .keep_alive_timeout(KEEP_ALIVE)
             .max_concurrent_streams(streams_max)
             // HTTP/2 treats many cancelled calls as an attack. Here the callers are agents, whose clients may all go

@@ -281,7 +281,7 @@ impl Tls {
         unnamed: bool,
     ) -> Result<Option<Box<dyn Stream>>, String> {
         let faces = self.faces.load_full();
-        Self::connect_as(&faces, faces.server_name.clone(), || dial::member(source, to), to, unnamed).await
+        Self::connect_as(&faces, faces.server_name.clone(), || dial::server(source, to), to, unnamed).await
     }
 
     /// As [`Tls::connect`], to a server of another datacenter, whose certificate must name that one.
