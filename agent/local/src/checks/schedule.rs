@@ -19,6 +19,8 @@ use std::time::Duration;
 /// Maximum number of runs that begin in a window: 25,000 checks every 10 s, and not all of them at once after a start.
 const STARTS_MAX: u32 = 256;
 const START_WINDOW: Duration = Duration::from_millis(100);
+/// Checks that are due so soon after another start with it. Waking threads costs more than most checks.
+const BATCH_WINDOW: Duration = Duration::from_millis(25);
 /// Maximum number of running processes. Separate from that of sockets, so that hung probes of one sort do not block the
 /// other.
 const SCRIPTS_MAX: usize = 128;
@@ -268,7 +270,8 @@ impl Checks {
         }
         let mut starts = Vec::new();
         while self.window_starts < STARTS_MAX {
-            let Some(lane) = self.next_lane().filter(|lane| self.lane_due(*lane).is_some_and(|at| at <= now)) else {
+            let limit = if starts.is_empty() { now } else { now + BATCH_WINDOW };
+            let Some(lane) = self.next_lane().filter(|lane| self.lane_due(*lane).is_some_and(|at| at <= limit)) else {
                 break;
             };
             let (_, key) = self.lanes[lane].due.pop_first().expect("its first entry was looked at just above");
@@ -397,6 +400,16 @@ mod tests {
         let judged = checks.outcome(Instant(0), run, &Outcome::Lacking("no files".to_owned())).unwrap();
         assert!(judged.status.is_none() && judged.output.ends_with(": no files"), "{judged:?}");
         assert_eq!(checks.deadline(), Some(Instant(0) + LACK_RETRY));
+    }
+
+    #[test]
+    fn checks_that_are_nearly_due_start_with_one_that_is() {
+        let mut checks = Checks::default();
+        let due = Instant(0) + SECOND;
+        for (name, windows) in [("a", 0), ("b", 1), ("c", 2)] {
+            checks.begin(due + BATCH_WINDOW * windows, &key(name), tcp(), None);
+        }
+        assert_eq!([due - BATCH_WINDOW / 2, due].map(|now| checks.start_due(now, 0).len()), [0, 2]);
     }
 
     #[test]
