@@ -147,8 +147,7 @@ pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<
 /// Waits for the next multiple of a span on the agent's clock: streams that rest all look again at the same moment, and share the
 /// answer.
 async fn rest(span: Duration) {
-    let span = span.as_nanos() as u64;
-    tokio::time::sleep(Duration::from_nanos(span - clock::now().0 % span)).await;
+    tokio::time::sleep(clock::now().until_tick(span)).await;
 }
 
 /// Looks at a watch that cannot be waited for, as long as its stream is open.

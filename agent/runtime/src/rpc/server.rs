@@ -8,7 +8,7 @@ use crate::http::pieces::Pieces;
 use crate::http::silence::unless_silent;
 use crate::http::slices::Slices;
 use crate::net::listener;
-use crate::os::task;
+use crate::os::{clock, task};
 use crate::telemetry::meter::Event as Figure;
 use crate::telemetry::throttle::throttled;
 use crate::tls::Tls;
@@ -51,8 +51,8 @@ const CONNECTIONS_MAX: usize = 16_384;
 /// effect.
 const STREAMS_MAX: u32 = 16_384;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// The silence before a ping. Callers that wait for something send their own much sooner.
-const IDLE_MAX: Duration = Duration::from_secs(75);
+/// Client agents are many, and one that vanishes holds up nothing.
+const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(75);
 /// Maximum time until a connection has passed the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent requests of a caller without a certificate, who can only enrol.
@@ -113,6 +113,7 @@ async fn connection(
     let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
     let caller = Caller::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
+    let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
     let connection =
         Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer: Pacer::default() });
@@ -130,7 +131,7 @@ async fn connection(
     let mut serving = pin!(
         hyper::server::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
-            .keep_alive_interval(IDLE_MAX)
+            .keep_alive_interval(if is_client { CLIENT_KEEP_ALIVE } else { KEEP_ALIVE })
             .keep_alive_timeout(KEEP_ALIVE)
             .max_concurrent_streams(streams_max)
             // HTTP/2 treats many cancelled calls as an attack. Here the callers are agents, whose clients may all go
@@ -163,7 +164,7 @@ impl Connection {
             return std::future::pending().await;
         }
         loop {
-            sleep(crate::os::clock::now().until_tick(CHECK_INTERVAL)).await;
+            sleep(clock::now().until_tick(CHECK_INTERVAL)).await;
             if self.caller.check_revocation(&*self.dispatcher).is_err() {
                 return;
             }
