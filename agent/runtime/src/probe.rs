@@ -36,6 +36,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+/// Runs that overlap pass their outcomes on at multiples of this time, so that the receiver wakes once for many.
+const OUTCOME_TICK: Duration = Duration::from_millis(5);
+
 /// Executes probes. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Prober(Arc<Shared>);
@@ -73,6 +76,9 @@ impl Prober {
         let mut under_way = UnderWay { shared: Arc::clone(&self.0), run, done: Some(done) };
         task::spawn(async move {
             let outcome = under_way.shared.run(probe, None, stopped).await;
+            if under_way.shared.running.lock().unwrap_or_else(PoisonError::into_inner).len() > 1 {
+                tokio::time::sleep(clock::now().until_tick(OUTCOME_TICK)).await;
+            }
             under_way.pass_on(outcome);
         });
     }
