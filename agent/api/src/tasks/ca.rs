@@ -115,7 +115,7 @@ fn issuers(store: &Store) -> Vec<&Authority> {
 /// Calls `trust` with the active and the earlier CAs whenever they change, so that the server port accepts the agents
 /// that they signed.
 pub async fn trust_roots<H: Host, E: Display>(host: &H, trust: impl Fn(&[&Authority]) -> Result<(), E>) {
-    let mut trusted = Vec::new();
+    let (mut trusted, mut batches) = (Vec::new(), leader::Batches::default());
     loop {
         let view = host.view();
         let roots = issuers(&view.store);
@@ -129,6 +129,6 @@ pub async fn trust_roots<H: Host, E: Display>(host: &H, trust: impl Fn(&[&Author
         }
         let applied = view.applied;
         drop(view);
-        leader::next_batch(host, applied).await;
+        batches.next(host, applied).await;
     }
 }

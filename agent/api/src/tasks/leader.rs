@@ -1,7 +1,7 @@
 //! The loop behind everything that a leader must keep true in the catalog.
 
 use crate::forward::CALL_TIMEOUT;
-use crate::host::Host;
+use crate::host::{Host, sleep};
 use lictor_base::backoff::Backoff;
 use lictor_catalog::{Command, Index, Outcome};
 use lictor_core::effect::Answer;
@@ -10,12 +10,15 @@ use std::time::Duration;
 
 /// How often the catalog is checked while nothing is written to it.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// How often it is checked during more writes than a start or a restore makes.
+const BUSY_INTERVAL: Duration = Duration::from_millis(20);
+const BURST_MAX: u32 = 64;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), INTERVAL);
 
-/// While this server leads, proposes what `next_write` returns until that is `None`. It is called again after every
-/// applied batch, so it must be cheap.
+/// While this server leads, proposes what `next_write` returns until that is `None`. It is called again after
+/// applied batches, so it must be cheap.
 pub(super) async fn maintain<H: Host>(host: &H, mut next_write: impl FnMut(&View) -> Option<Command>) {
-    let mut backoff = RETRY;
+    let (mut backoff, mut batches) = (RETRY, Batches::default());
     loop {
         let (leadership, view) = (host.leadership(), host.view());
         let (leading, applied) = (view.leading, view.applied);
@@ -27,13 +30,27 @@ pub(super) async fn maintain<H: Host>(host: &H, mut next_write: impl FnMut(&View
                 Answer::Applied(outcome) if !matches!(outcome, Outcome::Refused(_)) => backoff = RETRY,
                 _ => host.pause(backoff.delay(&mut host.rng()), leadership).await,
             },
-            None if leading => next_batch(host, applied).await,
+            None if leading => batches.next(host, applied).await,
             None => host.pause(INTERVAL, leadership).await,
         }
     }
 }
 
-/// Waits until this server has applied an entry after `applied`, or for [`INTERVAL`].
-pub(super) async fn next_batch<H: Host>(host: &H, applied: Index) {
-    host.reach(Index(applied.0 + 1), host.now() + INTERVAL).await;
+/// Follows the log without adding a wake-up to each write of a busy cluster.
+#[derive(Default)]
+pub(super) struct Batches {
+    /// How many have followed each other within [`BUSY_INTERVAL`].
+    burst: u32,
+}
+
+impl Batches {
+    /// Waits until this server has applied an entry after `applied`, or for [`INTERVAL`].
+    pub(super) async fn next<H: Host>(&mut self, host: &H, applied: Index) {
+        if self.burst > BURST_MAX {
+            sleep(host, host.now().until_tick(BUSY_INTERVAL)).await;
+        }
+        let start = host.now();
+        host.reach(Index(applied.0 + 1), start + INTERVAL).await;
+        self.burst = if host.now().since(start) < BUSY_INTERVAL { self.burst.saturating_add(1) } else { 0 };
+    }
 }

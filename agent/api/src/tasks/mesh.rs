@@ -39,6 +39,7 @@ pub async fn bootstrap<H: Host>(host: &H, entries: Vec<ConfigEntry>) {
 }
 
 async fn create<H: Host>(host: &H, entry: &Arc<ConfigEntry>) -> Result<(), String> {
+    let mut batches = leader::Batches::default();
     loop {
         let view = host.view();
         let (applied, can_write) = (view.applied, view.leading && view.store.feature_level() >= MESH_LEVEL);
@@ -51,6 +52,6 @@ async fn create<H: Host>(host: &H, entry: &Arc<ConfigEntry>) -> Result<(), Strin
         if can_write && let Answer::Applied(outcome) = host.write(command, host.now() + CALL_TIMEOUT).await {
             return if let Outcome::Refused(cause) = outcome { Err(refusal::text(&cause)) } else { Ok(()) };
         }
-        leader::next_batch(host, applied).await;
+        batches.next(host, applied).await;
     }
 }
