@@ -6,12 +6,14 @@
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
 mod relay;
+mod secure;
 #[expect(dead_code, reason = "this program measures no rates")]
 mod traffic;
 
-use lictor_examples::cluster::{Agent, Cluster, Result, lictor, until};
+use lictor_examples::cluster::{Agent, Result, lictor, until};
 use relay::Relay;
 use reqwest::Method;
+use secure::SecureCluster;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
@@ -26,14 +28,9 @@ const FAR: u8 = 100;
 const SERVERS: [[u8; 3]; 2] = [[1, 2, 3], [11, 12, 13]];
 const WORKERS: usize = 32;
 
-struct Federation {
-    cluster: Cluster,
-    token: String,
-}
-
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let mut all = Federation { cluster: Cluster::new()?, token: String::new() };
+    let mut all = SecureCluster::new()?;
     let mut relays = Vec::new();
     for host in SERVERS.into_iter().flatten() {
         for port in [8300, 8302] {
@@ -41,7 +38,7 @@ async fn main() -> Result<()> {
         }
     }
     let primary = all.servers(0, &["init"]).await?;
-    all.token = std::fs::read_to_string(all.cluster.dir().join("secure/operator/management-token"))?.trim().to_owned();
+    all.read_token()?;
     let near = all.client(4, "dc1").await?;
     let secondary = all.servers(1, &["add-datacenter", "-datacenter=dc2"]).await?;
     let far = all.client(14, "dc2").await?;
@@ -62,16 +59,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-impl Federation {
-    /// Runs `lictor secure` in the cluster's directory, and returns its output.
-    async fn secure(&self, args: impl IntoIterator<Item = String>) -> Result<String> {
-        let output = Command::new(lictor()?).arg("secure").args(args).current_dir(self.cluster.dir()).output().await?;
-        if !output.status.success() {
-            return Err(String::from_utf8(output.stderr)?.into());
-        }
-        Ok(String::from_utf8(output.stdout)?)
-    }
-
+impl SecureCluster {
     async fn relay(&self, host: u8, port: u16, delay: Duration) -> Result<Relay> {
         Relay::start((self.cluster.ip(host + FAR), port).into(), (self.cluster.ip(host), port).into(), delay).await
     }
@@ -94,23 +82,11 @@ impl Federation {
     }
 
     async fn client(&self, host: u8, datacenter: &str) -> Result<Agent> {
-        let (name, dir) = (format!("client{host}"), format!("client{host}.d"));
-        let invite = ["join-token".to_owned(), format!("-node={name}"), format!("-datacenter={datacenter}")];
-        let invitation = self.secure(invite).await?;
-        self.secure(invitation.split_whitespace().skip(2).map(str::to_owned).chain([format!("-folder={dir}")])).await?;
+        let name = format!("client{host}");
+        let dir = self.invite(&name, datacenter).await?;
         let agent = self.agent(host, &name, &dir)?;
         self.wait(&agent, "/v1/acl/tokens").await?;
         Ok(agent)
-    }
-
-    async fn request(&self, agent: &Agent, method: Method, path: &str, body: &Value) -> Result<String> {
-        let request = self.cluster.http().request(method, agent.url(path)).bearer_auth(&self.token);
-        let response = request.body(body.to_string()).send().await?;
-        if response.status().is_success() { Ok(response.text().await?) } else { Err(response.text().await?.into()) }
-    }
-
-    async fn wait(&self, agent: &Agent, path: &str) -> Result<String> {
-        until(path, async || self.request(agent, Method::GET, path, &Value::Null).await.ok()).await
     }
 
     async fn latencies(&self, near: &Agent, far: &Agent) -> Result<()> {
