@@ -1,0 +1,147 @@
+//! What a secure cluster costs all day: at rest, for one writer, and for each health check; and how soon it notices that many
+//! agents have failed. It counts all traffic on loopback, so run it alone. `LICTOR` names another build to compare with.
+//!
+//! `cargo build --release && cargo run --release --example fleet -- 100`
+#![expect(clippy::print_stdout, reason = "a program to watch")]
+#![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
+
+mod secure;
+#[expect(dead_code, reason = "only its server is needed")]
+mod traffic;
+
+use lictor_examples::cluster::{Agent, Result, until};
+use nix::sys::signal::{SIGKILL, SIGSTOP, kill};
+use nix::unistd::Pid;
+use reqwest::Method;
+use secure::SecureCluster;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const CHECKS: u32 = 1000;
+const WRITES: u32 = 3000;
+/// The time to settle, and that of each measurement.
+const SPAN: Duration = Duration::from_secs(15);
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let count = std::env::args().nth(1).map_or(Some(100_u8), |count| count.parse().ok());
+    let count = count.filter(|count| (10..=250).contains(count)).ok_or("usage: fleet [AGENTS], from 10 to 250")?;
+    let mut all = SecureCluster::new()?;
+    let addresses = (1..=3).map(|host| format!("-server={}", all.cluster.ip(host)));
+    all.secure(["init".to_owned()].into_iter().chain(addresses)).await?;
+    all.read_token()?;
+    let servers = (1..=3).map(|host| all.agent(host, &format!("server{host}"), &format!("secure/server{host}")));
+    let servers = servers.collect::<Result<Vec<_>>>()?;
+    let leader = &servers[all.cluster.leader(&servers).await?];
+    all.wait(leader, "/v1/acl/tokens").await?;
+    all.one_writer(leader).await?;
+
+    let mut clients = Vec::new();
+    for host in 4..4 + count {
+        clients.push(all.client(host).await?);
+    }
+    at_rest(&servers, &clients).await?;
+    all.failures(leader, &clients[1..], clients.len() / 10).await?;
+    all.checks(&clients[0], leader).await
+}
+
+async fn at_rest(servers: &[Agent], clients: &[Agent]) -> Result<()> {
+    let cpu_ms =
+        |agents: &[Agent]| agents.iter().map(|agent| Ok(agent.cpu_time()?.as_secs_f64() * 1e3)).sum::<Result<f64>>();
+    let counters = || Result::Ok([cpu_ms(servers)?, cpu_ms(clients)?, loopback_bytes()?]);
+    sleep(SPAN).await;
+    let before = counters()?;
+    sleep(4 * SPAN).await;
+    let (after, count) = (counters()?, clients.len() as f64);
+    let rate = |counter: usize| (after[counter] - before[counter]) / (4 * SPAN).as_secs_f64();
+    println!("at rest, CPU of the servers: {:.0} ms/s", rate(0));
+    println!("at rest, CPU of a client agent: {:.1} ms/s", rate(1) / count);
+    println!("at rest, traffic for each agent: {:.0} bytes/s", rate(2) / count);
+    Ok(())
+}
+
+fn loopback_bytes() -> Result<f64> {
+    let devices = std::fs::read_to_string("/proc/net/dev")?;
+    let bytes = devices.lines().find_map(|line| line.trim().strip_prefix("lo:")?.split_whitespace().next());
+    Ok(bytes.ok_or("there is no loopback interface")?.parse()?)
+}
+
+impl SecureCluster {
+    fn agent(&self, host: u8, name: &str, dir: &str) -> Result<Agent> {
+        let config = format!("-config-dir={}", self.cluster.dir().join(dir).display());
+        self.cluster.agent(host, name, &[config, "-hcl=limits { http_max_conns_per_client = 0 }".to_owned()])
+    }
+
+    /// An agent with one service, which has looked up another and so has a subscription.
+    async fn client(&self, host: u8) -> Result<Agent> {
+        let name = format!("client{host}");
+        let agent = self.agent(host, &name, &self.invite(&name, "dc1").await?)?;
+        self.wait(&agent, "/v1/acl/policies").await?;
+        self.register(&agent, "web", &json!({"TTL": "1h", "Status": "passing"})).await?;
+        self.request(&agent, Method::PUT, "/v1/agent/token/dns", &json!({"Token": self.token})).await?;
+        self.wait(&agent, "/v1/health/service/consul?cached").await?;
+        Ok(agent)
+    }
+
+    async fn register(&self, agent: &Agent, name: &str, check: &Value) -> Result<String> {
+        self.request(agent, Method::PUT, "/v1/agent/service/register", &json!({"Name": name, "Check": check})).await
+    }
+
+    async fn await_critical(&self, agent: &Agent, count: usize) -> Result<()> {
+        until(&format!("{count} critical checks"), async || {
+            let checks = self.wait(agent, "/v1/health/state/critical").await.ok()?;
+            (serde_json::from_str::<Vec<Value>>(&checks).ok()?.len() == count).then_some(())
+        })
+        .await
+    }
+
+    async fn one_writer(&self, leader: &Agent) -> Result<()> {
+        let start = Instant::now();
+        for value in 0..WRITES {
+            self.request(leader, Method::PUT, "/v1/kv/key", &json!(value)).await?;
+        }
+        println!("one writer at the leader: {:.0}/s", f64::from(WRITES) / start.elapsed().as_secs_f64());
+        Ok(())
+    }
+
+    /// A stopped agent is as silent as a machine whose packets are dropped.
+    async fn failures(&self, server: &Agent, clients: &[Agent], count: usize) -> Result<()> {
+        for (round, (signal, victims)) in [SIGKILL, SIGSTOP].into_iter().zip(clients.chunks(count)).enumerate() {
+            let start = Instant::now();
+            for pid in victims.iter().filter_map(Agent::pid) {
+                kill(Pid::from_raw(pid.try_into()?), signal)?;
+            }
+            self.await_critical(server, (round + 1) * count).await?;
+            println!("{signal} for {count} agents, to all critical: {:.1?}", start.elapsed());
+            sleep(2 * SPAN).await;
+        }
+        Ok(())
+    }
+
+    async fn checks(&self, agent: &Agent, server: &Agent) -> Result<()> {
+        let target = SocketAddr::from((agent.ip, 9080));
+        traffic::serve(target, Duration::ZERO).await?;
+        let https = format!("https://{}:8501/v1/status/leader", server.ip);
+        for (kind, field, address) in [
+            ("TCP", "TCP", target.to_string()),
+            ("HTTP", "HTTP", format!("http://{target}/")),
+            ("HTTPS", "HTTP", https),
+        ] {
+            let check = json!({field: address, "TLSSkipVerify": true, "Interval": "1s"});
+            for number in 0..CHECKS {
+                self.register(agent, &format!("checked{number}"), &check).await?;
+            }
+            sleep(SPAN).await;
+            let before = agent.cpu_time()?;
+            sleep(SPAN).await;
+            let cost = agent.cpu_time()?.saturating_sub(before).div_f64(SPAN.as_secs_f64()) / CHECKS;
+            if self.wait(agent, "/v1/agent/checks").await?.contains("\"critical\"") {
+                return Err(format!("not all {kind} checks pass").into());
+            }
+            println!("CPU for one {kind} check: {cost:.0?}");
+        }
+        Ok(())
+    }
+}
