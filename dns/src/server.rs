@@ -23,13 +23,13 @@ use crate::message::{self, Needs, Question};
 use crate::recursion::Recursion;
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
-use datagrams::Worker;
+use datagrams::{Stop, Worker};
 use futures_util::future::join_all;
 use lictor_catalog::SplitMix64;
 use limiter::Limiter;
 use nix::sys::socket::{
-    AddressFamily, Backlog, Shutdown, SockFlag, SockType, SockaddrStorage, bind as bind_socket, listen, setsockopt,
-    shutdown, socket, sockopt,
+    AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind as bind_socket, listen, setsockopt, socket,
+    sockopt,
 };
 use resolver::Resolver;
 use std::hash::{BuildHasher as _, RandomState};
@@ -144,14 +144,14 @@ struct Shared<S, F> {
 }
 
 /// Tells threads to stop, also when serving is dropped halfway.
-struct StopOnDrop(Arc<AtomicBool>, Vec<Arc<UdpSocket>>);
+struct StopOnDrop {
+    stop: Arc<Stop>,
+    _pipe: io::PipeWriter,
+}
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-        for socket in &self.1 {
-            let _not_connected = shutdown(socket.as_raw_fd(), Shutdown::Read);
-        }
+        self.stop.is_set.store(true, Ordering::Relaxed);
     }
 }
 
@@ -180,14 +180,14 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         admit: impl Admit,
         stop: impl Future<Output = ()>,
     ) -> io::Result<()> {
-        let stopping = StopOnDrop(Arc::default(), udp.into_iter().map(Arc::new).collect());
+        let (pipe, writer) = io::pipe()?;
+        let stopping = StopOnDrop { stop: Arc::new(Stop { is_set: AtomicBool::new(false), pipe }), _pipe: writer };
         tcp.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(tcp)?;
         let runtime = tokio::runtime::Handle::current();
-        let mut threads = Vec::new();
-        for socket in &stopping.1 {
-            let worker =
-                Worker::new(Arc::clone(socket), Arc::clone(&self.0), runtime.clone(), Arc::clone(&stopping.0))?;
+        let mut threads = Vec::with_capacity(udp.len());
+        for socket in udp {
+            let worker = Worker::new(socket, Arc::clone(&self.0), runtime.clone(), Arc::clone(&stopping.stop))?;
             let thread = std::thread::Builder::new().name("dns".to_owned());
             threads.push(thread.spawn(move || worker.run())?);
         }

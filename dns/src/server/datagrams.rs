@@ -6,10 +6,11 @@ use crate::message::{Asker, Needs, Outcome, Question, Transport};
 use crate::settings::Settings;
 use crate::source::Source;
 use lictor_catalog::SplitMix64;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{MsgFlags, SockaddrStorage, sendmsg};
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -21,8 +22,15 @@ const BATCH: usize = 32;
 const QUESTION_MAX: usize = 4096;
 /// Maximum capacity, in bytes, that an output buffer keeps for the next answer.
 const REPLY_KEPT: usize = 4096;
-/// How often an idle thread checks whether it must stop. On Linux, the shutdown of its socket wakes it.
-const LOOK_UP: Duration = Duration::from_millis(if cfg!(target_os = "linux") { 5000 } else { 200 });
+/// How long a thread waits for its socket alone, which saves a busy one a system call for each batch.
+const LOOK_UP: Duration = Duration::from_millis(200);
+
+/// Tells the threads to end.
+pub(super) struct Stop {
+    pub(super) is_set: AtomicBool,
+    /// Its other end is closed then, which wakes the idle ones.
+    pub(super) pipe: io::PipeReader,
+}
 
 /// One UDP socket and what answers on it.
 pub(super) struct Worker<S, F> {
@@ -31,23 +39,35 @@ pub(super) struct Worker<S, F> {
     runtime: tokio::runtime::Handle,
     rng: SplitMix64,
     recent: Recent,
-    stop: Arc<AtomicBool>,
+    stop: Arc<Stop>,
 }
 
 impl<S: Source, F: CurrentSettings> Worker<S, F> {
     /// `stop`: when to end.
     pub(super) fn new(
-        socket: Arc<UdpSocket>,
+        socket: UdpSocket,
         shared: Arc<Shared<S, F>>,
         runtime: tokio::runtime::Handle,
-        stop: Arc<AtomicBool>,
+        stop: Arc<Stop>,
     ) -> io::Result<Self> {
         socket.set_read_timeout(Some(LOOK_UP))?;
-        Ok(Self { socket, shared, runtime, rng: rng(), recent: Recent::default(), stop })
+        Ok(Self { socket: Arc::new(socket), shared, runtime, rng: rng(), recent: Recent::default(), stop })
     }
 
     fn stopped(&self) -> bool {
-        self.stop.load(Ordering::Relaxed)
+        self.stop.is_set.load(Ordering::Relaxed)
+    }
+
+    /// A timeout or a signal is not an error. After any other error, waits a moment instead of spinning.
+    fn rest_after(&self, error: io::Error) {
+        use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
+        if matches!(error.kind(), WouldBlock | TimedOut | Interrupted) {
+            let mut files = [self.socket.as_fd(), self.stop.pipe.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+            let _receive_decides = poll(&mut files, PollTimeout::NONE);
+        } else {
+            tracing::warn!(%error, "receiving DNS questions failed; trying again");
+            std::thread::park_timeout(LOOK_UP);
+        }
     }
 
     /// Whether `out` now holds a reply for `peer`.
@@ -111,7 +131,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
             received.clear();
             let fd = self.socket.as_raw_fd();
             if let Err(error) = receive_batch(fd, &mut incoming, &mut questions, &mut received) {
-                rest_after(error.into());
+                self.rest_after(error.into());
                 continue;
             }
             let begun = self.shared.source.moment();
@@ -139,7 +159,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
             let (length, from) = match self.socket.recv_from(&mut question) {
                 Ok(received) => received,
                 Err(error) => {
-                    rest_after(error);
+                    self.rest_after(error);
                     continue;
                 }
             };
@@ -202,15 +222,6 @@ fn send_batch(
         let (slices, to) = (&slices[done..end], &addresses[done..end]);
         let sent = nix::sys::socket::sendmmsg(fd, headers, slices, to, source.as_slice(), MsgFlags::empty());
         done += sent.map_or(1, |sent| sent.count().max(1));
-    }
-}
-
-/// A timeout or a signal is not an error. After any other error, waits a moment instead of spinning.
-fn rest_after(error: io::Error) {
-    use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
-    if !matches!(error.kind(), WouldBlock | TimedOut | Interrupted) {
-        tracing::warn!(%error, "receiving DNS questions failed; trying again");
-        std::thread::park_timeout(LOOK_UP);
     }
 }
 
