@@ -4,8 +4,8 @@ mod attempt;
 mod timing;
 
 pub use attempt::{Attempt, Operation};
-#[doc(hidden)]
 pub(crate) use timing::await_store;
+#[doc(hidden)]
 pub use timing::{sleep, unless};
 
 use crate::acl::{Issuers, Speakers};

@@ -680,6 +680,7 @@ fn mistakes_are_answered_in_consuls_words() {
     assert_eq!(elsewhere.status, 301);
     assert_eq!(header(&elsewhere, "location"), Some("/v1/kv/b%2F%2Fc?recurse=&separator=%2F"));
     check("PUT //v1/agent/leave", world, "307 ");
+    check("DELETE /v1/kv/apps//?recurse", world, "301 ");
     check("PUT /v1/kv/%2Flead\n1", world, "200 true");
     assert!(world.view.store.key("/lead").is_some());
     let cached = Call { cache_control: "max-age=x".to_owned(), ..call("GET /v1/catalog/nodes") };

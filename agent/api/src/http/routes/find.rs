@@ -42,7 +42,9 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
         let params = call.params.without_headers();
         let query = if params == Params::default() { String::new() } else { format!("?{}", params.encode()) };
         // Go's client follows 301 with GET, and would take that for the success of its write.
-        let status = if matches!(call.method, Method::Put | Method::Post | Method::Delete) { 307 } else { 301 };
+        // But a recursive deletion of `apps//`, from an empty name, must not become one of `apps/`.
+        let is_write = matches!(call.method, Method::Put | Method::Post | Method::Delete);
+        let status = if is_write && !params.has("recurse") { 307 } else { 301 };
         return Found::Answer(Reply::empty(status).with("location", clean + &query));
     }
     if is_blocked(&facts.config.http_config.block_endpoints, path) {
