@@ -68,8 +68,17 @@ impl<'a, H: Host> Consul<'a, H> {
             let send = |address| self.state.transport.send(&self.connection, address, call);
             let results =
                 join_all(addresses.iter().map(|address| unless(sleep(self.host, PROBE_TIMEOUT), send(address)))).await;
-            let has_alternative = results.iter().any(|result| matches!(result, Some(Ok(_))));
-            let silent = addresses.iter().zip(results).filter(|(_, result)| result.is_none() && has_alternative);
+            // Other failures are quick, and may be only those of a new connection.
+            let has_leader = |result: &Option<Result<Reply, _>>| match result {
+                Some(Ok(reply)) if reply.status == 200 => Some(reply.body.trim_ascii() != b"\"\""),
+                Some(_) => None,
+                None => Some(false),
+            };
+            let has_alternative = results.iter().any(|result| has_leader(result) == Some(true));
+            let silent = addresses
+                .iter()
+                .zip(&results)
+                .filter(|(_, result)| has_alternative && has_leader(result) == Some(false));
             *self.state.silent() = silent.map(|(address, _)| address.clone()).collect();
             sleep(self.host, PROBE_INTERVAL).await;
         }
@@ -82,7 +91,7 @@ impl<'a, H: Host> Consul<'a, H> {
 
     /// A request that can be repeated does not wait for a server that falls silent.
     async fn attempt(&self, address: &str, call: &Call) -> Result<Reply, SendError> {
-        const SILENT: &str = "a server does not respond to probes";
+        const SILENT: &str = "a server is silent or has no leader";
         if self.avoids(address) {
             return Err(SendError::NotSent(SILENT.to_owned()));
         }

@@ -37,7 +37,7 @@ pub struct BridgeState {
     pub(crate) transport: Box<dyn Transport>,
     /// Which address is used. It rises with each failure.
     pub(crate) turn: AtomicUsize,
-    /// The addresses whose last probe has timed out.
+    /// The addresses whose last probe has timed out or found no leader, while another has found one.
     silent: Mutex<BTreeSet<String>>,
     findings: Mutex<Findings>,
 }
