@@ -11,6 +11,8 @@ use serde::Serialize;
 const SETTLING_PERIODS: u32 = 2;
 /// With so many other digests in a row, it is probably this list that is wrong.
 const MISMATCHES_MIN: u32 = 3;
+/// An agent may wait for one more with each so many members. That bounds the rate of the whole cluster.
+const MEMBERS_PER_MISMATCH: usize = 128;
 /// Early push/pulls for one list. Some differences last, such as those of allowed networks.
 const REPAIRS_MAX: u32 = 2;
 
@@ -21,6 +23,8 @@ pub(super) struct Comparison {
     others: Option<Digest>,
     /// The digest beside the last ack.
     received: Option<Digest>,
+    /// The clock of user events at the last periodic push/pull.
+    event_clock: u64,
     mismatches: u32,
     /// The digest of the live members at the last early push/pull, and how many there were for it.
     repairs: (u32, u32),
@@ -61,7 +65,7 @@ impl Gossip {
         self.comparison.others = Some(others);
         let digest =
             others.with_member(self.me(), Some(&self.card), MemberState::Live(WireState::Alive, self.incarnation));
-        Some(Digest { all: digest.all.wrapping_add(checksum(&self.events.summary())), ..digest })
+        Some(Digest { all: digest.all.wrapping_add(checksum(&self.events.clock())), ..digest })
     }
 
     fn digest_of_others(&self) -> Digest {
@@ -79,10 +83,12 @@ impl Gossip {
     pub(super) fn compare_lists(&mut self, now: Instant, with: Identity, theirs: Option<Digest>) {
         self.comparison.received = theirs;
         let Some((own, theirs)) = self.digest(now).zip(theirs) else { return };
+        let spread = 1 + (self.table.living() / MEMBERS_PER_MISMATCH) as u32;
+        let needed = MISMATCHES_MIN + checksum(&self.card.id) % spread;
         let Comparison { mismatches, repairs, .. } = &mut self.comparison;
         *mismatches = if own.live == theirs.live { 0 } else { mismatches.saturating_add(1) };
         let count = if repairs.0 == own.live { repairs.1 } else { 0 };
-        if *mismatches >= MISMATCHES_MIN && count < REPAIRS_MAX {
+        if *mismatches >= needed && count < REPAIRS_MAX {
             (*mismatches, *repairs) = (0, (own.live, count + 1));
             self.sync(now, with.id, with.address, false);
         }
@@ -90,6 +96,9 @@ impl Gossip {
 
     /// The member that was probed last is as random as the partner of a push/pull. Each ack saves at most one.
     pub(super) fn can_skip_push_pull(&mut self, now: Instant) -> bool {
-        self.comparison.received.take().is_some_and(|theirs| self.digest(now) == Some(theirs))
+        // The clock does not show that an event before the last is missing.
+        let has_events =
+            std::mem::replace(&mut self.comparison.event_clock, self.events.clock()) != self.events.clock();
+        self.comparison.received.take().is_some_and(|theirs| !has_events && self.digest(now) == Some(theirs))
     }
 }

@@ -167,9 +167,8 @@ impl Events {
         (self.clock, self.known.values().map(|event| UserEvent::clone(event)).collect())
     }
 
-    /// Differs at an agent that has missed an event.
-    pub(super) fn summary(&self) -> (u64, usize) {
-        (self.clock, self.known.len())
+    pub(super) const fn clock(&self) -> u64 {
+        self.clock
     }
 }
 

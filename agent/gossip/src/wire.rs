@@ -67,7 +67,7 @@ pub(crate) enum Item {
 pub(crate) struct Digest {
     /// Of the live members and their cards.
     pub(crate) live: u32,
-    /// Of all that a push/pull carries.
+    /// Of all members with their states, and the clock of user events.
     pub(crate) all: u32,
 }
 
