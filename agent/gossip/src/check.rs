@@ -106,7 +106,12 @@ impl Gossip {
                     self.declare_down(now, target.id);
                 }
             }
-            (Purpose::Sweep, false) => self.found_silent(now, target),
+            // As for a probe. Silence alone may be a broken path, which only an indirect probe can tell.
+            (Purpose::Sweep, false) => {
+                if is_refused {
+                    self.found_silent(now, target);
+                }
+            }
             (Purpose::Return, true) => self.hear_alive(now, target, 0),
             (Purpose::Confirm(incarnation), false) => self.doubt(now, target, incarnation, self.card.id),
             (Purpose::Holder, _) => {

@@ -442,7 +442,8 @@ impl Gossip {
             self.urgent = true;
             self.timers.set(deadline, Task::Suspicion(who.id));
         }
-        if let Some(early) = early.filter(|_| news) {
+        // A check is too short for a WAN, and for an agent that is slow itself.
+        if let Some(early) = early.filter(|_| news && self.probing.stretch(self.config.probe_timeout) < CHECK_TIME) {
             if from == self.card.id {
                 self.timers.set(now.max(early - CHECK_TIME), Task::Ended(who, incarnation));
             }

@@ -1,6 +1,6 @@
 //! Many machines that fail at once.
 
-use super::world::{Blocked, World, address};
+use super::world::{Blocked, World, address, name};
 use std::time::Duration;
 
 const MEMBERS: u16 = 100;
@@ -32,14 +32,28 @@ fn ended_processes_fail_sooner_than_silent_machines() {
         let (ended, silent) = (detection(seed, World::kill), detection(seed, drop_packets));
         eprintln!("ended {ended:?}, silent {silent:?}");
         assert!(ended < Duration::from_secs(7), "{ended:?}");
-        assert!((6..11).contains(&silent.as_secs()), "{silent:?}");
+        assert!((6..15).contains(&silent.as_secs()), "{silent:?}");
     }
 }
 
 #[test]
 fn refused_connections_alone_fail_nobody() {
     let mut world = World::cluster(1, 30);
-    (world.loss, world.refuses_tcp) = (20, true);
+    (world.loss, world.tcp, world.refuses_tcp) = (20, false, true);
     world.run(120);
     assert_eq!(world.failures(), []);
+}
+
+#[test]
+fn a_firewall_between_two_of_three_racks_fails_only_the_members_that_have_ended() {
+    for seed in 0..4 {
+        let mut world = World::cluster(seed, 30);
+        let rack = |first: u16| (first..=30).step_by(3).map(address);
+        world.cuts = rack(1).flat_map(|a| rack(2).flat_map(move |b| [(a, b), (b, a)])).collect();
+        world.refuses_tcp = seed % 2 == 0;
+        [3, 18].into_iter().for_each(|n| world.kill(n));
+        world.run(60);
+        let failed = std::collections::BTreeSet::from_iter(world.failures().into_iter().map(|(.., name)| name));
+        assert_eq!(failed, [name(3), name(18)].into(), "seed {seed}");
+    }
 }

@@ -41,6 +41,7 @@ pub(super) struct World {
     /// Lost packets in percent; TCP is not affected.
     pub(super) loss: u64,
     pub(super) tcp: bool,
+    /// Whether a connection that does not get through is refused, as by some firewalls.
     pub(super) refuses_tcp: bool,
     pub(super) cuts: BTreeSet<(SocketAddr, SocketAddr)>,
     pub(super) firewalls: BTreeMap<SocketAddr, Blocked>,
@@ -163,8 +164,9 @@ impl World {
                     self.digest = crc32c::crc32c_append(self.digest, &body);
                     self.record.iter_mut().for_each(|record| record.push((false, body.clone())));
                     let cut = !self.tcp || self.cuts.contains(&(at, to)) || self.cuts.contains(&(to, at));
+                    let error = if self.refuses_tcp { DialError::Refused } else { DialError::Unreachable };
                     self.deliver(if cut {
-                        Arrival::Answer { to: at, process: number, dial, result: Err(DialError::Unreachable) }
+                        Arrival::Answer { to: at, process: number, dial, result: Err(error) }
                     } else {
                         Arrival::Request { to, from: at, process: number, dial, body }
                     });
@@ -201,7 +203,7 @@ impl World {
                 }
             }
             Arrival::Request { to, from, process, dial, body } => {
-                let result = match self.processes.get_mut(&to).filter(|_| !self.refuses_tcp) {
+                let result = match self.processes.get_mut(&to) {
                     Some(process) => Ok(process.gossip.request(now, &body)),
                     None => Err(DialError::Refused),
                 };
