@@ -37,8 +37,8 @@ pub struct State {
     pub(crate) server_views: ServerViews,
     /// Whether a server has reported a leader since the start.
     pub(crate) has_seen_leader: AtomicBool,
-    /// Whether the last heartbeat or poll has found a server that is in contact with a leader.
-    pub(crate) reaches_leader: AtomicBool,
+    /// Whether this agent has lost the leader or its rows since it last examined the servers.
+    pub(crate) is_examination_due: AtomicBool,
     options: Options,
     servers: KnownServers,
     federation: Federation,
@@ -61,7 +61,7 @@ impl State {
             vault: None,
             bridge: None,
             has_seen_leader: AtomicBool::new(false),
-            reaches_leader: AtomicBool::new(false),
+            is_examination_due: AtomicBool::new(false),
             leaves: LeafCache::default(),
             date: date::DateMonitor::default(),
             server_views: ServerViews::default(),

@@ -59,6 +59,11 @@ impl KnownServers {
         former.lineage.is_some_and(|former| former != lineage)
     }
 
+    /// Whether requests go to servers that gossip lists as failed.
+    pub(crate) fn uses_failed(&self) -> bool {
+        !self.lock().reachable.is_empty()
+    }
+
     pub(crate) fn set_reachable(&self, servers: Vec<SocketAddr>) {
         self.lock().reachable = servers;
     }

@@ -231,8 +231,10 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
     let mut quiet_until = host.now();
     loop {
         let members = u32::try_from(host.local().members.len()).unwrap_or(u32::MAX);
-        let reaches_leader = host.state().is_some_and(|state| state.reaches_leader.load(Relaxed));
-        if intervals_left == 0 && !(host.now() < quiet_until && reaches_leader && stored.is_some()) {
+        if stored.is_none() || host.state().is_some_and(|state| state.is_examination_due.swap(false, Relaxed)) {
+            quiet_until = host.now();
+        }
+        if intervals_left == 0 && host.now() >= quiet_until {
             let (found, digest) = examine_servers(host).await;
             let is_skewed = found.iter().any(|one| one.kind() == Some(ConditionKind::ClockSkew));
             if is_skewed && host.now() >= next_handover && date::hand_over_if_wrong(host).await {

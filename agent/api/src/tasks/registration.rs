@@ -31,19 +31,18 @@ const TIMEOUT: Duration = Duration::from_millis(900);
 
 pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     let Some(state) = host.state() else { return };
+    // While gossip lists the servers as failed, only a poll finds those that respond.
+    let is_alive = |server| forward::servers(host).contains(&server) && !state.servers().uses_failed();
     let mut heartbeat: Option<Heartbeat> = None;
     let (mut position, mut node) = (Position::default(), None);
     let (mut first_poll, mut is_new) = (None, true);
     loop {
         let leadership = host.leadership();
-        let (requested, registration) = match heartbeat.filter(|one| !failed_servers(host).contains(&one.server)) {
-            Some(Heartbeat { requested, registration, .. }) => {
-                state.servers().set_reachable(Vec::new());
-                (requested, Some(registration))
-            }
+        let (requested, registration) = match heartbeat.filter(|one| is_alive(one.server)) {
+            Some(Heartbeat { requested, registration, .. }) => (requested, Some(registration)),
             None => (host.now(), poll(host, &position).await),
         };
-        state.reaches_leader.store(registration.is_some(), Relaxed);
+        state.is_examination_due.fetch_or(registration.is_none(), Relaxed);
         if let Some(Registration { stamp, node: created }) = registration {
             let relation = position.advance(&stamp, requested, host.now());
             let replaced = relation == Relation::Successor;
@@ -61,6 +60,7 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             let is_overdue = is_newest && requested.since(*first_poll.get_or_insert(requested)) >= INTERVAL;
             let is_missing = is_overdue && std::mem::take(&mut is_new) && node.is_none();
             if replaced || recreated || is_missing {
+                state.is_examination_due.store(true, Relaxed);
                 dependencies.resend(host.now());
                 host.act(Act::Resync, host.now() + TIMEOUT).await;
             }
