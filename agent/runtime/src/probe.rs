@@ -171,7 +171,7 @@ impl Execution<'_> {
                 Outcome::Forbidden(Unsupported::Kind.to_string())
             }
             Probe::Script { args, timeout, output_max } => {
-                script::run(&args, timeout, output_max, stopped, self.shared.programs).await
+                Box::pin(script::run(&args, timeout, output_max, stopped, self.shared.programs)).await
             }
             Probe::Tcp { address, tls, timeout } => {
                 let late = timed_out(&format!("dial tcp {address}"), timeout);
@@ -278,15 +278,19 @@ fn timed_out(what: &str, limit: Duration) -> Outcome {
 }
 
 /// The outcome of `ask`, or `late` when it takes too long.
-async fn within(
+fn within(
     limit: Duration,
     late: Outcome,
     stopped: oneshot::Receiver<()>,
     ask: impl Future<Output = Outcome>,
-) -> Outcome {
-    tokio::select! {
-        outcome = timeout(limit, ask) => outcome.unwrap_or(late),
-        Ok(()) = stopped => Outcome::Stopped,
+) -> impl Future<Output = Outcome> {
+    // Otherwise every run would allocate and copy room for the largest kind of probe, twice.
+    let ask = Box::pin(ask);
+    async move {
+        tokio::select! {
+            outcome = timeout(limit, ask) => outcome.unwrap_or(late),
+            Ok(()) = stopped => Outcome::Stopped,
+        }
     }
 }
 

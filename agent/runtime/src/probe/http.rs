@@ -131,7 +131,7 @@ impl Execution<'_> {
         let method = Method::from_bytes(ask.method.as_bytes())?;
         let mut headers = headers(&ask.headers)?;
         if self.monitor.is_some() {
-            return self.ask_as_monitor(url, method, headers, ask, limit, what).await;
+            return Box::pin(self.ask_as_monitor(url, method, headers, ask, limit, what)).await;
         }
         // A redirect of another method may change the method, which is left to the client below.
         let followed = !ask.follow_redirects || method.is_safe();

@@ -62,7 +62,7 @@ impl Execution<'_> {
         let Some(tls) = tls else { return Ok(stream) };
         let authority = authority(address);
         let host = authority.rsplit_once(':').map_or(&*authority, |(host, _)| host);
-        let stream = self.start_tls(stream, host, tls, protocols).await;
+        let stream = Box::pin(self.start_tls(stream, host, tls, protocols)).await;
         stream.map(|stream| Box::new(stream) as Box<dyn Stream>).map_err(|error| failed(&what, "", &error))
     }
 
