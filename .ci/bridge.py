@@ -167,6 +167,7 @@ former = [Agent(f"old{number}", 10 + number, 3).start("consul") for number in (0
 consul = former[0]
 servers = [Agent(f"new{number}", 20 + number, 3).start("lictor") for number in (1, 2, 3)]
 until("Consul", lambda: consul.put("acl/policy", {"Name": "app", "Rules": RULES}))
+until("ACLs at every server", lambda: all(one.get("acl/token/self") for one in former))
 bridge_token = consul.put("acl/token", MANAGEMENT)
 machines = [Agent(f"m{number}", 30 + number, 0, consul.put("acl/token", NARROW)["SecretID"]).start("consul") for number in (1, 2, 3)]
 for one in machines:
