@@ -2,12 +2,14 @@
 
 use crate::Arguments;
 use crate::signing::is_true;
+use http::Request;
 use reqsign_aws_v4::{
-    AssumeRoleCredentialProvider, AssumeRoleWithWebIdentityCredentialProvider as WebIdentity, Credential,
-    DefaultCredentialProvider, ECSCredentialProvider, EnvCredentialProvider, IMDSv2CredentialProvider, Profile,
-    ProfileCredentialProvider, RequestSigner, SharedConfig, StaticCredentialProvider,
+    AssumeRoleWithWebIdentityCredentialProvider as WebIdentity, Credential, DefaultCredentialProvider,
+    ECSCredentialProvider, EnvCredentialProvider, IMDSv2CredentialProvider, Profile, ProfileCredentialProvider,
+    RequestSigner, SharedConfig,
 };
-use reqsign_core::{Context, Error, ProvideCredential as _, Signer};
+use reqsign_core::{Context, Error, ProvideCredential as _};
+use serde::Deserialize;
 
 /// Of a chain of roles, which may be a cycle.
 const ROLES_MAX: usize = 8;
@@ -81,18 +83,38 @@ impl Sts<'_> {
                 _ => Err(Error::config_invalid("a role needs exactly one source of credentials")),
             };
         let Some(source) = source? else { return Ok(None) };
-        let keys = StaticCredentialProvider::new(&source.access_key_id, &source.secret_access_key);
-        let keys = source.session_token.iter().fold(keys, |keys, token| keys.with_session_token(token));
-        let signer = Signer::new(context.clone(), keys, RequestSigner::new("sts", region));
-        let mut role = AssumeRoleCredentialProvider::new(role.to_owned(), signer).with_role_session_name(session);
-        if let Some(id) = profile.get("external_id") {
-            role = role.with_external_id(id.to_owned());
-        }
-        let regional = role.with_region(region.to_owned()).with_regional_sts_endpoint();
-        self.variant()
-            .into_iter()
-            .fold(regional, AssumeRoleCredentialProvider::with_sts_endpoint)
-            .provide_credential(context)
-            .await
+        // A form, as from AWS's SDKs. reqsign would send a query, which not every service with this API takes.
+        let form = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
+            .extend_pairs([("RoleArn", role), ("RoleSessionName", &session)])
+            .extend_pairs(profile.get("external_id").map(|id| ("ExternalId", id)))
+            .finish();
+        let request =
+            Request::post(super::endpoint("sts", region)).header("content-type", "application/x-www-form-urlencoded");
+        let request = super::sign(context, &RequestSigner::new("sts", region), &source, request, form).await?;
+        let response = quick_xml::de::from_reader(&context.http_send(request).await?.body()[..]);
+        let Response { assume_role_result } = response.or(Err(Error::unexpected("STS gives no credentials")))?;
+        let Keys { access_key_id, secret_access_key, session_token } = assume_role_result.credentials;
+        Ok(Some(Credential { access_key_id, secret_access_key, session_token: Some(session_token), expires_in: None }))
     }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Response {
+    assume_role_result: AssumedRole,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct AssumedRole {
+    credentials: Keys,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Keys {
+    access_key_id: String,
+    secret_access_key: String,
+    session_token: String,
 }

@@ -76,17 +76,26 @@ impl Service {
 
     /// Signs and sends a request, and returns the body of a successful response.
     async fn post(&self, headers: &[(&str, &str)], body: String) -> Result<Bytes, Error> {
-        let hash =
-            self.context.crypto_provider().and_then(|ring| reqsign_core::hash::hex_sha256(ring, body.as_bytes()));
-        // Without this header reqsign leaves the body unsigned, which only S3 accepts.
-        let request =
-            Request::post(self.url.as_str()).header("x-amz-content-sha256", hash.or(Err(ClientError::Invalid))?);
-        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-        let (mut head, body) = request.body(Bytes::from(body)).or(Err(ClientError::Invalid))?.into_parts();
-        let signed = self.signer.sign_request(&self.context, &mut head, Some(&self.credential), None).await;
-        signed.or(Err(ClientError::Invalid))?;
-        self.api.send(&self.client, Request::from_parts(head, body)).await
+        let request = headers
+            .iter()
+            .fold(Request::post(self.url.as_str()), |request, (name, value)| request.header(*name, *value));
+        let request = sign(&self.context, &self.signer, &self.credential, request, body).await;
+        self.api.send(&self.client, request.or(Err(ClientError::Invalid))?).await
     }
+}
+
+async fn sign(
+    context: &Context,
+    signer: &RequestSigner,
+    credential: &Credential,
+    request: http::request::Builder,
+    body: String,
+) -> reqsign_core::Result<Request<Bytes>> {
+    let hash = reqsign_core::hash::hex_sha256(context.crypto_provider()?, body.as_bytes())?;
+    // Without this header reqsign leaves the body unsigned, which only S3 accepts.
+    let (mut head, body) = request.header("x-amz-content-sha256", hash).body(Bytes::from(body))?.into_parts();
+    signer.sign_request(context, &mut head, Some(credential), None).await?;
+    Ok(Request::from_parts(head, body))
 }
 
 async fn region(lookup: &Lookup, arguments: &Arguments) -> reqsign_core::Result<Option<String>> {
