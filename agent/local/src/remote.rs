@@ -39,9 +39,13 @@ impl Remote {
         }
     }
 
+    pub(super) fn takes_whole(&self, service: &Service) -> bool {
+        self.takes_ports || service.extension.ports.is_empty()
+    }
+
     /// A service as the catalog takes it. Without its named ports, the rest of it and its health are known all the same.
     pub(super) fn taken(&self, service: &Arc<Service>) -> Arc<Service> {
-        if self.takes_ports || service.extension.ports.is_empty() {
+        if self.takes_whole(service) {
             return Arc::clone(service);
         }
         let extension = Extension { ports: Vec::new(), ..service.extension.clone() };

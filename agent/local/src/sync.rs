@@ -34,6 +34,8 @@ const FAILED_BACKOFF_MAX: Duration = Duration::from_secs(1);
 const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// How often an agent that cannot read its rows writes them again.
 const BLIND_REWRITE: Duration = Duration::from_secs(300);
+/// Between full syncs while the feature level is too low for the named ports of a service.
+const LEVEL_INTERVAL: Duration = Duration::from_secs(2);
 const SERVER_UP_AFTER: Duration = Duration::from_secs(3);
 /// How long to wait for an answer before it counts as lost.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
@@ -159,6 +161,8 @@ pub struct Sync {
     /// The node's coordinate, and when it is next compared with the catalog's.
     place: Option<Coordinate>,
     place_at: Option<Instant>,
+    /// Zero at first: the level of a new cluster rises right after an agent may have read it.
+    level_delay: Duration,
     tickets: u64,
 }
 
@@ -206,6 +210,7 @@ impl Sync {
             failures: FailureLog::default(),
             place: None,
             place_at: None,
+            level_delay: Duration::ZERO,
             tickets: 0,
         }
     }
@@ -598,6 +603,10 @@ impl Sync {
                 Command::Coordinate(NodeCoordinate { node: node.name.clone(), coordinate })
             }
             Unit::Service(key) => {
+                if local.services.get(key).is_some_and(|service| !remote.takes_whole(&service.row)) {
+                    self.schedule_full(now + self.level_delay);
+                    self.level_delay = LEVEL_INTERVAL;
+                }
                 let mut changed_checks = Vec::new();
                 for check in local.checks_of(key) {
                     let ours = &local.checks[check];
