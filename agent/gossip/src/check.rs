@@ -8,7 +8,7 @@ use super::output::Output;
 use super::suspicion::Suspicion;
 use super::timers::Task;
 use super::wire::{self, Ask, Item};
-use foca::{Identity as _, State};
+use foca::{Identity as _, Message, State};
 use lictor_base::time::Instant;
 use std::time::Duration;
 
@@ -73,6 +73,17 @@ impl Gossip {
         }
         check.pings += 1;
         let (to, ping) = (check.target.address, Item::Ping { nonce: check.nonce, target: check.target.id });
+        // No probe has failed before a sweep, so it must rule out a broken path itself.
+        if check.purpose == Purpose::Sweep && check.pings > 1 {
+            let (target, [probe_number, ..]) = (check.target, check.nonce.to_le_bytes());
+            for _ in 0..self.swim_config.num_indirect_probes.get() {
+                if let Some(&relay) = self.probed.get(self.rng.below(self.probed.len() as u64) as usize)
+                    && relay.id != target.id
+                {
+                    self.send_message(now, relay, Message::PingReq { target, probe_number });
+                }
+            }
+        }
         self.send_item(to, &wire::write(&ping));
         self.timers.set(now + PING_PERIOD, Task::Check(number));
     }
@@ -82,6 +93,11 @@ impl Gossip {
         if let Some((&number, _)) = found {
             self.conclude(now, number, true);
         }
+    }
+
+    /// Another member has reached `who` for this agent.
+    pub(super) fn check_relayed(&mut self, who: Identity) {
+        self.checks.retain(|_, check| (check.purpose, check.target) != (Purpose::Sweep, who));
     }
 
     /// The dial of a check was answered. A missing answer decides nothing: a firewall may let only UDP through.
@@ -106,12 +122,7 @@ impl Gossip {
                     self.declare_down(now, target.id);
                 }
             }
-            // As for a probe. Silence alone may be a broken path, which only an indirect probe can tell.
-            (Purpose::Sweep, false) => {
-                if is_refused {
-                    self.found_silent(now, target);
-                }
-            }
+            (Purpose::Sweep, false) => self.found_silent(now, target),
             (Purpose::Return, true) => self.hear_alive(now, target, 0),
             (Purpose::Confirm(incarnation), false) => self.doubt(now, target, incarnation, self.card.id),
             (Purpose::Holder, _) => {

@@ -271,6 +271,9 @@ impl Gossip {
         if matches!(swim.header.message, Message::Ack(number) if self.probing.unanswered(&src) == Some(number)) {
             self.compare_lists(now, src, digest);
         }
+        if let Message::ForwardedAck { origin, .. } = swim.header.message {
+            self.check_relayed(origin);
+        }
         if let Message::Ack(number) | Message::ForwardedAck { probe_number: number, .. } = swim.header.message {
             self.probing.answered(number);
             self.symptoms.acknowledged();
@@ -365,10 +368,13 @@ impl Gossip {
         if self.table.get(who.id).is_some_and(|entry| entry.who == who && entry.has_left()) {
             return;
         }
-        let header =
-            Header { src: self.me(), src_incarnation: self.incarnation, dst: who, message: Message::TurnUndead };
+        self.send_message(now, who, Message::TurnUndead);
+    }
+
+    pub(super) fn send_message(&mut self, now: Instant, to: Identity, message: Message<Identity>) {
+        let header = Header { src: self.me(), src_incarnation: self.incarnation, dst: to, message };
         if let Ok(bytes) = (Swim { header, updates: Vec::new() }).write() {
-            self.send_swim(now, &who, &bytes);
+            self.send_swim(now, &to, &bytes);
         }
     }
 

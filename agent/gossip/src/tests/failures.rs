@@ -32,7 +32,7 @@ fn ended_processes_fail_sooner_than_silent_machines() {
         let (ended, silent) = (detection(seed, World::kill), detection(seed, drop_packets));
         eprintln!("ended {ended:?}, silent {silent:?}");
         assert!(ended < Duration::from_secs(7), "{ended:?}");
-        assert!((6..15).contains(&silent.as_secs()), "{silent:?}");
+        assert!((6..11).contains(&silent.as_secs()), "{silent:?}");
     }
 }
 
