@@ -45,9 +45,17 @@ pub(crate) async fn member(source: Option<IpAddr>, to: SocketAddr) -> io::Result
     if has_other_route { race(vec![source, None], connect).await } else { connect(source).await }
 }
 
-/// As [`member`], for a lasting connection to a server of this datacenter.
+/// As [`member`], for a connection that is reset when it is dropped. Otherwise the kernel would go on sending a write whose
+/// caller has given up, and after a partition that would undo newer ones.
 pub(crate) async fn server(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
     let stream = member(source, to).await?;
+    SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
+    Ok(stream)
+}
+
+/// As [`server`], in this datacenter.
+pub(crate) async fn local_server(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
+    let stream = server(source, to).await?;
     SockRef::from(&stream).set_tcp_keepalive(&SERVER_KEEPALIVE)?;
     Ok(stream)
 }
@@ -121,5 +129,17 @@ mod tests {
             let stream = member(source.parse().ok(), listener.local_addr().expect("bound")).await.expect("connects");
             assert_eq!(stream.local_addr().expect("bound").ip().to_string(), used);
         }
+    }
+
+    #[tokio::test]
+    async fn what_is_unsent_when_a_connection_to_a_server_is_dropped_never_arrives() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = local_server(None, listener.local_addr().unwrap()).await.unwrap();
+        let (mut accepted, _) = listener.accept().unwrap();
+        stream.writable().await.unwrap();
+        let written: usize = std::iter::from_fn(|| stream.try_write(&[0; 4096]).ok()).sum();
+        drop(stream);
+        let mut received = Vec::new();
+        assert!(io::Read::read_to_end(&mut accepted, &mut received).is_err() && received.len() < written);
     }
 }

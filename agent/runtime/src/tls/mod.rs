@@ -281,7 +281,7 @@ impl Tls {
         unnamed: bool,
     ) -> Result<Option<Box<dyn Stream>>, String> {
         let faces = self.faces.load_full();
-        Self::connect_as(&faces, faces.server_name.clone(), || dial::server(source, to), to, unnamed).await
+        Self::connect_as(&faces, faces.server_name.clone(), || dial::local_server(source, to), to, unnamed).await
     }
 
     /// As [`Tls::connect`], to a server of another datacenter, whose certificate must name that one.
@@ -293,7 +293,7 @@ impl Tls {
     ) -> Result<Option<Box<dyn Stream>>, String> {
         let faces = self.faces.load_full();
         let dial = || async move {
-            dial::member(source, to).await.inspect(|stream| pacing::limit_unsent(&SockRef::from(stream)))
+            dial::server(source, to).await.inspect(|stream| pacing::limit_unsent(&SockRef::from(stream)))
         };
         Self::connect_as(&faces, faces.server_name_in(datacenter), dial, to, false).await
     }
