@@ -277,7 +277,6 @@ impl Storm {
         self.mend();
         self.calm = self.world.now;
         for node in 0..self.world.nodes.len() {
-            self.world.nodes[node].paused_until = 0;
             self.world.start_later(node, SECOND);
         }
     }
