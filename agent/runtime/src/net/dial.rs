@@ -57,6 +57,9 @@ pub(crate) async fn server(source: Option<IpAddr>, to: SocketAddr) -> io::Result
 pub(crate) async fn local_server(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
     let stream = server(source, to).await?;
     SockRef::from(&stream).set_tcp_keepalive(&SERVER_KEEPALIVE)?;
+    // Keepalive pauses while bytes are unacknowledged, such as those of a cancelled request.
+    #[cfg(target_os = "linux")]
+    SockRef::from(&stream).set_tcp_user_timeout(Some(Duration::from_secs(7)))?;
     Ok(stream)
 }
 
