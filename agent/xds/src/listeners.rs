@@ -161,7 +161,7 @@ impl Generator<'_> {
     ) -> FilterChain {
         let filters = if is_http(protocol) {
             let mut manager = self.http_manager(name, protocol).with_route(Route::for_any_path(action));
-            self.guard_inbound(&mut manager.http_filters, &manager.stat_prefix, true, inbound);
+            self.guard_inbound(&mut manager.http_filters, name, true, inbound);
             self.apply_mesh_entry(&mut manager, protocol);
             vec![manager.into_filter()]
         } else {

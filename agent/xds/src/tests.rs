@@ -252,19 +252,28 @@ fn an_upstream_without_a_port_gets_no_listener() {
     assert!(resources.warnings().first().unwrap().contains("set its LocalBindPort"));
 }
 
-#[test]
-fn a_terminating_gateway_matches_each_sni_once() {
+/// A terminating gateway for these services and subsets.
+fn terminating(protocol: &str, services: [(&str, &[&str]); 2]) -> Resources {
     let sidecar = snapshot(&json!({}), json!({}), &[]);
     let Role::Sidecar(Sidecar { inbound, .. }) = &sidecar.role else { panic!("no sidecar") };
-    let linked = |name: &str, subsets: &[&str]| Linked {
+    let linked = |(name, subsets): (&str, &[&str])| Linked {
         link: parse(json!({"Service": {"Name": name}})),
         inbound: inbound.clone(),
-        protocol: "tcp".to_owned(),
+        protocol: protocol.to_owned(),
         resolver: Arc::default(),
         instances: subsets.iter().map(|subset| ((*subset).to_owned(), Arc::default())).collect(),
     };
-    let role = Role::Terminating([linked("db", &["", "v1"]), linked("V1.db", &[""])].into());
-    let resources = Resources::of(&Snapshot { role, ..sidecar });
+    Resources::of(&Snapshot { role: Role::Terminating(services.map(linked).into()), ..sidecar })
+}
+
+#[test]
+fn services_with_one_name_in_metrics_have_their_own_intentions() {
+    assert_eq!(terminating("http", [("db:ro", &[""]), ("db_ro", &[""])]).names(Kind::Filter).len(), 2);
+}
+
+#[test]
+fn a_terminating_gateway_matches_each_sni_once() {
+    let resources = terminating("tcp", [("db", &["", "v1"]), ("V1.db", &[""])]);
     let chains = resources.decode::<Listener>(Kind::Listener, "default:0.0.0.0:21000").filter_chains;
     let names = chains.into_iter().filter_map(|chain| chain.filter_chain_match).flat_map(|one| one.server_names);
     assert_eq!(names.collect::<Vec<_>>(), ["db.default..internal.t.consul", "v1.db.default..internal.t.consul"]);
