@@ -110,9 +110,8 @@ impl Session {
     fn is_settled(&self, kind: Kind) -> bool {
         let (Some(resources), Some(child)) = (&self.resources, kind.child()) else { return false };
         let (parents, children) = (&self.subscriptions[kind as usize], &self.subscriptions[child as usize]);
-        // The children of a rejected resource are never requested.
-        let accepted =
-            resources.all(kind).iter().filter(|(name, _)| parents.wants(name) && !parents.has_rejected(name));
+        // The children of any other resource may never be requested.
+        let accepted = resources.all(kind).iter().filter(|(name, encoded)| parents.is_delivered(name, encoded));
         parents.is_idle()
             && children.is_idle()
             && accepted.flat_map(|(_, one)| &one.children).all(|name| children.wants(name))

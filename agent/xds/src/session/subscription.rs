@@ -79,8 +79,13 @@ impl Subscription {
         self.is_wildcard || self.names.contains(name)
     }
 
-    pub(super) fn has_rejected(&self, name: &str) -> bool {
-        self.suspects.contains_key(name)
+    /// Whether the proxy is sent this version, and has not rejected it.
+    pub(super) fn is_delivered(&self, name: &str, encoded: &Encoded) -> bool {
+        self.wants(name) && !self.suspects.contains_key(name) && !self.keeps_inherited(name, encoded)
+    }
+
+    fn keeps_inherited(&self, name: &str, encoded: &Encoded) -> bool {
+        encoded.is_provisional && self.inherited.contains(name)
     }
 
     pub(super) fn rejections(&self) -> impl Iterator<Item = &Rejection> {
@@ -194,7 +199,7 @@ impl Subscription {
             let (known, variant) = (self.versions.get(name), self.suspects.get(name).map(|suspect| suspect.variant));
             match variant {
                 None if known == Some(&encoded.version) => {}
-                None if encoded.is_provisional && self.inherited.contains(name) => {}
+                None if self.keeps_inherited(name, encoded) => {}
                 None => response.resources.extend(encoded.resource(name, 0)),
                 Some(variant @ 1..) if known == Some(&encoded.version_of(variant)) => {}
                 Some(variant) => match encoded.resource(name, variant) {

@@ -170,3 +170,16 @@ fn provisional_resources_replace_none_from_an_earlier_stream() {
     session.update(resources(&[("a", 1, 0), ("b", 1, 0)]));
     assert_eq!(session.sent(), ["Cluster +a", "Endpoints +a"]);
 }
+
+#[test]
+fn an_inherited_cluster_without_endpoints_holds_back_no_listener() {
+    let (mut session, mut unknown) = (Session::default(), resources(&[("a", 1, 0)]));
+    let initial_resource_versions = [("a".to_owned(), "by host name".to_owned())].into();
+    session.receive(Request(DeltaDiscoveryRequest { initial_resource_versions, ..request(Cluster, &[]) })).unwrap();
+    session.subscribe(Listener, &[]);
+    unknown.mark_provisional("a");
+    session.update(unknown);
+    assert_eq!(session.sent(), ["Cluster"]);
+    session.accept(&[Cluster]);
+    assert_eq!(session.sent(), ["Listener +l"]);
+}
