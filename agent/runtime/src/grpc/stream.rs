@@ -42,7 +42,7 @@ pub(super) struct XdsStream {
     number: u64,
     /// Set while a proxy that has reconnected is not authorized. It is sent nothing but removals.
     refusal: Option<(Status, SemaphorePermit<'static>)>,
-    /// Whether the token was last judged by the servers, and not by `down_policy`.
+    /// False if the token was last judged by `down_policy`, so that a refusal may be due to an outage.
     is_token_resolved: bool,
     lacks_intentions: bool,
     refusals: u32,
@@ -73,7 +73,7 @@ impl XdsStream {
         Self {
             number: NEXT_NUMBER.fetch_add(1, Relaxed),
             refusal: None,
-            is_token_resolved: false,
+            is_token_resolved: true,
             lacks_intentions: false,
             refusals: 0,
             denial: None,
@@ -128,9 +128,9 @@ impl XdsStream {
                 Some(snapshot) = self.snapshots.next() => self.update(snapshot).await?,
                 _ = self.ticks.tick() => {
                     self.tick().await?;
-                    if self.refusals == REFUSALS_MAX && !self.session.is_closed_to_clients() {
-                        tracing::warn!(proxy = self.proxy, "the proxy may not read its intentions, so it is closed to clients");
-                        return Ok(self.session.close_to_clients());
+                    if self.refusals >= REFUSALS_MAX && let Some(removal) = self.session.close_to_clients() {
+                        tracing::warn!(proxy = self.proxy, "the proxy is not registered or may not read its intentions, so it is closed to clients");
+                        return Ok(removal);
                     }
                 }
             }
@@ -142,7 +142,7 @@ impl XdsStream {
         self.session.tick();
         let before = self.denied.clone();
         match (self.authorize().await, self.refusal.take()) {
-            (Err(status), Some((_, permit))) if self.is_refused() => self.refusal = Some((status, permit)),
+            (Err(status), Some((_, permit))) if self.is_token_resolved => self.refusal = Some((status, permit)),
             // It needs a new stream, since its subscriptions were ignored.
             (Err(status), _) | (Ok(()), Some((status, _))) => return Err(status),
             (Ok(()), None) if self.denied != before => self.generate(),
@@ -151,12 +151,6 @@ impl XdsStream {
         let is_refused = self.refusal.is_some() || (self.lacks_intentions && self.is_token_resolved);
         self.refusals = if is_refused { self.refusals.saturating_add(1) } else { 0 };
         Ok(())
-    }
-
-    /// Whether a failed authorization concerns a proxy of this agent, and is not due to an outage.
-    fn is_refused(&self) -> bool {
-        self.is_token_resolved
-            && self.proxy.as_deref().and_then(|id| self.watches.dispatcher.local().services.get(id).map(drop)).is_some()
     }
 
     fn report(&self) {
@@ -189,7 +183,7 @@ impl XdsStream {
             match self.authorize().await {
                 Ok(()) => self.follow(),
                 Err(status) => match REFUSED.try_acquire() {
-                    Ok(permit) if request.is_reconnection() && self.is_refused() => {
+                    Ok(permit) if request.is_reconnection() && self.is_token_resolved => {
                         self.refusal = Some((status, permit))
                     }
                     _ => return Err(status),
@@ -204,8 +198,11 @@ impl XdsStream {
     }
 
     async fn update(&mut self, snapshot: Result<Snapshot, Incomplete>) -> Result<(), Status> {
-        self.lacks_intentions =
-            matches!(snapshot, Err(Incomplete::Refused { resource: lictor_mesh::Resource::Intentions(_), .. }));
+        use lictor_mesh::Resource::{Intentions, Registration};
+        self.lacks_intentions = matches!(
+            snapshot,
+            Err(Incomplete::Refused { resource: Intentions(_), .. } | Incomplete::Missing(Registration(_)))
+        );
         match snapshot {
             Ok(snapshot) => {
                 // Shared watches may still hold what the token could read earlier.

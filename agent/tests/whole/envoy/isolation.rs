@@ -68,3 +68,16 @@ async fn ext_authz_follows_its_server_and_denies_without_it() {
     drop(guard);
     assert_eq!(mesh.fetch(&web, UPSTREAM, "/open").await, "");
 }
+
+#[tokio::test]
+async fn a_deregistered_proxy_without_a_token_loses_its_old_intentions() {
+    let Some(program) = program() else { return };
+    let (mesh, client) = Mesh::with_client(program, 1).await;
+    let api = mesh.service(&client, 20, "api", &[]).await;
+    let is_open = async || mesh.fetch(&api, 19000, "/listeners").await.contains("public_listener");
+    until("the listener", async || is_open().await.then_some(())).await;
+    mesh.secure.put(&client, &mesh.secure.root, "/v1/agent/service/deregister/api", Value::Null).await;
+    mesh.secure.order("DELETE", &format!("/v1/acl/token/{}", api.accessor), Value::Null).await;
+    until("its removal", async || (!is_open().await).then_some(())).await;
+    mesh.expect(&api, 21500, "/health", "api").await;
+}

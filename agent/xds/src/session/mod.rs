@@ -10,6 +10,7 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 
+use crate::generator::given;
 use crate::proto::TYPE_PREFIX;
 use crate::proto::discovery::DeltaDiscoveryResponse;
 use crate::request::{BadRequest, Request, frame};
@@ -71,10 +72,10 @@ impl Session {
         listeners.is_started() && listeners.is_idle() && listeners.with_intentions().is_empty()
     }
 
-    /// The response that removes those listeners. It has only names that the proxy has sent.
-    pub fn close_to_clients(&mut self) -> Bytes {
-        let removed_resources = self.subscriptions[Kind::Listener as usize].with_intentions();
-        frame(&self.respond(Kind::Listener, DeltaDiscoveryResponse { removed_resources, ..Default::default() }))
+    /// The response that removes those listeners, if it has any. It has only names that the proxy has sent.
+    pub fn close_to_clients(&mut self) -> Option<Bytes> {
+        let removed_resources = given(self.subscriptions[Kind::Listener as usize].with_intentions())?;
+        Some(frame(&self.respond(Kind::Listener, DeltaDiscoveryResponse { removed_resources, ..Default::default() })))
     }
 
     /// The next response in gRPC's framing. Call it after each request, update and tick until it returns `None`.
