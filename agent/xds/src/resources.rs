@@ -8,12 +8,13 @@ use crate::proto::route::RouteConfiguration;
 use crate::proto::tls::Secret;
 use crate::proto::{Named, TYPE_PREFIX};
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hasher as _};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::iter::{once, successors};
 use std::ops::Range;
 
 /// Begins the version of a listener with intentions, by which it is known when its proxy reconnects.
 const INTENTIONS_MARK: char = 'i';
-/// How many choices of one or two parts are left out in turn, before all parts are.
+/// How many choices of one or two more services are left out in turn, before all are.
 const OMISSIONS_MAX: usize = 256;
 
 /// Earlier releases have marked no version.
@@ -61,7 +62,17 @@ impl Kind {
     }
 }
 
-/// A resource. Its variant 0 is the whole message, and each further one is sent if Envoy rejects the one before.
+/// What is sent of a resource.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Variant {
+    Whole,
+    /// An index of [`Encoded::fallbacks`].
+    Fallback(usize),
+    /// Without the parts of these services.
+    Without(BTreeSet<String>),
+}
+
+/// A resource.
 #[derive(Clone, Default)]
 pub(crate) struct Encoded {
     /// A hash of the message, which is the same after a restart.
@@ -113,42 +124,56 @@ impl Encoded {
         self.version.insert(0, INTENTIONS_MARK);
     }
 
-    /// The parts that a variant after the fallbacks leaves out.
-    fn omission(&self, variant: usize) -> Option<Vec<usize>> {
-        let count = self.parts.len();
-        let pairs = (0..count).flat_map(|second| (0..second).map(move |first| vec![first, second]));
-        let few = (0..count).map(|part| vec![part]).chain(pairs).take(OMISSIONS_MAX);
-        few.chain((count > 2).then(|| (0..count).collect())).nth(variant.checked_sub(1 + self.fallbacks.len())?)
+    /// Each is sent if Envoy rejects the one before. `omitted` are the services that it has last accepted to do without.
+    ///
+    /// A rejected variant interrupts no service, while an accepted one applies. So those that omit less come first.
+    pub(crate) fn variant(&self, number: usize, omitted: &BTreeSet<String>) -> Option<Variant> {
+        let services: BTreeSet<_> = self.parts.iter().map(|(service, _)| service).collect();
+        let (old, others): &(Vec<_>, Vec<_>) = &services.into_iter().partition(|service| omitted.contains(*service));
+        let sizes = successors(Some(old.len() / 2), |size| Some(size / 2)).take_while(|size| *size > 0);
+        let restored = sizes.flat_map(|size| old.chunks(size));
+        let fewer = restored.map(|chunk| old.iter().filter(|service| !chunk.contains(service)).copied().collect());
+        let pairs = (0..others.len()).flat_map(|at| others[..at].iter().map(move |first| vec![*first, others[at]]));
+        let few = others.iter().map(|service| vec![*service]).chain(pairs).take(OMISSIONS_MAX);
+        let more = few.chain((others.len() > 2).then(|| others.clone())).map(|added| [&old[..], &added].concat());
+        let omissions = fewer.chain((!old.is_empty()).then(|| old.clone())).chain(more);
+        once(Variant::Whole)
+            .chain((0..self.fallbacks.len()).map(Variant::Fallback))
+            .chain(omissions.map(|services| Variant::Without(services.into_iter().cloned().collect())))
+            .nth(number)
     }
 
-    fn fallback(&self, variant: usize) -> Option<&(&'static str, Any)> {
-        self.fallbacks.get(variant.checked_sub(1)?)
+    pub(crate) fn version_of(&self, variant: &Variant) -> String {
+        if *variant == Variant::Whole {
+            return self.version.clone();
+        }
+        let mut hasher = DefaultHasher::new();
+        variant.hash(&mut hasher);
+        format!("{}-{:016x}", self.version, hasher.finish())
     }
 
-    pub(crate) fn version_of(&self, variant: usize) -> String {
-        if variant == 0 { self.version.clone() } else { format!("{}-{variant}", self.version) }
-    }
-
-    pub(crate) fn resource(&self, name: &str, variant: usize) -> Option<Resource> {
-        let message = match self.omission(variant) {
-            Some(omitted) => {
+    pub(crate) fn resource(&self, name: &str, variant: &Variant) -> Resource {
+        let message = match variant {
+            Variant::Whole => self.message.clone(),
+            Variant::Fallback(index) => self.fallbacks[*index].1.clone(),
+            Variant::Without(services) => {
                 let mut value = self.message.value.to_vec();
-                omitted.into_iter().rev().for_each(|part| drop(value.drain(self.parts[part].1.clone())));
+                let omitted = self.parts.iter().filter(|(service, _)| services.contains(service));
+                omitted.rev().for_each(|(_, bytes)| drop(value.drain(bytes.clone())));
                 Any { value: value.into(), ..self.message.clone() }
             }
-            None if variant == 0 => self.message.clone(),
-            None => self.fallback(variant)?.1.clone(),
         };
-        Some(Resource { name: name.to_owned(), version: self.version_of(variant), resource: Some(message) })
+        Resource { name: name.to_owned(), version: self.version_of(variant), resource: Some(message) }
     }
 
-    pub(crate) fn effect(&self, variant: usize) -> String {
-        let Some(omitted) = self.omission(variant) else {
-            let last = if self.restricts { "it is removed" } else { "keeps its previous version" };
-            return self.fallback(variant).map_or(last, |(effect, _)| effect).to_owned();
-        };
-        let services: Vec<_> = omitted.into_iter().map(|part| &self.parts[part].0).collect();
-        format!("gets it without the services {services:?}")
+    /// What follows a rejection, if this variant is next.
+    pub(crate) fn effect(&self, variant: Option<&Variant>) -> String {
+        match variant {
+            Some(Variant::Fallback(index)) => self.fallbacks[*index].0.to_owned(),
+            Some(Variant::Without(services)) => format!("gets it without the services {:?}", Vec::from_iter(services)),
+            None if self.restricts => "it is removed".to_owned(),
+            None | Some(Variant::Whole) => "keeps its previous version".to_owned(),
+        }
     }
 }
 

@@ -17,14 +17,15 @@ async fn a_bad_route_or_a_missing_file_breaks_one_service_of_a_gateway() {
             )
             .await;
     }
-    for (name, regex) in [("bad", "(a{50}){50}"), ("shop", "/a.*")] {
+    let bad = ["bad", "worse", "worst"];
+    for (name, regex) in bad.map(|name| (name, "(a{50}){50}")).into_iter().chain([("shop", "/a.*")]) {
         mesh.entry(
             json!({"Kind": "service-router", "Name": name, "Routes": [{"Match": {"HTTP": {"PathRegex": regex}}}]}),
         )
         .await;
     }
     let exit = |file: &str| json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "shop"}, {"Name": "mail", "CAFile": file}]});
-    let listener = |port, name| json!({"Port": port, "Protocol": "http", "Services": [{"Name": name, "Hosts": ["shop.example"]}, {"Name": "bad"}]});
+    let listener = |port, name| json!({"Port": port, "Protocol": "http", "Services": [{"Name": name, "Hosts": ["shop.example"]}, {"Name": "bad"}, {"Name": "worse"}, {"Name": "worst"}]});
     mesh.entry(exit("")).await;
     mesh.entry(
         json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": [listener(8000, "shop"), listener(8001, "mail")]}),
@@ -39,8 +40,10 @@ async fn a_bad_route_or_a_missing_file_breaks_one_service_of_a_gateway() {
     let ingress = start("ingress", mesh.secure.cluster.ip(23), &["in"]).await;
     mesh.expect(&ingress, 8000, "/", "shop").await;
     mesh.expect(&ingress, 8001, "/", "mail").await;
-    mesh.expect_trouble(r#"without the services ["bad"]"#, true).await;
-    mesh.secure.order("DELETE", "/v1/config/service-router/bad", Value::Null).await;
+    mesh.expect_trouble(r#"without the services ["bad", "worse", "worst"]"#, true).await;
+    for name in bad {
+        mesh.secure.order("DELETE", &format!("/v1/config/service-router/{name}"), Value::Null).await;
+    }
 
     let file = mesh.secure.cluster.dir.join("later.pem");
     mesh.entry(exit(file.to_str().unwrap())).await;

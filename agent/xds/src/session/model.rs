@@ -7,26 +7,27 @@ use super::tests::request;
 use super::*;
 use crate::proto::discovery::{DeltaDiscoveryRequest, Resource, Status};
 use crate::proto::route::{RouteConfiguration, VirtualHost};
-use crate::resources::Encoded;
+use crate::resources::{Encoded, Variant};
 use lictor_base::rng::Rng;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const PARENTS: [Kind; 2] = [Kind::Cluster, Kind::Listener];
+const SERVICES: [&str; 5] = ["v", "w", "x", "y", "z"];
 const BAD: &str = "0";
 
 /// A parent and its child have one name. Contents come from few values, so that changes undo each other.
 fn configuration(rng: &mut Rng) -> Resources {
     let mut resources = Resources::default();
     for (parent, name) in PARENTS.into_iter().flat_map(|kind| ["a", "b", "c"].map(|name| (kind, name))) {
-        let [own, child, first, second] = [(); 4].map(|()| RouteConfiguration {
+        let [own, child, parts @ ..] = [(); 7].map(|()| RouteConfiguration {
             virtual_hosts: vec![VirtualHost::for_any_domain(&rng.below(4).to_string(), Vec::new())],
             ..Default::default()
         });
         if rng.below(4) > 0 {
             let encoded = resources.add(parent, name, Encoded::new(&own));
             (encoded.children, encoded.restricts) = (vec![name.to_owned()], parent == Kind::Listener);
-            resources.add(parent.child().unwrap(), name, Encoded::with_parts(&child, [("x", first), ("y", second)]));
+            resources.add(parent.child().unwrap(), name, Encoded::with_parts(&child, SERVICES.into_iter().zip(parts)));
         }
     }
     resources
@@ -122,7 +123,7 @@ impl Model {
         is_busy
     }
 
-    /// Nothing warms, nothing removed remains, and each resource has its first variant that Envoy accepts.
+    /// Nothing warms, nothing removed remains, and each resource lacks only the parts that Envoy rejects.
     fn settle(&mut self, rng: &mut Rng, seed: u64) {
         assert!((0..10_000).any(|_| !self.step(rng)), "seed {seed}: no end");
         assert!(self.warming.iter().all(BTreeSet::is_empty), "seed {seed}: {:?} warm", self.warming);
@@ -136,8 +137,11 @@ impl Model {
                 if kind.child().is_none() && !self.versions[kind as usize - 1].contains_key(name) {
                     continue;
                 }
-                let best = (0..)
-                    .map_while(|variant| encoded.resource(name, variant))
+                let hosts = RouteConfiguration::decode(&encoded.message.value[..]).unwrap().virtual_hosts;
+                let bad = SERVICES.into_iter().zip(&hosts[1..]).filter(|(_, host)| host.name == BAD);
+                let best = [Variant::Whole, Variant::Without(bad.map(|(service, _)| service.to_owned()).collect())]
+                    .into_iter()
+                    .map(|variant| encoded.resource(name, &variant))
                     .find(|one| self.accepts(one))
                     .map(|one| one.version);
                 rejected += usize::from(best.as_ref() != Some(&encoded.version));

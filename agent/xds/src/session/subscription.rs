@@ -6,7 +6,7 @@
 use super::Rejection;
 use crate::proto::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use crate::request::BadRequest;
-use crate::resources::{Encoded, Kind, enforces_intentions};
+use crate::resources::{Encoded, Kind, Variant, enforces_intentions};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Bounds the memory of a stream, together with [`NAME_MAX`].
@@ -39,8 +39,10 @@ struct InFlight {
 struct Suspect {
     /// That of its full variant.
     version: String,
-    /// The variant to send.
+    /// The number of the variant to send.
     variant: usize,
+    /// The services that the last accepted variant lacks.
+    omitted: BTreeSet<String>,
     ticks: u32,
     /// With the last variant that has been tried.
     rejection: Option<(Rejection, usize)>,
@@ -147,8 +149,11 @@ impl Subscription {
             (self.in_flight.take_if(|sent| sent.nonce == request.response_nonce)?.changes, current?);
         let Some(error) = &request.error_detail else {
             let (name, version) = changes.first()?;
-            if version.as_ref() == Some(&self.suspects.get(name)?.version) {
+            let (suspect, encoded) = (self.suspects.get_mut(name)?, current.get(name)?);
+            if version.as_ref() == Some(&encoded.version) {
                 self.suspects.remove(name);
+            } else if *version == Some(encoded.version_of(&suspect.next(encoded)?)) {
+                suspect.accept(encoded);
             }
             return None;
         };
@@ -166,14 +171,16 @@ impl Subscription {
         }
         let [(name, Some(version))] = &changes[..] else { return None };
         let (suspect, encoded) = (self.suspects.get_mut(name)?, current.get(name)?);
-        (*version == encoded.version_of(suspect.variant)).then(|| suspect.reject(name, encoded, &error.message))?
+        (*version == encoded.version_of(&suspect.next(encoded)?))
+            .then(|| suspect.reject(name, encoded, &error.message))?
     }
 
     pub(super) fn update(&mut self, current: &Current) {
         self.suspects.retain(|name, suspect| {
             let Some(Encoded { version, .. }) = current.get(name) else { return false };
             if suspect.version != *version {
-                *suspect = Suspect { version: version.clone(), ..Suspect::default() };
+                let omitted = std::mem::take(&mut suspect.omitted);
+                *suspect = Suspect { version: version.clone(), omitted, ..Suspect::default() };
             }
             true
         });
@@ -196,17 +203,14 @@ impl Subscription {
         }
         let (mut response, mut suspect) = (DeltaDiscoveryResponse::default(), None);
         for (name, encoded) in current.iter().filter(|(name, _)| self.wants(name)) {
-            let (known, variant) = (self.versions.get(name), self.suspects.get(name).map(|suspect| suspect.variant));
-            match variant {
-                None if known == Some(&encoded.version) => {}
-                None if self.keeps_inherited(name, encoded) => {}
-                None => response.resources.extend(encoded.resource(name, 0)),
-                Some(variant @ 1..) if known == Some(&encoded.version_of(variant)) => {}
-                Some(variant) => match encoded.resource(name, variant) {
-                    Some(resource) => suspect = suspect.or(Some(resource)),
-                    None if encoded.restricts && known.is_some() => response.removed_resources.push(name.clone()),
-                    None => {}
-                },
+            let known = self.versions.get(name);
+            match self.suspects.get(name).map(|suspect| suspect.next(encoded)) {
+                None if known == Some(&encoded.version) || self.keeps_inherited(name, encoded) => {}
+                None => response.resources.push(encoded.resource(name, &Variant::Whole)),
+                Some(Some(variant)) if variant != Variant::Whole && known == Some(&encoded.version_of(&variant)) => {}
+                Some(Some(variant)) => suspect = suspect.or_else(|| Some(encoded.resource(name, &variant))),
+                Some(None) if encoded.restricts && known.is_some() => response.removed_resources.push(name.clone()),
+                Some(None) => {}
             }
         }
         let is_due = |name, version: &String| scope == Scope::All || (*version == UNKNOWN && self.names.contains(name));
@@ -234,6 +238,23 @@ impl Subscription {
 }
 
 impl Suspect {
+    fn next(&self, encoded: &Encoded) -> Option<Variant> {
+        encoded.variant(self.variant, &self.omitted)
+    }
+
+    /// A new omission starts the search again, since a part of it may be enough.
+    fn accept(&mut self, encoded: &Encoded) {
+        if let Some(Variant::Without(services)) = self.next(encoded)
+            && services != self.omitted
+        {
+            (self.omitted, self.variant) = (services, 1);
+        }
+        let effect = encoded.effect(self.next(encoded).as_ref());
+        if let Some((rejection, variant)) = &mut self.rejection {
+            (rejection.effect, *variant) = (effect, self.variant);
+        }
+    }
+
     fn reject(&mut self, name: &str, encoded: &Encoded, message: &str) -> Option<Rejection> {
         self.variant += 1;
         if self.rejection.as_ref().is_some_and(|(_, variant)| *variant >= self.variant) {
@@ -245,7 +266,7 @@ impl Suspect {
         let rejection = Rejection {
             name: name.to_owned(),
             origin: encoded.origin.clone(),
-            effect: encoded.effect(self.variant),
+            effect: encoded.effect(self.next(encoded).as_ref()),
             reason,
         };
         Some(self.rejection.insert((rejection, self.variant)).0.clone())

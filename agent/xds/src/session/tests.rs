@@ -183,3 +183,29 @@ fn an_inherited_cluster_without_endpoints_holds_back_no_listener() {
     session.accept(&[Cluster]);
     assert_eq!(session.sent(), ["Listener +l"]);
 }
+
+#[test]
+fn neither_another_mistake_nor_a_retry_interrupts_a_good_service() {
+    let mut session = running();
+    for count in 1..6 {
+        let part =
+            |at| RouteConfiguration { name: if at < count { "-" } else { "+" }.to_owned(), ..Default::default() };
+        let parts = ["g", "a", "f", "b", "e", "c", "d"].into_iter().zip((0..).map(part));
+        let mut next = resources(&[("a", 1, 1), ("b", 1, 1)]);
+        *next.get_mut(Routes, "r").unwrap() = Encoded::with_parts(&RouteConfiguration::default(), parts);
+        session.update(next);
+        for _ in 0..2 {
+            let mut accepted = Vec::new();
+            while let Some(mut response) = session.next() {
+                let bytes = response.resources.remove(0).resource.unwrap().value;
+                let error = bytes.contains(&b'-').then_some("bad");
+                accepted.extend(error.is_none().then(|| String::from_utf8_lossy(&bytes).matches('+').count()));
+                session.answer(Routes, error);
+            }
+            accepted.dedup();
+            assert_eq!(accepted, [7 - count]);
+            session.tick();
+        }
+    }
+    assert!(session.rejections().next().unwrap().to_string().contains(r#"["a", "b", "e", "f", "g"]"#));
+}
