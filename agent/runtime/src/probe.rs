@@ -11,6 +11,7 @@ mod http2;
 pub mod malformed;
 mod ping;
 mod proxy;
+mod resumption;
 mod script;
 mod stream;
 
@@ -51,6 +52,7 @@ struct Shared {
     /// The agent's certificates, if checks use them.
     agent_tls: Option<Arc<Tls>>,
     running: Mutex<BTreeMap<Run, oneshot::Sender<()>>>,
+    sessions: Mutex<resumption::Sessions>,
     docker: docker::Unfinished,
     told: Seldom,
 }
@@ -63,6 +65,7 @@ impl Prober {
             programs,
             agent_tls,
             running: Mutex::default(),
+            sessions: Mutex::default(),
             docker: docker::Unfinished::default(),
             told: Seldom::new(),
         }))

@@ -60,7 +60,7 @@ impl Execution<'_> {
                 }
             }
             let host = database.address().rsplit_once(':').map_or("", |(host, _)| host);
-            stream = Box::new(self.start_tls(stream, host, &tls, &[]).await?);
+            stream = Box::new(self.start_tls(stream, host, &tls, self.tls_config(&tls, &[]).into()).await?);
         }
         stream.write_all(database.request()).await?;
         stream.flush().await?;

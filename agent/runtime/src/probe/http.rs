@@ -101,7 +101,7 @@ impl Execution<'_> {
         }
         // Boxed, so that checks without TLS do not reserve memory for it.
         Box::pin(async {
-            let stream = self.start_tls(stream, host, &ask.tls, client::HTTP).await?;
+            let stream = self.start_https(stream, host, &ask.tls).await?;
             match stream.get_ref().1.alpn_protocol() {
                 Some(b"h2") => over_http2(stream, request, url, ask).await,
                 _ => over_http1(stream, request, url, ask).await,

@@ -1,20 +1,23 @@
 //! Connections of checks, with or without TLS.
 
+use super::resumption::{Target, outlasts_sessions};
 use super::{Execution, NotAllowed, failed};
 use crate::net::dial;
 use crate::net::lookup::lookup_address;
+use crate::os::clock;
 use crate::tls::{Stream, Tls};
 use lictor_config::dial::{unix_path, with_host};
 use lictor_local::checks::monitored::Unsupported;
 use lictor_local::checks::{Outcome, TlsOptions};
 use lictor_pki::{ServerTrust, TrustStore, client};
-use rustls::ClientConfig;
+use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, HandshakeKind};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
-use tokio::net::UnixStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -62,8 +65,47 @@ impl Execution<'_> {
         let Some(tls) = tls else { return Ok(stream) };
         let authority = authority(address);
         let host = authority.rsplit_once(':').map_or(&*authority, |(host, _)| host);
-        let stream = Box::pin(self.start_tls(stream, host, tls, protocols)).await;
+        let stream = Box::pin(self.start_tls(stream, host, tls, self.tls_config(tls, protocols).into())).await;
         stream.map(|stream| Box::new(stream) as Box<dyn Stream>).map_err(|error| failed(&what, "", &error))
+    }
+
+    /// Begins TLS for HTTP, by resuming a session where that is safe.
+    pub(super) async fn start_https(
+        &self,
+        mut stream: TcpStream,
+        host: &str,
+        tls: &TlsOptions,
+    ) -> io::Result<TlsStream<TcpStream>> {
+        let sessions = || self.shared.sessions.lock().unwrap_or_else(PoisonError::into_inner);
+        let target = Target { address: stream.peer_addr()?, host: host.to_owned(), options: tls.clone() };
+        let started = clock::now();
+        let cached = sessions().get(&target, started);
+        let config = cached.clone().unwrap_or_else(|| {
+            let mut config = self.tls_config(tls, client::HTTP);
+            config.resumption = Resumption::in_memory_sessions(1);
+            Arc::new(config)
+        });
+        let secured = match self.start_tls(stream, host, tls, Arc::clone(&config)).await {
+            // Some servers issue sessions, and abort the handshakes that offer them.
+            Err(_) if cached.is_some() => {
+                sessions().remove(&target);
+                stream = dial::any(&[target.address]).await?;
+                return self.start_tls(stream, host, tls, self.tls_config(tls, client::HTTP).into()).await;
+            }
+            result => result?,
+        };
+        let (_, connection) = secured.get_ref();
+        if connection.handshake_kind() != Some(HandshakeKind::Resumed) {
+            let is_lasting =
+                connection.peer_certificates().is_some_and(|chain| outlasts_sessions(chain, clock::unix_ms()));
+            // The agent's own certificates can be reloaded or revoked at any time.
+            if !is_lasting || self.shared.agent_tls.is_some() {
+                sessions().remove(&target);
+            } else if cached.is_none() {
+                sessions().insert(target, config, started);
+            }
+        }
+        Ok(secured)
     }
 
     pub(super) async fn start_tls<S: Stream>(
@@ -71,17 +113,17 @@ impl Execution<'_> {
         stream: S,
         host: &str,
         tls: &TlsOptions,
-        protocols: &[&str],
+        config: Arc<ClientConfig>,
     ) -> io::Result<TlsStream<S>> {
         let name = if tls.server_name.is_empty() { host.trim_matches(['[', ']']) } else { &tls.server_name };
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
-        let stream = TlsConnector::from(Arc::new(self.tls_config(tls, protocols))).connect(name, stream).await?;
+        let stream = TlsConnector::from(config).connect(name, stream).await?;
         self.note_certificate(stream.get_ref().1.peer_certificates().and_then(|chain| Some(&**chain.first()?)));
         Ok(stream)
     }
 
     pub(super) fn note_certificate(&self, certificate: Option<&[u8]>) {
-        let now = crate::os::clock::unix_ms() / 1000;
+        let now = clock::unix_ms() / 1000;
         let dates = certificate
             .and_then(lictor_pki::validity)
             .filter(|dates| dates.1 <= now || crate::tls::expires_soon(*dates, now));

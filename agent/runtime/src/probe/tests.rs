@@ -8,8 +8,12 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 /// Runs a probe to its end, which must come in bounded time.
 async fn run(probe: Probe) -> Outcome {
+    run_with(&Prober::new(None, None), probe).await
+}
+
+async fn run_with(prober: &Prober, probe: Probe) -> Outcome {
     let (done, outcome) = oneshot::channel();
-    Prober::new(None, None).start(Run(1), probe, move |_, outcome| done.send(outcome).expect("awaited just below"));
+    prober.start(Run(1), probe, move |_, outcome| done.send(outcome).expect("awaited just below"));
     timeout(LIMIT * 2, outcome).await.expect("every probe ends").expect("every probe has an outcome")
 }
 
@@ -290,15 +294,47 @@ async fn health_server<S: AsyncRead + AsyncWrite + Unpin>(stream: S) {
     }
 }
 
-#[tokio::test]
-async fn grpc_and_http2_are_asked_with_and_without_tls() {
+fn self_signed(protocol: &str) -> tokio_rustls::TlsAcceptor {
     let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
     let provider = Arc::new(lictor_pki::provider());
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let mut config = config.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap();
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+    config.alpn_protocols = vec![protocol.into()];
+    Arc::new(config).into()
+}
+
+#[tokio::test]
+async fn https_resumes_sessions_without_changing_any_outcome() {
+    let (listener, acceptor) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), self_signed("http/1.1"));
+    let (url, prober) = (format!("https://{}/", listener.local_addr().unwrap()), Prober::new(None, None));
+    let serve = async || {
+        let mut stream = acceptor.accept(listener.accept().await.unwrap().0).await.ok()?;
+        assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+        stream.get_ref().1.handshake_kind()
+    };
+    let passes = async |skip_verify| {
+        let mut probe = http(url.clone());
+        let Probe::Http { tls, .. } = &mut probe else { panic!("no HTTP probe") };
+        tls.skip_verify = skip_verify;
+        matches!(run_with(&prober, probe).await, Outcome::Answered { code: 200, .. })
+    };
+    use rustls::HandshakeKind::{Full, Resumed};
+    for kind in [Full, Resumed, Resumed, Resumed] {
+        assert_eq!(tokio::join!(passes(true), serve()), (true, Some(kind)));
+    }
+    assert_eq!(tokio::join!(passes(false), serve()), (false, None), "an unverified session is not borrowed");
+    let abort_once = timeout(LIMIT, async {
+        drop(listener.accept().await);
+        serve().await
+    });
+    assert_eq!(tokio::join!(passes(true), abort_once), (true, Ok(Some(Full))));
+}
+
+#[tokio::test]
+async fn grpc_and_http2_are_asked_with_and_without_tls() {
+    let acceptor = self_signed("h2");
     for secure in [false, true] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
