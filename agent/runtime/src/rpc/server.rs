@@ -35,7 +35,7 @@ use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
 use lictor_gossip::Lineage;
 use serde::de::DeserializeOwned;
-use socket2::{SockRef, Socket};
+use socket2::{SockRef, Socket, TcpKeepalive};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -51,8 +51,11 @@ const CONNECTIONS_MAX: usize = 16_384;
 /// effect.
 const STREAMS_MAX: u32 = 16_384;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// Client agents are many, and one that vanishes holds up nothing.
+/// Client agents are many, so they are mostly left to [`TCP_KEEPALIVE`], which wakes no process.
 const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(75);
+/// Earlier releases do not reset a connection that they give up, and its writes arrive for as long as this end is open.
+const TCP_KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(Duration::from_secs(2)).with_retries(5);
 /// Maximum time until a connection has passed the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent requests of a caller without a certificate, who can only enrol.
@@ -109,6 +112,7 @@ async fn connection(
     mut stopping: watch::Receiver<()>,
 ) {
     let _ = stream.set_nodelay(true);
+    let _ = SockRef::from(&stream).set_tcp_keepalive(&TCP_KEEPALIVE);
     let socket = ArcSwapOption::from_pointee(SockRef::from(&stream).try_clone().ok());
     let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
     let caller = Caller::new(session.peer(), session.encrypted);
