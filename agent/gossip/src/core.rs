@@ -51,7 +51,7 @@ const FAREWELL_DIRECT: usize = 64;
 const SMALL_LIST: usize = 128;
 /// Minimum time between two reports of the list, for each member beyond [`SMALL_LIST`]: each report costs the host a pass
 /// over all members.
-const LIST_PAUSE: Duration = Duration::from_millis(2);
+const LIST_PAUSE: Duration = Duration::from_millis(10);
 const LIST_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Servers report this many times as often, since they write the changes to the catalog.
 const SERVER_LIST_RATE: u32 = 10;

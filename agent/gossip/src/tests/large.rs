@@ -151,7 +151,7 @@ fn changes_of_clients_share_a_report_and_those_of_servers_do_not_wait() {
         gossip.outputs().contains(&Output::Changed)
     };
     assert_eq!([change(1, "node"), change(2, "consul"), change(3, "node")], [false, true, false]);
-    gossip.timer(NOW + Duration::from_millis(800));
+    gossip.timer(NOW + Duration::from_secs(2));
     assert!(gossip.outputs().contains(&Output::Changed), "the last change is not lost");
 }
 

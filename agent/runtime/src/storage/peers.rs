@@ -9,7 +9,7 @@ use std::{fs, io};
 
 const FILE: &str = "peers";
 const CLUSTER: &str = "cluster=";
-pub(super) const PEERS_MAX: usize = 256;
+pub(crate) const PEERS_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Peers {
