@@ -9,7 +9,7 @@ mod secure;
 #[expect(dead_code, reason = "only its server is needed")]
 mod traffic;
 
-use lictor_examples::cluster::{Agent, Result, until};
+use lictor_examples::cluster::{Agent, Cluster, Result, until};
 use nix::sys::signal::{SIGKILL, SIGSTOP, kill};
 use nix::unistd::Pid;
 use reqwest::Method;
@@ -19,6 +19,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
+/// In one network.
+const HOSTS: u8 = 250;
 const CHECKS: u32 = 1000;
 const WRITES: u32 = 3000;
 /// The time to settle, and that of each measurement.
@@ -26,22 +28,25 @@ const SPAN: Duration = Duration::from_secs(15);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let count = std::env::args().nth(1).map_or(Some(100_u8), |count| count.parse().ok());
-    let count = count.filter(|count| (10..=250).contains(count)).ok_or("usage: fleet [AGENTS], from 10 to 250")?;
+    let count = std::env::args().nth(1).map_or(Some(100_usize), |count| count.parse().ok());
+    let count = count.filter(|count| (10..=1000).contains(count)).ok_or("usage: fleet [AGENTS], from 10 to 1000")?;
     let mut all = SecureCluster::new()?;
     let addresses = (1..=3).map(|host| format!("-server={}", all.cluster.ip(host)));
     all.secure(["init".to_owned()].into_iter().chain(addresses)).await?;
     all.read_token()?;
-    let servers = (1..=3).map(|host| all.agent(host, &format!("server{host}"), &format!("secure/server{host}")));
+    let servers =
+        (1..=3).map(|host| all.agent(&all.cluster, host, &format!("server{host}"), &format!("secure/server{host}")));
     let servers = servers.collect::<Result<Vec<_>>>()?;
     let leader = &servers[all.cluster.leader(&servers).await?];
     all.wait(leader, "/v1/acl/tokens").await?;
     all.one_writer(leader).await?;
 
-    let mut clients = Vec::new();
-    for host in 4..4 + count {
-        clients.push(all.client(host).await?);
+    let networks = (0..count.div_ceil(HOSTS.into())).map(|_| Cluster::new()).collect::<Result<Vec<_>>>()?;
+    let (mut clients, start) = (Vec::new(), Instant::now());
+    for (network, host) in networks.iter().flat_map(|one| (1..=HOSTS).map(move |host| (one, host))).take(count) {
+        clients.push(all.client(network, host, &format!("client{}", clients.len())).await?);
     }
+    println!("{count} agents are invited and started in turn: {:.0?}", start.elapsed());
     at_rest(&servers, &clients).await?;
     all.failures(leader, &clients[1..], clients.len() / 10).await?;
     all.checks(&clients[0], leader).await
@@ -69,15 +74,14 @@ fn loopback_bytes() -> Result<f64> {
 }
 
 impl SecureCluster {
-    fn agent(&self, host: u8, name: &str, dir: &str) -> Result<Agent> {
+    fn agent(&self, network: &Cluster, host: u8, name: &str, dir: &str) -> Result<Agent> {
         let config = format!("-config-dir={}", self.cluster.dir().join(dir).display());
-        self.cluster.agent(host, name, &[config, "-hcl=limits { http_max_conns_per_client = 0 }".to_owned()])
+        network.agent(host, name, &[config, "-hcl=limits { http_max_conns_per_client = 0 }".to_owned()])
     }
 
     /// An agent with one service, which has looked up another and so has a subscription.
-    async fn client(&self, host: u8) -> Result<Agent> {
-        let name = format!("client{host}");
-        let agent = self.agent(host, &name, &self.invite(&name, "dc1").await?)?;
+    async fn client(&self, network: &Cluster, host: u8, name: &str) -> Result<Agent> {
+        let agent = self.agent(network, host, name, &self.invite(name, "dc1").await?)?;
         self.wait(&agent, "/v1/acl/policies").await?;
         self.register(&agent, "web", &json!({"TTL": "1h", "Status": "passing"})).await?;
         self.request(&agent, Method::PUT, "/v1/agent/token/dns", &json!({"Token": self.token})).await?;
