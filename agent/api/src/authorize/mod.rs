@@ -71,14 +71,20 @@ fn own_token(store: &Store, query: &str) -> Option<String> {
 /// # Errors
 /// [`Stranger`].
 pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Speaker>, Stranger> {
-    Ok(resolve(host, view, secret).await?.unwrap_or_else(|| {
-        let cached = host.speakers().told(secret, host.now(), host.unix_ms());
-        host.speakers().without_servers(secret, cached.map(|(caller, _)| caller), host.unix_ms())
-    }))
+    Ok(resolve(host, view, secret).await?.unwrap_or_else(|| by_down_policy(host, secret)))
+}
+
+/// The caller with this secret while no server can tell.
+pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Speaker> {
+    let cached = host.speakers().told(secret, host.now(), host.unix_ms());
+    host.speakers().without_servers(secret, cached.map(|(caller, _)| caller), host.unix_ms())
 }
 
 /// As [`identify`], but `None` where `down_policy` has to decide.
-pub(crate) async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
+///
+/// # Errors
+/// [`Stranger`].
+pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Speaker>>, Stranger> {
     let speakers = host.speakers();
     if let Some(known) = speakers.without_catalog(secret)? {
         return Ok(Some(known));

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use lictor_api::acl::Who;
 use lictor_api::host::Host as _;
 use lictor_api::{authorize, conditions};
 use lictor_base::time::Instant;
@@ -44,6 +43,8 @@ pub(super) struct XdsStream {
     refusal: Option<(Status, SemaphorePermit<'static>)>,
     /// False if the token was last judged by `down_policy`, so that a refusal may be due to an outage.
     is_token_resolved: bool,
+    /// The proxy is not registered, or its token may not read the registration.
+    lacks_registration: bool,
     lacks_intentions: bool,
     refusals: u32,
     /// The first setting that denies traffic.
@@ -74,6 +75,7 @@ impl XdsStream {
             number: NEXT_NUMBER.fetch_add(1, Relaxed),
             refusal: None,
             is_token_resolved: true,
+            lacks_registration: false,
             lacks_intentions: false,
             refusals: 0,
             denial: None,
@@ -148,7 +150,9 @@ impl XdsStream {
             (Ok(()), None) if self.denied != before => self.generate(),
             (Ok(()), None) => {}
         }
-        let is_refused = self.refusal.is_some() || (self.lacks_intentions && self.is_token_resolved);
+        // A stream that has had a snapshot follows the intentions without a registration.
+        let lacks_intentions = self.lacks_intentions || (self.lacks_registration && self.snapshot.is_none());
+        let is_refused = self.refusal.is_some() || (lacks_intentions && self.is_token_resolved);
         self.refusals = if is_refused { self.refusals.saturating_add(1) } else { 0 };
         Ok(())
     }
@@ -198,11 +202,8 @@ impl XdsStream {
     }
 
     async fn update(&mut self, snapshot: Result<Snapshot, Incomplete>) -> Result<(), Status> {
-        use lictor_mesh::Resource::{Intentions, Registration};
-        self.lacks_intentions = matches!(
-            snapshot,
-            Err(Incomplete::Refused { resource: Intentions(_), .. } | Incomplete::Missing(Registration(_)))
-        );
+        self.lacks_intentions =
+            matches!(snapshot, Err(Incomplete::Refused { resource: lictor_mesh::Resource::Intentions(_), .. }));
         match snapshot {
             Ok(snapshot) => {
                 // Shared watches may still hold what the token could read earlier.
@@ -242,19 +243,20 @@ impl XdsStream {
     async fn authorize(&mut self) -> Result<(), Status> {
         let Some(id) = &self.proxy else { return Err(Status::new(Code::DeadlineExceeded, "no request has arrived")) };
         let dispatcher = &*self.watches.dispatcher;
+        let registration = dispatcher.local().services.get(id.as_str()).cloned();
+        self.lacks_registration = registration.is_none();
         if !dispatcher.handle.facts.config.acl.enabled {
             return Ok(());
         }
         let secret = dispatcher.speakers.secret_for(self.token.reveal());
-        let caller = authorize::identify(dispatcher, &dispatcher.view(), &secret).await;
-        self.is_token_resolved =
-            caller.as_ref().map_or(true, |caller| matches!(caller.who, Who::Token(accessor) if !accessor.is_nil()));
+        let caller = authorize::resolve(dispatcher, &dispatcher.view(), &secret).await;
+        self.is_token_resolved = !matches!(caller, Ok(None));
         let caller = caller.map_err(|error| Status::new(Code::Unauthenticated, format!("unauthenticated: {error}")))?;
+        let caller = caller.unwrap_or_else(|| authorize::by_down_policy(dispatcher, &secret));
+        self.lacks_registration |=
+            registration.iter().any(|own| caller.may.ask(Access::Read, Resource::Service, &own.name).is_err());
         // A token that lacks the permission gets no snapshot, from which the name could be taken.
-        let registered = || {
-            let service = dispatcher.local().services.get(id.as_str())?.clone();
-            Some(Proxy::destination_of(&service).unwrap_or_else(|| service.name.to_string()))
-        };
+        let registered = || registration.map(|own| Proxy::destination_of(&own).unwrap_or_else(|| own.name.to_string()));
         let known = self.snapshot.as_ref().map(|snapshot| snapshot.registration.identity().to_owned());
         // Envoy reconnects. A stream that waited would hold memory for a caller without any permission.
         let unknown = || Status::new(Code::NotFound, format!("no proxy {id:?} is registered with this agent"));
