@@ -70,6 +70,8 @@ impl Generator<'_> {
                     listener.inspect_tls();
                 }
                 listener.filter_chains.extend(shared.iter().map(|(_, chain)| chain.clone()));
+                // It closes other connections, and keeps the listener valid while Envoy rejects all separate chains.
+                listener.filter_chains.extend(shared.is_empty().then(FilterChain::default));
                 self.add_shared_listener(&listener, &separate, routes.clone());
             }
         }
