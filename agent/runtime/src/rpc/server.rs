@@ -112,12 +112,17 @@ async fn connection(
     mut stopping: watch::Receiver<()>,
 ) {
     let _ = stream.set_nodelay(true);
-    let _ = SockRef::from(&stream).set_tcp_keepalive(&TCP_KEEPALIVE);
-    let socket = ArcSwapOption::from_pointee(SockRef::from(&stream).try_clone().ok());
+    let socket = ArcSwapOption::<Socket>::from_pointee(SockRef::from(&stream).try_clone().ok());
     let Some((stream, session)) = tls.admit_session(stream, GREETING_TIMEOUT).await else { return };
     let caller = Caller::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
+    if let Some(socket) = socket.load().as_ref().filter(|_| is_client) {
+        let _ = socket.set_tcp_keepalive(&TCP_KEEPALIVE);
+        // Keepalive pauses while a response is unacknowledged.
+        #[cfg(target_os = "linux")]
+        let _ = socket.set_tcp_user_timeout(Some(2 * KEEP_ALIVE));
+    }
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
     let connection =
         Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer: Pacer::default() });
