@@ -78,6 +78,8 @@ impl Execution<'_> {
     ) -> io::Result<TlsStream<TcpStream>> {
         let sessions = || self.shared.sessions.lock().unwrap_or_else(PoisonError::into_inner);
         let target = Target { address: stream.peer_addr()?, host: host.to_owned(), options: tls.clone() };
+        // After a resumed handshake of TLS 1.2, the request would wait for a delayed acknowledgement.
+        stream.set_nodelay(true)?;
         let started = clock::now();
         let cached = sessions().get(&target, started);
         let config = cached.clone().unwrap_or_else(|| {
@@ -86,9 +88,12 @@ impl Execution<'_> {
             Arc::new(config)
         });
         let secured = match self.start_tls(stream, host, tls, Arc::clone(&config)).await {
-            // Some servers issue sessions, and abort the handshakes that offer them.
-            Err(_) if cached.is_some() => {
+            Err(error) if cached.is_some() => {
                 sessions().remove(&target);
+                if matches!(lictor_pki::tls_error(&error), Some(rustls::Error::InvalidCertificate(_))) {
+                    return Err(error);
+                }
+                // Some servers issue sessions, and abort the handshakes that offer them.
                 stream = dial::any(&[target.address]).await?;
                 return self.start_tls(stream, host, tls, self.tls_config(tls, client::HTTP).into()).await;
             }
