@@ -81,8 +81,8 @@ pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
 
 /// Consul does not give out the key of a new root, so only a restore brings it.
 async fn compare_roots<H: Host>(context: &Context<'_, H>) {
-    const DIFFERENT: &str =
-        "Consul has another CA root, so proxies of both sides refuse each other: restore a new snapshot";
+    const DIFFERENT: &str = "Consul has another CA root: restore a new snapshot before you move a machine or rotate \
+                             again, or proxies of both sides will refuse each other";
     let mut index = 0;
     loop {
         let (roots, next) = match context.consul.get("connect/ca/roots", index).await {
