@@ -54,6 +54,12 @@ async fn the_first_answers_after_a_restart_are_whole() {
         agent.start();
         LocalSet::new().run_until(first_answers(&cluster, &agent)).await;
     }
+    let read = async |query: &str| {
+        let response = cluster.http.get(agent.url(&format!("/v1/agent/service/web-1{query}"))).send().await.unwrap();
+        response.error_for_status().unwrap().headers()["x-consul-contenthash"].to_str().unwrap().to_owned()
+    };
+    let hash = read("").await;
+    assert_eq!(read(&format!("?hash={hash}&wait=50ms")).await, hash, "also that of a blocking query");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -48,6 +48,8 @@ impl Hub {
     /// When the system gives no thread.
     pub fn start(datacenter: String, handle: Arc<Handle>) -> std::io::Result<Arc<Self>> {
         let (messages, received) = mpsc::channel();
+        // Later views are passed on only if they differ, and this one already has the registrations from disk.
+        let _ = messages.send(Message::Told(handle.local.load_full()));
         let runtime = tokio::runtime::Handle::try_current().ok();
         let workers = runtime.map(|runtime| Workers {
             runtime,
