@@ -166,7 +166,7 @@ impl Encoded {
         Resource { name: name.to_owned(), version: self.version_of(variant), resource: Some(message) }
     }
 
-    /// What follows a rejection, if this variant is next.
+    /// What the proxy does with this variant, or with none.
     pub(crate) fn effect(&self, variant: Option<&Variant>) -> String {
         match variant {
             Some(Variant::Fallback(index)) => self.fallbacks[*index].0.to_owned(),

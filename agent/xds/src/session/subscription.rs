@@ -153,7 +153,7 @@ impl Subscription {
             if version.as_ref() == Some(&encoded.version) {
                 self.suspects.remove(name);
             } else if *version == Some(encoded.version_of(&suspect.next(encoded)?)) {
-                suspect.accept(encoded);
+                return suspect.accept(encoded);
             }
             return None;
         };
@@ -243,16 +243,21 @@ impl Suspect {
     }
 
     /// A new omission starts the search again, since a part of it may be enough.
-    fn accept(&mut self, encoded: &Encoded) {
-        if let Some(Variant::Without(services)) = self.next(encoded)
+    fn accept(&mut self, encoded: &Encoded) -> Option<Rejection> {
+        let accepted = self.next(encoded);
+        let effect = encoded.effect(accepted.as_ref());
+        if let Some(Variant::Without(services)) = accepted
             && services != self.omitted
         {
             (self.omitted, self.variant) = (services, 1);
         }
-        let effect = encoded.effect(self.next(encoded).as_ref());
-        if let Some((rejection, variant)) = &mut self.rejection {
-            (rejection.effect, *variant) = (effect, self.variant);
-        }
+        self.record(Rejection { effect, ..self.rejection.clone()?.0 })
+    }
+
+    /// Returns it if its effect is new.
+    fn record(&mut self, rejection: Rejection) -> Option<Rejection> {
+        let former = self.rejection.replace((rejection.clone(), self.variant));
+        former.is_none_or(|(former, _)| former.effect != rejection.effect).then_some(rejection)
     }
 
     fn reject(&mut self, name: &str, encoded: &Encoded, message: &str) -> Option<Rejection> {
@@ -263,12 +268,11 @@ impl Suspect {
         // A failed validation quotes the whole resource before its cause.
         let cause = message.rfind("Proto constraint validation failed").map_or(message, |start| &message[start..]);
         let reason = cause.lines().next().unwrap_or_default().chars().take(NAME_MAX).collect();
-        let rejection = Rejection {
-            name: name.to_owned(),
-            origin: encoded.origin.clone(),
-            effect: encoded.effect(self.next(encoded).as_ref()),
-            reason,
+        let effect = match self.next(encoded) {
+            // Most of these attempts leave out a service that is not at fault.
+            Some(Variant::Without(_)) => "is sent parts of it, to find the services at fault".to_owned(),
+            next => encoded.effect(next.as_ref()),
         };
-        Some(self.rejection.insert((rejection, self.variant)).0.clone())
+        self.record(Rejection { name: name.to_owned(), origin: encoded.origin.clone(), effect, reason })
     }
 }
