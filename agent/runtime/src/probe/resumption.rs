@@ -3,15 +3,16 @@
 use lictor_base::time::Instant;
 use lictor_local::checks::TlsOptions;
 use rustls::ClientConfig;
+use rustls::client::Resumption;
 use rustls::pki_types::CertificateDer;
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long after the start of a full handshake its sessions are used, and so can hide a replaced certificate.
+/// How long after the start of its first handshake a session is used, and so can hide a replaced certificate.
 const LIFETIME: Duration = Duration::from_secs(45);
-const TARGETS_MAX: usize = 1024;
+const SESSIONS_MAX: usize = 1024;
 
 /// The checks of one target share their sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -21,32 +22,50 @@ pub(super) struct Target {
     pub(super) options: TlsOptions,
 }
 
+/// It serves one handshake at a time, since a ticket is used only once.
+#[derive(Debug)]
+pub(super) struct Session {
+    /// Holds the tickets.
+    pub(super) config: Arc<ClientConfig>,
+    until: Instant,
+}
+
+impl Session {
+    pub(super) fn new(mut config: ClientConfig, now: Instant) -> Self {
+        config.resumption = Resumption::in_memory_sessions(1);
+        Self { config: Arc::new(config), until: now + LIFETIME }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    /// Each configuration holds the sessions of its target.
-    targets: HashMap<Target, (Arc<ClientConfig>, Instant)>,
+    /// In the order of their last use: the ticket from the latest may not have arrived yet.
+    idle: HashMap<Target, VecDeque<Session>>,
+    count: usize,
     next_expiry: Instant,
 }
 
 impl Sessions {
-    pub(super) fn get(&self, target: &Target, now: Instant) -> Option<Arc<ClientConfig>> {
-        self.targets.get(target).filter(|(_, until)| now < *until).map(|(config, _)| Arc::clone(config))
+    pub(super) fn take(&mut self, target: &Target, now: Instant) -> Option<Session> {
+        let session = self.idle.get_mut(target)?.pop_front()?;
+        self.count -= 1;
+        (now < session.until).then_some(session)
     }
 
-    /// Call it after a full handshake, with the time of its start.
-    pub(super) fn insert(&mut self, target: Target, config: Arc<ClientConfig>, started: Instant) {
-        if started >= self.next_expiry {
-            self.next_expiry = started + LIFETIME;
-            self.targets.retain(|_, (_, until)| started < *until);
+    pub(super) fn put(&mut self, target: Target, session: Session, now: Instant) {
+        if now >= self.next_expiry {
+            self.idle.values_mut().for_each(|sessions| sessions.retain(|session| now < session.until));
+            self.idle.retain(|_, sessions| !sessions.is_empty());
+            (self.count, self.next_expiry) = (self.idle.values().map(VecDeque::len).sum(), now + LIFETIME);
         }
-        self.remove(&target);
-        if self.targets.len() < TARGETS_MAX {
-            self.targets.insert(target, (config, started + LIFETIME));
+        if self.count < SESSIONS_MAX {
+            self.count += 1;
+            self.idle.entry(target).or_default().push_back(session);
         }
     }
 
-    pub(super) fn remove(&mut self, target: &Target) {
-        self.targets.remove(target);
+    pub(super) fn clear(&mut self, target: &Target) {
+        self.count -= self.idle.remove(target).map_or(0, |sessions| sessions.len());
     }
 }
 
@@ -63,15 +82,17 @@ mod tests {
 
     #[test]
     fn sessions_end_within_a_minute_and_then_make_room() {
-        let (mut sessions, config) = (Sessions::default(), Arc::new(client::config(ServerTrust::Anyone, None, &[])));
+        let mut sessions = Sessions::default();
+        let session = |now| Session::new(client::config(ServerTrust::Anyone, None, &[]), now);
         let address = ([127, 0, 0, 1], 443).into();
         let target = |number: usize| Target { address, host: number.to_string(), options: TlsOptions::default() };
         let (start, later) = (Instant::BOOT, Instant::BOOT + Duration::from_secs(60));
-        (0..=TARGETS_MAX).for_each(|number| sessions.insert(target(number), Arc::clone(&config), start));
-        assert!(sessions.get(&target(0), start).is_some() && sessions.get(&target(TARGETS_MAX), start).is_none());
-        assert!(sessions.get(&target(0), later).is_none());
-        sessions.insert(target(TARGETS_MAX), config, later);
-        assert_eq!(Vec::from_iter(sessions.targets.into_keys()), [target(TARGETS_MAX)]);
+        (0..=SESSIONS_MAX).for_each(|number| sessions.put(target(number / 2), session(start), start));
+        let takes = [(0, start), (0, start), (0, start), (1, later), (SESSIONS_MAX / 2, start)];
+        let found = takes.map(|(number, now)| sessions.take(&target(number), now).is_some());
+        assert_eq!(found, [true, true, false, false, false]);
+        sessions.put(target(0), session(later), later);
+        assert_eq!((sessions.count, sessions.idle.len()), (1, 1));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Connections of checks, with or without TLS.
 
-use super::resumption::{Target, outlasts_sessions};
+use super::resumption::{Session, Target, outlasts_sessions};
 use super::{Execution, NotAllowed, failed};
 use crate::net::dial;
 use crate::net::lookup::lookup_address;
@@ -10,7 +10,7 @@ use lictor_config::dial::{unix_path, with_host};
 use lictor_local::checks::monitored::Unsupported;
 use lictor_local::checks::{Outcome, TlsOptions};
 use lictor_pki::{ServerTrust, TrustStore, client};
-use rustls::client::Resumption;
+use rustls::Error::InvalidCertificate;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, HandshakeKind};
 use std::io;
@@ -72,7 +72,7 @@ impl Execution<'_> {
     /// Begins TLS for HTTP, by resuming a session where that is safe.
     pub(super) async fn start_https(
         &self,
-        mut stream: TcpStream,
+        stream: TcpStream,
         host: &str,
         tls: &TlsOptions,
     ) -> io::Result<TlsStream<TcpStream>> {
@@ -80,35 +80,24 @@ impl Execution<'_> {
         let target = Target { address: stream.peer_addr()?, host: host.to_owned(), options: tls.clone() };
         // After a resumed handshake of TLS 1.2, the request would wait for a delayed acknowledgement.
         stream.set_nodelay(true)?;
-        let started = clock::now();
-        let cached = sessions().get(&target, started);
-        let config = cached.clone().unwrap_or_else(|| {
-            let mut config = self.tls_config(tls, client::HTTP);
-            config.resumption = Resumption::in_memory_sessions(1);
-            Arc::new(config)
-        });
-        let secured = match self.start_tls(stream, host, tls, Arc::clone(&config)).await {
-            Err(error) if cached.is_some() => {
-                sessions().remove(&target);
-                if matches!(lictor_pki::tls_error(&error), Some(rustls::Error::InvalidCertificate(_))) {
-                    return Err(error);
-                }
-                // Some servers issue sessions, and abort the handshakes that offer them.
-                stream = dial::any(&[target.address]).await?;
+        let cached = sessions().take(&target, clock::now());
+        let is_cached = cached.is_some();
+        let session = cached.unwrap_or_else(|| Session::new(self.tls_config(tls, client::HTTP), clock::now()));
+        let result = self.start_tls(stream, host, tls, Arc::clone(&session.config)).await;
+        let secured = match result.inspect_err(|_| sessions().clear(&target)) {
+            // Some servers issue sessions, and abort the handshakes that offer them.
+            Err(error) if is_cached && !matches!(lictor_pki::tls_error(&error), Some(InvalidCertificate(_))) => {
+                let stream = dial::any(&[target.address]).await?;
                 return self.start_tls(stream, host, tls, self.tls_config(tls, client::HTTP).into()).await;
             }
             result => result?,
         };
         let (_, connection) = secured.get_ref();
-        if connection.handshake_kind() != Some(HandshakeKind::Resumed) {
-            let is_lasting =
-                connection.peer_certificates().is_some_and(|chain| outlasts_sessions(chain, clock::unix_ms()));
-            // The agent's own certificates can be reloaded or revoked at any time.
-            if !is_lasting || self.shared.agent_tls.is_some() {
-                sessions().remove(&target);
-            } else if cached.is_none() {
-                sessions().insert(target, config, started);
-            }
+        let is_lasting = connection.handshake_kind() == Some(HandshakeKind::Resumed)
+            || connection.peer_certificates().is_some_and(|chain| outlasts_sessions(chain, clock::unix_ms()));
+        // The agent's own certificates can be reloaded or revoked at any time.
+        if is_lasting && self.shared.agent_tls.is_none() {
+            sessions().put(target, session, clock::now());
         }
         Ok(secured)
     }
