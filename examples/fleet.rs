@@ -21,6 +21,8 @@ use tokio::time::sleep;
 
 /// In one network.
 const HOSTS: u8 = 250;
+/// Every agent passes on each join, and joins that are close in time share packets.
+const BATCH: usize = 25;
 const CHECKS: u32 = 1000;
 const WRITES: u32 = 3000;
 /// The time to settle, and that of each measurement.
@@ -43,10 +45,12 @@ async fn main() -> Result<()> {
 
     let networks = (0..count.div_ceil(HOSTS.into())).map(|_| Cluster::new()).collect::<Result<Vec<_>>>()?;
     let (mut clients, start) = (Vec::new(), Instant::now());
-    for (network, host) in networks.iter().flat_map(|one| (1..=HOSTS).map(move |host| (one, host))).take(count) {
-        clients.push(all.client(network, host, &format!("client{}", clients.len())).await?);
+    let hosts = networks.iter().flat_map(|network| (1..=HOSTS).map(move |host| (network, host)));
+    for batch in Vec::from_iter(hosts.take(count)).chunks(BATCH) {
+        clients.extend(all.clients(batch, clients.len()).await?);
+        sleep(SPAN / 3).await;
     }
-    println!("{count} agents are invited and started in turn: {:.0?}", start.elapsed());
+    println!("{count} agents are invited and started in batches: {:.0?}", start.elapsed());
     at_rest(&servers, &clients).await?;
     all.failures(leader, &clients[1..], clients.len() / 10).await?;
     all.checks(&clients[0], leader).await
@@ -76,17 +80,25 @@ fn loopback_bytes() -> Result<f64> {
 impl SecureCluster {
     fn agent(&self, network: &Cluster, host: u8, name: &str, dir: &str) -> Result<Agent> {
         let config = format!("-config-dir={}", self.cluster.dir().join(dir).display());
-        network.agent(host, name, &[config, "-hcl=limits { http_max_conns_per_client = 0 }".to_owned()])
+        // Real servers do not share their cores with all client agents.
+        let nice = ["nice", if name.starts_with("server") { "-n0" } else { "-n19" }].map(str::to_owned);
+        network.agent_within(&nice, host, name, &[config, "-hcl=limits { http_max_conns_per_client = 0 }".to_owned()])
     }
 
-    /// An agent with one service, which has looked up another and so has a subscription.
-    async fn client(&self, network: &Cluster, host: u8, name: &str) -> Result<Agent> {
-        let agent = self.agent(network, host, name, &self.invite(name, "dc1").await?)?;
-        self.wait(&agent, "/v1/acl/policies").await?;
-        self.register(&agent, "web", &json!({"TTL": "1h", "Status": "passing"})).await?;
-        self.request(&agent, Method::PUT, "/v1/agent/token/dns", &json!({"Token": self.token})).await?;
-        self.wait(&agent, "/v1/health/service/consul?cached").await?;
-        Ok(agent)
+    /// Agents with one service each, which have looked up another and so have a subscription.
+    async fn clients(&self, hosts: &[(&Cluster, u8)], first: usize) -> Result<Vec<Agent>> {
+        let mut agents = Vec::new();
+        for (number, (network, host)) in (first..).zip(hosts) {
+            let name = format!("client{number}");
+            agents.push(self.agent(network, *host, &name, &self.invite(&name, "dc1").await?)?);
+        }
+        for agent in &agents {
+            self.wait(agent, "/v1/acl/policies").await?;
+            self.register(agent, "web", &json!({"TTL": "1h", "Status": "passing"})).await?;
+            self.request(agent, Method::PUT, "/v1/agent/token/dns", &json!({"Token": self.token})).await?;
+            self.wait(agent, "/v1/health/service/consul?cached").await?;
+        }
+        Ok(agents)
     }
 
     async fn register(&self, agent: &Agent, name: &str, check: &Value) -> Result<String> {
