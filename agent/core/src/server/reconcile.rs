@@ -315,15 +315,17 @@ fn alive_wish(member: &Member, store: &Store, living: impl Fn(Uuid) -> bool) -> 
     let mut ops: Vec<TxnOp> = usurped
         .into_iter()
         .chain(renamed)
-        .map(|node| TxnOp::Remove(Deregister::Node(node.name.clone()), None))
+        .map(|node| TxnOp::Remove(Deregister::Node(node.name.clone()), Some(node.modify_index)))
         .collect();
-    if ops.is_empty() {
-        let register = Register { node, skip_node_update: node_fits, service, checks: vec![health] };
+    // The agent's own registration may be ahead in the log, so neither write replaces a node that it has not seen.
+    if ops.is_empty() && (node_fits || stored.is_none()) {
+        let register = Register { node, skip_node_update: true, service, checks: vec![health] };
         return Some(Command::Register(Box::new(register)));
     }
-    let service = service.map(|service| TxnPut::Service(Box::new(service)));
-    let puts = [Some(TxnPut::Node(Box::new(node))), service, Some(TxnPut::Check(Box::new(health)))];
-    ops.extend(puts.into_iter().flatten().map(|put| TxnOp::Put(put, None)));
+    let index = stored.filter(|_| usurped.is_none()).map(|node| node.modify_index);
+    ops.push(TxnOp::Put(TxnPut::Node(Box::new(node)), index));
+    ops.extend(service.map(|service| TxnOp::Put(TxnPut::Service(Box::new(service)), None)));
+    ops.push(TxnOp::Put(TxnPut::Check(Box::new(health)), None));
     Some(Command::Txn(Txn { fence: None, ops }))
 }
 

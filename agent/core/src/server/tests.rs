@@ -127,6 +127,30 @@ fn nodes_unknown_to_gossip_turn_critical_and_then_go_but_not_those_registered_by
 }
 
 #[test]
+fn a_registration_that_is_ahead_in_the_log_keeps_its_metadata() {
+    let mut desk = Desk::default();
+    for (zone, name, id, host) in
+        [("new", "web", 7, 1), ("moved", "web", 7, 2), ("renamed", "api", 7, 2), ("replaced", "api", 8, 2)]
+    {
+        let members = [Member { address: ([10, 0, 0, host], 8301).into(), ..member(name, id, MemberStatus::Alive) }];
+        let commands = desk.wish(0, &members);
+        let node = Node {
+            id: Some(members[0].id),
+            name: name.into(),
+            address: members[0].address.ip().to_string(),
+            meta: [("zone".to_owned(), zone.to_owned())].into(),
+            ..Node::default()
+        };
+        desk.apply(Command::Register(Box::new(Register { node: node.clone(), ..Register::default() })));
+        commands.into_iter().for_each(|command| desk.apply(command));
+        desk.settle(0, &members);
+        assert_eq!(desk.store.node(name).map(|stored| &stored.meta), Some(&node.meta));
+        assert_eq!(desk.health(name), Some(Status::Passing));
+        desk.settle(0, &members.map(|member| Member { status: MemberStatus::Dead, ..member }));
+    }
+}
+
+#[test]
 fn a_name_in_another_case_is_the_same_name() {
     let mut desk = Desk::default();
     desk.settle(0, &[member("web", 7, MemberStatus::Alive)]);
