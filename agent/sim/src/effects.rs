@@ -35,8 +35,6 @@ const FULL_PAUSE: u64 = SECOND;
 const BATCHES_MAX: usize = 256;
 /// As `runtime/src/net/gossip.rs`.
 const DIAL_TIMEOUT: u64 = 5 * SECOND;
-/// As `runtime/src/storage/datadir.rs`.
-const PEERS_MAX: usize = 256;
 /// As `runtime/src/rpc/client.rs`.
 const PEER_REST: u64 = 100 * MS;
 
@@ -403,8 +401,7 @@ impl World {
     }
 
     fn publish_local(&mut self, node: usize, local: Arc<LocalView>) {
-        let mut peers = join::peers(&local.members, self.nodes[node].id);
-        peers.truncate(PEERS_MAX);
+        let peers = join::peers(&local.members, self.nodes[node].id);
         if !peers.is_empty() {
             self.nodes[node].peers = peers;
         }

@@ -24,6 +24,8 @@ const LOSS_DELAY_MIN: Duration = Duration::from_secs(1);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// How long remembered members wait for the configured ones: a little more than a connection takes to time out.
 const CONFIGURED_FIRST: Duration = Duration::from_secs(6);
+/// Maximum number of remembered members.
+pub const PEERS_MAX: usize = 256;
 /// Up to this many remembered members are all asked at once.
 const REMEMBERED_FEW: usize = 8;
 /// How many of a longer list are asked first, and how many if those know too few of the others.
@@ -288,7 +290,7 @@ pub fn peers(members: &[Member], me: uuid::Uuid) -> Vec<SocketAddr> {
         return Vec::new();
     }
     peers.sort_by_cached_key(|member| (!member.is_server(), member.address));
-    peers.iter().map(|member| member.address).collect()
+    peers.iter().take(PEERS_MAX).map(|member| member.address).collect()
 }
 
 /// Notes the agent's cluster, and drops what it has cached from another. Returns whether it had another one.

@@ -12,7 +12,7 @@ use crate::probe::Prober;
 use crate::rpc::client::Client;
 use crate::storage::files::Files;
 use crate::storage::keyring;
-use crate::storage::peers::{PEERS_MAX, Peers};
+use crate::storage::peers::Peers;
 use crate::telemetry::meter::Event as Figure;
 use lictor_api::authorize::{self, By};
 use lictor_api::cache::rows;
@@ -211,8 +211,7 @@ impl World {
 
     /// Stores the addresses of the members, for the next start.
     fn keep_peers(&mut self, local: &LocalView) {
-        let mut peers = join::peers(&local.members, self.handle.facts.node_id);
-        peers.truncate(PEERS_MAX);
+        let peers = join::peers(&local.members, self.handle.facts.node_id);
         if peers != self.peers && !peers.is_empty() {
             self.peers.clone_from(&peers);
             self.files.keep_cluster(Peers { lineage: self.dispatcher.state.servers().lineage(), addresses: peers });

@@ -2,6 +2,7 @@
 //! Earlier releases write no line for the cluster, and skip it.
 
 use super::datadir::replace;
+use lictor_api::tasks::join::PEERS_MAX;
 use lictor_gossip::Lineage;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -9,7 +10,6 @@ use std::{fs, io};
 
 const FILE: &str = "peers";
 const CLUSTER: &str = "cluster=";
-pub(crate) const PEERS_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Peers {
