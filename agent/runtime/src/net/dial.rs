@@ -3,7 +3,7 @@
 use super::lookup::lookup;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use socket2::{SockRef, TcpKeepalive};
+use socket2::{SockRef, Socket, TcpKeepalive};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -11,9 +11,6 @@ use tokio::net::{TcpSocket, TcpStream};
 
 /// RFC 8305, section 5.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-/// A write on a connection that has silently ended would have an unknown outcome.
-const SERVER_KEEPALIVE: TcpKeepalive =
-    TcpKeepalive::new().with_time(Duration::from_secs(4)).with_interval(Duration::from_secs(1)).with_retries(3);
 
 /// Connects to a host name or an IP address. The caller sets the timeout.
 ///
@@ -56,11 +53,17 @@ pub(crate) async fn server(source: Option<IpAddr>, to: SocketAddr) -> io::Result
 /// As [`server`], in this datacenter.
 pub(crate) async fn local_server(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
     let stream = server(source, to).await?;
-    SockRef::from(&stream).set_tcp_keepalive(&SERVER_KEEPALIVE)?;
-    // Keepalive pauses while bytes are unacknowledged, such as those of a cancelled request.
-    #[cfg(target_os = "linux")]
-    SockRef::from(&stream).set_tcp_user_timeout(Some(Duration::from_secs(7)))?;
+    // A write on a connection that has silently ended would have an unknown outcome.
+    keep_alive(&SockRef::from(&stream), Duration::from_secs(4), Duration::from_secs(1), 3)?;
     Ok(stream)
+}
+
+/// Has the kernel probe an `idle` connection, and close one whose peer does not respond. This wakes no process.
+pub(crate) fn keep_alive(socket: &Socket, idle: Duration, interval: Duration, probes: u32) -> io::Result<()> {
+    // Keepalive pauses while bytes are unacknowledged.
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(idle + interval * probes))?;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(probes))
 }
 
 /// A connected socket that does not block. Fails if there is no route.

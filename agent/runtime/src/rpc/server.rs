@@ -7,6 +7,7 @@ use crate::driver::mailbox::Lane;
 use crate::http::pieces::Pieces;
 use crate::http::silence::unless_silent;
 use crate::http::slices::Slices;
+use crate::net::dial;
 use crate::net::listener;
 use crate::os::{clock, task};
 use crate::telemetry::meter::Event as Figure;
@@ -35,7 +36,7 @@ use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
 use lictor_gossip::Lineage;
 use serde::de::DeserializeOwned;
-use socket2::{SockRef, Socket, TcpKeepalive};
+use socket2::{SockRef, Socket};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -51,11 +52,8 @@ const CONNECTIONS_MAX: usize = 16_384;
 /// effect.
 const STREAMS_MAX: u32 = 16_384;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// Client agents are many, so they are mostly left to [`TCP_KEEPALIVE`], which wakes no process.
+/// Client agents are many, so they are mostly left to [`dial::keep_alive`].
 const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(75);
-/// Earlier releases do not reset a connection that they give up, and its writes arrive for as long as this end is open.
-const TCP_KEEPALIVE: TcpKeepalive =
-    TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(Duration::from_secs(2)).with_retries(5);
 /// Maximum time until a connection has passed the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent requests of a caller without a certificate, who can only enrol.
@@ -118,10 +116,8 @@ async fn connection(
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
     if let Some(socket) = socket.load().as_ref().filter(|_| is_client) {
-        let _ = socket.set_tcp_keepalive(&TCP_KEEPALIVE);
-        // Keepalive pauses while a response is unacknowledged.
-        #[cfg(target_os = "linux")]
-        let _ = socket.set_tcp_user_timeout(Some(2 * KEEP_ALIVE));
+        // Earlier releases do not reset a connection that they give up, and its writes arrive while this end is open.
+        let _ = dial::keep_alive(socket, KEEP_ALIVE, Duration::from_secs(2), 5);
     }
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
     let connection =
