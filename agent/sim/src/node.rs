@@ -188,9 +188,9 @@ impl Node {
         } else {
             (None, None)
         };
-        let node = self.catalog_node();
         let records = self.records.iter().map(|(name, content)| (name.clone(), content.clone())).collect();
-        let owned = Owned::start(self.owned_settings(node.clone(), &facts.config, at_zero), records, rng.split(), now);
+        let owned =
+            Owned::start(self.owned_settings(self.catalog_node(), &facts.config, at_zero), records, rng.split(), now);
         let mut seed = [0; 12];
         seed[..8].copy_from_slice(&rng.number().to_le_bytes());
         let me = Identity { id: self.id, counter: self.starts, address: self.gossip_address() };
@@ -209,19 +209,18 @@ impl Node {
             node: self.id,
             name: self.name.clone(),
         };
-        let engine = role.as_ref().map(|role| role.tags().engine);
         let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
         self.wan_pool(&facts, &mut rng, now).into_iter().for_each(|pool| agent.set_wan(pool, now));
         let view = Arc::new(View::default());
         let thresholds = call::thresholds(seed[0]);
         let desk = Arc::new(Desk::new(Arc::clone(&facts), thresholds, rng));
-        let process = Process {
+        let mut process = Process {
+            local: Arc::new(agent.local_view()),
+            engine: agent.role().map(|role| role.tags().engine),
             agent,
             hub: Hub::offloading(facts.config.datacenter.clone(), Arc::clone(&view), thresholds),
             view,
-            local: Arc::new(LocalView { node: Arc::new(node), ..LocalView::default() }),
             facts,
-            engine,
             hello,
             storage,
             jobs: VecDeque::new(),
@@ -238,6 +237,7 @@ impl Node {
             files_free_at: 0,
             unreachable: BTreeSet::new(),
         };
+        process.hub.told(Arc::clone(&process.local), &mut Vec::new());
         self.life += 1;
         self.process = Some(process);
         Ok(())
