@@ -1,7 +1,7 @@
 //! The conditions that the state machine finds, and when it looks for them.
 
 use lictor_base::time::Instant;
-use lictor_catalog::model::{Condition, ConditionKind, folded};
+use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::facts::Facts;
 use lictor_gossip::{Diagnosis, JoinError, JoinRefused, Member, Reachability};
 use std::net::SocketAddr;
@@ -48,7 +48,7 @@ pub fn of_join(member: SocketAddr, error: &JoinError) -> Condition {
 }
 
 pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts) -> Vec<Condition> {
-    let Diagnosis { reachability, join_error, refused_joiners, links, has_foreign_servers } = diagnosis;
+    let Diagnosis { reachability, join_error, refused_joiners, links, has_foreign_servers, namesake } = diagnosis;
     let config = &facts.config;
     let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
     let mut found = Vec::new();
@@ -79,10 +79,8 @@ pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts)
             "agents of an earlier release also use the servers of another cluster",
         ));
     }
-    let name = folded(&facts.node_name);
-    let is_namesake = |member: &&Member| member.id != facts.node_id && member.is_live() && folded(&member.name) == name;
-    found.extend(members.iter().find(is_namesake).map(|other| {
-        Condition::new(ConditionKind::NameConflict, format!("the live agent at {} has this name too", other.address))
+    found.extend(namesake.map(|other| {
+        Condition::new(ConditionKind::NameConflict, format!("the live agent at {other} has this name too"))
     }));
     let is_member = |joiner| members.iter().any(|member| member.address == joiner && member.is_live());
     let refused = refused_joiners.iter().filter(|(joiner, ..)| !is_member(*joiner));

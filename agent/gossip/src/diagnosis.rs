@@ -46,6 +46,8 @@ pub struct Diagnosis {
     pub links: Vec<(NodeName, Lineage)>,
     /// Whether a member, which must be of an earlier release, has lately listed a server of another cluster.
     pub has_foreign_servers: bool,
+    /// The address of another live member with its name.
+    pub namesake: Option<SocketAddr>,
 }
 
 #[derive(Debug, Default)]
@@ -134,6 +136,7 @@ impl Gossip {
                 .map(|(agent, lineage)| (agent.name.clone(), lineage))
                 .collect(),
             has_foreign_servers: self.symptoms.foreign_server.is_some_and(|at| now.since(at) < FOREIGN_FOR),
+            namesake: self.table.named(&self.card.name).find(|other| other.is_live()).map(|other| other.who.address),
             reachability: self.symptoms.reachability(now),
             join_error: join_error.clone(),
             refused_joiners: recent.map(|(joiner, (_, name, why))| (*joiner, name.clone(), why.clone())).collect(),
