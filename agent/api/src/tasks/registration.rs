@@ -35,12 +35,12 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     let is_alive = |server| forward::servers(host).contains(&server) && !state.servers().uses_failed();
     let mut heartbeat: Option<Heartbeat> = None;
     let (mut position, mut node) = (Position::default(), None);
-    let (mut first_poll, mut is_new) = (None, true);
+    let (mut first_poll, mut is_new, mut last_server) = (None, true, None);
     loop {
         let leadership = host.leadership();
         let (requested, registration) = match heartbeat.filter(|one| is_alive(one.server)) {
             Some(Heartbeat { requested, registration, .. }) => (requested, Some(registration)),
-            None => (host.now(), poll(host, &position).await),
+            None => (host.now(), poll(host, &position, &mut last_server).await),
         };
         state.is_examination_due.fetch_or(registration.is_none(), Relaxed);
         if let Some(Registration { stamp, node: created }) = registration {
@@ -73,7 +73,11 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
 }
 
 /// This node's registration, from a server that is in contact with a leader.
-async fn poll<H: ClusterMember>(host: &H, position: &Position) -> Option<Registration> {
+async fn poll<H: ClusterMember>(
+    host: &H,
+    position: &Position,
+    last_server: &mut Option<SocketAddr>,
+) -> Option<Registration> {
     let set_reachable = |servers| host.state().map(|state| state.servers().set_reachable(servers));
     if forward::follows_log(host) {
         set_reachable(Vec::new());
@@ -81,8 +85,12 @@ async fn poll<H: ClusterMember>(host: &H, position: &Position) -> Option<Registr
     }
     let is_current = |registration: &Registration| registration.stamp.age < OUTDATED_AFTER;
     let failed = failed_servers(host);
-    for server in forward::servers(host).into_iter().filter(|server| !failed.contains(server)) {
+    // A request on a connection that was idle also costs a ping.
+    let mut servers = forward::servers(host);
+    servers.sort_by_key(|server| Some(*server) != *last_server);
+    for server in servers.into_iter().filter(|server| !failed.contains(server)) {
         if let Some(registration) = request(host, server).await.filter(is_current) {
+            *last_server = Some(server);
             set_reachable(Vec::new());
             return Some(registration);
         }
