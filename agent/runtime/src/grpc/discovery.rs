@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::stream::{BoxStream, SelectAll, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use lictor_api::acl::{May, Who};
+use lictor_api::acl::May;
 use lictor_api::host::Host as _;
 use lictor_api::{authorize, conditions};
 use lictor_catalog::Authorizer as _;
@@ -212,17 +212,10 @@ impl Permissions {
     async fn of(watches: &Watches, token: &Secret) -> Result<Self, Status> {
         let dispatcher = &*watches.dispatcher;
         let (secret, view) = (dispatcher.speakers.secret_for(token.reveal()), dispatcher.view());
-        let caller = authorize::identify(dispatcher, &view, &secret).await;
+        let caller = authorize::resolve(dispatcher, &view, &secret).await;
         let caller = caller.map_err(|error| Status::new(Code::Unauthenticated, format!("unauthenticated: {error}")))?;
-        let are_known = match caller.who {
-            _ if dispatcher.handle.facts.config.server => view.caught_up,
-            Who::Token(accessor) => !accessor.is_nil(),
-            Who::Anonymous => {
-                let last = dispatcher.speakers.told(&secret, clock::now(), clock::unix_ms());
-                last.is_some_and(|(last, _)| last.may == caller.may)
-            }
-            Who::Anyone | Who::Recovery(_) => true,
-        };
+        let are_known = caller.is_some() && (view.caught_up || !dispatcher.handle.facts.config.server);
+        let caller = caller.unwrap_or_else(|| authorize::by_down_policy(dispatcher, &secret));
         Ok(Self { may: caller.may.clone(), are_known })
     }
 }
