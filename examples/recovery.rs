@@ -46,10 +46,13 @@ async fn main() -> Result<()> {
 
 async fn measure(keys: u64, value: usize, fillers: usize) -> Result<()> {
     let cluster = Cluster::new()?;
-    let mut servers = cluster.servers(1).await?;
-    write(&cluster, &servers[0], keys, value).await?;
+    // The client's pool opens more connections than there are writers.
+    let args = ["-server", "-bootstrap-expect=1", "-hcl=limits { http_max_conns_per_client = 0 }"].map(str::to_owned);
+    let mut server = cluster.agent(1, "server1", &args)?;
+    cluster.write(&server, "ready", "yes").await?;
+    write(&cluster, &server, keys, value).await?;
     for _ in 0..fillers {
-        cluster.put(&servers[0], "/v1/kv/filler", vec![b'f'; FILLER]).await?;
+        cluster.put(&server, "/v1/kv/filler", vec![b'f'; FILLER]).await?;
     }
     if fillers > 0 {
         // The snapshot is written in small steps, and its end cannot be observed from outside.
@@ -59,15 +62,15 @@ async fn measure(keys: u64, value: usize, fillers: usize) -> Result<()> {
     let mut times = Vec::new();
     let mut resident_kib = 0;
     for _ in 0..RESTARTS {
-        servers[0].kill();
+        server.kill();
         let begun = Instant::now();
-        servers[0].start()?;
-        until("a default read", async || cluster.get(&servers[0], &last).await.ok()).await?;
+        server.start()?;
+        until("a default read", async || cluster.get(&server, &last).await.ok()).await?;
         times.push(begun.elapsed());
-        resident_kib = resident(&servers[0])?;
+        resident_kib = resident(&server)?;
     }
-    servers[0].kill();
-    let held = held(&servers[0].dir)?;
+    server.kill();
+    let held = held(&server.dir)?;
     times.sort();
     println!(
         "{} entries in the log, after a snapshot at index {} of {:.1} MiB: exec to the first default read: median {:.0?}, min {:.0?}, max {:.0?} ({RESTARTS} runs); \
