@@ -21,8 +21,8 @@ use tokio::time::sleep;
 
 /// In one network.
 const HOSTS: u8 = 250;
-/// Every agent passes on each join, and joins that are close in time share packets.
-const BATCH: usize = 25;
+/// Every agent passes on each join, and all share this machine.
+const BATCH: usize = 5;
 const CHECKS: u32 = 1000;
 const WRITES: u32 = 3000;
 /// The time to settle, and that of each measurement.
@@ -48,7 +48,7 @@ async fn main() -> Result<()> {
     let hosts = networks.iter().flat_map(|network| (1..=HOSTS).map(move |host| (network, host)));
     for batch in Vec::from_iter(hosts.take(count)).chunks(BATCH) {
         clients.extend(all.clients(batch, clients.len()).await?);
-        sleep(SPAN / 3).await;
+        settle(&clients).await?;
     }
     println!("{count} agents are invited and started in batches: {:.0?}", start.elapsed());
     at_rest(&servers, &clients).await?;
@@ -56,9 +56,24 @@ async fn main() -> Result<()> {
     all.checks(&clients[0], leader).await
 }
 
+fn cpu_ms(agents: &[Agent]) -> Result<f64> {
+    agents.iter().map(|agent| Ok(agent.cpu_time()?.as_secs_f64() * 1e3)).sum()
+}
+
+/// Waits until the joins have spread. Agents that get no CPU suspect each other, which takes still more of it.
+async fn settle(clients: &[Agent]) -> Result<()> {
+    let cores = std::thread::available_parallelism()?.get() as f64;
+    for _ in 0..40 {
+        let (before, start) = (cpu_ms(clients)?, Instant::now());
+        sleep(SPAN / 5).await;
+        if cpu_ms(clients)? - before < 0.6 * cores * start.elapsed().as_secs_f64() * 1e3 {
+            return Ok(());
+        }
+    }
+    Err(format!("{} agents keep this machine busy; start fewer", clients.len()).into())
+}
+
 async fn at_rest(servers: &[Agent], clients: &[Agent]) -> Result<()> {
-    let cpu_ms =
-        |agents: &[Agent]| agents.iter().map(|agent| Ok(agent.cpu_time()?.as_secs_f64() * 1e3)).sum::<Result<f64>>();
     let counters = || Result::Ok([cpu_ms(servers)?, cpu_ms(clients)?, loopback_bytes()?]);
     sleep(SPAN).await;
     let before = counters()?;
