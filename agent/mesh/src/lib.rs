@@ -12,6 +12,7 @@
 
 mod agent;
 mod assembly;
+mod buckets;
 mod data;
 mod follow;
 mod intentions;
@@ -23,6 +24,7 @@ mod watch;
 
 pub use agent::{Agent, AgentError, DEFAULT_POLICY_HEADER, Request, Response, knows_leader};
 pub use assembly::{EXT_AUTHZ, Incomplete, Source};
+pub use buckets::Buckets;
 pub use data::{Data, Health, HealthEntry, Instance, Instances, Leaf, Registration, Roots, TaggedAddress};
 pub use follow::{follow, follow_for_envoy};
 pub use intentions::Intentions;

@@ -9,7 +9,7 @@ use crate::upstream::Upstream;
 use http::Method;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
-use lictor_mesh::{Agent, AgentError, Health, HealthEntry, Request, knows_leader};
+use lictor_mesh::{Agent, AgentError, Health, Request, knows_leader};
 use lictor_runtime::os::clock;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -26,38 +26,6 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(50);
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// A query with this index is answered at once, and by the leader.
 const LOWEST_INDEX: u64 = 1;
-
-/// The instances as the agent has sent them, by bucket, each with its tag. Only buckets whose tag differs are sent again.
-#[derive(Default)]
-pub(crate) struct Buckets(BTreeMap<String, (String, Vec<lictor_mesh::Instance>)>);
-
-#[derive(serde::Deserialize)]
-#[serde(untagged)]
-enum Row {
-    Instance(Box<HealthEntry>),
-    #[serde(rename_all = "PascalCase")]
-    Start {
-        bucket: String,
-    },
-}
-
-impl Buckets {
-    /// Earlier releases send all instances, without buckets.
-    fn apply(&mut self, rows: Vec<Row>, is_partial: bool) {
-        self.0.retain(|number, _| is_partial && !number.is_empty());
-        let mut number = String::new();
-        for row in rows {
-            match row {
-                Row::Instance(entry) => self.0.entry(number.clone()).or_default().1.push(entry.into_instance(false)),
-                Row::Start { bucket: tag } => {
-                    number = tag.chars().take(2).collect();
-                    self.0.insert(number.clone(), (tag, Vec::new()));
-                }
-            }
-        }
-        self.0.retain(|_, (_, instances)| !instances.is_empty());
-    }
-}
 
 /// One response about an upstream.
 #[derive(Debug, Default, PartialEq)]
@@ -116,16 +84,15 @@ async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Li
     request.query.extend(spec.tag.clone().map(|tag| ("tag", tag)));
     request.query.extend(spec.datacenter.clone().map(|name| ("dc", name)));
     request = if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) };
-    let tags: String = catalog().0.values().map(|(tag, _)| tag.as_str()).collect();
-    let response = agent.send(request.query("lictor-buckets", tags)).await?.success()?;
-    let mut catalog = catalog();
-    catalog.apply(response.json()?, response.header("x-lictor-partial").is_some());
+    let request = catalog().only_changes(request);
+    let response = agent.send(request).await?.success()?;
+    let instances = catalog().apply(&response, false)?;
     let mut listing = Listing {
         index: response.index().unwrap_or_default().max(LOWEST_INDEX),
         filtered: response.is_filtered(),
         ..Listing::default()
     };
-    for instance in catalog.0.values().flat_map(|(_, instances)| instances.iter().cloned()) {
+    for instance in instances {
         let is_healthy = instance.is_healthy(false);
         match usable(instance, spec.listen) {
             Ok(instance) => {
@@ -219,7 +186,7 @@ mod tests {
     use crate::options::UpstreamOptions;
     use crate::settings::UpstreamSpec;
     use http::HeaderMap;
-    use lictor_mesh::Response;
+    use lictor_mesh::{HealthEntry, Response};
 
     fn entry(service: &Value, checks: &[(&str, &str)]) -> Value {
         let mut fields = json!({"Address": "", "Port": 80, "Meta": null, "Weights": {"Passing": 5, "Warning": 2}});

@@ -1,14 +1,14 @@
 //! The state of one upstream, shared by the proxy's threads, the discovery and the metrics.
 
 use crate::balancer::{Address, Balancer, MemberId, Outcome, RetryBudget};
-use crate::discovery::{Buckets, Listing};
+use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
 use crate::options::UpstreamOptions;
 use crate::proxy::{Endpoint, Peer};
 use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_mesh::AgentError;
+use lictor_mesh::{AgentError, Buckets};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::lack::Seldom;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

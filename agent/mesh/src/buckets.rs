@@ -1,0 +1,46 @@
+//! Reads only the changed parts of a list of instances.
+
+use crate::agent::{AgentError, Request, Response};
+use crate::data::{HealthEntry, Instance};
+use std::collections::BTreeMap;
+
+/// The instances as the agent has sent them, by bucket, each with its tag. Only buckets whose tag differs are sent again.
+#[derive(Default)]
+pub struct Buckets(BTreeMap<String, (String, Vec<Instance>)>);
+
+#[derive(serde::Deserialize)]
+#[serde(untagged)]
+enum Row {
+    Instance(Box<HealthEntry>),
+    #[serde(rename_all = "PascalCase")]
+    Start {
+        bucket: String,
+    },
+}
+
+impl Buckets {
+    /// Adds the known tags to a health query.
+    pub fn only_changes(&self, request: Request) -> Request {
+        request.query("lictor-buckets", self.0.values().map(|(tag, _)| tag.as_str()).collect::<String>())
+    }
+
+    /// Returns the whole list after this response. Earlier releases send all instances, without buckets.
+    pub fn apply(&mut self, response: &Response, is_remote: bool) -> Result<Vec<Instance>, AgentError> {
+        let (rows, is_partial) = (response.json::<Vec<Row>>()?, response.header("x-lictor-partial").is_some());
+        self.0.retain(|number, _| is_partial && !number.is_empty());
+        let mut number = String::new();
+        for row in rows {
+            match row {
+                Row::Instance(entry) => {
+                    self.0.entry(number.clone()).or_default().1.push(entry.into_instance(is_remote))
+                }
+                Row::Start { bucket: tag } => {
+                    number = tag.chars().take(2).collect();
+                    self.0.insert(number.clone(), (tag, Vec::new()));
+                }
+            }
+        }
+        self.0.retain(|_, (_, instances)| !instances.is_empty());
+        Ok(self.0.values().flat_map(|(_, instances)| instances.iter().cloned()).collect())
+    }
+}
