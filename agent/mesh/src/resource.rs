@@ -1,7 +1,8 @@
 //! The resources of the HTTP API that proxies read: their requests, and how their responses are decoded.
 
 use crate::agent::{DEFAULT_POLICY_HEADER, Request, Response, escape};
-use crate::data::{Data, HealthEntry, Instances, Leaf, Registration, Roots};
+use crate::buckets::Buckets;
+use crate::data::{Data, HealthEntry, Instance, Instances, Leaf, Registration, Roots};
 use crate::intentions::Intentions;
 use http::Method;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ConfigEntry, Intention};
@@ -115,7 +116,7 @@ impl Resource {
     }
 
     /// Decodes a response with the status 200.
-    pub(crate) fn decode(&self, response: &Response) -> Result<Data, String> {
+    pub(crate) fn decode(&self, response: &Response, buckets: &mut Buckets) -> Result<Data, String> {
         let body = &response.body[..];
         Ok(match self {
             Self::Registration(_) => {
@@ -149,7 +150,9 @@ impl Resource {
                 }
                 Data::Chain(Arc::new(document::<Envelope>(body)?.chain))
             }
-            Self::Instances { .. } => Data::Instances(instances(exact(body)?, self.remote().is_some())),
+            Self::Instances { .. } => Data::Instances(instances(
+                buckets.apply(response, self.remote().is_some()).map_err(|error| error.to_string())?,
+            )),
             Self::Rows(..) => {
                 Data::Rows(exact::<Vec<_>>(body)?.into_iter().filter_map(HealthEntry::into_row).collect())
             }
@@ -163,7 +166,9 @@ impl Resource {
                     nodes: Option<Vec<HealthEntry>>,
                 }
                 let Execution { service, datacenter, failovers, nodes } = exact(body)?;
-                let instances = instances(nodes.unwrap_or_default(), failovers > 0 || self.remote().is_some());
+                let is_remote = failovers > 0 || self.remote().is_some();
+                let instances =
+                    instances(nodes.into_iter().flatten().map(|entry| entry.into_instance(is_remote)).collect());
                 Data::Query { service, datacenter, instances }
             }
             Self::Services | Self::MeshGateways(_) => {
@@ -186,8 +191,7 @@ impl Resource {
 }
 
 /// Sorted, since prepared queries shuffle their results.
-fn instances(entries: Vec<HealthEntry>, is_remote: bool) -> Instances {
-    let mut instances: Vec<_> = entries.into_iter().map(|entry| entry.into_instance(is_remote)).collect();
+fn instances(mut instances: Vec<Instance>) -> Instances {
     instances.retain(|instance| instance.port != 0);
     instances.sort();
     instances.into()

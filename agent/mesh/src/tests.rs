@@ -162,10 +162,14 @@ impl Api {
                 if std::mem::replace(&mut last, current.clone()) == current {
                     return Poll::Pending;
                 }
-                Poll::Ready(current.map(|(status, body)| match status {
-                    200 => resource.decode(&Response::new(200, HeaderMap::new(), body.to_string())).unwrap(),
-                    404 => Data::Missing,
-                    _ => Data::Refused("denied".into()),
+                Poll::Ready(current.map(|(status, body)| {
+                    match status {
+                        200 => resource
+                            .decode(&Response::new(200, HeaderMap::new(), body.to_string()), &mut Buckets::default())
+                            .unwrap(),
+                        404 => Data::Missing,
+                        _ => Data::Refused("denied".into()),
+                    }
                 }))
             })
         })

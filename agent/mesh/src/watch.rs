@@ -1,6 +1,7 @@
 //! Follows one resource with blocking queries.
 
 use crate::agent::{Agent, AgentError, Request, Response, knows_leader};
+use crate::buckets::Buckets;
 use crate::data::Data;
 use crate::resource::Resource;
 use futures_util::future::{Either, select};
@@ -36,6 +37,7 @@ pub fn watch<A: Agent>(agent: A, resource: Resource, rng: Rng) -> impl Stream<It
         cursor: Cursor::new(BACKOFF),
         min_delay: Duration::ZERO,
         hash: None,
+        buckets: Buckets::default(),
         last: None,
         error: None,
         recovery_polls: 0,
@@ -53,6 +55,7 @@ struct Watch<A> {
     min_delay: Duration,
     /// What a registration blocks on, instead of an index.
     hash: Option<String>,
+    buckets: Buckets,
     last: Option<Data>,
     /// The error that was last logged, until a request succeeds.
     error: Option<String>,
@@ -68,6 +71,9 @@ impl<A: Agent> Watch<A> {
                 self.agent.sleep(delay).await;
             }
             let mut request = self.resource.request();
+            if matches!(self.resource, Resource::Instances { .. }) {
+                request = self.buckets.only_changes(request);
+            }
             if let Some(index) = self.cursor.index() {
                 request = match &self.hash {
                     Some(hash) => request.query("hash", hash).query("wait", WAIT),
@@ -121,7 +127,7 @@ impl<A: Agent> Watch<A> {
             return Err(format!("there is no response from {missing}"));
         }
         let data = match response.status {
-            200 => self.resource.decode(&response)?,
+            200 => self.resource.decode(&response, &mut self.buckets)?,
             // A proxy that has been deregistered still has its listeners, so it must still get its intentions.
             404 if has_value && matches!(self.resource, Resource::Registration(_)) => return Err(response.reason()),
             404 => Data::Missing,
@@ -175,6 +181,8 @@ impl<A: Agent> Watch<A> {
             self.error = Some(error);
         }
         self.cursor.fail(&mut self.rng);
+        // The agent may return with other settings, such as `translate_wan_addrs`.
+        self.buckets = Buckets::default();
         refusal
     }
 }

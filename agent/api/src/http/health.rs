@@ -1,6 +1,5 @@
 //! `/v1/health/...`: checks, and instances with their checks.
 
-use super::wire::buckets;
 use super::{Context, named, options};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Plan, Reply};
@@ -29,14 +28,6 @@ pub fn service(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, R
     }
     let (tags, meta, passing) = (options::tags(call), options::node_meta(call), options::passing(call)?);
     let query = Query::HealthService { name, native: false, tags, meta, passing };
-    if let Some(tags) = call.params.get(buckets::PARAMETER) {
-        return options::read_as(
-            context,
-            call,
-            query,
-            Encoding { form: Form::Buckets(tags.to_owned()), ..Encoding::default() },
-        );
-    }
     options::read_list(context, call, options::merged(call, query), shape::HEALTH)
 }
 

@@ -1,6 +1,7 @@
 //! The parameters that many endpoints share: consistency, blocking, format, datacenter, and the filters of lists.
 
 use super::staleness::AgeLimits;
+use super::wire::buckets;
 use super::{Context, pretty, undecodable};
 use crate::acl::May;
 use crate::call::filter::Filter;
@@ -23,7 +24,10 @@ pub fn read(context: &Context<'_>, call: &Call, query: Query) -> Result<Plan, Re
 pub fn read_list(context: &Context<'_>, call: &Call, query: Query, fields: Fields) -> Result<Plan, Reply> {
     let filter = filter(call, fields)?.map(Arc::new);
     // There are no peer clusters, so none has exported anything.
-    let form = unless_in(call, "peer");
+    let form = match (unless_in(call, "peer"), call.params.get(buckets::PARAMETER)) {
+        (Form::Plain, Some(tags)) => Form::Buckets(tags.to_owned()),
+        (form, _) => form,
+    };
     read_as(context, call, query, Encoding { form, filter, near: near(context, call), ..Encoding::default() })
 }
 

@@ -229,12 +229,13 @@ async fn a_plain_balancer_prefers_the_zone_of_its_agent() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_change_among_2000_instances_costs_less_than_10_kb() {
+    let rules = format!(r#"{RULES} service_prefix "app" {{ policy = "write" }}"#);
     let mut secure = Secure::new(1).await;
-    let (agent, reader) = (secure.client(11, "a").await, secure.token("reader", RULES).await);
+    let (agent, reader) = (secure.client(11, "a").await, secure.token("reader", &rules).await);
     secure
         .put(&agent, &secure.root, "/v1/catalog/register", json!({"Node": "n", "Address": secure.cluster.ip(30)}))
         .await;
-    let operation = |verb, port: u16| json!({"Service": {"Verb": verb, "Node": "n", "Service": {"ID": port.to_string(), "Service": "web", "Port": port}}});
+    let operation = |verb, port: u16| json!({"Service": {"Verb": verb, "Node": "n", "Service": {"ID": port.to_string(), "Service": "web", "Port": port, "Connect": {"Native": true}}}});
     for first in (1..=2000).step_by(50) {
         secure
             .put(&agent, &secure.root, "/v1/txn", (first..first + 50).map(|port| operation("set", port)).collect())
@@ -258,18 +259,19 @@ async fn one_change_among_2000_instances_costs_less_than_10_kb() {
         }
     });
     let flags = format!("-http-addr={ip}:8500 -token={reader} -zone=a -upstream-bind={ip} -upstream=web:9000");
-    let sidecar = Sidecar::start(&secure.cluster, &flags, &[]);
-    sidecar.logs("count=2000").await;
-    let before = bytes.load(Relaxed);
-    for port in 1..=10 {
-        secure.put(&agent, &secure.root, "/v1/txn", json!([operation("delete", port)])).await;
-        sidecar.logs(&format!("count={}", 2000 - port)).await;
+    let in_mesh = format!("{flags} -connect -name=app -address={ip} -port=8080 -check=none");
+    for (flags, deleted) in [(&in_mesh, 0), (&flags, 5)] {
+        let sidecar = Sidecar::start(&secure.cluster, flags, &[]);
+        sidecar.logs(&format!("count={}", 2000 - deleted)).await;
+        let before = bytes.load(Relaxed);
+        for port in deleted + 1..=deleted + 5 {
+            secure.put(&agent, &secure.root, "/v1/txn", json!([operation("delete", port)])).await;
+            sidecar.logs(&format!("count={}", 2000 - port)).await;
+        }
+        let cost = (bytes.load(Relaxed) - before) / 5;
+        println!("{cost} bytes for each change");
+        assert!(cost < 10_000);
     }
-    let cost = (bytes.load(Relaxed) - before) / 10;
-    println!("{before} bytes at the start, and {cost} for each change");
-    assert!(cost < 10_000);
-
-    drop(sidecar);
     secure.servers[0].kill();
     Sidecar::start(&secure.cluster, &flags, &[]).logs("count=1990").await;
 }

@@ -1,4 +1,4 @@
-//! `health/service?lictor-buckets`: only what a load balancer needs, and only where that differs from what it has.
+//! `?lictor-buckets` on health queries: only what a load balancer needs, and only where that differs from what it has.
 //!
 //! Instances are hashed into 256 buckets. The client sends the tags of those that it has, so the server keeps no state. The
 //! response has a row `Bucket` with the new tag of each one that differs, followed by its instances.
