@@ -12,6 +12,7 @@ use crate::http::meta::{KNOWN_LEADER, LAST_CONTACT, ResponseKind, ResponseMeta};
 use crate::http::staleness::AgeLimits;
 use crate::http::wire::buckets;
 use crate::http::{Context, options};
+use crate::state::cache::fetches::Fetch;
 use crate::state::cache::responses::{CachedResponse, ReadKey, Refresh};
 use crate::state::cache::{CachedRows, Entries, ROW_BYTES, STALE, row_count};
 use crate::{authorize, hub};
@@ -126,7 +127,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             && let Some((scope, read)) = self.view_read()
         {
             let rows = host.held(&scope, false);
-            if rows.is_none() && limits.is_cached {
+            if rows.is_none() && limits.is_cached && self.may_subscribe(&scope) {
                 host.want(scope);
             }
             return Some(self.evaluate(read, &rows.filter(|rows| rows.age < limits.normal())?, true));
@@ -145,6 +146,14 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         let lacks_write = own_write.is_some_and(|written| age >= host.now().since(written));
         let is_current = age < max_age && !lacks_write && !(acl.enabled && age >= acl.ttl);
         is_current.then(|| self.with_age(reply, age, refresh != Some(Refresh::Failing)))
+    }
+
+    /// Random names are rarely repeated, and too many of them would restart the subscription of the real ones.
+    fn may_subscribe(&self, scope: &Scope) -> bool {
+        entries(self.host).is_none_or(|mut entries| {
+            entries.has_response(&self.key)
+                || entries.fetches.charge(&Fetch::View(scope.clone()), self.host.now(), Duration::ZERO).is_some()
+        })
     }
 
     /// The newest response that may be served during an outage.

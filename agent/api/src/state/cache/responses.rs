@@ -169,10 +169,11 @@ impl Entries {
     pub(crate) fn start_refresh(&mut self, key: &ReadKey, now: Instant) {
         let Some(response) = self.responses.get_mut(key) else { return };
         response.used = now;
-        // Missing names leave room for real ones.
-        let max = if response.is_missing() { REFRESHES_MAX / 4 } else { REFRESHES_MAX };
         let Refreshes { states, new, signal } = &mut self.refreshes;
-        if states.len() < max && !states.contains_key(key) {
+        // Missing names leave room for real ones.
+        let is_missing = |key| self.responses.get(key).is_none_or(Entry::is_missing);
+        let has_room = || !is_missing(key) || states.keys().filter(|key| is_missing(key)).count() < REFRESHES_MAX / 4;
+        if states.len() < REFRESHES_MAX && !states.contains_key(key) && has_room() {
             states.insert(key.clone(), Refresh::Waiting);
             new.push(key.clone());
             *signal = Signal::default();

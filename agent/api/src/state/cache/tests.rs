@@ -331,6 +331,18 @@ fn a_response_is_replaced_only_by_a_newer_one_and_needs_the_same_permissions() {
 }
 
 #[test]
+fn missing_names_have_their_own_share_of_the_refreshes() {
+    let mut cache = Entries::default();
+    for (body, expected) in [("[1]", 200), ("[]", 128), ("[2]", 184)] {
+        for name in 0..200 {
+            let key = cache_response(&mut cache, format!("{body}{name}"), body, (1, 0), 10);
+            cache.start_refresh(&key, at(10));
+        }
+        assert_eq!(cache.take_new_refreshes().0.len(), expected);
+    }
+}
+
+#[test]
 fn neither_responses_nor_missing_names_evict_the_views_of_dns() {
     let mut cache = watching(&Server::new(&["a"], 10));
     let remote = |nodes| {
