@@ -128,28 +128,48 @@ async fn shared_result<H: Host>(
 
 /// Carries out a fetch, however long its queries wait.
 pub(crate) async fn complete<H: Host>(host: &H, cache: &ClientCache, fetch: Arc<RemoteFetch>) {
-    let (token, (datacenter, scope)) = (cache.token(host), &fetch.key);
-    let request = PartRequest { scope: scope.clone(), token: token.clone(), max_age: fetch.max_age };
+    let token = cache.token(host);
+    let mut result = request(host, &fetch, &token, fetch.max_age).await;
+    let last = cache.lock().remote(&fetch.key, host.now()).filter(|(_, age)| *age <= fetch.max_age);
+    if let Some((last, _)) = last.filter(|(last, _)| result.as_ref().is_ok_and(|rows| rows.precedes(last))) {
+        // A server is cut off, or the datacenter was rebuilt. Only its leader can tell which.
+        result = request(host, &fetch, &token, Duration::ZERO).await.or_else(|error| match error {
+            WanError::Denied(_) => Err(error),
+            _ => Ok(RemoteRows { is_stale: true, ..last }),
+        });
+    }
+    let mut entries = cache.lock();
+    if !entries.is_for(&token) {
+        result = Err(Unserved::Busy.into());
+    }
+    if matches!(result, Ok(RemoteRows { is_stale: false, .. }) | Err(WanError::Unknown | WanError::Denied(_))) {
+        entries.admit_remote(fetch.key.clone(), result.clone().ok(), fetch.requested);
+    }
+    entries.remote_fetches.end(&fetch, result);
+}
+
+async fn request<H: Host>(
+    host: &H,
+    fetch: &RemoteFetch,
+    token: &str,
+    max_age: Duration,
+) -> Result<RemoteRows, WanError> {
+    let (datacenter, scope) = &fetch.key;
+    let request = PartRequest { scope: scope.clone(), token: token.to_owned(), max_age };
     let part = match host.facts().config.server {
         true => rows::part(host, datacenter, request).await,
         false => relayed(host, datacenter, request).await,
     };
-    let (duration, mut entries) = (host.now().since(fetch.requested), cache.lock());
-    let result = match part {
-        _ if !entries.is_for(&token) => Err(Unserved::Busy.into()),
+    match part {
         Ok(Part { datacenter, rows }) => Ok(RemoteRows {
             datacenter: datacenter.into(),
             store: Arc::new(rows.into_inner()),
             is_stale: false,
-            duration,
+            duration: host.now().since(fetch.requested),
         }),
         Err(WanError::Unknown) if is_configured(host, datacenter) => Err(Unserved::Unreachable.into()),
         Err(error) => Err(error),
-    };
-    if matches!(result, Ok(_) | Err(WanError::Unknown | WanError::Denied(_))) {
-        entries.admit_remote(fetch.key.clone(), result.clone().ok(), fetch.requested);
     }
-    entries.remote_fetches.end(&fetch, result);
 }
 
 /// Has a server of this datacenter fetch a part. Another one may know or reach a datacenter that the first does not.

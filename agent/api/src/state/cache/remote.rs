@@ -29,6 +29,15 @@ pub(crate) struct RemoteRows {
     pub(crate) duration: Duration,
 }
 
+impl RemoteRows {
+    /// Whether they differ from `other`, and have a lower index of the same datacenter.
+    pub(crate) fn precedes(&self, other: &Self) -> bool {
+        self.datacenter == other.datacenter
+            && self.store.index() < other.store.index()
+            && self.store.fingerprint() != other.store.fingerprint()
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct RemoteView {
     pub(super) rows: RemoteRows,
