@@ -52,11 +52,13 @@ pub(super) fn cached<H: Host>(
 ) -> Result<Option<RemoteRows>, WanError> {
     let config = &host.facts().config;
     let cached = state.cache().lock().remote(&key, host.now());
+    let unknown_at = state.cache().lock().remote_fetches.unknown_at(&key.0);
+    let was_unknown = unknown_at.is_some_and(|at| host.now().since(at) < max_age.min(MISSING_TTL));
     let is_known = is_configured(host, &key.0)
         || match config.server {
             true if key.0 == config.datacenter => state.federation().has_others(),
             true => state.federation().knows(&key.0) || !host.view().caught_up,
-            false => cached.is_some() || may_be_federated(host),
+            false => cached.is_some() || (!was_unknown && may_be_federated(host)),
         };
     let usable = cached.filter(|(rows, age)| {
         let ttl = if row_count(&rows.store) == 0 { MISSING_TTL } else { Duration::ZERO };

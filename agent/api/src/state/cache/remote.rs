@@ -1,6 +1,6 @@
 //! Views of other datacenters, for the DNS token.
 
-use super::budget::{BUDGET, Entry, ROW_BYTES};
+use super::budget::{BUDGET, Entry, MISSING_BUDGET, ROW_BYTES};
 use super::history::Confirmation;
 use super::{Entries, row_count};
 use crate::rpc::wan::WanError;
@@ -59,11 +59,18 @@ pub(crate) struct RemoteFetches {
     running: HashMap<RemoteKey, (Arc<RemoteFetch>, Signal)>,
     new: Vec<Arc<RemoteFetch>>,
     more: Signal,
+    /// The datacenters that no server knew, and when they were requested.
+    unknown: HashMap<String, Instant>,
 }
 
 impl RemoteFetches {
     pub(crate) fn is_running(&self, key: &RemoteKey) -> bool {
         self.running.contains_key(key)
+    }
+
+    /// When a request last found this datacenter unknown.
+    pub(crate) fn unknown_at(&self, datacenter: &str) -> Option<Instant> {
+        self.unknown.get(datacenter).copied()
     }
 
     /// The running fetch or a new one, and a listener for its end. `None` if there are too many.
@@ -88,6 +95,12 @@ impl RemoteFetches {
     }
 
     pub(crate) fn end(&mut self, fetch: &RemoteFetch, result: Result<RemoteRows, WanError>) {
+        if matches!(result, Err(WanError::Unknown)) {
+            if self.unknown.len() >= MISSING_BUDGET.entries {
+                self.unknown.clear();
+            }
+            self.unknown.insert(fetch.key.0.clone(), fetch.requested);
+        }
         let _ = fetch.result.set(result);
         self.running.remove(&fetch.key);
     }
