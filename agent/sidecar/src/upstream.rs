@@ -4,7 +4,7 @@ use crate::balancer::{Address, Balancer, MemberId, Outcome, RetryBudget};
 use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
 use crate::options::UpstreamOptions;
-use crate::proxy::{Endpoint, Peer};
+use crate::proxy::{Awaited, Endpoint, Peer};
 use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -13,6 +13,7 @@ use lictor_runtime::os::clock;
 use lictor_runtime::os::lack::Seldom;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// Maximum number of instances that one request or connection tries.
 pub(crate) const ATTEMPTS_MAX: usize = 10;
@@ -210,6 +211,7 @@ impl Upstream {
             endpoint: Arc::clone(endpoint),
             started: now,
             progress: Progress::Waiting,
+            upload: None,
             access: self.options.logs_access.then(Box::default),
         })
     }
@@ -248,6 +250,8 @@ pub(crate) struct Lease {
     pub(crate) endpoint: Arc<Endpoint>,
     started: Instant,
     progress: Progress,
+    /// Set if the request's body is streamed.
+    pub(crate) upload: Option<watch::Receiver<Awaited>>,
     /// Set if the attempt is logged.
     pub(crate) access: Option<Box<Access>>,
 }
@@ -271,6 +275,10 @@ impl Lease {
         &self.upstream.options
     }
 
+    pub(crate) fn awaited(&self) -> Option<Awaited> {
+        self.upload.as_ref().map(|upload| *upload.borrow())
+    }
+
     pub(crate) fn failed(&mut self) {
         self.report(|_| Outcome::Failure);
     }
@@ -290,9 +298,10 @@ impl Lease {
         let outcome = outcome(waited);
         self.progress = match outcome {
             Outcome::Started(_) | Outcome::Connected(_) => Progress::Streaming,
-            Outcome::Success(_) | Outcome::Finished => Progress::Ended("ok"),
+            Outcome::Success(_) | Outcome::Finished | Outcome::Closed => Progress::Ended("ok"),
             Outcome::Error => Progress::Ended("error"),
             Outcome::Failure => Progress::Ended("failed"),
+            Outcome::Abandoned(_) if self.awaited() == Some(Awaited::Client) => return self.discard(),
             Outcome::Abandoned(_) => Progress::Ended("cancelled"),
         };
         let mut state = self.upstream.state();

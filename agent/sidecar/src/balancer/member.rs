@@ -32,7 +32,8 @@ pub(super) struct Member<T> {
     /// `None` if it does not ramp up.
     added_at: Option<Instant>,
     picked_at: Instant,
-    responded_at: Instant,
+    /// The start of a stream does not count, since an instance may hang after it.
+    pub(super) responded_at: Instant,
     /// The moving average in seconds.
     latency: Option<f64>,
     /// The next sample replaces the average.
@@ -81,15 +82,19 @@ impl<T> Member<T> {
 
     pub(super) fn observe(&mut self, now: Instant, outcome: Outcome) {
         if !matches!(outcome, Outcome::Started(_) | Outcome::Connected(_) | Outcome::Abandoned(_)) {
-            let sample = f64::from(matches!(outcome, Outcome::Error | Outcome::Failure));
+            let sample = match outcome {
+                Outcome::Error | Outcome::Failure => 1.0,
+                Outcome::Closed => 0.5,
+                _ => 0.0,
+            };
             self.error_rate += ERROR_SMOOTHING * (sample - self.error_rate);
         }
-        if !matches!(outcome, Outcome::Failure | Outcome::Abandoned(_)) {
+        if !matches!(outcome, Outcome::Started(_) | Outcome::Failure | Outcome::Abandoned(_)) {
             self.responded_at = now;
         }
         match outcome {
             Outcome::Started(latency) => self.add_sample(latency),
-            Outcome::Finished | Outcome::Error => self.failures = 0,
+            Outcome::Finished | Outcome::Closed | Outcome::Error => self.failures = 0,
             Outcome::Success(latency) | Outcome::Connected(latency) => {
                 self.failures = 0;
                 self.add_sample(latency);
@@ -103,11 +108,7 @@ impl<T> Member<T> {
     }
 
     /// A hang costs its client the whole timeout, so it counts as several failures.
-    pub(super) fn observe_hang(&mut self, now: Instant, waited: Duration) {
-        // It serves others, so this was a long poll.
-        if self.responded_at > now - waited {
-            return;
-        }
+    pub(super) fn observe_hang(&mut self, now: Instant) {
         let is_on_probation = self.ejection.is_some_and(|(end, length)| now.since(end) < length);
         (0..if is_on_probation { FAILURE_LIMIT } else { HANG_WEIGHT })
             .for_each(|_| self.observe(now, Outcome::Failure));

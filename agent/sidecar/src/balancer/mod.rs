@@ -44,6 +44,8 @@ pub(crate) enum Outcome {
     Connected(Duration),
     /// It has ended without an error.
     Finished,
+    /// The instance has sent something and closed first: a response, or a refusal like "too many clients".
+    Closed,
     /// The instance works, but has not served the request, as with 429. This ejects nothing.
     Error,
     /// Has no latency: an instance that fails quickly must not attract traffic.
@@ -148,10 +150,15 @@ impl<T> Balancer<T> {
             (Outcome::Success(latency) | Outcome::Started(latency) | Outcome::Connected(latency), usual) => {
                 self.usual_latency = Some(usual.map_or(latency, |usual| (usual * 7 + latency) / 8))
             }
+            // It serves others, so this was a long poll.
+            (Outcome::Abandoned(waited), _) if self.members[position].responded_at > now - waited => {}
             (Outcome::Abandoned(waited), usual)
                 if waited >= usual.map_or(HANG_MIN * HANG_FACTOR, |usual| HANG_MIN.max(usual * HANG_FACTOR)) =>
             {
-                self.members[position].observe_hang(now, waited)
+                self.members[position].observe_hang(now)
+            }
+            (Outcome::Abandoned(waited), Some(usual)) if waited >= HANG_MIN.max(usual) => {
+                self.members[position].observe(now, Outcome::Failure)
             }
             _ => {}
         }

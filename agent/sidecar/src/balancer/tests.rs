@@ -193,7 +193,12 @@ fn retries_add_a_fifth_to_the_load_of_a_failing_service() {
 
 #[test]
 fn quick_errors_earn_no_traffic_and_hangs_eject() {
-    for (outcome, range) in [(Outcome::Error, 450..560), (Outcome::Abandoned(SECOND), 1..4)] {
+    for (outcome, range) in [
+        (Outcome::Error, 450..560),
+        (Outcome::Closed, 450..560),
+        (Outcome::Abandoned(SECOND), 1..4),
+        (Outcome::Abandoned(150 * MS), 5..10),
+    ] {
         let Simulation { mut balancer, now, .. } = Simulation::new(1, (0..2).map(instance));
         let mut count = 0;
         for _ in 0..1000 {

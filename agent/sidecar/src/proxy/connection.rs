@@ -5,7 +5,7 @@
 //! when the next request arrives.
 
 use super::body::{Body, BodyError, NextFrame};
-use super::forward::{RefusedStream, forward};
+use super::forward::{StreamReset, forward};
 use super::headers::escape_target;
 use super::router::Router;
 use super::stream::Stream;
@@ -65,7 +65,7 @@ async fn serve_http2(client: Socket, router: Arc<dyn Router>) {
         async move {
             let (response, _) = forward(&*router, request, address).await;
             match response.extensions().get() {
-                Some(RefusedStream) => Err(h2::Error::from(h2::Reason::REFUSED_STREAM)),
+                Some(StreamReset(reason)) => Err(h2::Error::from(*reason)),
                 None => Ok(response),
             }
         }

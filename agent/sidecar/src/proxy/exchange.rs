@@ -12,6 +12,8 @@ use http::{HeaderMap, Request, Response, StatusCode, header};
 use hyper::body::{Body as _, Frame};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use lictor_base::time::Instant;
+use lictor_runtime::os::clock;
 use std::error::Error as _;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -21,11 +23,13 @@ use tokio::sync::{Notify, watch};
 /// How long a body waits for an instance that may not know `Expect`, as in curl.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whom an upload waits for.
+/// What an upload waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Awaited {
+pub(crate) enum Awaited {
     Client,
     Instance,
+    /// The whole body was received.
+    Response,
 }
 
 pub(super) struct Upload {
@@ -61,7 +65,7 @@ impl Upload {
         loop {
             match tokio::time::timeout(limit, progress.changed()).await {
                 Ok(Err(_ended)) => return false,
-                Err(_elapsed) if *progress.borrow() == Awaited::Instance => return true,
+                Err(_elapsed) if *progress.borrow() != Awaited::Client => return true,
                 _ => {}
             }
         }
@@ -77,7 +81,11 @@ impl Reader for Upload {
         }
         // The response's side ends an idle exchange, as it can tell the client why.
         let frame = ready!(poll_within(rest, &mut None, context));
-        self.progress.send_replace(Awaited::Instance);
+        self.progress.send_replace(match &frame {
+            Some(Err(_)) => Awaited::Client,
+            Some(Ok(frame)) if frame.is_data() && !rest.incoming.is_end_stream() => Awaited::Instance,
+            _ => Awaited::Response,
+        });
         self.idle.iter().for_each(IdleTimer::touch);
         Poll::Ready(frame)
     }
@@ -89,6 +97,8 @@ pub(super) struct Exchange {
     sender: Option<Sender>,
     idle: Option<IdleTimer>,
     is_grpc: bool,
+    /// Since when the instance owes the start of the body, or more of a body of known length. Other streams may pause.
+    overdue_since: Option<Instant>,
 }
 
 fn grpc_error(headers: &HeaderMap) -> Option<Outcome> {
@@ -115,13 +125,21 @@ impl Exchange {
         let is_complete = body.is_complete() && head.status != StatusCode::SWITCHING_PROTOCOLS;
         lease.report(|time| error.unwrap_or(if is_complete { Outcome::Success(time) } else { Outcome::Started(time) }));
         idle.iter().for_each(IdleTimer::touch);
-        let exchange =
-            Self { lease, sender: Some(sender), idle, is_grpc: headers::is_grpc(head.version, &head.headers) };
+        let mut exchange = Self {
+            lease,
+            sender: Some(sender),
+            idle,
+            overdue_since: None,
+            is_grpc: headers::is_grpc(head.version, &head.headers),
+        };
         headers::prepare_response(&mut head);
         match head.extensions.remove::<OnUpgrade>().and_then(|instance| Some((upgrade.take()?, instance))) {
             Some((client, instance)) => drop(tokio::spawn(exchange.tunnel(client, instance))),
             None if body.is_complete() => {}
-            None => body.set_reader(exchange),
+            None => {
+                exchange.overdue_since = Some(clock::now());
+                body.set_reader(exchange);
+            }
         }
         Response::from_parts(head, body)
     }
@@ -139,7 +157,12 @@ impl Exchange {
 
 impl Reader for Exchange {
     fn poll_frame(&mut self, rest: &mut Source, context: &mut Context<'_>) -> NextFrame {
-        let error = match ready!(poll_within(rest, &mut self.idle, context)) {
+        if rest.incoming.size_hint().exact().is_some() {
+            self.overdue_since.get_or_insert_with(clock::now);
+        }
+        let frame = ready!(poll_within(rest, &mut self.idle, context));
+        self.overdue_since = None;
+        let error = match frame {
             Some(Err(error)) => error,
             frame => {
                 let trailers = frame.iter().flatten().find_map(Frame::trailers_ref);
@@ -162,6 +185,9 @@ impl Reader for Exchange {
 
 impl Drop for Exchange {
     fn drop(&mut self) {
+        if let Some(since) = self.overdue_since {
+            self.lease.report(|_| Outcome::Abandoned(clock::now().since(since)));
+        }
         if let Some(sender) = self.sender.take() {
             self.lease.endpoint.recycle(sender);
         }

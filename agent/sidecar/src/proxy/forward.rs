@@ -6,7 +6,7 @@ use super::exchange::{Awaited, Exchange, Upload};
 use super::idle::IdleTimer;
 use super::router::{Handling, Plan, Rejection, Router};
 use super::{headers, text};
-use crate::balancer::Address;
+use crate::balancer::{Address, Outcome};
 use crate::failover::Fallbacks;
 use crate::upstream::{ATTEMPTS_MAX, Delivery, Lease, NoInstance, Upstream};
 use http::{Method, Request, Response, StatusCode, Version, header};
@@ -46,6 +46,14 @@ enum Failure {
 }
 
 impl Failure {
+    fn reset(&self) -> Option<h2::Reason> {
+        match self {
+            Self::Refused(_) => Some(h2::Reason::REFUSED_STREAM),
+            Self::Broken { source: BodyError::Broken(error), .. } => reset_reason(error),
+            _ => None,
+        }
+    }
+
     fn rejection(&self, upstream: &Upstream) -> Rejection {
         let status = match self {
             Self::NoInstance(_) | Self::Connect(_) | Self::Refused(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -64,9 +72,13 @@ fn innermost(error: &BodyError) -> String {
     causes.last().map(ToString::to_string).unwrap_or_default()
 }
 
-/// Marks a response that is to be replaced by REFUSED_STREAM, so that the client knows that it may repeat its request.
+/// Marks a response in whose place an HTTP/2 client gets a reset. The reason says whether it may repeat its request.
 #[derive(Clone, Copy)]
-pub(super) struct RefusedStream;
+pub(super) struct StreamReset(pub(super) h2::Reason);
+
+/// Marks a response that began after the end of its request's streamed body.
+#[derive(Clone, Copy)]
+struct CompleteUpload;
 
 /// How long a response's header may take.
 #[derive(Clone, Copy, Debug)]
@@ -108,7 +120,7 @@ struct Attempt {
     reused: bool,
 }
 
-/// Also returns whether the request was received completely before it was forwarded.
+/// Also returns whether the request was received completely before the response began.
 pub(super) async fn forward(
     router: &dyn Router,
     request: Request<Incoming>,
@@ -161,14 +173,15 @@ pub(super) async fn forward(
     let mut response = result.unwrap_or_else(|failure| {
         upstream.failed(&failure);
         let mut response = error_response(failure.rejection(upstream), is_grpc);
-        if matches!(failure, Failure::Refused(_)) {
-            response.extensions_mut().insert(RefusedStream);
+        if let Some(reason) = failure.reset() {
+            response.extensions_mut().insert(StreamReset(reason));
         }
         response
     });
     handling.response_headers.iter().for_each(|changes| changes.apply(response.headers_mut()));
     upstream.count(|counters| counters.record_response(response.status()));
-    (response, is_complete)
+    let was_received = is_complete || response.extensions().get::<CompleteUpload>().is_some();
+    (response, was_received)
 }
 
 /// Leaves in `upstream` the target that was tried last.
@@ -272,7 +285,8 @@ async fn attempt(
         },
     };
     let mut timer = IdleTimer::new(lease.options().idle_timeout);
-    let expiry = limit.expiry(Upload::begin(&mut request, timer.as_ref()));
+    lease.upload = Upload::begin(&mut request, timer.as_ref());
+    let expiry = limit.expiry(lease.upload.clone());
     let sent = tokio::select! {
         biased;
         result = sender.send(*request) => Ok(result),
@@ -281,7 +295,10 @@ async fn attempt(
     };
     let (error, unsent) = match sent {
         Ok(Ok(response)) => {
-            let (head, body) = response.into_parts();
+            let (mut head, body) = response.into_parts();
+            if lease.awaited() == Some(Awaited::Response) {
+                head.extensions.insert(CompleteUpload);
+            }
             let result = match Body::receive(Source { incoming: body, version: head.version }).await {
                 Ok(body) => Ok(Exchange::respond(lease, sender, timer, Response::from_parts(head, body), upgrade)),
                 Err(source) => {
@@ -301,8 +318,10 @@ async fn attempt(
         }
     };
     let (address, is_refused) = (lease.endpoint.address.clone(), is_refusal(&error));
-    // Neither a client's broken upload nor the orderly end of a connection is the instance's fault.
-    if error.is_user() || (reused && (is_refused || unsent.is_some())) {
+    if reused && reset_reason(&error) == Some(h2::Reason::REFUSED_STREAM) {
+        lease.report(|_| Outcome::Error);
+    } else if error.is_user() || (reused && (is_refused || unsent.is_some())) {
+        // Neither a client's broken upload nor the orderly end of a connection is the instance's fault.
         lease.discard();
     } else {
         lease.failed();
@@ -312,14 +331,19 @@ async fn attempt(
     Attempt { result: Err(failure), unsent, reused }
 }
 
+/// The GOAWAY or RST_STREAM that an instance has sent.
+fn remote_cause(error: &hyper::Error) -> Option<&h2::Error> {
+    std::error::Error::source(error)?.downcast_ref::<h2::Error>().filter(|cause| cause.is_remote() && !error.is_user())
+}
+
+fn reset_reason(error: &hyper::Error) -> Option<h2::Reason> {
+    remote_cause(error).filter(|cause| cause.is_reset())?.reason()
+}
+
 /// Whether an HTTP/2 server has declared that it has not processed the request (RFC 9113, section 8.7).
 fn is_refusal(error: &hyper::Error) -> bool {
-    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<h2::Error>());
-    cause.is_some_and(|cause| match cause.reason() {
-        Some(h2::Reason::NO_ERROR) => cause.is_go_away() && cause.is_remote(),
-        Some(h2::Reason::REFUSED_STREAM) => cause.is_reset() && cause.is_remote(),
-        _ => false,
-    })
+    reset_reason(error) == Some(h2::Reason::REFUSED_STREAM)
+        || remote_cause(error).is_some_and(|cause| cause.is_go_away() && cause.reason() == Some(h2::Reason::NO_ERROR))
 }
 
 fn error_response(rejection: Rejection, is_grpc: bool) -> Response<Body> {

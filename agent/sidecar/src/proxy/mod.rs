@@ -19,6 +19,7 @@ mod tls;
 pub(crate) use body::has_unwritten_data;
 pub(crate) use connection::serve as serve_http;
 pub(crate) use endpoint::Endpoint;
+pub(crate) use exchange::Awaited;
 pub(crate) use router::{Handling, HeaderChanges, Plan, Rejection, Retries, Router};
 pub(crate) use stream::Stream;
 pub(crate) use tcp::serve as serve_tcp;

@@ -17,14 +17,16 @@ pub(super) async fn relay(
     mut b: impl AsyncRead + AsyncWrite + Unpin,
     mut idle: Option<IdleTimer>,
 ) -> Outcome {
-    let (mut forward, mut backward, mut is_refused) = (Direction::default(), Direction::default(), false);
+    let (mut forward, mut backward, mut outcome) = (Direction::default(), Direction::default(), Outcome::Finished);
     std::future::poll_fn(|context| {
         let before = forward.bytes + backward.bytes;
         let failed = [forward.poll(context, &mut a, &mut b), backward.poll(context, &mut b, &mut a)]
             .map(|result| matches!(result, Poll::Ready(Err(_))));
-        is_refused |= (failed[1] || backward.source_ended) && backward.bytes == 0 && !forward.source_ended;
+        if (failed[1] || backward.source_ended) && !forward.source_ended {
+            outcome = if backward.bytes == 0 { Outcome::Error } else { Outcome::Closed };
+        }
         if failed.contains(&true) || (forward.destination_closed && backward.destination_closed) {
-            return Poll::Ready(if is_refused { Outcome::Error } else { Outcome::Finished });
+            return Poll::Ready(outcome);
         }
         idle.iter().filter(|_| forward.bytes + backward.bytes > before).for_each(IdleTimer::touch);
         IdleTimer::poll_expiry(&mut idle, context).map(|()| Outcome::Error)

@@ -306,16 +306,20 @@ async fn open_and_unread_streams_do_not_hold_up_others() {
 }
 
 #[tokio::test]
-async fn a_refused_stream_is_left_for_the_client_to_repeat() {
-    let address = instance(async |stream| {
-        let mut connection = h2::server::handshake(stream).await.unwrap();
-        while let Some(Ok((_, mut respond))) = connection.accept().await {
-            respond.send_reset(h2::Reason::REFUSED_STREAM);
-        }
-    });
-    let error = http2_client(&[address]).await.send_request(grpc_request("ping")).await.unwrap_err();
-    let cause = std::error::Error::source(&error).unwrap().downcast_ref::<h2::Error>().unwrap();
-    assert_eq!(cause.reason(), Some(h2::Reason::REFUSED_STREAM));
+async fn a_reset_before_the_response_keeps_its_reason() {
+    for reason in [h2::Reason::REFUSED_STREAM, h2::Reason::CANCEL, h2::Reason::ENHANCE_YOUR_CALM] {
+        let address = instance(move |stream| reset_streams(stream, reason));
+        let error = http2_client(&[address]).await.send_request(grpc_request("ping")).await.unwrap_err();
+        let cause = std::error::Error::source(&error).unwrap().downcast_ref::<h2::Error>().unwrap();
+        assert_eq!(cause.reason(), Some(reason));
+    }
+}
+
+async fn reset_streams(stream: TcpStream, reason: h2::Reason) {
+    let mut connection = h2::server::handshake(stream).await.unwrap();
+    while let Some(Ok((_, mut respond))) = connection.accept().await {
+        respond.send_reset(reason);
+    }
 }
 
 #[tokio::test]

@@ -127,3 +127,74 @@ async fn a_reset_without_an_error_does_not_complete_a_body() {
     let response = async { http2_client(&[address]).await.send_request(grpc_request("ping")).await?.collect().await };
     assert!(response.await.is_err());
 }
+
+#[tokio::test]
+async fn an_unusual_target_passes_after_a_streamed_upload() {
+    let address = instance(async |mut stream| {
+        for end in ["0\r\n\r\n", "%22 HTTP/1.1\r\nhost: h\r\n\r\n"] {
+            read_until(&mut stream, end).await;
+            stream.write_all(OK.as_bytes()).await.unwrap();
+        }
+    });
+    let upload = "POST / HTTP/1.1\r\nhost: h\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
+    let buffered = connect_with(UpstreamOptions::default(), Protocol::Http, address).await;
+    for mut client in [buffered, connect(Protocol::Http, &[address]).await] {
+        assert_eq!(exchange(&mut client, upload).await, OK);
+        assert_eq!(exchange(&mut client, "GET /?q=\" HTTP/1.1\r\nhost: h\r\n\r\n").await, OK);
+    }
+}
+
+/// Begins each response, and never ends it.
+async fn hold_streams(stream: TcpStream) {
+    let (mut connection, mut streams) = (h2::server::handshake(stream).await.unwrap(), Vec::new());
+    while let Some(Ok((request, mut respond))) = connection.accept().await {
+        streams.push((request, respond.send_response(Response::new(()), false)));
+    }
+}
+
+async fn raw_http2_client(proxy: SocketAddr) -> h2::client::SendRequest<Bytes> {
+    let (client, connection) = h2::client::handshake(TcpStream::connect(proxy).await.unwrap()).await.unwrap();
+    tokio::spawn(connection);
+    client
+}
+
+#[tokio::test]
+async fn a_response_that_stops_after_its_header_ejects_unless_the_upload_is_open() {
+    for ends_upload in [true, false] {
+        let (address, upstream) = proxy(Protocol::Http, &[instance(hold_streams), instance(hold_streams)]);
+        let (mut client, mut calls) = (raw_http2_client(address).await, Vec::new());
+        for _ in 0..10 {
+            let (response, upload) = client.send_request(grpc_request("").map(drop), ends_upload).unwrap();
+            calls.push((response.await.unwrap(), upload));
+        }
+        tokio::time::sleep(5 * SHORT).await;
+        drop(calls);
+        while upstream.report().counters.active > 0 {
+            tokio::time::sleep(SHORT / 10).await;
+        }
+        assert_eq!(upstream.report().ejected, usize::from(ends_upload));
+    }
+}
+
+#[tokio::test]
+async fn an_instance_that_refuses_gets_no_more_than_its_share() {
+    let refusing = instance(|stream| reset_streams(stream, h2::Reason::REFUSED_STREAM));
+    let (address, upstream) = proxy(Protocol::Http, &[instance(hold_streams), refusing]);
+    upstream.set_zone("");
+    let (mut client, mut calls) = (raw_http2_client(address).await, Vec::new());
+    for _ in 0..200 {
+        calls.extend(client.send_request(grpc_request("").map(drop), true).unwrap().0.await);
+    }
+    assert!(calls.len() > 50, "{} streams", calls.len());
+
+    let full = instance(async |mut stream| drop(stream.write_all(b"too many clients").await));
+    let (address, upstream) = proxy(Protocol::Tcp, &[instance(echo), full]);
+    upstream.set_zone("");
+    let mut connections = Vec::new();
+    for _ in 0..200 {
+        let mut client = TcpStream::connect(address).await.unwrap();
+        let _ = client.write_all(b"!").await;
+        connections.extend((read_until(&mut client, "!").await == "!").then_some(client));
+    }
+    assert!(connections.len() > 50, "{} connections", connections.len());
+}
