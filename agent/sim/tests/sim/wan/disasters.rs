@@ -255,6 +255,34 @@ fn a_lost_datacenter_stays_known_to_restarted_agents_and_to_a_new_server() {
 }
 
 #[test]
+fn a_server_without_its_leader_takes_no_name_back_in_time() {
+    let mut all = Federation::with_services(1, 2);
+    let (local, leader) = (all.world.nodes_of(0), all.world.leader_of(1).unwrap());
+    let lagging = all.servers(1).into_iter().find(|server| *server != leader).unwrap();
+    let majority = Vec::from_iter(all.world.nodes_of(1).into_iter().filter(|node| *node != lagging));
+    all.world.net.partition(&[&[lagging], &majority]);
+    all.register(1, "dc2", 1, 0);
+    for _ in 0..2 {
+        all.world.run(10 * SECOND);
+        for node in [0, all.client(0)] {
+            assert_eq!(all.world.look_up_remote(node, "dc2", 1).map(|nodes| nodes.len()), Some(2));
+        }
+        all.world.net.partition(&[&[&local[..], &[lagging]].concat(), &majority]);
+    }
+}
+
+#[test]
+fn an_unknown_datacenter_is_cached_for_a_second() {
+    let mut all = Federation::with_services(1, 2);
+    let (client, servers) = (all.client(0), all.servers(0));
+    assert_eq!(all.world.look_up_remote(client, "a", 7), Some(Vec::new()));
+    all.world.net.partition(&[&[client], &servers]);
+    assert_eq!(all.world.look_up_remote(client, "b", 7), Some(Vec::new()));
+    all.world.run(SECOND);
+    assert_eq!(all.world.look_up_remote(client, "b", 7), None);
+}
+
+#[test]
 fn a_client_agent_avoids_the_server_that_has_lost_its_link() {
     let mut all = Federation::with_services(1, 2);
     let remote = all.world.nodes_of(1);
