@@ -297,7 +297,7 @@ impl Lease {
         let (waited, is_first) = (now.since(self.started), self.progress == Progress::Waiting);
         let outcome = outcome(waited);
         self.progress = match outcome {
-            Outcome::Started(_) | Outcome::Connected(_) => Progress::Streaming,
+            Outcome::Started(_) => Progress::Streaming,
             Outcome::Success(_) | Outcome::Finished | Outcome::Closed => Progress::Ended("ok"),
             Outcome::Error => Progress::Ended("error"),
             Outcome::Failure => Progress::Ended("failed"),
@@ -307,7 +307,7 @@ impl Lease {
         let mut state = self.upstream.state();
         let ejected = state.balancer.report(now, self.id, outcome);
         state.counters.record(outcome, is_first.then_some(waited), ejected);
-        if matches!(outcome, Outcome::Success(_) | Outcome::Started(_) | Outcome::Connected(_) | Outcome::Error) {
+        if matches!(outcome, Outcome::Success(_) | Outcome::Started(_) | Outcome::Error) {
             (state.probe_at, state.unserved) = (None, 0);
         }
         drop(state);

@@ -81,7 +81,7 @@ impl<T> Member<T> {
     }
 
     pub(super) fn observe(&mut self, now: Instant, outcome: Outcome) {
-        if !matches!(outcome, Outcome::Started(_) | Outcome::Connected(_) | Outcome::Abandoned(_)) {
+        if !matches!(outcome, Outcome::Started(_) | Outcome::Abandoned(_)) {
             let sample = match outcome {
                 Outcome::Error | Outcome::Failure => 1.0,
                 Outcome::Closed => 0.5,
@@ -95,7 +95,7 @@ impl<T> Member<T> {
         match outcome {
             Outcome::Started(latency) => self.add_sample(latency),
             Outcome::Finished | Outcome::Closed | Outcome::Error => self.failures = 0,
-            Outcome::Success(latency) | Outcome::Connected(latency) => {
+            Outcome::Success(latency) => {
                 self.failures = 0;
                 self.add_sample(latency);
             }

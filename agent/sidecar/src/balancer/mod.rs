@@ -38,10 +38,8 @@ pub(crate) struct MemberId(u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Success(Duration),
-    /// A streamed response has begun after this time. Another outcome follows.
+    /// A streamed response or a TCP connection has begun after this time. Another outcome follows.
     Started(Duration),
-    /// The same for a TCP connection.
-    Connected(Duration),
     /// It has ended without an error.
     Finished,
     /// The instance has sent something and closed first: a response, or a refusal like "too many clients".
@@ -147,7 +145,7 @@ impl<T> Balancer<T> {
         let Some(position) = self.position(id) else { return false };
         self.members[position].observe(now, outcome);
         match (outcome, self.usual_latency) {
-            (Outcome::Success(latency) | Outcome::Started(latency) | Outcome::Connected(latency), usual) => {
+            (Outcome::Success(latency) | Outcome::Started(latency), usual) => {
                 self.usual_latency = Some(usual.map_or(latency, |usual| (usual * 7 + latency) / 8))
             }
             // It serves others, so this was a long poll.

@@ -8,7 +8,7 @@ use super::relay::relay;
 use crate::balancer::Outcome;
 use crate::upstream::Lease;
 use futures_util::future::{BoxFuture, FutureExt as _};
-use http::{HeaderMap, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::{Body as _, Frame};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -97,7 +97,9 @@ pub(super) struct Exchange {
     sender: Option<Sender>,
     idle: Option<IdleTimer>,
     is_grpc: bool,
-    /// Since when the instance owes the start of the body, or more of a body of known length. Other streams may pause.
+    /// Whether it is a stream of messages or events, between which any time may pass.
+    may_pause: bool,
+    /// Since when the instance owes more of the body.
     overdue_since: Option<Instant>,
 }
 
@@ -125,13 +127,10 @@ impl Exchange {
         let is_complete = body.is_complete() && head.status != StatusCode::SWITCHING_PROTOCOLS;
         lease.report(|time| error.unwrap_or(if is_complete { Outcome::Success(time) } else { Outcome::Started(time) }));
         idle.iter().for_each(IdleTimer::touch);
-        let mut exchange = Self {
-            lease,
-            sender: Some(sender),
-            idle,
-            overdue_since: None,
-            is_grpc: headers::is_grpc(head.version, &head.headers),
-        };
+        let is_grpc = headers::is_grpc(head.version, &head.headers);
+        let has_events = |kind: &HeaderValue| kind.as_bytes().starts_with(b"text/event-stream");
+        let may_pause = is_grpc || head.headers.get(header::CONTENT_TYPE).is_some_and(has_events);
+        let mut exchange = Self { lease, sender: Some(sender), idle, is_grpc, may_pause, overdue_since: None };
         headers::prepare_response(&mut head);
         match head.extensions.remove::<OnUpgrade>().and_then(|instance| Some((upgrade.take()?, instance))) {
             Some((client, instance)) => drop(tokio::spawn(exchange.tunnel(client, instance))),
@@ -157,7 +156,7 @@ impl Exchange {
 
 impl Reader for Exchange {
     fn poll_frame(&mut self, rest: &mut Source, context: &mut Context<'_>) -> NextFrame {
-        if rest.incoming.size_hint().exact().is_some() {
+        if !self.may_pause {
             self.overdue_since.get_or_insert_with(clock::now);
         }
         let frame = ready!(poll_within(rest, &mut self.idle, context));

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 const CHUNK_SIZE: usize = 32 << 10;
 
 /// Runs until both directions have ended, a stream cannot be read, or they are idle for too long. Only an orderly end is
-/// passed on as a shutdown. It is an error at the idle timeout, or if `b` has ended first without sending anything.
+/// passed on as a shutdown. The outcome judges `b`, the instance.
 pub(super) async fn relay(
     mut a: impl AsyncRead + AsyncWrite + Unpin,
     mut b: impl AsyncRead + AsyncWrite + Unpin,
@@ -23,13 +23,16 @@ pub(super) async fn relay(
         let failed = [forward.poll(context, &mut a, &mut b), backward.poll(context, &mut b, &mut a)]
             .map(|result| matches!(result, Poll::Ready(Err(_))));
         if (failed[1] || backward.source_ended) && !forward.source_ended {
-            outcome = if backward.bytes == 0 { Outcome::Error } else { Outcome::Closed };
+            outcome = if failed[1] || backward.bytes == 0 { Outcome::Error } else { Outcome::Closed };
         }
         if failed.contains(&true) || (forward.destination_closed && backward.destination_closed) {
             return Poll::Ready(outcome);
         }
         idle.iter().filter(|_| forward.bytes + backward.bytes > before).for_each(IdleTimer::touch);
-        IdleTimer::poll_expiry(&mut idle, context).map(|()| Outcome::Error)
+        // The kernel of a frozen instance still accepts connections.
+        let is_unanswered = forward.bytes > 0 && backward.bytes == 0;
+        IdleTimer::poll_expiry(&mut idle, context)
+            .map(|()| if is_unanswered { Outcome::Failure } else { Outcome::Error })
     })
     .await
 }

@@ -25,7 +25,7 @@ async fn connect(mut upstream: Arc<Upstream>, mut fallbacks: Fallbacks) -> Optio
     loop {
         match lease.endpoint.connect().await {
             Ok(stream) => {
-                lease.report(Outcome::Connected);
+                lease.report(Outcome::Started);
                 return Some((stream, lease));
             }
             Err(error) => {

@@ -198,3 +198,30 @@ async fn an_instance_that_refuses_gets_no_more_than_its_share() {
     }
     assert!(connections.len() > 50, "{} connections", connections.len());
 }
+
+#[tokio::test]
+async fn silence_ejects_over_tcp_and_within_a_body_but_not_between_events() {
+    const BODY: &str = "HTTP/1.1 200 OK\r\n\r\n!";
+    const EVENTS: &str = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n!";
+    for (protocol, script, ejected) in
+        [(Protocol::Tcp, &[""], 1), (Protocol::Http, &[BODY], 1), (Protocol::Http, &[EVENTS], 0)]
+    {
+        let idle_timeout = if protocol == Protocol::Tcp { 2 * SHORT } else { Duration::ZERO };
+        let (options, (listener, listen)) =
+            (UpstreamOptions { idle_timeout, ..UpstreamOptions::default() }, loopback());
+        let upstream = upstream_with(options, protocol, listen, &[scripted(script).0, scripted(script).0]);
+        tokio::spawn(serve_upstream(
+            Arc::new(listener),
+            Arc::new(Direct(vec![Arc::clone(&upstream)])),
+            Arc::default(),
+            0,
+        ));
+        for _ in 0..6 {
+            let mut client = TcpStream::connect(listen).await.unwrap();
+            client.write_all(GET.as_bytes()).await.unwrap();
+            read_until(&mut client, "!").await;
+            tokio::time::sleep(2 * SHORT).await;
+        }
+        assert_eq!(upstream.report().ejected, ejected, "{script:?}");
+    }
+}
