@@ -18,6 +18,9 @@ use lictor_sidecar::Sidecar;
 use std::cell::Cell;
 use std::time::Duration;
 
+/// How often the token file is read while a query waits, or while the file is unusable.
+const TOKEN_INTERVAL: Duration = Duration::from_secs(2);
+
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
     let flags = Flags { matches, env: world.env };
     let file = flags.service_file()?;
@@ -40,35 +43,42 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let client = Client::new(options)?;
     let embedded = config.map(|config| config.spawn(log)).transpose()?;
 
-    let agent = AgentClient {
-        token_version: Cell::new(0),
-        token_failed_at: Cell::new(None),
-        client: &client,
-        embedded: embedded.as_ref().map(|embedded| &embedded.agent),
-    };
+    let agent = AgentClient::new(&client, embedded.as_ref().map(|embedded| &embedded.agent));
     let code = client.block_on(sidecar.run(&agent, agent.exit()))?;
     Ok(Output { code, ..Output::default() })
 }
 
 /// Runs a sidecar that has an external agent.
 pub(super) fn run_with(sidecar: &Sidecar, client: &Client) -> Result<Output, Failure> {
-    let agent = AgentClient { token_version: Cell::new(0), token_failed_at: Cell::new(None), client, embedded: None };
+    let agent = AgentClient::new(client, None);
     Ok(Output { code: client.block_on(sidecar.run(&agent, agent.exit()))?, ..Output::default() })
 }
 
 struct AgentClient<'a> {
     client: &'a Client,
     token_version: Cell<u64>,
+    token_changed_at: Cell<Option<Instant>>,
     /// When the token file was last found unusable.
     token_failed_at: Cell<Option<Instant>>,
     embedded: Option<&'a EmbeddedAgent>,
 }
 
-impl AgentClient<'_> {
+impl<'a> AgentClient<'a> {
+    fn new(client: &'a Client, embedded: Option<&'a EmbeddedAgent>) -> Self {
+        let (token_version, token_changed_at, token_failed_at) = Default::default();
+        Self { client, token_version, token_changed_at, token_failed_at, embedded }
+    }
+
+    async fn token_change(&self, version: u64) {
+        while self.token_version.get() == version {
+            tokio::time::sleep(TOKEN_INTERVAL).await;
+            self.reload_token().await;
+        }
+    }
+
     async fn reload_token(&self) {
         // Slow attempts must not delay every heartbeat.
-        const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-        if self.token_failed_at.get().is_some_and(|at| clock::now().since(at) < RETRY_INTERVAL) {
+        if self.token_failed_at.get().is_some_and(|at| clock::now().since(at) < TOKEN_INTERVAL) {
             return;
         }
         let result = self.client.reload_token().await;
@@ -77,6 +87,7 @@ impl AgentClient<'_> {
             (_, Ok(true)) => {
                 tracing::info!("the token file has a new token");
                 self.token_version.set(self.token_version.get() + 1);
+                self.token_changed_at.set(Some(clock::now()));
             }
             _ => {}
         }
@@ -91,7 +102,7 @@ impl AgentClient<'_> {
 }
 
 impl Agent for AgentClient<'_> {
-    async fn send(&self, request: Request) -> Result<Response, AgentError> {
+    async fn send(&self, mut request: Request) -> Result<Response, AgentError> {
         // Unless the embedded agent has its port, another agent might respond there.
         if let Some(agent) = self.embedded
             && !agent.is_running().await
@@ -99,7 +110,21 @@ impl Agent for AgentClient<'_> {
             return Err(AgentError::Unavailable("the embedded agent does not run".to_owned()));
         }
         self.reload_token().await;
-        match self.client.send(request.method, &request.path, &request.query, request.body).await {
+        // Another token may see other rows at the same index, so a blocking query is repeated with a short wait.
+        let wait = request.query.iter().position(|(name, _)| *name == "wait");
+        let result = loop {
+            let is_new = self.token_changed_at.get().is_some_and(|at| clock::now().since(at) < 2 * TOKEN_INTERVAL);
+            if let Some(wait) = wait.filter(|_| is_new) {
+                "1s".clone_into(&mut request.query[wait].1);
+            }
+            let response =
+                self.client.send(request.method.clone(), &request.path, &request.query, request.body.clone());
+            tokio::select! {
+                result = response => break result,
+                () = self.token_change(self.token_version.get()), if wait.is_some() => {}
+            }
+        };
+        match result {
             Ok(response) => Ok(response),
             Err(error) if error.is_temporary() => Err(AgentError::Unavailable(error.to_string())),
             Err(error) => Err(AgentError::Invalid(error.to_string())),

@@ -275,3 +275,25 @@ async fn one_change_among_2000_instances_costs_less_than_10_kb() {
     secure.servers[0].kill();
     Sidecar::start(&secure.cluster, &flags, &[]).logs("count=1990").await;
 }
+
+#[tokio::test]
+async fn a_new_token_applies_to_an_upstream_that_does_not_change() {
+    let secure = Secure::new(1).await;
+    let (agent, ip) = (secure.client(11, "a").await, secure.cluster.ip(20));
+    for (node, host) in [("one", 30), ("two", 31)] {
+        let instance =
+            json!({"Node": node, "Address": secure.cluster.ip(host), "Service": {"Service": "web", "Port": 80}});
+        secure.put(&agent, &secure.root, "/v1/catalog/register", instance).await;
+    }
+    let file = secure.cluster.dir.join("token");
+    std::fs::write(&file, secure.token("one", &RULES.replace(r#"node_prefix """#, r#"node "one""#)).await).unwrap();
+    let flags = format!(
+        "-http-addr={}:8500 -token-file={} -zone=a -upstream-bind={ip} -upstream=web:9000",
+        agent.ip,
+        file.display()
+    );
+    let sidecar = Sidecar::start(&secure.cluster, &flags, &[]);
+    sidecar.logs("count=1").await;
+    std::fs::write(&file, secure.token("all", RULES).await).unwrap();
+    sidecar.logs("count=2").await;
+}
