@@ -298,11 +298,13 @@ impl Lease {
         let outcome = outcome(waited);
         self.progress = match outcome {
             Outcome::Started(_) => Progress::Streaming,
-            Outcome::Success(_) | Outcome::Finished | Outcome::Closed => Progress::Ended("ok"),
+            Outcome::Success(_) | Outcome::Finished | Outcome::Inconclusive => Progress::Ended("ok"),
             Outcome::Error => Progress::Ended("error"),
             Outcome::Failure => Progress::Ended("failed"),
-            Outcome::Abandoned(_) if self.awaited() == Some(Awaited::Client) => return self.discard(),
-            Outcome::Abandoned(_) => Progress::Ended("cancelled"),
+            Outcome::Abandoned(_) | Outcome::Stalled(_) if self.awaited() == Some(Awaited::Client) => {
+                return self.discard();
+            }
+            Outcome::Abandoned(_) | Outcome::Stalled(_) => Progress::Ended("cancelled"),
         };
         let mut state = self.upstream.state();
         let ejected = state.balancer.report(now, self.id, outcome);

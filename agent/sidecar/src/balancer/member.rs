@@ -1,6 +1,6 @@
 //! What the balancer has observed of one instance.
 
-use super::{Instance, MemberId, Outcome};
+use super::{Instance, MEMORY, MemberId, Outcome};
 use lictor_base::time::Instant;
 use std::time::Duration;
 
@@ -39,6 +39,7 @@ pub(super) struct Member<T> {
     /// The next sample replaces the average.
     latency_expired: bool,
     failures: u32,
+    failed_at: Instant,
     /// The moving average of the share of errors and failures.
     pub(super) error_rate: f64,
     /// The end and the length of the last ejection.
@@ -58,6 +59,7 @@ impl<T> Member<T> {
             latency: None,
             latency_expired: false,
             failures: 0,
+            failed_at: Instant(0),
             error_rate: 0.0,
             ejection: None,
         }
@@ -84,7 +86,7 @@ impl<T> Member<T> {
         if !matches!(outcome, Outcome::Started(_) | Outcome::Abandoned(_)) {
             let sample = match outcome {
                 Outcome::Error | Outcome::Failure => 1.0,
-                Outcome::Closed => 0.5,
+                Outcome::Inconclusive => 0.5,
                 _ => 0.0,
             };
             self.error_rate += ERROR_SMOOTHING * (sample - self.error_rate);
@@ -93,17 +95,23 @@ impl<T> Member<T> {
             self.responded_at = now;
         }
         match outcome {
-            Outcome::Started(latency) => self.add_sample(latency),
-            Outcome::Finished | Outcome::Closed | Outcome::Error => self.failures = 0,
+            Outcome::Started(latency) => {
+                // It may still hang. But a connection can last for days, and must not keep the failures of a past outage.
+                if self.is_outlier() || now.since(self.failed_at) > MEMORY {
+                    self.failures = 0;
+                }
+                self.add_sample(latency);
+            }
+            Outcome::Finished | Outcome::Inconclusive | Outcome::Error => self.failures = 0,
             Outcome::Success(latency) => {
                 self.failures = 0;
                 self.add_sample(latency);
             }
             // Requests from before an ejection must not prolong it.
             Outcome::Failure if self.is_ejected(now) => {}
-            Outcome::Failure => self.failures = self.failures.saturating_add(1),
+            Outcome::Failure => (self.failures, self.failed_at) = (self.failures.saturating_add(1), now),
             Outcome::Abandoned(latency) if Some(latency.as_secs_f64()) > self.latency => self.add_sample(latency),
-            Outcome::Abandoned(_) => {}
+            Outcome::Abandoned(_) | Outcome::Stalled(_) => {}
         }
     }
 

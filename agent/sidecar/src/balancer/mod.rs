@@ -29,6 +29,8 @@ const ERROR_TOLERANCE: f64 = 0.15;
 /// A request hangs if its client gives up after this multiple of the usual latency, and after at least this time.
 const HANG_FACTOR: u32 = 4;
 const HANG_MIN: Duration = Duration::from_millis(100);
+/// How long an outcome says something about later ones.
+const MEMORY: Duration = Duration::from_secs(60);
 
 /// Names an instance for as long as it stays in the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,14 +44,17 @@ pub(crate) enum Outcome {
     Started(Duration),
     /// It has ended without an error.
     Finished,
-    /// The instance has sent something and closed first: a response, or a refusal like "too many clients".
-    Closed,
+    /// Normal for some protocols, and a fault for others: the instance has sent something and closed first, perhaps with
+    /// "too many clients", or the client has closed without a response.
+    Inconclusive,
     /// The instance works, but has not served the request, as with 429. This ejects nothing.
     Error,
     /// Has no latency: an instance that fails quickly must not attract traffic.
     Failure,
     /// The client gave up after this time, which is a lower bound of the latency.
     Abandoned(Duration),
+    /// The same within a stream. It counts only where exchanges usually end, unlike watches and one-way protocols.
+    Stalled(Duration),
 }
 
 /// A member that may be picked. Its share of the draws is `start..start + weight`.
@@ -72,6 +77,8 @@ pub(crate) struct Balancer<T> {
     refresh_at: Instant,
     /// The moving average of all instances.
     usual_latency: Option<Duration>,
+    /// When any instance last completed an exchange.
+    completed_at: Option<Instant>,
     rng: Rng,
 }
 
@@ -87,6 +94,7 @@ impl<T> Balancer<T> {
             candidates,
             refresh_at: Instant(0),
             usual_latency: None,
+            completed_at: None,
             rng,
         }
     }
@@ -141,8 +149,16 @@ impl<T> Balancer<T> {
     }
 
     /// Returns whether this outcome has ejected the instance.
-    pub(crate) fn report(&mut self, now: Instant, id: MemberId, outcome: Outcome) -> bool {
+    pub(crate) fn report(&mut self, now: Instant, id: MemberId, mut outcome: Outcome) -> bool {
         let Some(position) = self.position(id) else { return false };
+        match outcome {
+            Outcome::Success(_) | Outcome::Finished | Outcome::Inconclusive => self.completed_at = Some(now),
+            Outcome::Stalled(waited) if self.completed_at.is_some_and(|at| now.since(at) < waited + MEMORY) => {
+                outcome = Outcome::Abandoned(waited)
+            }
+            Outcome::Stalled(_) => return false,
+            _ => {}
+        }
         self.members[position].observe(now, outcome);
         match (outcome, self.usual_latency) {
             (Outcome::Success(latency) | Outcome::Started(latency), usual) => {

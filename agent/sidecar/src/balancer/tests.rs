@@ -195,7 +195,7 @@ fn retries_add_a_fifth_to_the_load_of_a_failing_service() {
 fn quick_errors_earn_no_traffic_and_hangs_eject() {
     for (outcome, range) in [
         (Outcome::Error, 450..560),
-        (Outcome::Closed, 450..560),
+        (Outcome::Inconclusive, 450..560),
         (Outcome::Abandoned(SECOND), 1..4),
         (Outcome::Abandoned(150 * MS), 5..10),
     ] {
@@ -211,5 +211,19 @@ fn quick_errors_earn_no_traffic_and_hangs_eject() {
             }
         }
         assert!(range.contains(&count), "{outcome:?}: {count}");
+    }
+}
+
+#[test]
+fn endless_streams_and_past_outages_eject_nothing() {
+    let Simulation { mut balancer, mut now, .. } = Simulation::new(1, (0..2).map(instance));
+    // Both fail, and only one can be ejected.
+    (0..20).for_each(|number| _ = balancer.report(now, MemberId(number % 2), Outcome::Failure));
+    for (outcome, pause) in [(Outcome::Stalled(SECOND), 10 * SECOND), (Outcome::Failure, 2 * MEMORY)] {
+        for _ in 0..10 {
+            now = now + pause;
+            assert!(!balancer.report(now, MemberId(1), Outcome::Started(MS)));
+            assert!(!balancer.report(now, MemberId(1), outcome));
+        }
     }
 }

@@ -185,7 +185,7 @@ impl Reader for Exchange {
 impl Drop for Exchange {
     fn drop(&mut self) {
         if let Some(since) = self.overdue_since {
-            self.lease.report(|_| Outcome::Abandoned(clock::now().since(since)));
+            self.lease.report(|_| Outcome::Stalled(clock::now().since(since)));
         }
         if let Some(sender) = self.sender.take() {
             self.lease.endpoint.recycle(sender);

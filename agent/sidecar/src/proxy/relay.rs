@@ -2,6 +2,7 @@
 
 use super::idle::IdleTimer;
 use crate::balancer::Outcome;
+use lictor_runtime::os::clock;
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
@@ -17,22 +18,29 @@ pub(super) async fn relay(
     mut b: impl AsyncRead + AsyncWrite + Unpin,
     mut idle: Option<IdleTimer>,
 ) -> Outcome {
-    let (mut forward, mut backward, mut outcome) = (Direction::default(), Direction::default(), Outcome::Finished);
+    let (mut forward, mut backward) = (Direction::default(), Direction::default());
+    let (started, mut outcome) = (clock::now(), None);
     std::future::poll_fn(|context| {
         let before = forward.bytes + backward.bytes;
         let failed = [forward.poll(context, &mut a, &mut b), backward.poll(context, &mut b, &mut a)]
             .map(|result| matches!(result, Poll::Ready(Err(_))));
-        if (failed[1] || backward.source_ended) && !forward.source_ended {
-            outcome = if failed[1] || backward.bytes == 0 { Outcome::Error } else { Outcome::Closed };
+        let is_unanswered = forward.bytes > 0 && backward.bytes == 0;
+        if failed[0] || forward.source_ended {
+            outcome.get_or_insert(if is_unanswered { Outcome::Inconclusive } else { Outcome::Finished });
+        } else if failed[1] || backward.source_ended {
+            outcome.get_or_insert(if failed[1] || backward.bytes == 0 {
+                Outcome::Error
+            } else {
+                Outcome::Inconclusive
+            });
         }
         if failed.contains(&true) || (forward.destination_closed && backward.destination_closed) {
-            return Poll::Ready(outcome);
+            return Poll::Ready(outcome.unwrap_or(Outcome::Finished));
         }
         idle.iter().filter(|_| forward.bytes + backward.bytes > before).for_each(IdleTimer::touch);
+        ready!(IdleTimer::poll_expiry(&mut idle, context));
         // The kernel of a frozen instance still accepts connections.
-        let is_unanswered = forward.bytes > 0 && backward.bytes == 0;
-        IdleTimer::poll_expiry(&mut idle, context)
-            .map(|()| if is_unanswered { Outcome::Failure } else { Outcome::Error })
+        Poll::Ready(if is_unanswered { Outcome::Stalled(clock::now().since(started)) } else { Outcome::Error })
     })
     .await
 }

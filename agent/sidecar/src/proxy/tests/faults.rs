@@ -1,6 +1,7 @@
 //! Resets, refusals, limits and silence.
 
 use super::*;
+use crate::balancer::Outcome;
 
 const SHORT: Duration = Duration::from_millis(100);
 const CHUNKED: &str = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\ntruncated\r\n";
@@ -162,6 +163,7 @@ async fn raw_http2_client(proxy: SocketAddr) -> h2::client::SendRequest<Bytes> {
 async fn a_response_that_stops_after_its_header_ejects_unless_the_upload_is_open() {
     for ends_upload in [true, false] {
         let (address, upstream) = proxy(Protocol::Http, &[instance(hold_streams), instance(hold_streams)]);
+        upstream.pick().unwrap().report(Outcome::Success);
         let (mut client, mut calls) = (raw_http2_client(address).await, Vec::new());
         for _ in 0..10 {
             let (response, upload) = client.send_request(grpc_request("").map(drop), ends_upload).unwrap();
@@ -216,6 +218,7 @@ async fn silence_ejects_over_tcp_and_within_a_body_but_not_between_events() {
             Arc::default(),
             0,
         ));
+        upstream.pick().unwrap().report(Outcome::Success);
         for _ in 0..6 {
             let mut client = TcpStream::connect(listen).await.unwrap();
             client.write_all(GET.as_bytes()).await.unwrap();
