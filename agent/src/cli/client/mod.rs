@@ -230,6 +230,10 @@ impl Client {
         }
     }
 
+    pub(crate) const fn has_token_file(&self) -> bool {
+        self.options.token_file.is_some()
+    }
+
     fn request(&self, method: reqwest::Method, path: &str, query: &[(&str, String)]) -> reqwest::RequestBuilder {
         let new_token = self.new_token.lock().unwrap_or_else(PoisonError::into_inner);
         self.request_with(new_token.as_ref().unwrap_or(&self.options.token), method, path, query)

@@ -16,9 +16,11 @@ use lictor_runtime::os::clock;
 use lictor_runtime::telemetry::log;
 use lictor_sidecar::Sidecar;
 use std::cell::Cell;
+use std::convert::Infallible;
 use std::time::Duration;
+use tokio::sync::Notify;
 
-/// How often the token file is read while a query waits, or while the file is unusable.
+/// How often the token file is read between requests, or while it is unusable.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
@@ -43,20 +45,18 @@ pub(crate) fn run(matches: &ArgMatches, world: &World) -> Result<Output, Failure
     let client = Client::new(options)?;
     let embedded = config.map(|config| config.spawn(log)).transpose()?;
 
-    let agent = AgentClient::new(&client, embedded.as_ref().map(|embedded| &embedded.agent));
-    let code = client.block_on(sidecar.run(&agent, agent.exit()))?;
-    Ok(Output { code, ..Output::default() })
+    AgentClient::new(&client, embedded.as_ref().map(|embedded| &embedded.agent)).run(&sidecar)
 }
 
 /// Runs a sidecar that has an external agent.
 pub(super) fn run_with(sidecar: &Sidecar, client: &Client) -> Result<Output, Failure> {
-    let agent = AgentClient::new(client, None);
-    Ok(Output { code: client.block_on(sidecar.run(&agent, agent.exit()))?, ..Output::default() })
+    AgentClient::new(client, None).run(sidecar)
 }
 
 struct AgentClient<'a> {
     client: &'a Client,
     token_version: Cell<u64>,
+    token_change: Notify,
     token_changed_at: Cell<Option<Instant>>,
     /// When the token file was last found unusable.
     token_failed_at: Cell<Option<Instant>>,
@@ -65,15 +65,27 @@ struct AgentClient<'a> {
 
 impl<'a> AgentClient<'a> {
     fn new(client: &'a Client, embedded: Option<&'a EmbeddedAgent>) -> Self {
-        let (token_version, token_changed_at, token_failed_at) = Default::default();
-        Self { client, token_version, token_changed_at, token_failed_at, embedded }
+        let (token_version, token_change, token_changed_at, token_failed_at) = Default::default();
+        Self { client, token_version, token_change, token_changed_at, token_failed_at, embedded }
     }
 
-    async fn token_change(&self, version: u64) {
-        while self.token_version.get() == version {
+    fn run(&self, sidecar: &Sidecar) -> Result<Output, Failure> {
+        let code = self.client.block_on(async {
+            tokio::select! {
+                code = sidecar.run(self, self.exit()) => code,
+                never = self.poll_token_file() => match never {},
+            }
+        })?;
+        Ok(Output { code, ..Output::default() })
+    }
+
+    /// Queries that wait would not notice a new token by themselves.
+    async fn poll_token_file(&self) -> Infallible {
+        while self.client.has_token_file() {
             tokio::time::sleep(TOKEN_INTERVAL).await;
             self.reload_token().await;
         }
+        std::future::pending().await
     }
 
     async fn reload_token(&self) {
@@ -88,6 +100,7 @@ impl<'a> AgentClient<'a> {
                 tracing::info!("the token file has a new token");
                 self.token_version.set(self.token_version.get() + 1);
                 self.token_changed_at.set(Some(clock::now()));
+                self.token_change.notify_waiters();
             }
             _ => {}
         }
@@ -121,7 +134,7 @@ impl Agent for AgentClient<'_> {
                 self.client.send(request.method.clone(), &request.path, &request.query, request.body.clone());
             tokio::select! {
                 result = response => break result,
-                () = self.token_change(self.token_version.get()), if wait.is_some() => {}
+                () = self.token_change.notified(), if wait.is_some() => {}
             }
         };
         match result {
