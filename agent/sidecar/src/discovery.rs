@@ -144,6 +144,8 @@ pub(crate) async fn follow(agent: &impl Agent, upstream: &Upstream) {
                 }
             }
             Err(error) => {
+                // The agent may return with other settings, such as `translate_wan_addrs`.
+                *upstream.catalog.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
                 upstream.lookup_failed(&error);
                 retry.failed(error);
             }
