@@ -128,14 +128,14 @@ impl Exchange {
         lease.report(|time| error.unwrap_or(if is_complete { Outcome::Success(time) } else { Outcome::Started(time) }));
         idle.iter().for_each(IdleTimer::touch);
         let is_grpc = headers::is_grpc(head.version, &head.headers);
-        let has_events = |kind: &HeaderValue| kind.as_bytes().starts_with(b"text/event-stream");
-        let may_pause = is_grpc || head.headers.get(header::CONTENT_TYPE).is_some_and(has_events);
-        let mut exchange = Self { lease, sender: Some(sender), idle, is_grpc, may_pause, overdue_since: None };
+        let mut exchange = Self { lease, sender: Some(sender), idle, is_grpc, may_pause: is_grpc, overdue_since: None };
         headers::prepare_response(&mut head);
         match head.extensions.remove::<OnUpgrade>().and_then(|instance| Some((upgrade.take()?, instance))) {
             Some((client, instance)) => drop(tokio::spawn(exchange.tunnel(client, instance))),
             None if body.is_complete() => {}
             None => {
+                let has_events = |kind: &HeaderValue| kind.as_bytes().starts_with(b"text/event-stream");
+                exchange.may_pause |= head.headers.get(header::CONTENT_TYPE).is_some_and(has_events);
                 exchange.overdue_since = Some(clock::now());
                 body.set_reader(exchange);
             }

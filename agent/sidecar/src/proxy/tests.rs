@@ -287,16 +287,20 @@ async fn grpc_call(instances: &[SocketAddr]) -> Response<Incoming> {
     http2_client(instances).await.send_request(grpc_request("ping")).await.unwrap()
 }
 
-#[tokio::test]
-async fn open_and_unread_streams_do_not_hold_up_others() {
-    // It allows 7 streams, begins each response, and neither reads a request nor ends a response.
-    let address = instance(async |stream| {
-        let handshake = h2::server::Builder::new().max_concurrent_streams(7).handshake::<_, Bytes>(stream);
+/// Begins each response, and neither reads a request nor ends a response.
+fn holding_instance(streams_max: u32) -> SocketAddr {
+    instance(move |stream| async move {
+        let handshake = h2::server::Builder::new().max_concurrent_streams(streams_max).handshake::<_, Bytes>(stream);
         let (mut connection, mut streams) = (handshake.await.unwrap(), Vec::new());
         while let Some(Ok((request, mut respond))) = connection.accept().await {
-            streams.push((request, respond.send_response(Response::new(()), false).unwrap()));
+            streams.push((request, respond.send_response(Response::new(()), false)));
         }
-    });
+    })
+}
+
+#[tokio::test]
+async fn open_and_unread_streams_do_not_hold_up_others() {
+    let address = holding_instance(7);
     let (mut client, mut responses) = (http2_client(&[address]).await, Vec::new());
     for size in [1; 250].into_iter().chain([1 << 20; 8]) {
         let response = client.send_request(grpc_request(vec![0; size]));

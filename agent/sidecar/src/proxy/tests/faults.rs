@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::balancer::Outcome;
+use lictor_runtime::os::clock;
 
 const SHORT: Duration = Duration::from_millis(100);
 const CHUNKED: &str = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\ntruncated\r\n";
@@ -145,14 +146,6 @@ async fn an_unusual_target_passes_after_a_streamed_upload() {
     }
 }
 
-/// Begins each response, and never ends it.
-async fn hold_streams(stream: TcpStream) {
-    let (mut connection, mut streams) = (h2::server::handshake(stream).await.unwrap(), Vec::new());
-    while let Some(Ok((request, mut respond))) = connection.accept().await {
-        streams.push((request, respond.send_response(Response::new(()), false)));
-    }
-}
-
 async fn raw_http2_client(proxy: SocketAddr) -> h2::client::SendRequest<Bytes> {
     let (client, connection) = h2::client::handshake(TcpStream::connect(proxy).await.unwrap()).await.unwrap();
     tokio::spawn(connection);
@@ -162,7 +155,7 @@ async fn raw_http2_client(proxy: SocketAddr) -> h2::client::SendRequest<Bytes> {
 #[tokio::test]
 async fn a_response_that_stops_after_its_header_ejects_unless_the_upload_is_open() {
     for ends_upload in [true, false] {
-        let (address, upstream) = proxy(Protocol::Http, &[instance(hold_streams), instance(hold_streams)]);
+        let (address, upstream) = proxy(Protocol::Http, &[holding_instance(u32::MAX), holding_instance(u32::MAX)]);
         upstream.pick().unwrap().report(Outcome::Success);
         let (mut client, mut calls) = (raw_http2_client(address).await, Vec::new());
         for _ in 0..10 {
@@ -171,7 +164,9 @@ async fn a_response_that_stops_after_its_header_ejects_unless_the_upload_is_open
         }
         tokio::time::sleep(5 * SHORT).await;
         drop(calls);
+        let begun = clock::now();
         while upstream.report().counters.active > 0 {
+            assert!(clock::now().since(begun) < Duration::from_secs(30), "the calls have not ended");
             tokio::time::sleep(SHORT / 10).await;
         }
         assert_eq!(upstream.report().ejected, usize::from(ends_upload));
@@ -181,7 +176,7 @@ async fn a_response_that_stops_after_its_header_ejects_unless_the_upload_is_open
 #[tokio::test]
 async fn an_instance_that_refuses_gets_no_more_than_its_share() {
     let refusing = instance(|stream| reset_streams(stream, h2::Reason::REFUSED_STREAM));
-    let (address, upstream) = proxy(Protocol::Http, &[instance(hold_streams), refusing]);
+    let (address, upstream) = proxy(Protocol::Http, &[holding_instance(u32::MAX), refusing]);
     upstream.set_zone("");
     let (mut client, mut calls) = (raw_http2_client(address).await, Vec::new());
     for _ in 0..200 {
