@@ -70,6 +70,8 @@ pub(crate) struct CachedResponse {
     surely_confirmed: Confirmation,
     received: Instant,
     used: Instant,
+    /// Whether a read has asked to keep it current before.
+    was_wanted: bool,
     key_bytes: usize,
 }
 
@@ -90,6 +92,7 @@ impl CachedResponse {
             surely_confirmed: Confirmation::new(*evaluated.start(), age),
             received: now,
             used: now,
+            was_wanted: false,
             key_bytes: 0,
         })
     }
@@ -147,8 +150,8 @@ impl Entries {
         let Some(response) = response else { return drop(self.responses.remove(key)) };
         let old = self.responses.get(key);
         if old.is_none_or(|old| response.replaces(old)) {
-            let used = old.map_or(response.used, |old| old.used);
-            self.responses.insert(key.clone(), CachedResponse { used, key_bytes: key.bytes(), ..response });
+            let CachedResponse { used, was_wanted, .. } = *old.unwrap_or(&response);
+            self.responses.insert(key.clone(), CachedResponse { used, was_wanted, key_bytes: key.bytes(), ..response });
             self.enforce_budget();
         }
     }
@@ -170,10 +173,13 @@ impl Entries {
         let Some(response) = self.responses.get_mut(key) else { return };
         response.used = now;
         let Refreshes { states, new, signal } = &mut self.refreshes;
-        // Missing names leave room for real ones.
-        let is_missing = |key| self.responses.get(key).is_none_or(Entry::is_missing);
-        let has_room = || !is_missing(key) || states.keys().filter(|key| is_missing(key)).count() < REFRESHES_MAX / 4;
-        if states.len() < REFRESHES_MAX && !states.contains_key(key) && has_room() {
+        // Random names leave room for real ones. They are rarely repeated, but not always missing: any name has a chain.
+        let limit = match (std::mem::replace(&mut response.was_wanted, true), response.is_missing()) {
+            (true, false) => REFRESHES_MAX,
+            (true, true) => REFRESHES_MAX / 2,
+            (false, _) => REFRESHES_MAX / 4,
+        };
+        if states.len() < limit && !states.contains_key(key) {
             states.insert(key.clone(), Refresh::Waiting);
             new.push(key.clone());
             *signal = Signal::default();

@@ -331,10 +331,10 @@ fn a_response_is_replaced_only_by_a_newer_one_and_needs_the_same_permissions() {
 }
 
 #[test]
-fn missing_names_have_their_own_share_of_the_refreshes() {
+fn new_and_missing_names_leave_refreshes_for_others() {
     let mut cache = Entries::default();
-    for (body, expected) in [("[1]", 200), ("[]", 128), ("[2]", 184)] {
-        for name in 0..200 {
+    for (body, expected) in [("[1]", 128), ("[]", 0), ("[]", 128), ("[1]", 256)] {
+        for name in 0..500 {
             let key = cache_response(&mut cache, format!("{body}{name}"), body, (1, 0), 10);
             cache.start_refresh(&key, at(10));
         }
