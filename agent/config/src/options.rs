@@ -20,6 +20,7 @@ pub struct Options {
     verify_browser_host: bool,
     gossip_plaintext: Plaintext,
     discovery_max_stale: Duration,
+    use_cache: bool,
     monitor: MonitorConfig,
 }
 
@@ -60,6 +61,7 @@ impl Options {
                 outgoing: !flag("encrypt_verify_outgoing", true),
             },
             discovery_max_stale: max_stale.unwrap_or_default(),
+            use_cache: flag("http_config.use_cache", true),
         }
     }
 
@@ -94,6 +96,11 @@ impl Options {
     /// What `encrypt_verify_incoming` and `encrypt_verify_outgoing` allow.
     pub const fn gossip_plaintext(&self) -> Plaintext {
         self.gossip_plaintext
+    }
+
+    /// Whether `?cached` has an effect.
+    pub const fn use_cache(&self) -> bool {
+        self.use_cache
     }
 
     /// Zero if default reads go to the leader.

@@ -275,7 +275,7 @@ const TABLE: &[Row] = rows! {
     "http_config.block_endpoints" Texts Works("") "Path prefixes that are [blocked with 403](security.md#restrict-http).";
     "http_config.max_header_bytes" Number Unused("0") "Size of a request's headers.";
     "http_config.response_headers" TextMap Works("") "Headers added to every response.";
-    "http_config.use_cache" Boolean Unused("true") "Allows cached responses.";
+    "http_config.use_cache" Boolean Works("true") "If false, `?cached` is ignored.";
     "http_config.verify_browser_host" Boolean Works("false") "Refuses [browsers](security.md#browsers) that reach the agent by a foreign host name. On with `-dev`.";
     "key_file" Text Works("") "Old name of `tls.defaults.key_file`.";
     "leader_priority" Number Works("0") "With Paxos, elections [prefer](consensus.md#priorities) servers with a higher number.";

@@ -61,6 +61,8 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
     match routes::find(host.facts(), call) {
         Found::Answer(reply) => (reply, None),
         Found::Route(route, rest) => {
+            let uncached = without_disabled_cache(host, call);
+            let call = uncached.as_deref().unwrap_or(call);
             let stale = with_discovery_max_stale(host, call);
             let call = stale.as_deref().unwrap_or(call);
             let rewritten = wan::rewritten(host, route, call);
@@ -72,6 +74,12 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
             (translate::translated(host, call, reply), Some(route))
         }
     }
+}
+
+/// A `?cached` read as `http_config.use_cache` changes it.
+fn without_disabled_cache<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
+    (!host.state()?.options().use_cache() && call.params.has("cached"))
+        .then(|| Box::new(Call { params: call.params.without("cached"), ..call.clone() }))
 }
 
 /// A default read of the catalog as `discovery_max_stale` changes it.
