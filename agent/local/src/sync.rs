@@ -46,6 +46,8 @@ const SCALE_FROM: usize = 128;
 
 /// Maximum number of coordinates that all members together send per second (Consul's `SyncCoordinateRateTarget`).
 const COORDINATES_PER_SECOND: u64 = 64;
+/// The time between the dates at which they are sent (Consul's `CoordinateUpdatePeriod`).
+const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Identifies a fetch or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -305,10 +307,14 @@ impl Sync {
     }
 
     /// Interval between two writes of the coordinate, limited by [`COORDINATES_PER_SECOND`] for all members together.
-    fn place_interval(&self, rng: &mut Rng) -> Duration {
+    /// It ends at a round date, so that the writes of agents with accurate clocks share one append and one fsync.
+    fn place_interval(&self, unix_ms: u64, rng: &mut Rng) -> Duration {
         let fair = Duration::from_secs(self.members as u64 / COORDINATES_PER_SECOND);
         let interval = self.options.coordinate_interval.max(fair);
-        interval + rng.span(interval)
+        let period = COORDINATE_PERIOD.min(interval);
+        let delay = interval + rng.span(interval.saturating_sub(period));
+        let date = Instant(unix_ms.wrapping_mul(1_000_000)) + delay;
+        delay + date.until_tick(period)
     }
 
     /// Handles what is due.
@@ -332,7 +338,7 @@ impl Sync {
             self.dirty.insert(Unit::Service(at.0));
         }
         if self.place_at.is_some_and(|at| at <= now) {
-            self.place_at = Some(now + self.place_interval(rng));
+            self.place_at = Some(now + self.place_interval(local.unix_ms(now), rng));
             self.dirty.insert(Unit::Place);
         }
         self.turn(now, local, rng, effects);

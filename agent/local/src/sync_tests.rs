@@ -401,6 +401,19 @@ fn place(milliseconds: f64, error: f64) -> Coordinate {
 }
 
 #[test]
+fn agents_write_their_coordinates_at_common_dates() {
+    for seed in 0..20 {
+        let mut bench = Bench { rng: Rng::new(seed), ..Bench::new(SyncOptions::default()) };
+        bench.local.dated(1_800_000_000_000 + seed * 700);
+        bench.sync.set_coordinate(bench.now, place(0.0, 1.5));
+        bench.after(SECOND);
+        let due = bench.sync.place_at.unwrap();
+        assert_eq!(bench.local.unix_ms(due) % 5000, 0);
+        assert!((14..=30).contains(&due.since(bench.now).as_secs()));
+    }
+}
+
+#[test]
 fn a_place_is_told_when_it_is_another_one_and_not_more_often_than_allowed() {
     let mut bench = Bench::new(SyncOptions::default());
     let told = |bench: &Bench| bench.store.coordinate("n1").map(|row| row.coordinate);

@@ -24,7 +24,7 @@ pub fn unix_ms_at_zero() -> u64 {
     now().unix_ms_at_zero(unix_ms())
 }
 
-/// Milliseconds since 1970. Only for values that leave the process; nothing is ever scheduled by it.
+/// Milliseconds since 1970. Only for values that leave the process; no timeout depends on it.
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the wall clock")]
 pub fn unix_ms() -> u64 {
