@@ -3,13 +3,16 @@
 use crate::host::{Desk, lock};
 use crate::production::Token;
 use crate::{MS, SECOND, Setup, World, call, dns};
+use lictor_api::cache::dns::DnsLookup;
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::host::Host as _;
 use lictor_api::{dispatch, port};
+use lictor_catalog::Scope;
 use lictor_consensus::Algorithm;
 use lictor_gossip::MemberStatus;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 const CLIENT: usize = 3;
 /// Its `down_policy` is `deny`.
@@ -250,4 +253,23 @@ fn the_certificate_of_a_service_is_replaced_after_a_rotation() {
     let new =
         world.read(CLIENT, token, &format!("/v1/agent/connect/ca/leaf/web?wait=6s&index={}", old.index().unwrap()), "");
     assert_ne!(signer(&new), signer(&old));
+}
+
+#[test]
+fn rows_of_another_datacenter_keep_the_age_of_their_server() {
+    let mut world = World::federated(Setup::new(Algorithm::Raft, 1, 3, 1), 2);
+    let is_fresh = |world: &mut World, node, max_age| {
+        world.finish(node, async move |desk| {
+            let lookup = DnsLookup::new(&*desk, &desk.state, Duration::from_secs(max_age));
+            Some(lookup.fetch_remote("dc2", &Scope::Service("consul".into())).await.ok()??.fresh_version().is_some())
+        })
+    };
+    world.run(30 * SECOND);
+    assert_eq!([0, CLIENT].map(|node| is_fresh(&mut world, node, 90)), [Some(true); 2]);
+    world.crash(4, false);
+    world.crash(5, false);
+    world.run(60 * SECOND);
+    assert_eq!([0, CLIENT].map(|node| is_fresh(&mut world, node, 90)), [Some(false); 2]);
+    world.crash(6, false);
+    assert_eq!([90, 30].map(|max_age| is_fresh(&mut world, CLIENT, max_age)), [Some(false), None]);
 }

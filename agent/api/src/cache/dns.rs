@@ -63,7 +63,11 @@ impl From<CachedRows> for DnsRows {
 
 impl From<RemoteRows> for DnsRows {
     fn from(remote: RemoteRows) -> Self {
-        Self { age: if remote.is_stale { STALE } else { Duration::ZERO }, origin: Origin::Remote(remote), version: 0 }
+        Self {
+            age: if remote.is_stale { STALE } else { remote.source_age },
+            origin: Origin::Remote(remote),
+            version: 0,
+        }
     }
 }
 

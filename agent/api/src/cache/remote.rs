@@ -6,7 +6,7 @@
 use super::missing::{self, Admission, MISSING_TTL};
 use crate::host::{Host, sleep, unless};
 use crate::rpc;
-use crate::rpc::wan::{PartRequest, RELAY_PART, WanError};
+use crate::rpc::wan::{PartRequest, RELAY_PART, RELAY_PART_WITH_AGE, WanError};
 use crate::state::State;
 use crate::state::cache::fetches::Fetch;
 use crate::state::cache::remote::{RemoteFetch, RemoteKey, RemoteRows};
@@ -52,18 +52,20 @@ pub(super) fn cached<H: Host>(
 ) -> Result<Option<RemoteRows>, WanError> {
     let config = &host.facts().config;
     let cached = state.cache().lock().remote(&key, host.now());
-    let unknown_at = state.cache().lock().remote_fetches.unknown_at(&key.0);
-    let was_unknown = unknown_at.is_some_and(|at| host.now().since(at) < max_age.min(MISSING_TTL));
+    let was_unknown = || {
+        let unknown_at = state.cache().lock().remote_fetches.unknown_at(&key.0);
+        unknown_at.is_some_and(|at| host.now().since(at) < max_age.min(MISSING_TTL))
+    };
     let is_known = is_configured(host, &key.0)
         || match config.server {
             true if key.0 == config.datacenter => state.federation().has_others(),
             true => state.federation().knows(&key.0) || !host.view().caught_up,
-            false => cached.is_some() || (!was_unknown && may_be_federated(host)),
+            false => cached.is_some() || (!was_unknown() && may_be_federated(host)),
         };
     let usable = cached.filter(|(rows, age)| {
         let ttl = if row_count(&rows.store) == 0 { MISSING_TTL } else { Duration::ZERO };
         let is_refreshing = state.cache().lock().remote_fetches.is_running(&key);
-        *age < max_age.min(if is_refreshing { ttl + SHARED_AGE_MAX } else { ttl })
+        rows.age_after(*age) < max_age && *age < if is_refreshing { ttl + SHARED_AGE_MAX } else { ttl }
     });
     is_known.then(|| usable.map(|(rows, _)| rows)).ok_or(WanError::Unknown)
 }
@@ -88,7 +90,8 @@ pub(super) async fn fetch<H: Host>(
     let has_expired = cache.lock().token_expires_ms().is_some_and(|expiry| expiry <= host.unix_ms());
     let is_slow = last.as_ref().is_some_and(|(rows, _)| rows.duration > REFRESH_TIMEOUT);
     let may_be_stale = !has_expired && (is_slow || !host.facts().config.server);
-    let stale = last.filter(|(rows, age)| may_be_stale && *age <= stale_max && row_count(&rows.store) > 0);
+    let stale =
+        last.filter(|(rows, age)| may_be_stale && rows.age_after(*age) <= stale_max && row_count(&rows.store) > 0);
     let timeout = match &stale {
         // Leaves half of the link's time to others.
         Some((rows, age)) if is_slow && *age < rows.duration * 2 => {
@@ -132,7 +135,7 @@ async fn shared_result<H: Host>(
 pub(crate) async fn complete<H: Host>(host: &H, cache: &ClientCache, fetch: Arc<RemoteFetch>) {
     let token = cache.token(host);
     let mut result = request(host, &fetch, &token, fetch.max_age).await;
-    let last = cache.lock().remote(&fetch.key, host.now()).filter(|(_, age)| *age <= fetch.max_age);
+    let last = cache.lock().remote(&fetch.key, host.now()).filter(|(rows, age)| rows.age_after(*age) <= fetch.max_age);
     if let Some((last, _)) = last.filter(|(last, _)| result.as_ref().is_ok_and(|rows| rows.precedes(last))) {
         // A server is cut off, or the datacenter was rebuilt. Only its leader can tell which.
         result = request(host, &fetch, &token, Duration::ZERO).await.or_else(|error| match error {
@@ -163,7 +166,8 @@ async fn request<H: Host>(
         false => relayed(host, datacenter, request).await,
     };
     match part {
-        Ok(Part { datacenter, rows }) => Ok(RemoteRows {
+        Ok(Part { datacenter, rows, age }) => Ok(RemoteRows {
+            source_age: age,
             datacenter: datacenter.into(),
             store: Arc::new(rows.into_inner()),
             is_stale: false,
@@ -180,8 +184,9 @@ async fn relayed<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> R
     let mut error =
         if servers.is_empty() && may_be_federated(host) { Unserved::Unreachable.into() } else { WanError::Unknown };
     for server in servers {
-        let response = host.request(server, RELAY_PART, body.clone(), RELAY_TIMEOUT).await.ok().flatten();
-        match response.map_or_else(|| Err(Unserved::Unreachable.into()), |response| rows::decode(&response)) {
+        let response =
+            wan::request_rows(host, server, [RELAY_PART_WITH_AGE, RELAY_PART], body.clone(), RELAY_TIMEOUT).await;
+        match response.map_or_else(|_| Err(Unserved::Unreachable.into()), |response| rows::decode(&response)) {
             result @ (Ok(_) | Err(WanError::Denied(_))) => return result,
             Err(WanError::Unknown) => {}
             Err(other) => error = other,

@@ -90,9 +90,13 @@ pub enum Unary {
     Monitor,
     Protected,
     /// From another datacenter.
-    Remote,
+    Remote {
+        age: bool,
+    },
     /// Rows of another datacenter.
-    RelayPart,
+    RelayPart {
+        age: bool,
+    },
 }
 
 /// The formats of a request for rows, oldest first. Those without a token count as anonymous.
@@ -135,8 +139,10 @@ impl Endpoint {
             "/save" => Self::Save { token: false },
             "/save/2" | remote::SAVE => Self::Save { token: true },
             remote::HELLO => Self::RemoteHello,
-            remote::REQUEST => Self::Unary(Unary::Remote),
-            remote::RELAY_PART => Self::Unary(Unary::RelayPart),
+            remote::REQUEST => Self::Unary(Unary::Remote { age: false }),
+            remote::REQUEST_WITH_AGE => Self::Unary(Unary::Remote { age: true }),
+            remote::RELAY_PART => Self::Unary(Unary::RelayPart { age: false }),
+            remote::RELAY_PART_WITH_AGE => Self::Unary(Unary::RelayPart { age: true }),
             remote::RELAY_SAVE => Self::RelaySave,
             "/letters" => Self::Letters,
             "/state" => Self::State,
@@ -151,7 +157,7 @@ impl Unary {
     /// Maximum size of the request, in bytes.
     pub const fn body_max(self) -> usize {
         match self {
-            Self::Call | Self::Submit { .. } | Self::Remote => COMMAND_BYTES_MAX,
+            Self::Call | Self::Submit { .. } | Self::Remote { .. } => COMMAND_BYTES_MAX,
             Self::Monitor => rpc::monitor::REPORT_MAX,
             _ => MESSAGE_MAX,
         }
@@ -274,14 +280,14 @@ pub async fn serve<H: ClusterMember>(
             rpc::encode(&host.speakers().look_up(view.store.acl(), &secret, host.unix_ms()))
         }
         Unary::Part(format) => part(host, caller, format, &body).await?,
-        Unary::Remote => {
+        Unary::Remote { age } => {
             let (from, request) = (caller.remote().ok_or(PortError::NoHello)?, decode_request(&body)?);
             drop(body);
-            return Ok(Box::pin(wan::serve(host, from, request)).await);
+            return Ok(Box::pin(wan::serve(host, from, request, age)).await);
         }
-        Unary::RelayPart => {
+        Unary::RelayPart { age } => {
             let (datacenter, request): (String, _) = decode_request(&body)?;
-            Box::pin(rows::relay_part(host, &datacenter, request)).await
+            rows::encode(Box::pin(rows::part(host, &datacenter, request)).await, age)
         }
         Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
         Unary::Registration => rpc::encode(&views::registration(host, caller.node(&host.view().store))?),

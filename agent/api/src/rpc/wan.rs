@@ -14,20 +14,25 @@ use std::time::Duration;
 
 /// Takes a [`Request`].
 pub const REQUEST: &str = "/wan";
+/// As [`REQUEST`], but the age of the server's state precedes a response with rows.
+pub(crate) const REQUEST_WITH_AGE: &str = "/wan/2";
 /// Takes a [`Greeting`].
 pub const HELLO: &str = "/wan/hello";
 /// As `/save/2`.
 pub const SAVE: &str = "/wan/save";
 /// From a client agent: takes the name of a datacenter and a [`PartRequest`], and is answered as [`Request::Part`].
 pub const RELAY_PART: &str = "/relay/part";
+/// The same, answered as on [`REQUEST_WITH_AGE`].
+pub(crate) const RELAY_PART_WITH_AGE: &str = "/relay/part/2";
 /// From a client agent: as `/save/2`, with the name of a datacenter after the token.
 pub const RELAY_SAVE: &str = "/relay/save";
-pub(super) const PATHS: [&str; 5] = [REQUEST, HELLO, SAVE, RELAY_PART, RELAY_SAVE];
+pub(super) const PATHS: [&str; 7] =
+    [REQUEST, REQUEST_WITH_AGE, HELLO, SAVE, RELAY_PART, RELAY_PART_WITH_AGE, RELAY_SAVE];
 
 /// Whether a path is for connections between datacenters.
 #[must_use]
 pub fn is_remote(path: &str) -> bool {
-    matches!(path, REQUEST | HELLO | SAVE)
+    matches!(path, REQUEST | REQUEST_WITH_AGE | HELLO | SAVE)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

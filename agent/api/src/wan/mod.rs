@@ -12,11 +12,12 @@ pub use calls::*;
 
 use crate::acl::digest;
 use crate::host::{Host, Operation, sleep, unless};
-use crate::rpc::wan::{REQUEST, Request, WanError};
+use crate::rpc::wan::{REQUEST, REQUEST_WITH_AGE, Request, WanError};
 use crate::rpc::{self, Failed};
 use crate::state::State;
 use crate::state::federation::Federation;
 use bytes::Bytes;
+use futures_util::future::Either;
 use lictor_catalog::Store;
 use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
@@ -65,8 +66,26 @@ pub(crate) async fn send_to<H: Host>(
     body: Bytes,
     timeout: Duration,
 ) -> Result<Bytes, Failed> {
-    let response = host.request(server, REQUEST, body, timeout).await?;
-    response.ok_or_else(|| Failed::Refused(format!("the server at {server} serves no other datacenters: upgrade it")))
+    host.request(server, REQUEST, body, timeout).await?.ok_or_else(|| unsupported(server))
+}
+
+/// Requests rows with their age. Those of a server that has only the `legacy` path count as current.
+pub(crate) async fn request_rows<H: Host>(
+    host: &H,
+    server: SocketAddr,
+    [path, legacy]: [&'static str; 2],
+    body: Bytes,
+    timeout: Duration,
+) -> Result<Bytes, Failed> {
+    if let Some(response) = host.request(server, path, body.clone(), timeout).await? {
+        return Ok(response);
+    }
+    let response = host.request(server, legacy, body, timeout).await?.ok_or_else(|| unsupported(server))?;
+    Ok(rpc::encode_with_rows(&Duration::ZERO, &response))
+}
+
+fn unsupported(server: SocketAddr) -> Failed {
+    Failed::Refused(format!("the server at {server} serves no other datacenters: upgrade it"))
 }
 
 /// The output of `future`, or `None` as soon as this server of another datacenter is silent.
@@ -96,7 +115,13 @@ async fn send<H: Host>(
         if timeout.is_zero() {
             break;
         }
-        let sent = send_to(host, server, rpc::encode(&request), timeout);
+        let body = rpc::encode(&request);
+        let sent = match request {
+            Request::Part(_) | Request::Failover { .. } => {
+                Either::Left(request_rows(host, server, [REQUEST_WITH_AGE, REQUEST], body, timeout))
+            }
+            _ => Either::Right(send_to(host, server, body, timeout)),
+        };
         drop(request);
         match unless_silent(host, server, sent).await {
             Some(Ok(response)) => return Ok(response),

@@ -27,19 +27,22 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_millis(1500);
 pub(crate) struct Part {
     pub(crate) datacenter: String,
     pub(crate) rows: Filtered<Store>,
+    /// That of the state which they were read from.
+    pub(crate) age: Duration,
 }
 
-pub(crate) fn encode(part: Result<Part, WanError>) -> Bytes {
-    match part {
-        Ok(Part { datacenter, rows }) => rpc::encode_with_rows(&Ok::<_, WanError>(datacenter), &rows.encode(None)),
-        Err(error) => rpc::encode(&Err::<String, _>(error)),
-    }
+pub(crate) fn encode(part: Result<Part, WanError>, with_age: bool) -> Bytes {
+    let (age, datacenter, rows) = match part {
+        Ok(Part { datacenter, rows, age }) => (age, Ok(datacenter), rows.encode(None)),
+        Err(error) => (Duration::ZERO, Err(error), Bytes::new()),
+    };
+    if with_age { rpc::encode_with_rows(&(age, datacenter), &rows) } else { rpc::encode_with_rows(&datacenter, &rows) }
 }
 
 pub(crate) fn decode(response: &[u8]) -> Result<Part, WanError> {
-    let (datacenter, rows): (Result<String, WanError>, _) =
+    let ((age, datacenter), rows): ((_, Result<String, WanError>), _) =
         rpc::decode_with_rows(response).map_err(|error| WanError::Failed(error.to_string()))?;
-    Ok(Part { datacenter: datacenter?, rows: Filtered::received(rows) })
+    Ok(Part { datacenter: datacenter?, rows: Filtered::received(rows), age })
 }
 
 /// As [`outgoing_token`], but an invited agent's local copy of the servers' DNS token is replaced by the original, which
@@ -54,11 +57,6 @@ fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
         is_from_enrolment && is_unedited && !token.has_expired(host.unix_ms())
     });
     outgoing_token(host, if is_copy { shared.reveal() } else { secret })
-}
-
-/// Serves a client agent.
-pub(crate) async fn relay_part<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Bytes {
-    encode(part(host, datacenter, request).await)
 }
 
 /// A part of any datacenter's catalog.
@@ -83,18 +81,21 @@ pub(crate) async fn part<H: Host>(host: &H, datacenter: &str, request: PartReque
 }
 
 /// A state that is at most this old. One that is older than an election is confirmed first, if that is possible.
-async fn view_within<H: Host>(host: &H, max_age: Duration) -> Result<Arc<View>, WanError> {
+async fn view_within<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>, Duration), WanError> {
     let (view, age) = recent_view(host, max_age.min(OUTDATED_AFTER)).await?;
-    if age > max_age { Err(Unserved::NoLeader.into()) } else { Ok(view) }
+    if age > max_age { Err(Unserved::NoLeader.into()) } else { Ok((view, age)) }
 }
 
 /// A part of this datacenter's catalog. For a prepared query that finds nothing, that of the datacenter it fails over to.
 pub(crate) async fn own_part<H: Host>(host: &H, request: &PartRequest) -> Result<Part, WanError> {
     let PartRequest { scope, token, max_age } = request;
-    let view = view_within(host, *max_age).await?;
+    let (view, age) = view_within(host, *max_age).await?;
     let may = authorize::reader(host, &view, scope, token).map_err(|error| WanError::Denied(error.to_string()))?;
-    let own =
-        Part { datacenter: host.facts().config.datacenter.clone(), rows: Filtered::rows(&view.store, scope, &may) };
+    let own = Part {
+        datacenter: host.facts().config.datacenter.clone(),
+        rows: Filtered::rows(&view.store, scope, &may),
+        age,
+    };
     let Scope::Prepared(name) = scope else { return Ok(own) };
     let execution = Execution { name: name.clone(), ..Execution::default() };
     let Some(query) = query::failover(&view.store, &execution, &may) else { return Ok(own) };
@@ -200,11 +201,11 @@ pub(crate) async fn serve_failover<H: Host>(
     token: &str,
     max_age: Duration,
 ) -> Result<Part, WanError> {
-    let view = view_within(host, max_age).await?;
+    let (view, age) = view_within(host, max_age).await?;
     let caller = authorize::identify_here(host, &view, token).map_err(|error| WanError::Denied(error.to_string()))?;
     let may: &May = &caller.may;
     let rows = Filtered::part(view.store.part_for_query(name, query), may);
-    Ok(Part { datacenter: host.facts().config.datacenter.clone(), rows })
+    Ok(Part { datacenter: host.facts().config.datacenter.clone(), rows, age })
 }
 
 #[cfg(test)]

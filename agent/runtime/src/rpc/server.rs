@@ -268,8 +268,8 @@ async fn answer(request: Request<Incoming>, connection: &Arc<Connection>) -> Res
                 Err(failure) => reply(StatusCode::FORBIDDEN, failure.body),
             }
         }
-        Endpoint::Unary(Unary::Remote) => {
-            Response::new(Either::Right(connection.pacer.pace(connection.unary(Unary::Remote, body).await?.0)))
+        Endpoint::Unary(request @ Unary::Remote { .. }) => {
+            Response::new(Either::Right(connection.pacer.pace(connection.unary(request, body).await?.0)))
         }
         Endpoint::Unary(request) => {
             connection.with_leader(Either::Left(Slices(connection.unary(request, body).await?.0)))

@@ -23,7 +23,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 36] = [
+const TABLE: [(&str, &str); 38] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -58,11 +58,13 @@ const TABLE: [(&str, &str); 36] = [
     ("/certificate", "------Y"),
     ("/settings", "-------"),
     ("/relay/part", "--ooooY"),
+    ("/relay/part/2", "--ooooY"),
     // There is no other datacenter.
     ("/relay/save", "-------"),
     // None of these callers is a server of another datacenter.
     ("/wan/hello", "-------"),
     ("/wan", "-------"),
+    ("/wan/2", "-------"),
     ("/wan/save", "-------"),
 ];
 
@@ -88,12 +90,14 @@ fn request(path: &str, token: &str) -> Bytes {
         "/save" => encode(&save),
         "/save/2" | "/wan/save" => encode(&(save, token)),
         "/relay/save" => encode(&(save, token, "dc2")),
-        "/relay/part" => encode(&(datacenter, wan::PartRequest { scope, token, max_age: Duration::MAX })),
+        "/relay/part" | "/relay/part/2" => {
+            encode(&(datacenter, wan::PartRequest { scope, token, max_age: Duration::MAX }))
+        }
         "/wan/hello" => {
             let from = Hello { datacenter: "dc2".to_owned(), ..decode(&hello("db1", Uuid::nil())).unwrap() };
             encode(&wan::Greeting { from, to: datacenter })
         }
-        "/wan" => {
+        "/wan" | "/wan/2" => {
             let Forwarded { call, budget_ms, .. } = decode(&request("/call", &token)).unwrap();
             encode(&wan::Request::Call { call: Box::new(call), budget_ms, shared: false })
         }
@@ -193,7 +197,7 @@ async fn a_server_of_another_datacenter_needs_a_token_and_never_reaches_consensu
         anonymous.push(verdict(&port, path, "").await);
     }
     assert_eq!(anonymous, "-Yo-----");
-    for path in ["/wan", "/wan/save"] {
+    for path in ["/wan", "/wan/2", "/wan/save"] {
         assert_eq!(verdict(&port, path, &secure.root).await, 'Y', "{path}");
     }
 

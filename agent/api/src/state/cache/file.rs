@@ -106,7 +106,8 @@ impl Entries {
         }
         let remote = self.remote.iter().filter(|(_, view)| !view.is_missing()).map(
             |(key, RemoteView { rows, requested, .. })| {
-                let (datacenter, confirmed_unix_ms) = (rows.datacenter.to_string(), date(requested.age(now)));
+                let (datacenter, confirmed_unix_ms) =
+                    (rows.datacenter.to_string(), date(rows.age_after(requested.age(now))));
                 (RemoteHeader { key: key.clone(), datacenter, confirmed_unix_ms }, Arc::clone(&rows.store))
             },
         );
@@ -137,7 +138,13 @@ impl Entries {
         self.forget();
         let confirmation = |date| Confirmation::new(now, Duration::from_millis(unix_ms.saturating_sub(date)));
         for (RemoteHeader { key, datacenter, confirmed_unix_ms }, store) in remote {
-            let rows = RemoteRows { datacenter: datacenter.into(), store, is_stale: false, duration: Duration::ZERO };
+            let rows = RemoteRows {
+                datacenter: datacenter.into(),
+                store,
+                is_stale: false,
+                source_age: Duration::ZERO,
+                duration: Duration::ZERO,
+            };
             self.remote.insert(key, RemoteView { rows, requested: confirmation(confirmed_unix_ms), used: now });
         }
         for (ViewHeader { scope, index, confirmed_unix_ms }, store) in views {

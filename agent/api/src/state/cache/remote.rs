@@ -25,11 +25,18 @@ pub(crate) struct RemoteRows {
     pub(crate) store: Arc<Store>,
     /// Whether they are used only because no new ones could be had.
     pub(crate) is_stale: bool,
+    /// How old their server's state was when they were fetched.
+    pub(crate) source_age: Duration,
     /// How long the fetch took.
     pub(crate) duration: Duration,
 }
 
 impl RemoteRows {
+    /// Their age this long after the fetch.
+    pub(crate) const fn age_after(&self, elapsed: Duration) -> Duration {
+        self.source_age.saturating_add(elapsed)
+    }
+
     /// Whether they differ from `other`, and have a lower index of the same datacenter.
     pub(crate) fn precedes(&self, other: &Self) -> bool {
         self.datacenter == other.datacenter
@@ -121,7 +128,7 @@ impl Entry for RemoteView {
 }
 
 impl Entries {
-    /// A view with its age.
+    /// A view, and the time since it was requested.
     pub(crate) fn remote(&mut self, key: &RemoteKey, now: Instant) -> Option<(RemoteRows, Duration)> {
         let view = self.remote.get_mut(key)?;
         view.used = now;

@@ -350,6 +350,7 @@ fn neither_responses_nor_missing_names_evict_the_views_of_dns() {
             datacenter: "dc2".into(),
             store: Arc::new(catalog(nodes)),
             is_stale: false,
+            source_age: Duration::ZERO,
             duration: Duration::ZERO,
         })
     };
