@@ -406,8 +406,9 @@ fn agents_write_their_coordinates_at_common_dates() {
         let mut bench = Bench { rng: Rng::new(seed), ..Bench::new(SyncOptions::default()) };
         bench.local.dated(1_800_000_000_000 + seed * 700);
         bench.sync.set_coordinate(bench.now, place(0.0, 1.5));
+        bench.leader();
         bench.after(SECOND);
-        let due = bench.sync.place_at.unwrap();
+        let due = bench.sync.deadline().unwrap();
         assert_eq!(bench.local.unix_ms(due) % 5000, 0);
         assert!((14..=30).contains(&due.since(bench.now).as_secs()));
     }

@@ -28,7 +28,7 @@ async fn a_known_service_is_found_through_the_death_of_all_servers_and_a_restart
     let mut servers = cluster.three().await;
     let mut client = cluster.client(4);
     let file = cluster.dir.join("strict.hcl");
-    write(&file, "dns_config { allow_stale = false }");
+    write(&file, "dns_config { allow_stale = false } http_config { use_cache = false }");
     let join = format!("-retry-join={}", cluster.ip(1));
     let strict = cluster.agent(5, "strict5", &[&join, &format!("-config-file={}", file.display())]);
     cluster.up(&client).await;
@@ -46,6 +46,8 @@ async fn a_known_service_is_found_through_the_death_of_all_servers_and_a_restart
     let path = "/v1/health/service/web?cached";
     let cached = async |client: &Agent| cluster.http.get(client.url(path)).send().await.unwrap();
     until("a cached read", async || (cached(&client).await.headers().get("x-cache")? == "HIT").then_some(())).await;
+
+    assert!(!cached(&strict).await.error_for_status().unwrap().headers().contains_key("x-cache"));
 
     servers.iter_mut().for_each(Agent::kill);
     for _ in 0..100 {
