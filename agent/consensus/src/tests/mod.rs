@@ -107,6 +107,14 @@ fn reads_are_fresh_on_leader_and_follower(algorithm: Algorithm) {
     assert!(world.servers.get_mut(&leader).unwrap().lease.until(&status).is_some(), "heartbeats renew the lease");
 }
 
+fn an_idle_leader_sends_one_round_of_heartbeats_at_a_time(algorithm: Algorithm) {
+    let (mut world, _) = led(algorithm, 4, &[1, 2, 3], &[]);
+    world.run(1000);
+    world.envelopes_sent = 0;
+    world.run(10_000);
+    assert!((380..=420).contains(&world.envelopes_sent), "{} for 100 rounds", world.envelopes_sent);
+}
+
 fn a_learner_is_added_promoted_and_replaces_a_voter(algorithm: Algorithm) {
     let (mut world, leader) = led(algorithm, 5, &[1, 2, 3], &[4, 5]);
     for _ in 0..20 {
@@ -338,6 +346,7 @@ with_each_engine! {
     the_only_voter_left_waits_for_its_disk
     a_laggard_gets_the_snapshot_and_survives_an_election_after_it
     a_restarted_server_elects_nobody_inside_a_lease_it_may_have_given
+    an_idle_leader_sends_one_round_of_heartbeats_at_a_time
     too_much_unagreed_is_refused
     storms_leave_what_was_agreed_and_replay_alike
 }
