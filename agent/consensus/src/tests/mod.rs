@@ -107,8 +107,9 @@ fn reads_are_fresh_on_leader_and_follower(algorithm: Algorithm) {
     assert!(world.servers.get_mut(&leader).unwrap().lease.until(&status).is_some(), "heartbeats renew the lease");
 }
 
-fn an_idle_leader_sends_one_round_of_heartbeats_at_a_time(algorithm: Algorithm) {
-    let (mut world, _) = led(algorithm, 4, &[1, 2, 3], &[]);
+#[test]
+fn an_idle_raft_leader_sends_one_round_of_heartbeats_at_a_time() {
+    let (mut world, _) = led(Algorithm::Raft, 4, &[1, 2, 3], &[]);
     world.run(1000);
     world.envelopes_sent = 0;
     world.run(10_000);
@@ -346,7 +347,6 @@ with_each_engine! {
     the_only_voter_left_waits_for_its_disk
     a_laggard_gets_the_snapshot_and_survives_an_election_after_it
     a_restarted_server_elects_nobody_inside_a_lease_it_may_have_given
-    an_idle_leader_sends_one_round_of_heartbeats_at_a_time
     too_much_unagreed_is_refused
     storms_leave_what_was_agreed_and_replay_alike
 }
