@@ -125,8 +125,11 @@ async fn shared_result<H: Host>(
     loop {
         let (fetch, end) = cache.lock().remote_fetches.join(key, max_age, host.now()).ok_or(Unserved::Busy)?;
         end.await;
-        if let Some(result) = fetch.result.get().filter(|_| begun.since(fetch.requested) <= max_age) {
-            return result.clone();
+        let elapsed = begun.since(fetch.requested);
+        match fetch.result.get() {
+            Some(Ok(rows)) if rows.age_after(elapsed) <= max_age => return Ok(rows.clone()),
+            Some(Err(error)) if elapsed <= max_age => return Err(error.clone()),
+            _ => {}
         }
     }
 }
@@ -136,6 +139,12 @@ pub(crate) async fn complete<H: Host>(host: &H, cache: &ClientCache, fetch: Arc<
     let token = cache.token(host);
     let mut result = request(host, &fetch, &token, fetch.max_age).await;
     let last = cache.lock().remote(&fetch.key, host.now()).filter(|(rows, age)| rows.age_after(*age) <= fetch.max_age);
+    if let (Ok(rows), Some((last, age))) = (&mut result, &last)
+        && rows.equals(last)
+    {
+        // A server that is cut off must not make them older.
+        rows.source_age = rows.source_age.min(last.age_after(*age));
+    }
     if let Some((last, _)) = last.filter(|(last, _)| result.as_ref().is_ok_and(|rows| rows.precedes(last))) {
         // A server is cut off, or the datacenter was rebuilt. Only its leader can tell which.
         result = request(host, &fetch, &token, Duration::ZERO).await.or_else(|error| match error {

@@ -102,7 +102,8 @@ pub(crate) async fn own_part<H: Host>(host: &H, request: &PartRequest) -> Result
     let retains = finds_any(&view.store, &execution, &may);
     drop(view);
     match fail_over(host, &execution, query, retains, token, *max_age).await.0 {
-        Ok(found) => Ok(found.unwrap_or(own)),
+        // The decision to fail over is as old as this state.
+        Ok(found) => Ok(found.map_or(own, |part| Part { age: part.age.max(age), ..part })),
         Err(missing) if missing.is_empty() => Err(WanError::Denied("another datacenter refuses the token".to_owned())),
         Err(_) => Err(Unserved::Unreachable.into()),
     }

@@ -4,6 +4,7 @@
 use crate::effect::Job;
 
 /// Maximum number of batches that are held back. The engine keeps each until it is reported as stored.
+/// It also bounds the time until an idle server notices that its disk thread hangs.
 const BATCHES_MAX: usize = 64;
 
 #[derive(Debug, Default)]

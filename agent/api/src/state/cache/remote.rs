@@ -39,9 +39,11 @@ impl RemoteRows {
 
     /// Whether they differ from `other`, and have a lower index of the same datacenter.
     pub(crate) fn precedes(&self, other: &Self) -> bool {
-        self.datacenter == other.datacenter
-            && self.store.index() < other.store.index()
-            && self.store.fingerprint() != other.store.fingerprint()
+        self.datacenter == other.datacenter && self.store.index() < other.store.index() && !self.equals(other)
+    }
+
+    pub(crate) fn equals(&self, other: &Self) -> bool {
+        self.datacenter == other.datacenter && self.store.fingerprint() == other.store.fingerprint()
     }
 }
 
