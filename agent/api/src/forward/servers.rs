@@ -21,14 +21,6 @@ pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     servers
 }
 
-/// As [`servers`], with that of the subscription first: heartbeats show that it responds, and its connection is in use.
-pub(crate) fn servers_from_subscription<H: Host>(host: &H) -> Vec<SocketAddr> {
-    let subscribed = host.state().and_then(|state| state.cache().lock().server);
-    let mut servers = servers(host);
-    servers.sort_by_key(|server| Some(*server) != subscribed);
-    servers
-}
-
 /// As [`servers`], with the presumed leader first.
 pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
     let mut servers = servers(host);

@@ -4,7 +4,6 @@
 use crate::effect::Job;
 
 /// Maximum number of batches that are held back. The engine keeps each until it is reported as stored.
-/// It also bounds the time until an idle server notices that its disk thread hangs.
 const BATCHES_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -27,9 +26,9 @@ impl Deferred {
         if is_urgent { self.take() } else { None }
     }
 
-    /// No write is held for longer than a tick. The empty batches of heartbeats wait for the limit.
-    pub(super) fn tick(&mut self) {
-        self.is_due = self.job.as_ref().is_some_and(|job| !job.writes.is_empty());
+    /// No batch is held for longer than a tick.
+    pub(super) const fn tick(&mut self) {
+        self.is_due = self.job.is_some();
     }
 
     pub(super) fn take_due(&mut self) -> Option<Job> {
@@ -61,10 +60,8 @@ mod tests {
     }
 
     #[test]
-    fn writes_are_held_for_at_most_a_tick_and_batches_up_to_a_limit() {
+    fn batches_are_held_for_at_most_a_tick_and_up_to_a_limit() {
         let mut deferred = Deferred::default();
-        assert!(deferred.add(Job { writes: Vec::new(), ..job(0, false) }, false).is_none());
-        deferred.tick();
         assert!(deferred.add(job(1, false), false).is_none() && deferred.take_due().is_none());
         deferred.tick();
         assert_eq!(deferred.take_due().map(|job| job.batch), Some(1));
