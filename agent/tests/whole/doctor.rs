@@ -179,7 +179,7 @@ async fn ten_everyday_mistakes_are_named() {
     assert!(named(&three, &[], "no-cluster").await.contains("server two has bootstrap_expect 2, this one 3"));
     assert!(named(&udp, token, "udp-blocked").await.contains("not over UDP"));
     assert!(named(&address, token, "unreachable").await.contains(&cluster.ip(112).to_string()));
-    assert!(udp.log().contains("UDP blocked: "), "{}", udp.log());
+    until("the warning in the log", async || udp.log().contains("UDP blocked: ").then_some(())).await;
     let mut reported = vec![("udp", "udp-blocked"), ("address", "unreachable"), ("no-dns", "dns-token")];
     reported.extend([
         ("no-agent", "agent-token"),
