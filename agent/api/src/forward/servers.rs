@@ -21,6 +21,13 @@ pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     servers
 }
 
+/// As [`servers`], beginning with `first` if it is among them.
+pub(crate) fn servers_from<H: Host>(host: &H, first: Option<SocketAddr>) -> Vec<SocketAddr> {
+    let mut servers = servers(host);
+    servers.sort_by_key(|server| Some(*server) != first);
+    servers
+}
+
 /// As [`servers`], with the presumed leader first.
 pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
     let mut servers = servers(host);

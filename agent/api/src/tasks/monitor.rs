@@ -99,9 +99,8 @@ async fn send<H: Host>(host: &H, report: Report, leader: &mut Option<SocketAddr>
     if host.view().leading {
         return monitors::receive(host, Some(&host.facts().node_name), report);
     }
-    let (mut servers, body, last) = (forward::servers(host), rpc::encode(&report), leader.take());
-    servers.sort_by_key(|server| Some(*server) != last);
-    for server in servers {
+    let body = rpc::encode(&report);
+    for server in forward::servers_from(host, leader.take()) {
         // After a failure the votes are older than they say, so a new report is made.
         let Ok(response) = host.request(server, MONITOR, body.clone(), TIMEOUT).await else { break };
         match response.and_then(|response| rpc::decode(&response).ok()) {

@@ -86,9 +86,7 @@ async fn poll<H: ClusterMember>(
     let is_current = |registration: &Registration| registration.stamp.age < OUTDATED_AFTER;
     let failed = failed_servers(host);
     // A request on a connection that was idle also costs a ping.
-    let mut servers = forward::servers(host);
-    servers.sort_by_key(|server| Some(*server) != *last_server);
-    for server in servers.into_iter().filter(|server| !failed.contains(server)) {
+    for server in forward::servers_from(host, *last_server).into_iter().filter(|server| !failed.contains(server)) {
         if let Some(registration) = request(host, server).await.filter(is_current) {
             *last_server = Some(server);
             set_reachable(Vec::new());
