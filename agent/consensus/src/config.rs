@@ -42,27 +42,4 @@ impl Config {
     pub fn election_ticks(&self) -> u64 {
         u64::from(ELECTION_TICKS * self.multiplier.clamp(1, MULTIPLIER_MAX))
     }
-
-    pub(crate) const fn trailing(&self) -> Trailing {
-        Trailing { entries: self.trailing_entries, bytes: self.log_bytes_max / 2 }
-    }
-}
-
-/// Limits on the entries that are kept although the snapshot covers them.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Trailing {
-    entries: usize,
-    bytes: usize,
-}
-
-impl Trailing {
-    /// How many entries to keep, given the sizes of those that the snapshot covers, newest first.
-    pub(crate) fn count(self, sizes: impl Iterator<Item = usize>) -> usize {
-        let mut total = 0;
-        let fits = |size: &usize| {
-            total += size;
-            total <= self.bytes
-        };
-        sizes.take(self.entries).take_while(fits).count()
-    }
 }

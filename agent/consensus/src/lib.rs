@@ -42,6 +42,7 @@ pub mod store;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "an unwrap that fails is a test that fails")]
 mod tests;
+mod trailing;
 
 pub use algorithm::{Algorithm, Mismatch};
 pub use config::Config;

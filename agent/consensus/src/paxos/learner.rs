@@ -160,6 +160,7 @@ impl Paxos {
                 self.send(peer, Body::Learn { suffix, more: pieces.peek().is_some() });
             }
         } else if self.learner.sending_state.len() < MEMBERS_MAX && self.learner.sending_state.insert(peer) {
+            self.trailing.sent_snapshot(peer, self.snapshot.index);
             self.send(peer, Body::State(self.snapshot.clone()));
         }
     }

@@ -67,7 +67,7 @@ impl Log {
     }
 
     /// The available entries in `after + 1..=upto`, with their indexes.
-    pub(super) fn between(&self, after: u64, upto: u64) -> impl DoubleEndedIterator<Item = (u64, &Entry)> {
+    pub(super) fn between(&self, after: u64, upto: u64) -> impl DoubleEndedIterator<Item = (u64, &Entry)> + Clone {
         (after.max(self.start())..upto.min(self.last()))
             .filter_map(|before| Some((before + 1, self.entry(before + 1)?)))
     }

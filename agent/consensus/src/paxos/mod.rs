@@ -56,6 +56,7 @@ mod turn;
 
 pub(super) use start::bootstrap;
 
+use super::trailing::Trailing;
 use super::{Algorithm, COMMAND_BYTES_MAX, Content};
 use super::{Batch, Claim, Config, Engine, Envelope, Index, LogEnd, Members, News, Peer, Ready, Refused, Status, raft};
 use acceptor::Grant;
@@ -94,6 +95,7 @@ pub struct Paxos {
     applied: u64,
     /// The entries up to this index may be freed.
     needless: u64,
+    trailing: Trailing,
     /// What the next turn has gathered so far.
     turn: Ready,
 }
@@ -102,6 +104,7 @@ impl Engine for Paxos {
     fn tick(&mut self) {
         self.now += 1;
         self.disk.tick();
+        self.trailing.tick();
         self.tick_proposer();
         self.tick_election();
         self.tick_learner();
@@ -114,6 +117,7 @@ impl Engine for Paxos {
         }
         let Message { header, body } = *message;
         self.told = self.told.max(header.decided);
+        self.trailing.hear(from, header.decided);
         let received = self.receive(from, header, body);
         self.pass_stop_signs();
         received

@@ -4,6 +4,7 @@ use super::codec::{Configuration, Entry, Handle, Record as _, Vote};
 use super::disk::{Content, Disk};
 use super::{Election, Grant, Instance, Learner, Log, Paxos};
 use crate::store::Recovered;
+use crate::trailing::Trailing;
 use crate::{Batch, Config, Members, Ready, RecoverError, Snapshot};
 
 /// See [`Algorithm::bootstrap`](crate::Algorithm::bootstrap).
@@ -26,6 +27,7 @@ impl Paxos {
         let configuration = log.configuration_after(snapshot.index).unwrap_or_else(|| snapshot.configuration.clone());
         let mut paxos = Self {
             me: found.engine,
+            trailing: Trailing::new(&config),
             config,
             now: 0,
             disk: Disk::new(Content { vote: log.vote, configuration: configuration.since, last: log.last() }),

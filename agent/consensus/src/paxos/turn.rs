@@ -79,7 +79,7 @@ impl Paxos {
         let Some(ballot) = self.log.ballot(index).filter(|_| fits) else { return };
         self.snapshot = Handle { index, ballot, configuration: self.configuration.clone() };
         let sizes = self.log.between(0, index).rev().map(|(_, entry)| entry.cost());
-        self.needless = index - self.config.trailing().count(sizes) as u64;
+        self.needless = index - self.trailing.count(index, &sizes) as u64;
         self.turn.store = vec![Write::Compact(self.snapshot.snapshot()), Write::Forget(self.needless)];
     }
 

@@ -90,6 +90,7 @@ struct Queued {
 impl Engine for Raft {
     fn tick(&mut self) {
         self.node.mut_store().free_some();
+        self.node.mut_store().trailing.tick();
         self.ticks += 1;
         self.deaf = self.deaf.saturating_sub(1);
         if self.election_clock_stands() {
@@ -115,6 +116,10 @@ impl Engine for Raft {
         if matches!(step, Ok(true)) {
             // The remaining errors, such as a peer that is no longer a member, are nothing that the sender could fix.
             let _ = self.node.step(message);
+            if let Some(peer) = self.node.raft.prs().get(from.0).filter(|_| self.leads().is_ok()) {
+                let matched = peer.matched;
+                self.node.mut_store().trailing.hear(from, matched);
+            }
         }
         self.overwrite_timeout();
         step.map(|_admitted| ())

@@ -42,6 +42,9 @@ impl Raft {
                 message.log_term = self.node.raft.raft_log.term(message.commit).unwrap_or(0);
             }
             let to = EngineId(message.to);
+            if message.get_msg_type() == MessageType::MsgSnapshot {
+                self.node.mut_store().trailing.sent_snapshot(to, message.get_snapshot().get_metadata().index);
+            }
             let parts = parts(message).into_iter().filter_map(Message::of);
             envelopes.extend(parts.map(|part| (to, Envelope(Content::Raft(Box::new(part))))));
         }

@@ -5,6 +5,7 @@ use super::codec::{Conf, Entry, Handle, Vote};
 use super::outgoing::APPEND_BYTES_MAX;
 use super::storage::Memory;
 use crate::store::Recovered;
+use crate::trailing::Trailing;
 use crate::{Claim, Config, EngineId, HEARTBEAT_TICKS, Index, Member, Members, RecoverError, Snapshot, TURN_BYTES_MAX};
 use bytes::Bytes;
 use lictor_base::rng::Rng;
@@ -59,7 +60,7 @@ impl Raft {
         let restarted = !entries.is_empty() || vote.is_some();
         let mut log = covered(&found.trailing, base);
         log.extend(entries);
-        let memory = Memory::new(hard.clone(), handle.clone(), log, config.trailing());
+        let memory = Memory::new(hard.clone(), handle.clone(), log, Trailing::new(&config));
         let node = RawNode::new(&settings(id, base.0, &config), memory, &slog::Logger::root(slog::Discard, slog::o!()))
             .map_err(|_refused| RecoverError::Contradiction)?;
         let names = handle.iter().flat_map(|handle| handle.names.iter().copied()).collect();

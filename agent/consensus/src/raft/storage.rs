@@ -3,7 +3,7 @@
 //! durable.
 
 use super::codec::Handle;
-use crate::config::Trailing;
+use crate::trailing::Trailing;
 use raft::eraftpb as pb;
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 use std::cell::Cell;
@@ -20,7 +20,7 @@ pub struct Memory {
     pub(crate) hard: pb::HardState,
     /// `None` on a server that does not belong to a cluster yet.
     pub(crate) snapshot: Option<Handle>,
-    trailing: Trailing,
+    pub(crate) trailing: Trailing,
     /// The index and the term of the entry before the first one here.
     start: (u64, u64),
     /// The first `forgotten` entries are no longer in use. They are freed in steps, since freeing them all at once
@@ -114,8 +114,8 @@ impl Memory {
         let covered = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
         let end = self.position(covered + 1).unwrap_or(self.forgotten).min(self.entries.len());
         self.bytes = self.entries.range(end..).map(cost).sum();
-        let covered = self.entries.range(self.forgotten..end).rev();
-        let forgotten = end - self.trailing.count(covered.map(cost));
+        let sizes = self.entries.range(self.forgotten..end).rev().map(cost);
+        let forgotten = end - self.trailing.count(covered, &sizes);
         if forgotten > self.forgotten {
             let last = &self.entries[forgotten - 1];
             self.start = (last.index, last.term);

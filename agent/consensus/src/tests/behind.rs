@@ -52,6 +52,19 @@ fn a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state(algorithm: A
     world.assert_survived(&ALL);
 }
 
+fn one_state_is_enough_although_the_log_is_compacted_meanwhile(algorithm: Algorithm) {
+    let (mut world, leader) = led(algorithm, 410, &ALL, &[]);
+    (world.compact_at, world.install_ms) = (5, 3_000);
+    let [away, _] = followers(leader);
+    world.crash(away);
+    write(&mut world, leader, 40);
+    world.start(away);
+    write(&mut world, leader, 1000);
+    assert_eq!(world.states_sent, 1);
+    assert!(world.run_until(200, |world| level(world, &ALL)));
+    world.assert_survived(&ALL);
+}
+
 fn a_server_that_installs_a_state_survives_the_loss_of_its_leader(algorithm: Algorithm) {
     for seed in 0..10 {
         let (mut world, leader) = led(algorithm, 420 + seed, &ALL, &[]);
@@ -140,6 +153,7 @@ fn what_a_follower_missed_comes_in_envelopes_of_a_bounded_size(algorithm: Algori
 
 with_each_engine! {
     a_server_that_was_away_for_a_moment_is_sent_entries_and_no_state
+    one_state_is_enough_although_the_log_is_compacted_meanwhile
     a_server_that_installs_a_state_survives_the_loss_of_its_leader
     slow_disks_elect_a_leader_and_keep_it
     writes_go_on_with_one_slow_follower
