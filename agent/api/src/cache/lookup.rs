@@ -3,7 +3,7 @@
 use super::missing::{self, Admission, MISSING_TTL};
 use super::rows::PART_TIMEOUT;
 use crate::authorize;
-use crate::forward::servers_from;
+use crate::forward::servers_from_subscription;
 use crate::host::{Host, sleep, unless};
 use crate::rpc::views::{Content, LEGACY_VIEW, Update, VIEW, ViewRequest};
 use crate::rpc::{self, AskedPart, Failed, Submitted};
@@ -167,8 +167,7 @@ impl ClientCache {
         let token = self.token(host);
         let own_write = self.lock().recent_write(host.now()).is_some();
         let max_age = if own_write { Duration::ZERO } else { max_age.min(OUTDATED_AFTER) };
-        let subscribed = self.lock().server;
-        for server in servers_from(host, subscribed) {
+        for server in servers_from_subscription(host) {
             let sent = self.lock().next_request(host.now());
             let request = ViewRequest { sent, scope: scope.clone(), token: token.clone(), max_age };
             let Ok((update, rows)) = request_view(host, server, request).await else { continue };

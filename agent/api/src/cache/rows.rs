@@ -2,7 +2,7 @@
 
 use crate::acl::{May, Stranger};
 use crate::authorize::{self, Filtered};
-use crate::forward::{current, follows_log, servers};
+use crate::forward::{current, follows_log, servers_from_subscription};
 use crate::host::Host;
 use crate::rpc::AskedPart;
 use lictor_catalog::model::{Secret, folded};
@@ -57,7 +57,7 @@ pub(crate) fn of_own_node(view: &View, node: &str) -> Filtered<Store> {
 
 /// Asks servers for a part; `None` inside if it is the one that is known.
 async fn fetched<H: Host>(host: &H, asked: &AskedPart) -> Option<Option<Store>> {
-    for server in servers(host).into_iter().take(SERVERS_MAX) {
+    for server in servers_from_subscription(host).into_iter().take(SERVERS_MAX) {
         if let Ok(part) = host.fetch(server, asked, PART_TIMEOUT).await {
             return Some(part);
         }

@@ -113,6 +113,8 @@ pub async fn subscription<H: ClusterMember>(
 ) {
     let mut pending = FuturesUnordered::new();
     let mut watches: HashMap<Scope, AbortHandle> = HashMap::new();
+    // The state for which a heartbeat has waited for the hub, unless a watch came later.
+    let mut settled = None;
     while pending.len().max(watches.len()) <= WATCHES_MAX {
         let event = match select(pending.next(), pin!(stream.receive())).await {
             Either::Left((Some(response), _)) => Either::Left(response),
@@ -123,12 +125,23 @@ pub async fn subscription<H: ClusterMember>(
             Either::Right(Err(_)) => return,
             Either::Right(Ok(request)) => {
                 let (handle, registration) = AbortHandle::new_pair();
-                if let Request::Watch { view, .. } = &request
-                    && let Some(replaced) = watches.insert(view.scope.clone(), handle)
-                {
-                    replaced.abort();
-                }
-                pending.push(Abortable::new(respond(host, token, format, request), registration));
+                let response = match request {
+                    Request::Watch { sent, view, min_index } => {
+                        settled = None;
+                        watches.insert(view.scope.clone(), handle).iter().for_each(AbortHandle::abort);
+                        Either::Left(async move {
+                            host.reach(min_index, host.now() + REEVALUATE).await.then_some(())?;
+                            Some((sent, next_change(host, &view, token, format).await?))
+                        })
+                    }
+                    Request::Heartbeat { sent } => {
+                        let view = host.view();
+                        // A subscriber has one heartbeat in flight, so the last one's wait is over.
+                        let is_settled = settled.replace(view.applied) == Some(view.applied);
+                        Either::Right(async move { Some((sent, confirm(host, view, is_settled).await?)) })
+                    }
+                };
+                pending.push(Abortable::new(response, registration));
             }
             Either::Left(first) => {
                 let ready = std::iter::once(first).chain(std::iter::from_fn(|| pending.next().now_or_never()?));
@@ -149,20 +162,14 @@ pub async fn subscription<H: ClusterMember>(
     }
 }
 
-/// The response to a subscriber's request, with the time of the request. `None`: this server cannot serve it.
-async fn respond<H: Host>(host: &H, token: &str, format: Format, request: Request) -> Option<(u64, Response)> {
-    match request {
-        Request::Watch { sent, view, min_index } => {
-            host.reach(min_index, host.now() + REEVALUATE).await.then_some(())?;
-            Some((sent, next_change(host, &view, token, format).await?))
-        }
-        Request::Heartbeat { sent } => {
-            let view = Some(host.view()).filter(|view| view.caught_up)?;
-            // When this returns, the hub has woken every watch that `view` changes.
-            wait(host, Subject::Barrier, 0, May::default(), Duration::ZERO).await.ok()?;
-            Some((sent, Response::without_rows(view, Content::Unchanged)))
-        }
+/// The response to a heartbeat. `None`: this server cannot serve it.
+async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool) -> Option<Response> {
+    view.caught_up.then_some(())?;
+    if !is_settled {
+        // When this returns, the hub has woken every watch that `view` changes.
+        wait(host, Subject::Barrier, 0, May::default(), Duration::ZERO).await.ok()?;
     }
+    Some(Response::without_rows(view, Content::Unchanged))
 }
 
 /// What a subscriber can apply.

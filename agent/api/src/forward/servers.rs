@@ -28,6 +28,11 @@ pub(crate) fn servers_from<H: Host>(host: &H, first: Option<SocketAddr>) -> Vec<
     servers
 }
 
+/// As [`servers`], with that of the subscription first: heartbeats show that it responds, and its connection is in use.
+pub(crate) fn servers_from_subscription<H: Host>(host: &H) -> Vec<SocketAddr> {
+    servers_from(host, host.state().and_then(|state| state.cache().lock().server))
+}
+
 /// As [`servers`], with the presumed leader first.
 pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
     let mut servers = servers(host);

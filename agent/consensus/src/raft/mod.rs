@@ -57,6 +57,8 @@ pub struct Raft {
     /// The epoch of the last leadership transfer.
     transferred: Option<u64>,
     ticks: u64,
+    /// The tick in which a read last made this leader send heartbeats.
+    read_round: Option<u64>,
     /// How many ticks count as one while this server is a candidate.
     candidacy_ticks: u64,
     /// The index and the tick of the last probe of each peer.
@@ -97,7 +99,7 @@ impl Engine for Raft {
             return;
         }
         let waited = self.awaits_votes();
-        self.node.tick();
+        self.tick_without_repeated_heartbeats();
         self.adapt_candidacy(waited);
         self.elect_alone();
         self.leave_joint();
@@ -152,7 +154,12 @@ impl Engine for Raft {
         }
         let mut context = self.id.to_le_bytes().to_vec();
         context.extend(ask.to_le_bytes());
+        let pending = raft.pending_read_count();
         self.node.read_index(context);
+        // A single voter confirms it alone, and sends its learners nothing.
+        if self.node.raft.pending_read_count() > pending {
+            self.read_round = Some(self.ticks);
+        }
         self.overwrite_timeout();
         Ok(())
     }

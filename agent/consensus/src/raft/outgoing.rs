@@ -1,5 +1,5 @@
-//! Outgoing messages: large appends are split, probes and acceptances are not repeated at once, and messages
-//! that promise nothing do not wait for the disk.
+//! Outgoing messages: large appends are split, heartbeats, probes and acceptances are not repeated at once, and
+//! messages that promise nothing do not wait for the disk.
 //!
 //! # Why some messages need not wait for the disk
 //!
@@ -17,7 +17,7 @@
 use super::Raft;
 use super::codec::Message;
 use super::storage::cost;
-use crate::{Content, EngineId, Envelope, Peer};
+use crate::{Content, EngineId, Envelope, HEARTBEAT_TICKS, Peer};
 use raft::ProgressState;
 use raft::eraftpb as pb;
 use raft::eraftpb::MessageType;
@@ -49,6 +49,16 @@ impl Raft {
             envelopes.extend(parts.map(|part| (to, Envelope(Content::Raft(Box::new(part))))));
         }
         envelopes
+    }
+
+    /// Each renewal of the lease is a round of heartbeats, but does not reset the engine's timer for them.
+    pub(super) fn tick_without_repeated_heartbeats(&mut self) {
+        let earlier = self.node.raft.msgs.len();
+        self.node.tick();
+        if self.read_round.is_some_and(|tick| self.ticks <= tick + HEARTBEAT_TICKS) {
+            let is_heartbeat = |message: &mut pb::Message| message.get_msg_type() == MessageType::MsgHeartbeat;
+            self.node.raft.msgs.extract_if(earlier.., is_heartbeat).for_each(drop);
+        }
     }
 
     /// See the module documentation.

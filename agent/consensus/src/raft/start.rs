@@ -90,6 +90,7 @@ impl Raft {
             forgotten: 0,
             transferred: None,
             ticks: 0,
+            read_round: None,
             candidacy_ticks: 1,
             probes: BTreeMap::new(),
             acceptance: None,

@@ -107,6 +107,15 @@ fn reads_are_fresh_on_leader_and_follower(algorithm: Algorithm) {
     assert!(world.servers.get_mut(&leader).unwrap().lease.until(&status).is_some(), "heartbeats renew the lease");
 }
 
+#[test]
+fn an_idle_raft_leader_sends_one_round_of_heartbeats_at_a_time() {
+    let (mut world, _) = led(Algorithm::Raft, 4, &[1, 2, 3], &[]);
+    world.run(1000);
+    world.envelopes_sent = 0;
+    world.run(10_000);
+    assert!((380..=420).contains(&world.envelopes_sent), "{} for 100 rounds", world.envelopes_sent);
+}
+
 fn a_learner_is_added_promoted_and_replaces_a_voter(algorithm: Algorithm) {
     let (mut world, leader) = led(algorithm, 5, &[1, 2, 3], &[4, 5]);
     for _ in 0..20 {

@@ -97,6 +97,7 @@ pub(super) struct World {
     pub(super) largest_envelope: usize,
     /// Number of messages that brought a state.
     pub(super) states_sent: u64,
+    pub(super) envelopes_sent: usize,
     /// When the last bulk message arrives on each link. A network without losses keeps these in order.
     bulk_arrives: BTreeMap<(u64, u64), u64>,
     leaders: BTreeMap<u64, u64>,
@@ -135,6 +136,7 @@ impl World {
             install_ms: 0,
             largest_envelope: 0,
             states_sent: 0,
+            envelopes_sent: 0,
             bulk_arrives: BTreeMap::new(),
             leaders: BTreeMap::new(),
             agreed: BTreeMap::new(),
@@ -376,6 +378,7 @@ impl World {
     }
 
     fn send(&mut self, from: u64, envelopes: Vec<(EngineId, Envelope)>) {
+        self.envelopes_sent += envelopes.len();
         for (to, envelope) in envelopes {
             let lost = self.rng.below(100) < self.loss_percent || !self.servers.contains_key(&to.0);
             let delay = 1 + self.rng.below(if self.loss_percent > 0 { 30 } else { 3 });
