@@ -257,9 +257,9 @@ impl World {
             let connected =
                 member && self.net.reaches(at, leader) && self.net.reaches(leader, at) && self.sees(at, leader);
             let reaches_leader = since(connected && self.trusts(leader, at), before.reaches_leader);
-            // Installing a snapshot takes seconds here, as on a slow disk.
-            let installing = node.server && self.process(at).is_some_and(|process| !process.view.caught_up);
-            let faultless = since(connected && calm && !installing && self.sees(leader, at), before.faultless);
+            // After a start, a server may have to be added and sent a snapshot.
+            let starting = node.server && self.process(at).is_some_and(|process| !process.view.caught_up);
+            let faultless = since(connected && calm && !starting && self.sees(leader, at), before.faultless);
             ((at, node.life), Conditions { reaches_leader, faultless })
         });
         self.discovery.conditions = conditions.collect();
