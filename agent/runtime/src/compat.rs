@@ -74,7 +74,7 @@ impl Dispatcher {
         let line = self.audit_line(&call).await;
         let reply = self.serve(call).await;
         if let Some(line) = line {
-            line.finish(&reply);
+            self.finish_audit(line, &reply).await;
         }
         reply
     }

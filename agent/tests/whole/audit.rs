@@ -3,16 +3,50 @@
 use crate::cluster::{Cluster, ask, until};
 use serde_json::json;
 
+const SECRET: &str = "6d7f0c11-3c3c-4c3c-8c3c-3c3c3c3c3c3c";
+
+fn acl() -> String {
+    format!("-hcl=acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{SECRET}\" }} }}")
+}
+
+fn audit(cluster: &Cluster) -> String {
+    let path = cluster.dir.join("audit.json");
+    format!("-hcl=audit {{ enabled = true sink \"all\" {{ type = \"file\" path = {path:?} }} }}")
+}
+
+fn log(cluster: &Cluster) -> String {
+    let files = std::fs::read_dir(&cluster.dir).expect("the test's folder").flatten().map(|entry| entry.path());
+    let file = files.into_iter().find(|path| path.display().to_string().contains("audit-")).expect("an audit log");
+    std::fs::read_to_string(file).expect("a text")
+}
+
+#[tokio::test]
+async fn a_request_that_waited_for_the_leader_has_its_accessor() {
+    let cluster = Cluster::new();
+    let leader = cluster.agent(1, "s1", &["-server", "-bootstrap", &acl()]);
+    let late = cluster.agent(2, "s2", &["-server", &acl(), &audit(&cluster)]);
+    cluster.leader(std::slice::from_ref(&leader)).await;
+    cluster.up(&late).await;
+    let token = until("the token", async || {
+        let (status, body) = cluster.get(&leader, &format!("/v1/acl/token/self?token={SECRET}")).await.ok()?;
+        (status == 200).then(|| serde_json::from_str::<serde_json::Value>(&body).expect("JSON"))
+    })
+    .await;
+    let (join, body) = (format!("/v1/agent/join/{}", cluster.ip(2)), json!(1));
+    let (written, joined) = tokio::join!(
+        ask(&cluster, &late, SECRET, "PUT", "/v1/kv/early", &body),
+        ask(&cluster, &leader, SECRET, "PUT", &join, &body)
+    );
+    assert_eq!((written.0, joined.0), (200, 200), "{written:?}");
+    let text = log(&cluster);
+    let line = text.lines().find(|line| line.contains("/v1/kv/early")).expect("a line");
+    assert!(line.contains(token["AccessorID"].as_str().expect("an accessor")), "{line}");
+}
+
 #[tokio::test]
 async fn each_request_is_a_line_without_secrets() {
-    const SECRET: &str = "6d7f0c11-3c3c-4c3c-8c3c-3c3c3c3c3c3c";
     let cluster = Cluster::new();
-    let path = cluster.dir.join("audit.json");
-    let acl = format!(
-        "-hcl=acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{SECRET}\" }} }}"
-    );
-    let audit = format!("-hcl=audit {{ enabled = true sink \"all\" {{ type = \"file\" path = {path:?} }} }}");
-    let agent = cluster.agent(1, "dev1", &["-dev", &acl, &audit]);
+    let agent = cluster.agent(1, "dev1", &["-dev", &acl(), &audit(&cluster)]);
     cluster.leader(std::slice::from_ref(&agent)).await;
     let put = async |key: &str, token: &str| {
         let asked =
@@ -33,9 +67,7 @@ async fn each_request_is_a_line_without_secrets() {
     for (token, method, path, body, status, _) in &cases {
         assert_eq!(ask(&cluster, &agent, token, method, path, body).await.0, *status, "{path}");
     }
-    let files = std::fs::read_dir(&cluster.dir).expect("the test's folder").flatten().map(|entry| entry.path());
-    let file = files.into_iter().find(|path| path.display().to_string().contains("audit-")).expect("an audit log");
-    let text = std::fs::read_to_string(file).expect("a text");
+    let text = log(&cluster);
     let lines: Vec<serde_json::Value> = text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     for (_, _, path, _, status, allowed) in cases {
         let line = lines.iter().find(|line| line["path"] == path).expect("a line");

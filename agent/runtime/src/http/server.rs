@@ -289,7 +289,7 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
         }
     }
     if let Some(line) = audit {
-        line.finish(&reply);
+        dispatcher.finish_audit(line, &reply).await;
     }
     match stream {
         // No compression: it would hold lines back until more of them follow.

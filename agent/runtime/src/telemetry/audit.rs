@@ -38,11 +38,30 @@ pub struct Line<'a> {
     /// some of these is 500.
     #[serde(skip)]
     unauthenticated: bool,
+    /// The client's token is not known here, but may be where the request is executed.
+    #[serde(skip)]
+    unresolved: bool,
 }
 
 impl Line<'_> {
+    pub(crate) const fn is_unresolved(&self) -> bool {
+        self.unresolved
+    }
+
+    pub(crate) fn identify(&mut self, client: &Speaker) {
+        self.unauthenticated = self.path == "/v1/acl/login";
+        // `down_policy` stands in with the nil accessor.
+        self.unresolved = matches!(client.who, Who::Token(accessor) if accessor.is_nil());
+        self.client = match &client.who {
+            Who::Anyone => "anyone".to_owned(),
+            Who::Anonymous => "anonymous".to_owned(),
+            Who::Token(accessor) => accessor.to_string(),
+            Who::Recovery(node) => format!("agent-recovery:{node}"),
+        };
+    }
+
     /// Records the response that the client gets.
-    pub(crate) fn finish(mut self, reply: &Reply) {
+    pub(crate) fn record(&mut self, reply: &Reply) {
         self.status = Some(reply.status);
         self.allowed = reply.header(MISSING_RULE).map(|_| false);
     }
@@ -84,23 +103,26 @@ impl Audit {
 
     /// Begins the line of a request.
     pub fn line(&self, call: &Call, client: &Result<Arc<Speaker>, Stranger>) -> Line<'_> {
-        let unauthenticated = client.is_err() || call.path == "/v1/acl/login";
-        let client = match client {
-            Ok(speaker) => match &speaker.who {
-                Who::Anyone => "anyone".to_owned(),
-                Who::Anonymous => "anonymous".to_owned(),
-                Who::Token(accessor) => accessor.to_string(),
-                Who::Recovery(node) => format!("agent-recovery:{node}"),
-            },
-            Err(_) => "unknown token".to_owned(),
-        };
-        let mut line = self.begin(client, call.method, &call.path, call.source);
-        line.unauthenticated = unauthenticated;
+        let mut line = self.begin("unknown token".to_owned(), call.method, &call.path, call.source);
+        if let Ok(client) = client {
+            line.identify(client);
+        }
         line
     }
 
     fn begin(&self, client: String, method: Method, path: &str, from: Option<IpAddr>) -> Line<'_> {
         let (time, method, path) = (rfc3339(clock::unix_ms()), method.as_str(), log::truncated(path.to_owned()));
-        Line { audit: self, time, client, method, path, from, status: None, allowed: None, unauthenticated: true }
+        Line {
+            audit: self,
+            time,
+            client,
+            method,
+            path,
+            from,
+            status: None,
+            allowed: None,
+            unauthenticated: true,
+            unresolved: true,
+        }
     }
 }
