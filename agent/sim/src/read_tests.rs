@@ -270,6 +270,14 @@ fn rows_of_another_datacenter_keep_the_age_of_their_server() {
     world.crash(5, false);
     world.run(60 * SECOND);
     assert_eq!([0, CLIENT].map(|node| is_fresh(&mut world, node, 90)), [Some(false); 2]);
+    let shared = world.finish(CLIENT, async |desk| {
+        let succeeds = async |max_age| {
+            let lookup = DnsLookup::new(&*desk, &desk.state, Duration::from_secs(max_age));
+            lookup.fetch_remote("dc2", &Scope::Service("consul".into())).await.is_ok()
+        };
+        futures_util::future::join(succeeds(90), succeeds(30)).await
+    });
+    assert_eq!(shared, (true, false), "each query of a shared fetch has its own limit");
     world.crash(6, false);
     assert_eq!([90, 30].map(|max_age| is_fresh(&mut world, CLIENT, max_age)), [Some(false), None]);
 }
