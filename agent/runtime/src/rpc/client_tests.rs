@@ -119,20 +119,6 @@ async fn more_calls_than_one_connection_takes_get_another_which_closes_after_the
 }
 
 #[tokio::test]
-async fn a_replaced_connection_lasts_only_as_long_as_its_calls() {
-    let (address, mut connections) = server().await;
-    let client = client();
-    connection(&client, address, Class::Short).await.unwrap();
-    let call = client.lines.line(address, Class::Short);
-    let link = client.connect(address).await.unwrap();
-    client.lines.replace(address, link.clone());
-    assert!(Arc::ptr_eq(&connection(&client, address, Class::Short).await.unwrap().paths, &link.paths));
-    assert_eq!((seen(&mut connections), client.lines.count()), (2, 1));
-    let mut former = Arc::into_inner(call).unwrap().into_inner().unwrap().unwrap();
-    post(&mut former.sender, "/call", full(Bytes::new())).await.unwrap();
-}
-
-#[tokio::test]
 async fn what_an_older_server_does_not_serve_is_not_sent() {
     // It answers the greeting with an empty body, as the first release does.
     let (address, _connections) = server().await;

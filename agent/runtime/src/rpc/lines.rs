@@ -79,12 +79,6 @@ impl Lines {
         line
     }
 
-    /// Sends later short calls over this connection. The former one closes after its last call.
-    pub(super) fn replace(&self, to: SocketAddr, link: Link) {
-        let line = Arc::new(OnceCell::from(Ok(link)));
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert((to, Class::Short), vec![line]);
-    }
-
     pub(super) fn clear(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }

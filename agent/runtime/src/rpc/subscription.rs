@@ -1,4 +1,4 @@
-//! The transport of subscriptions: one HTTP/2 request on a new connection, with a stream of frames in each direction.
+//! The transport of subscriptions: one HTTP/2 request on its own connection, with a stream of frames in each direction.
 //! The client's first frame is its token.
 
 use super::client::{Envelopes, Part, post, refusal};
@@ -90,8 +90,6 @@ impl Subscriber for Dispatcher {
 
     async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
         let link = self.client.connect(server).await?;
-        // A server accepts one subscription on each connection, so it is the calls that move.
-        self.client.lines.replace(server, link.clone());
         let paths = [SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, LEGACY_SUBSCRIBE];
         Ok(if let Some(path) = paths.into_iter().find(|path| link.paths.serve(path)) {
             Some(Stream::Subscribe(ClientEnd::open(link, path, token).await?))
