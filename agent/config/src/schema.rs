@@ -349,7 +349,7 @@ const TABLE: &[Row] = rows! {
     "raft_protocol" Number Moot("3") "Version of Consul's Raft protocol.";
     "raft_snapshot_interval" Duration Unused("30s") "Interval between snapshot checks.";
     "raft_snapshot_threshold" Number Unused("16384") "Log entries before a snapshot. lictor takes one after 32 MiB of log.";
-    "raft_trailing_logs" Number Works("10240") "Log entries retained after a snapshot for lagging servers, at most 16 MiB.";
+    "raft_trailing_logs" Number Works("10240") "Log entries retained after a snapshot for lagging servers, at most 16 MiB. More are kept for one that receives a snapshot.";
     "read_replica" Boolean Unused("false") "A server that never votes (Consul Enterprise).";
     "reconnect_timeout" Duration Works("72h") "How long a failed member is retained; 0 means the default.";
     "reconnect_timeout_wan" Duration Works("0s") "As `reconnect_timeout`, between datacenters. The servers of a wholly failed one stay listed.";

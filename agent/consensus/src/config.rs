@@ -24,7 +24,7 @@ pub struct Config {
     /// Size of the log since the last snapshot, in bytes, beyond which it is compacted.
     pub log_bytes_max: usize,
     /// Maximum number of entries that a compaction leaves to peers that lag (Consul's `raft_trailing_logs`). They take at most
-    /// half of `log_bytes_max`.
+    /// half of `log_bytes_max`. More are kept for a peer that was sent a snapshot.
     pub trailing_entries: usize,
     /// Paxos only: of the servers that can be elected, the one with the highest priority is.
     pub priority: u32,

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 
 /// Maximum size of the entries that are kept for the recipient of a snapshot.
 const BACKLOG_BYTES_MAX: usize = 128 << 20;
-/// Number of ticks after which nothing more is kept for a silent recipient.
-const SILENT_TICKS_MAX: u64 = 600;
+/// Number of ticks after which nothing more is kept for a silent recipient. With Paxos, a new server is silent
+/// during its installation.
+const SILENT_TICKS_MAX: u64 = 6000;
 
 #[derive(Debug)]
 pub(crate) struct Trailing {

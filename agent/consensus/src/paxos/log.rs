@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 
 /// Size of the entries at which a message is cut.
 const PIECE_BYTES_MAX: usize = 512 << 10;
+/// Maximum size of the decided entries that are sent at once. The receiver drops what its disk cannot queue.
+const BURST_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of entries that are freed at once: few enough to cause no delay.
 const FREED_AT_ONCE: u64 = 2048;
 
@@ -90,8 +92,8 @@ impl Log {
     /// Whether all entries after this index are here, and those that must travel in one message are few. Only what a
     /// proposer has adopted from earlier ballots must.
     pub(super) fn is_near(&self, after: u64) -> bool {
-        let few = || self.bytes(after, self.vote.decided) <= PIECE_BYTES_MAX;
-        self.ballot(after) == Some(self.vote.promised) || (after >= self.start() && few())
+        let max = if self.ballot(after) == Some(self.vote.promised) { BURST_BYTES_MAX } else { PIECE_BYTES_MAX };
+        after >= self.start() && self.bytes(after, self.vote.decided) <= max
     }
 
     /// Whether it ends with a stop sign that is not decided yet.

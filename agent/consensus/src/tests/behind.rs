@@ -59,7 +59,12 @@ fn one_state_is_enough_although_the_log_is_compacted_meanwhile(algorithm: Algori
     world.crash(away);
     write(&mut world, leader, 40);
     world.start(away);
-    write(&mut world, leader, 1000);
+    write(&mut world, leader, 100);
+    for _ in 0..50 {
+        world.propose_long(leader, 1 << 20).expect("led");
+        world.run(20);
+    }
+    write(&mut world, leader, 800);
     assert_eq!(world.states_sent, 1);
     assert!(world.run_until(200, |world| level(world, &ALL)));
     world.assert_survived(&ALL);
