@@ -117,4 +117,9 @@ pub trait Duplex<Outgoing, Incoming>: Send {
 
     /// Must lose no message when the future is dropped.
     fn receive(&mut self) -> impl Future<Output = Result<Incoming, Failed>> + Send;
+
+    /// How many bytes of the next message have arrived.
+    fn buffered(&self) -> usize {
+        0
+    }
 }

@@ -145,18 +145,23 @@ async fn receive_updates<H: Subscriber>(
     cache.lock().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let (mut in_flight, mut deadline) = (None, started);
+    let mut buffered = 0;
     while host.speakers().secret_for_dns() == token {
         let watches = cache.lock().watches(host.now());
         if !watches.is_empty() {
             stream.send(watches).await?;
         }
         if host.now() >= deadline {
-            if in_flight.is_some() {
+            // A large update would never cross a slow link if it were started again.
+            let is_arriving = std::mem::replace(&mut buffered, stream.buffered()) < buffered;
+            if in_flight.is_none() {
+                let sent = cache.lock().next_request(host.now());
+                stream.send(vec![Request::Heartbeat { sent }]).await?;
+                in_flight = Some(sent);
+            } else if !is_arriving {
                 return Err(Failed::Lost);
             }
-            let sent = cache.lock().next_request(host.now());
-            stream.send(vec![Request::Heartbeat { sent }]).await?;
-            (in_flight, deadline) = (Some(sent), host.now() + SILENCE);
+            deadline = host.now() + SILENCE;
         }
         let interrupt = unless(cache.wanted(), sleep(host, deadline.since(host.now())));
         let Some(response) = unless(interrupt, stream.receive()).await else { continue };
@@ -164,6 +169,7 @@ async fn receive_updates<H: Subscriber>(
             break;
         }
         let (update, rows) = response?;
+        buffered = stream.buffered();
         let (request, has_leader) = (update.request, update.stamp.age < OUTDATED_AFTER);
         let token_unknown = update.content == Content::UnknownToken;
         if let (Content::Status { node, leader }, Some(state)) = (&update.content, host.state().filter(|_| has_leader))

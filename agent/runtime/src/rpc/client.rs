@@ -187,7 +187,11 @@ impl Client {
     }
 
     pub(super) async fn connect(&self, to: SocketAddr) -> Result<Link, Failed> {
-        let mut sender = self.open(Class::Short, self.tls.connect_from(self.source, to, false)).await?;
+        self.connect_local(to, Class::Short).await
+    }
+
+    pub(super) async fn connect_local(&self, to: SocketAddr, class: Class) -> Result<Link, Failed> {
+        let mut sender = self.open(class, self.tls.connect_from(self.source, to, false)).await?;
         let mut hello = request("/hello", full(rpc::encode(&self.hello())));
         let lineage = self.state.get().filter(|_| self.engine().is_none()).and_then(|state| state.servers().lineage());
         if let Some(lineage) = lineage.and_then(|lineage| lineage.to_string().try_into().ok()) {
@@ -209,7 +213,7 @@ impl Client {
     }
 
     async fn connect_for(&self, to: SocketAddr, class: Class) -> Result<Link, Failed> {
-        if class.is_remote() { self.connect_remote(to).await } else { self.connect(to).await }
+        if class.is_remote() { self.connect_remote(to).await } else { self.connect_local(to, class).await }
     }
 
     /// Whether a new connection carries the greeting, but no message that fills a packet.
@@ -267,8 +271,11 @@ impl Client {
         connect: impl Future<Output = Result<Option<Box<dyn tls::Stream>>, String>>,
     ) -> Result<Sender, Failed> {
         let permit = Arc::downgrade(&self.permit.load());
-        let (timeout, frame_max) =
-            if class == Class::Remote { (SILENCE_MAX, pacing::SLICE) } else { (CONNECT_TIMEOUT, SLICE_MAX) };
+        let (timeout, frame_max) = match class {
+            Class::Remote => (SILENCE_MAX, pacing::SLICE),
+            Class::Subscription => (CONNECT_TIMEOUT, pacing::SLICE),
+            _ => (CONNECT_TIMEOUT, SLICE_MAX),
+        };
         let stream = match tokio::time::timeout(timeout, connect).await {
             Ok(Ok(Some(stream))) => stream,
             Ok(Ok(None)) | Err(_) => return Err(Failed::NotSent),

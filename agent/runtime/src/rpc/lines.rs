@@ -17,6 +17,8 @@ pub(super) const CALLS_MAX: usize = 8192;
 pub(super) enum Class {
     Short,
     Waiting,
+    /// Not shared. Its frames are small, so that a large update shows progress on a slow link.
+    Subscription,
     /// To another datacenter. Probes and calls share it, so that a probe shows whether calls get through.
     Remote,
     /// Further probes, while an upload may delay those.

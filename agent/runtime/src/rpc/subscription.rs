@@ -3,7 +3,7 @@
 
 use super::client::{Envelopes, Part, post, refusal};
 use super::follow::{self, Feed, FeedAdapter};
-use super::lines::Link;
+use super::lines::{Class, Link};
 use super::{BadBody, Frames, frame};
 use crate::driver::dispatch::Dispatcher;
 use crate::http::pieces::{Piece, Pieces};
@@ -83,13 +83,20 @@ impl Duplex<Vec<Request>, (Update, Store)> for Stream {
             Self::Follow(feed) => feed.receive().await,
         }
     }
+
+    fn buffered(&self) -> usize {
+        match self {
+            Self::Subscribe(stream) => stream.responses.buffer.len(),
+            Self::Follow(_) => 0,
+        }
+    }
 }
 
 impl Subscriber for Dispatcher {
     type Stream = Stream;
 
     async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
-        let link = self.client.connect(server).await?;
+        let link = self.client.connect_local(server, Class::Subscription).await?;
         let paths = [SUBSCRIBE, SUBSCRIBE_WITHOUT_STATUS, LEGACY_SUBSCRIBE];
         Ok(if let Some(path) = paths.into_iter().find(|path| link.paths.serve(path)) {
             Some(Stream::Subscribe(ClientEnd::open(link, path, token).await?))
