@@ -281,3 +281,28 @@ fn rows_of_another_datacenter_keep_the_age_of_their_server() {
     world.crash(6, false);
     assert_eq!([90, 30].map(|max_age| is_fresh(&mut world, CLIENT, max_age)), [Some(false), None]);
 }
+
+#[test]
+fn a_failover_that_finds_no_datacenter_does_not_replace_the_cached_response() {
+    let mut world = World::federated(Setup::new(Algorithm::Raft, 1, 3, 1), 2);
+    world.run(30 * SECOND);
+    let instance = json!({"Node": "a", "Address": "10.9.0.1", "Service": {"Service": "far"}});
+    let query = json!({"Name": "far", "Service": {"Service": "far", "Failover": {"Datacenters": ["dc2"]}}});
+    for (node, method, path, body) in
+        [(4, Method::Put, "/v1/catalog/register", instance), (0, Method::Post, "/v1/query", query)]
+    {
+        assert_eq!(world.answer(node, method, path, &body.to_string(), 5 * SECOND).unwrap().status, 200);
+    }
+    let nodes = |world: &mut World, mode: &str, header| {
+        let reply = world.read(CLIENT, Token::Management, &format!("/v1/query/far/execute?{mode}"), header);
+        serde_json::from_slice::<Value>(&reply.body).unwrap()["Nodes"].as_array().map_or(0, Vec::len)
+    };
+    assert_eq!(nodes(&mut world, "cached", ""), 1);
+    (4..7).for_each(|server| world.crash(server, false));
+    world.run(20 * SECOND);
+    for (mode, header, expected) in
+        [("", "", 0), ("cached", "max-age=5, stale-if-error=9", 0), ("cached", "max-age=5, stale-if-error=600", 1)]
+    {
+        assert_eq!(nodes(&mut world, mode, header), expected, "{mode} {header}");
+    }
+}

@@ -183,7 +183,11 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         if let Some(mut entries) = entries(self.host).filter(|_| needs_refresh) {
             entries.start_refresh(&self.key, self.host.now());
         }
-        match meta.is_outdated().then(|| self.last()).flatten().filter(|last| last.index() > meta.index) {
+        let last = match meta.is_incomplete && self.limits.allows_cache() {
+            true => self.last(),
+            false => meta.is_outdated().then(|| self.last()).flatten().filter(|last| last.index() > meta.index),
+        };
+        match last {
             Some(last) => last,
             None if !self.limits.is_cached => reply,
             None if meta.is_outdated() => self.with_age(reply, meta.age, true),
@@ -205,7 +209,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
                 if meta.kind == ResponseKind::ServerError || !self.has_recent_permissions() {
                     let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
                 }
-                if meta.kind == ResponseKind::ServerError {
+                if meta.kind == ResponseKind::ServerError || meta.is_incomplete {
                     return;
                 }
                 permissions(host, &request.secret)
