@@ -315,6 +315,8 @@ impl Tls {
         let name = name.unwrap_or_else(|| ServerName::from(to.ip()));
         match if unnamed { without } else { named }.connect(name, stream).await {
             Ok(stream) => Ok(Some(Box::new(stream))),
+            // A server without TLS closes the connection too, but goes on listening.
+            Err(error) if error.kind() != io::ErrorKind::InvalidData && *required && dial().await.is_err() => Ok(None),
             Err(error) if *required || unnamed => Err(format!(
                 "no TLS with the server at {to}: {}; see tls.internal_rpc of both agents: is TLS on there, and the \
                  authority the same?",
