@@ -71,10 +71,10 @@ impl Dispatcher {
 
     /// Answers a call of a client, and writes the audit log.
     pub async fn serve_client(&self, call: Call) -> Reply {
-        let line = self.audit_line(&call).await;
+        let line = self.begin_audit(&call).await;
         let reply = self.serve(call).await;
         if let Some(line) = line {
-            self.finish_audit(line, &reply).await;
+            line.finish(&reply).await;
         }
         reply
     }

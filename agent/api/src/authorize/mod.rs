@@ -14,8 +14,8 @@ pub use submit::{By, submit, submit_forwarded};
 
 use crate::acl::{self, May, Speaker, Stranger};
 use crate::call::{Act, Read, Reply, Subject};
-use crate::forward::{RequestContext, consul, current, servers, servers_from_leader};
-use crate::host::{Attempt, Host};
+use crate::forward::{RequestContext, consul, current, elsewhere, place_write, servers};
+use crate::host::{Attempt, Host, sleep, unless};
 use crate::http::acl::{MISSING_RULE, denied, stranger};
 use crate::http::answer;
 use crate::http::route::Permission;
@@ -110,19 +110,12 @@ pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Opt
     response.and_then(|(response, age)| speakers.admit(secret, response, requested, age, host.unix_ms())).transpose()
 }
 
-/// The caller of a request that was served, although this agent did not know its token before.
-pub async fn identify_again<H: Host>(host: &H, secret: &str) -> Option<Arc<Speaker>> {
-    let view = host.view();
-    let server = if host.facts().config.server {
-        match identify_here(host, &view, secret) {
-            Ok(caller) => return Some(caller),
-            Err(_) => view.leader.as_ref().filter(|_| !view.leading)?.rpc,
-        }
-    } else {
-        *servers_from_leader(host).first()?
-    };
-    let (response, _age) = freshest_identity(host, vec![server], secret).await?;
-    Some(Arc::new(response.ok()?.into()))
+/// Asks the presumed leader who has this secret, unless that is this server.
+pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Speaker> {
+    host.speakers().without_catalog(secret).ok()?;
+    let servers = elsewhere(host, place_write(&host.view()), 0).ok()??;
+    let (response, _age) = unless(sleep(host, IDENTIFY_TIMEOUT), freshest_identity(host, servers, secret)).await??;
+    response.ok().map(Speaker::from)
 }
 
 /// Whom to ask about tokens, if this server may have missed changes: it is catching up, has a full disk, or has stalled.

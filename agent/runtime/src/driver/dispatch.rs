@@ -2,6 +2,7 @@
 
 mod backup;
 
+use super::audit::AuditRecord;
 use crate::background::dependencies::Dependencies;
 use crate::compat::Leaves;
 use crate::driver::handle::{Handle, time_until};
@@ -15,7 +16,7 @@ use crate::os::{clock, machine};
 use crate::rpc::client::Client;
 use crate::storage::datadir;
 use crate::storage::tokens::Kept;
-use crate::telemetry::audit::{Audit, Line};
+use crate::telemetry::audit::Audit;
 use crate::telemetry::meter::Event;
 use crate::telemetry::monitor::Monitor;
 use crate::telemetry::throttle::throttled;
@@ -28,7 +29,6 @@ use lictor_api::call::{Act, Call, Certify, LeafRead, Method, Read, Reply, Subjec
 use lictor_api::dispatch;
 use lictor_api::dispatch::leaves::{self, KeyGenerator};
 use lictor_api::host::{Attempt, ClusterMember, Host, Operation};
-use lictor_api::http::acl::MISSING_RULE;
 use lictor_api::http::route::{Route, ServedBy};
 use lictor_api::http::{self, Context, answer, autopilot, wire};
 use lictor_api::hub::{Found, Recent, Unheard};
@@ -141,22 +141,8 @@ impl Dispatcher {
     }
 
     /// Begins the audit record of a request. This precedes the request, which may delete its own token.
-    pub(crate) async fn audit_line(&self, call: &Call) -> Option<(Line<'_>, String)> {
-        let audit = self.audit.as_ref()?;
-        let secret = self.speakers.secret_for(call.secret());
-        Some((audit.line(call, &authorize::identify(self, &self.view(), &secret).await), secret.to_string()))
-    }
-
-    /// Writes the audit record. The request may have waited for a leader that knows its token.
-    pub(crate) async fn finish_audit(&self, (mut line, secret): (Line<'_>, String), reply: &Reply) {
-        line.record(reply);
-        let token_refused = reply.status == 403 && reply.header(MISSING_RULE).is_none();
-        if line.is_unresolved()
-            && !token_refused
-            && let Some(client) = Box::pin(authorize::identify_again(self, &secret)).await
-        {
-            line.identify(&client);
-        }
+    pub(crate) async fn begin_audit(&self, call: &Call) -> Option<AuditRecord<'_>> {
+        Some(Box::pin(AuditRecord::begin(self, self.audit.as_ref()?, call)).await)
     }
 
     /// Charges a large or blocking request without a valid token to the quota, before its body is read.

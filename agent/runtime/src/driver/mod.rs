@@ -1,5 +1,6 @@
 //! Drives the state machine and the request path: their threads, queues and handles.
 
+mod audit;
 pub mod core;
 pub mod dispatch;
 pub mod handle;

@@ -279,7 +279,7 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
             return response;
         }
     };
-    let audit = dispatcher.audit_line(&call).await;
+    let audit = dispatcher.begin_audit(&call).await;
     let mut reply = dispatcher.serve(call).await;
     let mut stream = None;
     if let Some(source) = reply.stream.take() {
@@ -289,7 +289,7 @@ async fn serve(request: Request<Incoming>, source: Option<IpAddr>, dispatcher: &
         }
     }
     if let Some(line) = audit {
-        dispatcher.finish_audit(line, &reply).await;
+        line.finish(&reply).await;
     }
     match stream {
         // No compression: it would hold lines back until more of them follow.

@@ -38,20 +38,12 @@ pub struct Line<'a> {
     /// some of these is 500.
     #[serde(skip)]
     unauthenticated: bool,
-    /// The client's token is not known here, but may be where the request is executed.
-    #[serde(skip)]
-    unresolved: bool,
 }
 
 impl Line<'_> {
-    pub(crate) const fn is_unresolved(&self) -> bool {
-        self.unresolved
-    }
-
     pub(crate) fn identify(&mut self, client: &Speaker) {
-        self.unauthenticated = self.path == "/v1/acl/login";
-        // `down_policy` stands in with the nil accessor.
-        self.unresolved = matches!(client.who, Who::Token(accessor) if accessor.is_nil());
+        // If the token became known only after a 500, that may have been its refusal.
+        self.unauthenticated &= self.path == "/v1/acl/login" || self.status == Some(500);
         self.client = match &client.who {
             Who::Anyone => "anyone".to_owned(),
             Who::Anonymous => "anonymous".to_owned(),
@@ -112,17 +104,6 @@ impl Audit {
 
     fn begin(&self, client: String, method: Method, path: &str, from: Option<IpAddr>) -> Line<'_> {
         let (time, method, path) = (rfc3339(clock::unix_ms()), method.as_str(), log::truncated(path.to_owned()));
-        Line {
-            audit: self,
-            time,
-            client,
-            method,
-            path,
-            from,
-            status: None,
-            allowed: None,
-            unauthenticated: true,
-            unresolved: true,
-        }
+        Line { audit: self, time, client, method, path, from, status: None, allowed: None, unauthenticated: true }
     }
 }

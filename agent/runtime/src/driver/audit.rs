@@ -1,0 +1,57 @@
+//! Names the caller of a request for the audit log.
+
+use super::dispatch::Dispatcher;
+use crate::telemetry::audit::{Audit, Line};
+use lictor_api::acl::Who;
+use lictor_api::authorize;
+use lictor_api::call::{Call, Reply};
+use lictor_api::host::Host as _;
+use lictor_api::http::acl::MISSING_RULE;
+use lictor_api::http::route::{Permission, ServedBy};
+use lictor_api::http::routes::{self, Found};
+
+/// Written when it is dropped.
+pub(crate) struct AuditRecord<'a> {
+    host: &'a Dispatcher,
+    line: Line<'a>,
+    /// The secret of a token that was not known at the start. The request may wait for a leader that knows it.
+    unresolved: Option<String>,
+    /// Whether another server may check the token.
+    is_forwardable: bool,
+}
+
+impl<'a> AuditRecord<'a> {
+    pub(super) async fn begin(host: &'a Dispatcher, audit: &'a Audit, call: &Call) -> Self {
+        let secret = host.speakers().secret_for(call.secret());
+        let caller = authorize::identify(host, &host.view(), &secret).await;
+        // `down_policy` stands in with anyone, or with the nil accessor.
+        let is_resolved = caller.as_ref().is_ok_and(|caller| match caller.who {
+            Who::Anyone => !host.speakers().enabled(),
+            Who::Token(accessor) => !accessor.is_nil(),
+            Who::Anonymous | Who::Recovery(_) => true,
+        });
+        let is_forwardable = matches!(routes::find(host.facts(), call), Found::Route(route, _)
+            if route.permission != Permission::Open && route.served_by != ServedBy::Agent);
+        Self { host, line: audit.line(call, &caller), unresolved: (!is_resolved).then_some(secret), is_forwardable }
+    }
+
+    pub(crate) async fn finish(mut self, reply: &Reply) {
+        self.line.record(reply);
+        let token_accepted = matches!(reply.status, 200 | 404 | 409) || reply.header(MISSING_RULE).is_some();
+        if let Some(secret) = self.unresolved.as_ref().filter(|_| self.is_forwardable && token_accepted)
+            && let Some(caller) = Box::pin(authorize::identify_at_leader(self.host, secret)).await
+        {
+            self.line.identify(&caller);
+        }
+    }
+}
+
+impl Drop for AuditRecord<'_> {
+    fn drop(&mut self) {
+        if let Some(secret) = self.unresolved.as_ref().filter(|_| self.host.facts().config.server)
+            && let Ok(caller) = authorize::identify_here(self.host, &self.host.view(), secret)
+        {
+            self.line.identify(&caller);
+        }
+    }
+}
