@@ -214,3 +214,24 @@ async fn keys_of_gossip_change_and_no_event_is_lost() {
     let (_, listed, _) = order(&agents[0], &["-list-primary"]);
     assert!(listed.contains(&format!("{NEW} [3/3]")), "{listed}");
 }
+
+#[tokio::test]
+async fn a_server_that_dies_during_the_handshake_is_unreachable_and_not_misconfigured() {
+    let cluster = Cluster::new();
+    made(&cluster.dir, &["ca", "create"]);
+    let mut config = lictor_config::TlsConfig { verify_outgoing: true, ..Default::default() };
+    config.rpc.ca_file = Some(cluster.dir.join("consul-agent-ca.pem"));
+    let tls = lictor_runtime::tls::Tls::new(&config).unwrap();
+    for dies in [false, true] {
+        let listener = tokio::net::TcpListener::bind((cluster.ip(1), 0)).await.unwrap();
+        let connect = tls.connect(listener.local_addr().unwrap(), false);
+        let close = async move {
+            let _connection = listener.accept().await.unwrap();
+            // Also ends copies of the socket in processes that other tests are starting.
+            dies.then(|| socket2::SockRef::from(&listener).shutdown(std::net::Shutdown::Both));
+            listener
+        };
+        let (result, _listener) = tokio::join!(connect, close);
+        assert_eq!(result.ok().map(|stream| stream.is_none()), dies.then_some(true));
+    }
+}
