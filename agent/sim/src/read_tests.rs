@@ -305,4 +305,9 @@ fn a_failover_that_finds_no_datacenter_does_not_replace_the_cached_response() {
     {
         assert_eq!(nodes(&mut world, mode, header), expected, "{mode} {header}");
     }
+    for (status, expected) in [("passing", 1), ("critical", 0)] {
+        world.instance("far", "b", status);
+        world.run(SECOND);
+        assert_eq!(nodes(&mut world, "cached", ""), expected, "a local instance that is {status}");
+    }
 }

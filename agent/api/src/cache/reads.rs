@@ -10,6 +10,7 @@ use crate::host::Host;
 use crate::http::answer::{self, Freshness};
 use crate::http::meta::{KNOWN_LEADER, LAST_CONTACT, ResponseKind, ResponseMeta};
 use crate::http::staleness::AgeLimits;
+use crate::http::wan::MISSING;
 use crate::http::wire::buckets;
 use crate::http::{Context, options};
 use crate::state::cache::fetches::Fetch;
@@ -88,6 +89,12 @@ fn permissions<H: Host>(host: &H, token: &str) -> Option<May> {
     }
     let (caller, _) = host.speakers().told(token, host.now(), host.unix_ms())?;
     caller.expires_ms.is_none_or(|expiry| host.unix_ms() < expiry).then(|| caller.may.clone())
+}
+
+/// Whether the result of a prepared query comes from one of these datacenters.
+fn is_from(result: &Reply, datacenters: &str) -> bool {
+    let result = serde_json::from_slice::<serde_json::Value>(&result.body);
+    result.is_ok_and(|result| datacenters.split(',').any(|name| result["Datacenter"] == name.trim()))
 }
 
 /// A read that the cache may serve, or whose response updates the cache.
@@ -183,9 +190,9 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         if let Some(mut entries) = entries(self.host).filter(|_| needs_refresh) {
             entries.start_refresh(&self.key, self.host.now());
         }
-        let last = match meta.is_incomplete && self.limits.allows_cache() {
-            true => self.last(),
-            false => meta.is_outdated().then(|| self.last()).flatten().filter(|last| last.index() > meta.index),
+        let last = match reply.header(MISSING).filter(|_| self.limits.allows_cache()) {
+            Some(missing) => self.last().filter(|last| is_from(last, missing)),
+            None => meta.is_outdated().then(|| self.last()).flatten().filter(|last| last.index() > meta.index),
         };
         match last {
             Some(last) => last,
@@ -209,10 +216,14 @@ impl<'a, H: Host> CacheableRead<'a, H> {
                 if meta.kind == ResponseKind::ServerError || !self.has_recent_permissions() {
                     let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
                 }
-                if meta.kind == ResponseKind::ServerError || meta.is_incomplete {
+                // A failover without a result is definite only about the datacenters that responded.
+                let missing = reply.header(MISSING);
+                let may_still_hold = |missing| self.response().is_some_and(|(last, _)| is_from(&last, missing));
+                if meta.kind == ResponseKind::ServerError || missing.is_some_and(may_still_hold) {
                     return;
                 }
                 permissions(host, &request.secret)
+                    .filter(|_| missing.is_none())
                     .and_then(|may| CachedResponse::new(&*self.whole(reply, &may)?, may, sent..=evaluated, host.now()))
             }
         };

@@ -43,8 +43,6 @@ pub(crate) struct ResponseMeta {
     /// Time since a leader confirmed the server's state.
     pub(crate) age: Duration,
     pub(crate) is_filtered: bool,
-    /// A datacenter that may have rows did not respond.
-    pub(crate) is_incomplete: bool,
 }
 
 impl ResponseMeta {
@@ -55,7 +53,6 @@ impl ResponseMeta {
             known_leader: reply.header(KNOWN_LEADER).map(|word| word == "true"),
             age: Duration::from_millis(reply.header(LAST_CONTACT).and_then(|ms| ms.parse().ok()).unwrap_or(0)),
             is_filtered: reply.header(FILTERED).is_some(),
-            is_incomplete: reply.header(super::wan::MISSING).is_some(),
         }
     }
 
