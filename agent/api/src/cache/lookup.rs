@@ -166,15 +166,17 @@ impl ClientCache {
     async fn try_servers<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration, newest: &mut Option<CachedRows>) {
         let token = self.token(host);
         let own_write = self.lock().recent_write(host.now()).is_some();
-        let is_cacheable = !max_age.is_zero();
+        let may_subscribe = !max_age.is_zero() && self.lock().fetches.was_lost(scope);
         let max_age = if own_write { Duration::ZERO } else { max_age.min(OUTDATED_AFTER) };
         for server in servers_from_subscription(host) {
             let sent = self.lock().next_request(host.now());
             let request = ViewRequest { sent, scope: scope.clone(), token: token.clone(), max_age };
             let response = request_view(host, server, request).await;
-            if matches!(response, Err(Failed::Lost)) && is_cacheable {
+            match response {
                 // It may be too large to arrive in time. A subscription waits for it.
-                self.want(|entries| entries.want(scope.clone(), host.now()));
+                Err(Failed::Lost) if may_subscribe => self.want(|entries| entries.want(scope.clone(), host.now())),
+                Err(Failed::Lost) => self.lock().fetches.note_lost(scope),
+                _ => {}
             }
             let Ok((update, rows)) = response else { continue };
             let denied = !matches!(update.content, Content::Rows { .. }) && update.stamp.age.is_zero();

@@ -4,13 +4,14 @@ use super::ClientCache;
 use crate::state::signal::{Listener, Signal};
 use lictor_base::time::Instant;
 use lictor_catalog::Scope;
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
 /// Time between two fetches of missing names, after a burst.
 const MISS_INTERVAL: Duration = Duration::from_millis(10);
 const MISS_BURST: u32 = 200;
+const LOST_MAX: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Fetch {
@@ -24,6 +25,8 @@ pub(crate) struct Fetches {
     running: HashMap<Fetch, Signal>,
     /// When the fetches that were charged will be paid for. A flood of one kind of name delays no other kind.
     paid_at: HashMap<(bool, Option<Discriminant<Scope>>), Instant>,
+    /// The last names whose fetch got no response. Random ones are rarely repeated.
+    lost: VecDeque<Scope>,
     /// The folded names of all services, and when they were requested. `None` inside: the request failed.
     pub(crate) service_names: Option<(Instant, Option<HashSet<String>>)>,
 }
@@ -43,6 +46,15 @@ impl Fetches {
     pub(crate) fn refund(&mut self, fetch: &Fetch) {
         let paid_at = self.paid_at(fetch);
         *paid_at = *paid_at - MISS_INTERVAL;
+    }
+
+    pub(crate) fn note_lost(&mut self, scope: &Scope) {
+        self.lost.push_front(scope.clone());
+        self.lost.truncate(LOST_MAX);
+    }
+
+    pub(crate) fn was_lost(&self, scope: &Scope) -> bool {
+        self.lost.contains(scope)
     }
 
     fn paid_at(&mut self, fetch: &Fetch) -> &mut Instant {
