@@ -42,8 +42,7 @@ pub struct Line<'a> {
 
 impl Line<'_> {
     pub(crate) fn identify(&mut self, client: &Speaker) {
-        // If the token became known only after a 500, that may have been its refusal.
-        self.unauthenticated &= self.path == "/v1/acl/login" || self.status == Some(500);
+        self.unauthenticated = self.path == "/v1/acl/login";
         self.client = match &client.who {
             Who::Anyone => "anyone".to_owned(),
             Who::Anonymous => "anonymous".to_owned(),
