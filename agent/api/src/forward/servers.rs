@@ -28,7 +28,7 @@ pub(crate) fn servers_from<H: Host>(host: &H, first: Option<SocketAddr>) -> Vec<
     servers
 }
 
-/// As [`servers`], with that of the subscription first: heartbeats show that it responds, and its connection is in use.
+/// As [`servers`], with that of the subscription first: heartbeats show that it responds.
 pub(crate) fn servers_from_subscription<H: Host>(host: &H) -> Vec<SocketAddr> {
     servers_from(host, host.state().and_then(|state| state.cache().lock().server))
 }

@@ -153,7 +153,8 @@ async fn receive_updates<H: Subscriber>(
         }
         if host.now() >= deadline {
             // A large update would never cross a slow link if it were started again.
-            let is_arriving = std::mem::replace(&mut buffered, stream.buffered()) < buffered;
+            let is_arriving = stream.buffered() > buffered;
+            buffered = stream.buffered();
             if in_flight.is_none() {
                 let sent = cache.lock().next_request(host.now());
                 stream.send(vec![Request::Heartbeat { sent }]).await?;

@@ -89,8 +89,8 @@ impl Log {
         self.between(after, self.vote.decided).take_while(fits)
     }
 
-    /// Whether all entries after this index are here, and those that must travel in one message are few. Only what a
-    /// proposer has adopted from earlier ballots must.
+    /// Whether all entries after this index are here, and few enough to send at once. What a proposer has adopted from
+    /// earlier ballots must travel in one message.
     pub(super) fn is_near(&self, after: u64) -> bool {
         let max = if self.ballot(after) == Some(self.vote.promised) { BURST_BYTES_MAX } else { PIECE_BYTES_MAX };
         after >= self.start() && self.bytes(after, self.vote.decided) <= max

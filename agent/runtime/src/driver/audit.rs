@@ -16,7 +16,7 @@ pub(crate) struct AuditRecord<'a> {
     line: Line<'a>,
     /// The secret of a token that was not known at the start. The request may wait for a leader that knows it.
     unresolved: Option<String>,
-    /// Whether another server may check the token.
+    /// Whether another server may check that token.
     is_forwardable: bool,
 }
 
@@ -30,7 +30,8 @@ impl<'a> AuditRecord<'a> {
             Who::Token(accessor) => !accessor.is_nil(),
             Who::Anonymous | Who::Recovery(_) => true,
         });
-        let is_forwardable = matches!(routes::find(host.facts(), call), Found::Route(route, _)
+        let is_forwardable = !is_resolved
+            && matches!(routes::find(host.facts(), call), Found::Route(route, _)
             if route.permission != Permission::Open && route.served_by != ServedBy::Agent);
         Self { host, line: audit.line(call, &caller), unresolved: (!is_resolved).then_some(secret), is_forwardable }
     }
