@@ -10,8 +10,8 @@ mod http2;
 #[cfg(feature = "malformed")]
 pub mod malformed;
 mod ping;
+mod pool;
 mod proxy;
-mod resumption;
 mod script;
 mod stream;
 
@@ -52,7 +52,7 @@ struct Shared {
     /// The agent's certificates, if checks use them.
     agent_tls: Option<Arc<Tls>>,
     running: Mutex<BTreeMap<Run, oneshot::Sender<()>>>,
-    sessions: Mutex<resumption::Sessions>,
+    sessions: Mutex<pool::Sessions>,
     docker: docker::Unfinished,
     told: Seldom,
 }

@@ -1,6 +1,6 @@
 //! Connections of checks, with or without TLS.
 
-use super::resumption::{Session, Target, outlasts_sessions};
+use super::pool::{Session, Target, outlasts_sessions};
 use super::{Execution, NotAllowed, failed};
 use crate::net::dial;
 use crate::net::lookup::lookup_address;
