@@ -155,12 +155,15 @@ impl SecureCluster {
         let target = SocketAddr::from((agent.ip, 9080));
         traffic::serve(target, Duration::ZERO).await?;
         let https = format!("https://{}:8501/v1/status/leader", server.ip);
-        for (kind, field, address) in [
-            ("TCP", "TCP", target.to_string()),
-            ("HTTP", "HTTP", format!("http://{target}/")),
-            ("HTTPS", "HTTP", https),
+        let (http, reuse) = (format!("http://{target}/"), json!({"Connection": ["keep-alive"]}));
+        for (kind, mut check) in [
+            ("TCP", json!({"TCP": target.to_string()})),
+            ("HTTP", json!({"HTTP": http})),
+            ("HTTPS", json!({"HTTP": https})),
+            ("keep-alive HTTP", json!({"HTTP": http, "Header": reuse})),
+            ("keep-alive HTTPS", json!({"HTTP": https, "Header": reuse})),
         ] {
-            let check = json!({field: address, "TLSSkipVerify": true, "Interval": "1s"});
+            (check["TLSSkipVerify"], check["Interval"]) = (json!(true), json!("1s"));
             for number in 0..CHECKS {
                 self.register(agent, &format!("checked{number}"), &check).await?;
             }

@@ -3,6 +3,7 @@
 //! Every probe ends with an outcome, within its timeout and a short grace period, and keeps no more output than
 //! requested. A lack of resources in the agent itself is never reported as a failure of the checked service.
 
+mod connection;
 mod dialogue;
 mod docker;
 mod http;
@@ -15,7 +16,9 @@ mod proxy;
 mod script;
 mod stream;
 
+use self::connection::Connection;
 use self::http::Ask;
+use self::pool::Pool;
 use self::proxy::Proxies;
 use super::tls::Tls;
 use crate::net::dial;
@@ -29,16 +32,21 @@ use lictor_config::MonitorConfig;
 use lictor_local::checks::monitored::Unsupported;
 use lictor_local::checks::protocol::{InvalidProtocol, Pattern};
 use lictor_local::checks::{Captured, Outcome, Probe, Run};
+use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, Once, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 /// Runs that overlap pass their outcomes on at multiples of this time, so that the receiver wakes once for many.
 const OUTCOME_TICK: Duration = Duration::from_millis(5);
+/// How often the pools drop what has expired.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(15);
+/// Idle connections take at most one in so many open files.
+const FILES_PER_CONNECTION: usize = 8;
 
 /// Executes probes. Clones share their state.
 #[derive(Clone, Debug)]
@@ -52,7 +60,10 @@ struct Shared {
     /// The agent's certificates, if checks use them.
     agent_tls: Option<Arc<Tls>>,
     running: Mutex<BTreeMap<Run, oneshot::Sender<()>>>,
-    sessions: Mutex<pool::Sessions>,
+    /// Each configuration holds the tickets of one TLS session.
+    sessions: Pool<Arc<ClientConfig>>,
+    connections: Pool<Connection>,
+    expiry: Once,
     docker: docker::Unfinished,
     told: Seldom,
 }
@@ -60,12 +71,15 @@ struct Shared {
 impl Prober {
     #[must_use]
     pub fn new(programs: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
+        let files = rlimit::Resource::NOFILE.get_soft().map_or(0, |files| files.try_into().unwrap_or(usize::MAX));
         Self(Arc::new(Shared {
             proxies: Arc::new(Proxies::of_environment()),
             programs,
             agent_tls,
             running: Mutex::default(),
-            sessions: Mutex::default(),
+            sessions: Pool::new(pool::CAPACITY_MAX),
+            connections: Pool::new(pool::CAPACITY_MAX.min(files / FILES_PER_CONNECTION)),
+            expiry: Once::new(),
             docker: docker::Unfinished::default(),
             told: Seldom::new(),
         }))
@@ -149,7 +163,26 @@ struct Execution<'a> {
 struct NotAllowed(String);
 
 impl Shared {
-    async fn run(&self, probe: Probe, monitor: Option<&MonitorConfig>, stopped: oneshot::Receiver<()>) -> Outcome {
+    /// Otherwise the connection of a deregistered check would stay open.
+    fn start_expiry(self: &Arc<Self>) {
+        let weak = Arc::downgrade(self);
+        task::spawn(async move {
+            loop {
+                tokio::time::sleep(EXPIRY_INTERVAL).await;
+                let Some(shared) = weak.upgrade() else { return };
+                shared.sessions.expire(clock::now());
+                shared.connections.expire(clock::now());
+            }
+        });
+    }
+
+    async fn run(
+        self: &Arc<Self>,
+        probe: Probe,
+        monitor: Option<&MonitorConfig>,
+        stopped: oneshot::Receiver<()>,
+    ) -> Outcome {
+        self.expiry.call_once(|| self.start_expiry());
         let (probe, pattern) = match probe {
             Probe::Expect { probe, pattern } => match Pattern::new(&pattern) {
                 Ok(pattern) => (*probe, Some(pattern)),

@@ -1,19 +1,18 @@
 //! HTTP checks. The result is the status, with the part of the body that arrives soon.
 
+use super::connection::{Connection, Failure, HEADER_LIST_MAX};
+use super::pool::{LIFETIME, Target};
 use super::{Execution, failed, refusal};
 use crate::http::HEADERS_MAX;
 use crate::net::dial;
 use crate::net::lookup::ReqwestResolver;
-use crate::os::{clock, task};
-use crate::tls::Stream;
+use crate::os::clock;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Request;
 use hyper::body::Incoming;
-use hyper::client::conn::{http1, http2};
-use hyper_util::rt::TokioIo;
 use lictor_base::time::Instant;
 use lictor_config::dial::with_host;
 use lictor_local::checks::protocol::{Pattern, RESPONSE_MAX};
@@ -24,22 +23,20 @@ use reqwest::header::{
     ACCEPT, AUTHORIZATION, CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, LOCATION, USER_AGENT,
 };
 use reqwest::redirect::Policy;
-use reqwest::{Body, Client, Method, Proxy, Response, Url};
+use reqwest::{Body, Client, Method, Proxy, Response, StatusCode, Url};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::error::Error;
-use std::pin::pin;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
+const KEEP_ALIVE: &str = "keep-alive";
 const REDIRECTS_MAX: usize = 10;
 /// Maximum time for a body after the head has arrived: some bodies never end.
 const BODY_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of bytes read of a body.
 const BODY_MAX: usize = 1 << 20;
-/// Maximum size of a response's headers over HTTP/2, in bytes.
-const HEADER_LIST_MAX: u32 = 400 << 10;
 /// Time before the check's own timeout at which the body is given up.
 const SPARE: Duration = Duration::from_millis(10);
 
@@ -57,6 +54,20 @@ pub(super) struct Ask<'a> {
     pub(super) pattern: Option<&'a Pattern>,
 }
 
+impl Ask<'_> {
+    /// Whether the definition opts into the reuse of connections.
+    fn keeps_alive(&self) -> bool {
+        self.headers.iter().any(|(name, values)| {
+            CONNECTION == **name && matches!(&values[..], [value] if value.eq_ignore_ascii_case(KEEP_ALIVE))
+        })
+    }
+
+    fn target(&self, url: &Url, address: SocketAddr) -> Target {
+        let tls = (url.scheme() == "https").then(|| self.tls.clone());
+        Target { address, host: url.host_str().unwrap_or_default().to_owned(), tls }
+    }
+}
+
 /// What a request has led to.
 enum Answered {
     Done(Outcome),
@@ -64,16 +75,14 @@ enum Answered {
     Redirected(Url, bool),
 }
 
-type Failure = Box<dyn Error + Send + Sync>;
-
 impl Execution<'_> {
     pub(super) async fn ask_http(&self, ask: Ask<'_>, limit: Duration) -> Outcome {
         let mut what = name(&ask.method, &ask.url);
         self.try_http(ask, limit, &mut what).await.unwrap_or_else(|error| failed(&what, ": connect", &*error))
     }
 
-    /// Sends a request that needs no proxy, as those of most checks, on a connection of its own. A client for
-    /// everything would cost more than the request.
+    /// Sends a request that needs no proxy, as those of most checks. A client for everything would cost more than the
+    /// request.
     async fn ask_directly(
         &self,
         url: &Url,
@@ -85,29 +94,68 @@ impl Execution<'_> {
     ) -> Result<Answered, Failure> {
         let host = url.host_str().unwrap_or_default();
         let peers = self.resolve(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
-        let connected = dial::any(&peers).await;
-        if let (Err(_), Some(peer)) = (&connected, peers.first()) {
-            what.push_str(&format!(": dial tcp {peer}"));
-        }
-        let stream = connected?;
         headers.entry(HOST).or_insert(HeaderValue::from_str(&authority(url))?);
         let mut request = Request::new(Full::new(Bytes::from(ask.body.clone())));
         *request.method_mut() = method;
         let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
         *request.uri_mut() = format!("{}{query}", url.path()).parse()?;
         *request.headers_mut() = headers;
-        if url.scheme() == "http" {
-            return over_http1(stream, request, url, ask).await;
-        }
-        // Boxed, so that checks without TLS do not reserve memory for it.
-        Box::pin(async {
-            let stream = self.start_https(stream, host, &ask.tls).await?;
-            match stream.get_ref().1.alpn_protocol() {
-                Some(b"h2") => over_http2(stream, request, url, ask).await,
-                _ => over_http1(stream, request, url, ask).await,
+        let keeps_alive = ask.keeps_alive();
+        if keeps_alive {
+            request.headers_mut().insert(CONNECTION, HeaderValue::from_static(KEEP_ALIVE));
+            if let Some(answer) = Box::pin(self.ask_on_idle_connection(&peers, request.clone(), url, ask)).await {
+                return Ok(answer);
             }
-        })
-        .await
+        }
+        let connected = dial::any(&peers).await;
+        if let (Err(_), Some(peer)) = (&connected, peers.first()) {
+            what.push_str(&format!(": dial tcp {peer}"));
+        }
+        let stream = connected?;
+        let target = if keeps_alive { Some(ask.target(url, stream.peer_addr()?)) } else { None };
+        let (mut connection, until) = if url.scheme() == "http" {
+            (Connection::http1(stream).await?, Some(clock::now() + LIFETIME))
+        } else {
+            // Boxed, so that checks without TLS do not reserve memory for it.
+            Box::pin(async {
+                let (stream, until) = self.start_https(stream, host, &ask.tls).await?;
+                Ok::<_, Failure>((Connection::https(stream).await?, until))
+            })
+            .await?
+        };
+        let response = connection.send(request).await?;
+        let answer = connection.drive(receive(response, url, ask)).await;
+        if let Some((target, until)) = target.zip(until) {
+            self.release(target, connection, until);
+        }
+        Ok(answer)
+    }
+
+    /// `None` if there is no such connection, or it fails: a server may end an idle one at any time, so only
+    /// a new one can show that the service is unreachable.
+    async fn ask_on_idle_connection(
+        &self,
+        peers: &[SocketAddr],
+        request: Request<Full<Bytes>>,
+        url: &Url,
+        ask: &Ask<'_>,
+    ) -> Option<Answered> {
+        let take = |target| Some((self.shared.connections.take(&target, clock::now())?, target));
+        let ((mut connection, until), target) = peers.iter().map(|peer| ask.target(url, *peer)).find_map(take)?;
+        let response = connection.send(request).await.ok()?;
+        if response.status() == StatusCode::REQUEST_TIMEOUT {
+            return None;
+        }
+        self.note_certificate(connection.certificate.as_deref());
+        let answer = connection.drive(receive(response, url, ask)).await;
+        self.release(target, connection, until);
+        Some(answer)
+    }
+
+    fn release(&self, target: Target, mut connection: Connection, until: Instant) {
+        if connection.is_ready() {
+            self.shared.connections.put(target, connection, until);
+        }
     }
 
     /// A client for proxies, credentials and redirects.
@@ -222,50 +270,12 @@ fn follow(url: &mut Url, next: Url, headers: &mut HeaderMap) {
     *url = next;
 }
 
-async fn over_http1(
-    stream: impl Stream + 'static,
-    request: Request<Full<Bytes>>,
-    url: &Url,
-    ask: &Ask<'_>,
-) -> Result<Answered, Failure> {
-    let (mut sender, connection) =
-        http1::Builder::new().max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await?;
-    receive(sender.send_request(request), connection, url, ask).await
-}
-
-async fn over_http2(
-    stream: impl Stream + 'static,
-    mut request: Request<Full<Bytes>>,
-    url: &Url,
-    ask: &Ask<'_>,
-) -> Result<Answered, Failure> {
-    let host = request.headers_mut().remove(HOST).ok_or("the request has no host")?;
-    *request.uri_mut() = format!("https://{}{}", host.to_str()?, request.uri()).parse()?;
-    let mut builder = http2::Builder::new(task::Executor);
-    let (mut sender, connection) =
-        builder.max_header_list_size(HEADER_LIST_MAX).handshake(TokioIo::new(stream)).await?;
-    receive(sender.send_request(request), connection, url, ask).await
-}
-
-async fn receive(
-    response: impl Future<Output = hyper::Result<hyper::Response<Incoming>>>,
-    connection: impl Future,
-    url: &Url,
-    ask: &Ask<'_>,
-) -> Result<Answered, Failure> {
-    let mut answer = pin!(async {
-        let response: Response = response.await?.map(Body::wrap).into();
-        Ok(match redirect(url, &response).filter(|_| ask.follow_redirects) {
-            Some(next) => Answered::Redirected(next, matches!(response.status().as_u16(), 307 | 308)),
-            None => Answered::Done(answered(response, ask).await),
-        })
-    });
-    // Polled in this task, since a task of its own would cost more than most requests.
-    tokio::select! {
-        answer = &mut answer => return answer,
-        _over = connection => {}
+async fn receive(response: hyper::Response<Incoming>, url: &Url, ask: &Ask<'_>) -> Answered {
+    let response: Response = response.map(Body::wrap).into();
+    match redirect(url, &response).filter(|_| ask.follow_redirects) {
+        Some(next) => Answered::Redirected(next, matches!(response.status().as_u16(), 307 | 308)),
+        None => Answered::Done(answered(response, ask).await),
     }
-    answer.await
 }
 
 /// The outcome of an answer, with what soon comes of its body.
@@ -323,7 +333,7 @@ pub(super) fn name(method: &str, url: &str) -> String {
     format!("{first}{} {:?}", rest.to_ascii_lowercase(), lictor_base::redact::url(url))
 }
 
-/// The check's own headers, with Consul's defaults. Connections are not reused.
+/// The check's own headers, with Consul's defaults.
 fn headers(given: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (name, values) in given {

@@ -1,71 +1,74 @@
-//! TLS sessions of HTTPS checks. A resumed handshake shows no certificate, so it relies on a recent full one.
+//! TLS sessions and open connections that checks use again. Neither shows a certificate, so both rely on a recent full
+//! handshake.
 
 use lictor_base::time::Instant;
 use lictor_local::checks::TlsOptions;
-use rustls::ClientConfig;
-use rustls::client::Resumption;
 use rustls::pki_types::CertificateDer;
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long after the start of its first handshake a session is used, and so can hide a replaced certificate.
-const LIFETIME: Duration = Duration::from_secs(45);
-const SESSIONS_MAX: usize = 1024;
+/// How long after the start of its first handshake an item is used, and so can hide a replaced certificate.
+pub(super) const LIFETIME: Duration = Duration::from_secs(45);
+pub(super) const CAPACITY_MAX: usize = 1024;
 
-/// The checks of one target share their sessions.
+/// The checks of one target share their items.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Target {
     pub(super) address: SocketAddr,
     pub(super) host: String,
-    pub(super) options: TlsOptions,
+    pub(super) tls: Option<TlsOptions>,
 }
 
-/// It serves one handshake at a time, since a ticket is used only once.
+/// Items with the end of their lifetime. Each serves one check at a time.
 #[derive(Debug)]
-pub(super) struct Session {
-    /// Holds the tickets.
-    pub(super) config: Arc<ClientConfig>,
-    until: Instant,
+pub(super) struct Pool<T> {
+    capacity: usize,
+    idle: Mutex<Idle<T>>,
 }
 
-impl Session {
-    pub(super) fn new(mut config: ClientConfig, now: Instant) -> Self {
-        config.resumption = Resumption::in_memory_sessions(1);
-        Self { config: Arc::new(config), until: now + LIFETIME }
-    }
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Sessions {
-    /// In the order of their last use: the ticket from the latest may not have arrived yet.
-    idle: HashMap<Target, VecDeque<Session>>,
+#[derive(Debug)]
+struct Idle<T> {
+    /// In the order of their last use: the ticket of the latest session may not have arrived yet.
+    items: HashMap<Target, VecDeque<(T, Instant)>>,
     count: usize,
-    next_expiry: Instant,
 }
 
-impl Sessions {
-    pub(super) fn take(&mut self, target: &Target, now: Instant) -> Option<Session> {
-        let session = self.idle.get_mut(target)?.pop_front()?;
-        self.count -= 1;
-        (now < session.until).then_some(session)
+impl<T> Pool<T> {
+    pub(super) fn new(capacity: usize) -> Self {
+        Self { capacity, idle: Mutex::new(Idle { items: HashMap::new(), count: 0 }) }
     }
 
-    pub(super) fn put(&mut self, target: Target, session: Session, now: Instant) {
-        if now >= self.next_expiry {
-            self.idle.values_mut().for_each(|sessions| sessions.retain(|session| now < session.until));
-            self.idle.retain(|_, sessions| !sessions.is_empty());
-            (self.count, self.next_expiry) = (self.idle.values().map(VecDeque::len).sum(), now + LIFETIME);
-        }
-        if self.count < SESSIONS_MAX {
-            self.count += 1;
-            self.idle.entry(target).or_default().push_back(session);
+    fn idle(&self) -> MutexGuard<'_, Idle<T>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn take(&self, target: &Target, now: Instant) -> Option<(T, Instant)> {
+        let mut idle = self.idle();
+        let (item, until) = idle.items.get_mut(target)?.pop_front()?;
+        idle.count -= 1;
+        (now < until).then_some((item, until))
+    }
+
+    pub(super) fn put(&self, target: Target, item: T, until: Instant) {
+        let mut idle = self.idle();
+        if idle.count < self.capacity {
+            idle.count += 1;
+            idle.items.entry(target).or_default().push_back((item, until));
         }
     }
 
-    pub(super) fn clear(&mut self, target: &Target) {
-        self.count -= self.idle.remove(target).map_or(0, |sessions| sessions.len());
+    pub(super) fn clear(&self, target: &Target) {
+        let mut idle = self.idle();
+        idle.count -= idle.items.remove(target).map_or(0, |items| items.len());
+    }
+
+    pub(super) fn expire(&self, now: Instant) {
+        let mut idle = self.idle();
+        idle.items.values_mut().for_each(|items| items.retain(|(_, until)| now < *until));
+        idle.items.retain(|_, items| !items.is_empty());
+        idle.count = idle.items.values().map(VecDeque::len).sum();
     }
 }
 
@@ -78,21 +81,21 @@ pub(super) fn outlasts_sessions(chain: &[CertificateDer<'_>], unix_ms: u64) -> b
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lictor_pki::{ServerTrust, client};
 
     #[test]
-    fn sessions_end_within_a_minute_and_then_make_room() {
-        let mut sessions = Sessions::default();
-        let session = |now| Session::new(client::config(ServerTrust::Anyone, None, &[]), now);
+    fn items_end_within_a_minute_and_then_make_room() {
+        let pool = Pool::new(6);
         let address = ([127, 0, 0, 1], 443).into();
-        let target = |number: usize| Target { address, host: number.to_string(), options: TlsOptions::default() };
+        let target = |number: usize| Target { address, host: number.to_string(), tls: None };
         let (start, later) = (Instant::BOOT, Instant::BOOT + Duration::from_secs(60));
-        (0..=SESSIONS_MAX).for_each(|number| sessions.put(target(number / 2), session(start), start));
-        let takes = [(0, start), (0, start), (0, start), (1, later), (SESSIONS_MAX / 2, start)];
-        let found = takes.map(|(number, now)| sessions.take(&target(number), now).is_some());
+        (0..=6).for_each(|number| pool.put(target(number / 2), (), start + LIFETIME));
+        let takes = [(0, start), (0, start), (0, start), (1, later), (3, start)];
+        let found = takes.map(|(number, now)| pool.take(&target(number), now).is_some());
         assert_eq!(found, [true, true, false, false, false]);
-        sessions.put(target(0), session(later), later);
-        assert_eq!((sessions.count, sessions.idle.len()), (1, 1));
+        pool.put(target(0), (), later + LIFETIME);
+        pool.expire(later);
+        let idle = pool.idle();
+        assert_eq!((idle.count, idle.items.len()), (1, 1));
     }
 
     #[test]

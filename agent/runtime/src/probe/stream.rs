@@ -1,21 +1,23 @@
 //! Connections of checks, with or without TLS.
 
-use super::pool::{Session, Target, outlasts_sessions};
+use super::pool::{LIFETIME, Target, outlasts_sessions};
 use super::{Execution, NotAllowed, failed};
 use crate::net::dial;
 use crate::net::lookup::lookup_address;
 use crate::os::clock;
 use crate::tls::{Stream, Tls};
+use lictor_base::time::Instant;
 use lictor_config::dial::{unix_path, with_host};
 use lictor_local::checks::monitored::Unsupported;
 use lictor_local::checks::{Outcome, TlsOptions};
 use lictor_pki::{ServerTrust, TrustStore, client};
 use rustls::Error::InvalidCertificate;
+use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, HandshakeKind};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
@@ -69,26 +71,31 @@ impl Execution<'_> {
         stream.map(|stream| Box::new(stream) as Box<dyn Stream>).map_err(|error| failed(&what, "", &error))
     }
 
-    /// Begins TLS for HTTP, by resuming a session where that is safe.
+    /// Begins TLS for HTTP, by resuming a session where that is safe. Also returns until when later checks may rely on
+    /// this handshake.
     pub(super) async fn start_https(
         &self,
         stream: TcpStream,
         host: &str,
         tls: &TlsOptions,
-    ) -> io::Result<TlsStream<TcpStream>> {
-        let sessions = || self.shared.sessions.lock().unwrap_or_else(PoisonError::into_inner);
-        let target = Target { address: stream.peer_addr()?, host: host.to_owned(), options: tls.clone() };
+    ) -> io::Result<(TlsStream<TcpStream>, Option<Instant>)> {
+        let sessions = &self.shared.sessions;
+        let target = Target { address: stream.peer_addr()?, host: host.to_owned(), tls: Some(tls.clone()) };
         // After a resumed handshake of TLS 1.2, the request would wait for a delayed acknowledgement.
         stream.set_nodelay(true)?;
-        let cached = sessions().take(&target, clock::now());
+        let cached = sessions.take(&target, clock::now());
         let is_cached = cached.is_some();
-        let session = cached.unwrap_or_else(|| Session::new(self.tls_config(tls, client::HTTP), clock::now()));
-        let result = self.start_tls(stream, host, tls, Arc::clone(&session.config)).await;
-        let secured = match result.inspect_err(|_| sessions().clear(&target)) {
+        let (session, until) = cached.unwrap_or_else(|| {
+            let mut config = self.tls_config(tls, client::HTTP);
+            config.resumption = Resumption::in_memory_sessions(1);
+            (config.into(), clock::now() + LIFETIME)
+        });
+        let result = self.start_tls(stream, host, tls, Arc::clone(&session)).await;
+        let secured = match result.inspect_err(|_| sessions.clear(&target)) {
             // Some servers issue sessions, and abort the handshakes that offer them.
             Err(error) if is_cached && !matches!(lictor_pki::tls_error(&error), Some(InvalidCertificate(_))) => {
                 let stream = dial::any(&[target.address]).await?;
-                return self.start_tls(stream, host, tls, self.tls_config(tls, client::HTTP).into()).await;
+                return Ok((self.start_tls(stream, host, tls, self.tls_config(tls, client::HTTP).into()).await?, None));
             }
             result => result?,
         };
@@ -96,10 +103,11 @@ impl Execution<'_> {
         let is_lasting = connection.handshake_kind() == Some(HandshakeKind::Resumed)
             || connection.peer_certificates().is_some_and(|chain| outlasts_sessions(chain, clock::unix_ms()));
         // The agent's own certificates can be reloaded or revoked at any time.
-        if is_lasting && self.shared.agent_tls.is_none() {
-            sessions().put(target, session, clock::now());
+        if !is_lasting || self.shared.agent_tls.is_some() {
+            return Ok((secured, None));
         }
-        Ok(secured)
+        sessions.put(target, session, until);
+        Ok((secured, Some(until)))
     }
 
     pub(super) async fn start_tls<S: Stream>(

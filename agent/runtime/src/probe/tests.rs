@@ -1,3 +1,5 @@
+mod keep_alive;
+
 use super::*;
 use lictor_local::checks::{Captured, TlsOptions};
 use std::net::SocketAddr;
