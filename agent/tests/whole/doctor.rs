@@ -2,14 +2,14 @@
 
 use crate::cluster::{Agent, Cluster, lictor, skipped, until, write};
 use crate::production::Secure;
+use crate::relay::relay;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 const OTHER_KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
@@ -111,20 +111,6 @@ async fn listens(agent: &Agent) {
     until("the HTTP port", async || TcpStream::connect((agent.ip, 8500)).await.ok()).await;
 }
 
-/// Forwards the gossip port for TCP alone, like a firewall that drops UDP.
-async fn forward_tcp(from: Ipv4Addr, to: Ipv4Addr) {
-    let listener = TcpListener::bind((from, 8301)).await.unwrap();
-    tokio::spawn(async move {
-        while let Ok((mut outer, _)) = listener.accept().await {
-            tokio::spawn(async move {
-                if let Ok(mut inner) = TcpStream::connect((to, 8301)).await {
-                    let _ = tokio::io::copy_bidirectional(&mut outer, &mut inner).await;
-                }
-            });
-        }
-    });
-}
-
 /// An agent whose data directory is a small file system of its own, and the path of a file on that.
 fn on_small_disk(site: &Site, host: u8) -> Option<(Agent, PathBuf)> {
     let dir = site.secure.cluster.dir.join("small");
@@ -145,7 +131,8 @@ async fn ten_everyday_mistakes_are_named() {
     let site = Site::new(3).await;
     let (cluster, token, server) = (&site.secure.cluster, &[site.token.as_str()], &site.secure.servers[0]);
     let expired = site.expired_certificate();
-    forward_tcp(cluster.ip(111), cluster.ip(11)).await;
+    // Like a firewall that drops UDP.
+    relay(cluster.ip(111), cluster.ip(11), 8301, None).await;
     let key = site.agent(10, "key", |config| config["encrypt"] = json!(OTHER_KEY)).await;
     let udp = site.agent(11, "udp", |config| config["advertise_addr"] = json!(cluster.ip(111))).await;
     let address = site.agent(12, "address", |config| config["advertise_addr"] = json!(cluster.ip(112))).await;

@@ -60,6 +60,7 @@ mod parts;
 mod port;
 mod prepared;
 mod production;
+mod relay;
 mod released_host;
 mod reload;
 mod rename;

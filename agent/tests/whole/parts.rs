@@ -2,15 +2,12 @@
 
 use crate::cluster::{Agent, Cluster, until, write};
 use crate::dig;
+use crate::relay::relay;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::RecordType;
 use hickory_proto::rr::rdata::opt::EdnsCode;
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
-use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
 
 const WEB: &str = "web.service.consul";
 
@@ -89,31 +86,13 @@ async fn a_known_service_is_found_through_the_death_of_all_servers_and_a_restart
     .await;
 }
 
-/// Relays connections to the same port of `to`, with responses at about 50 kB/s.
-async fn relay_slowly(listener: TcpListener, to: Ipv4Addr) -> std::io::Result<()> {
-    let port = listener.local_addr()?.port();
-    loop {
-        let (mut requests, mut client) = listener.accept().await?.0.into_split();
-        let (mut responses, mut server) = TcpStream::connect((to, port)).await?.into_split();
-        tokio::spawn(async move { tokio::io::copy(&mut requests, &mut server).await });
-        tokio::spawn(async move {
-            let mut buffer = [0; 4096];
-            while let Ok(length @ 1..) = responses.read(&mut buffer).await
-                && client.write_all(&buffer[..length]).await.is_ok()
-            {
-                tokio::time::sleep(Duration::from_micros(20 * length as u64)).await;
-            }
-        });
-    }
-}
-
 #[tokio::test]
 async fn a_large_service_arrives_over_a_slow_link() {
     let cluster = Cluster::new();
     let server = cluster.agent(1, "server1", &["-server", "-bootstrap", &format!("-advertise={}", cluster.ip(101))]);
     cluster.up(&server).await;
     for port in [8300, 8301] {
-        tokio::spawn(relay_slowly(TcpListener::bind((cluster.ip(101), port)).await.unwrap(), server.ip));
+        relay(cluster.ip(101), server.ip, port, Some(50_000)).await;
     }
     for node in 0..30 {
         let meta: BTreeMap<_, _> = (0..30).map(|key| (format!("k{key}"), format!("{node}-{key:0>500}"))).collect();
