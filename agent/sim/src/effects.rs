@@ -401,8 +401,7 @@ impl World {
     }
 
     fn publish_local(&mut self, node: usize, local: Arc<LocalView>) {
-        let peers = join::peers(&local.members, self.nodes[node].id);
-        if !peers.is_empty() {
+        if let Some(peers) = join::peers(&local.members, self.nodes[node].id, &self.nodes[node].peers) {
             self.nodes[node].peers = peers;
         }
         if let Some(process) = self.running(node) {
