@@ -20,6 +20,8 @@ pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// The first delay after a loss, which all members notice together.
 const LOSS_DELAY_PER_MEMBER: Duration = Duration::from_millis(100);
 const LOSS_DELAY_MIN: Duration = Duration::from_secs(1);
+/// A change of the servers ends a wait at once, so a short `retry_interval` needs no faster polling.
+const POLL_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// Gossip ends an attempt when no address responds. While a live member has this node's name, it keeps the attempt open.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// How long remembered members wait for the configured ones: a little more than a connection takes to time out.
@@ -76,7 +78,7 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
 async fn until<H: Host>(host: &H, interval: Duration, holds: impl Fn() -> bool) {
     let mut seen = host.leadership();
     while !holds() {
-        host.pause(interval / 2, seen).await;
+        host.pause(host.now().until_tick((interval / 2).max(POLL_INTERVAL_MIN)), seen).await;
         seen = host.leadership();
     }
 }
