@@ -100,7 +100,8 @@ impl Execution<'_> {
         let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
         *request.uri_mut() = format!("{}{query}", url.path()).parse()?;
         *request.headers_mut() = headers;
-        let keeps_alive = ask.keeps_alive();
+        // Other requests must not be repeated when an idle connection fails.
+        let keeps_alive = ask.keeps_alive() && request.method().is_safe();
         if keeps_alive {
             request.headers_mut().insert(CONNECTION, HeaderValue::from_static(KEEP_ALIVE));
             if let Some(answer) = Box::pin(self.ask_on_idle_connection(&peers, request.clone(), url, ask)).await {
@@ -112,7 +113,13 @@ impl Execution<'_> {
             what.push_str(&format!(": dial tcp {peer}"));
         }
         let stream = connected?;
-        let target = if keeps_alive { Some(ask.target(url, stream.peer_addr()?)) } else { None };
+        let target = if keeps_alive {
+            // Firewalls silently drop idle connections, and the next run would time out.
+            dial::keep_alive(&socket2::SockRef::from(&stream), Duration::from_secs(4), Duration::from_secs(1), 3)?;
+            Some(ask.target(url, stream.peer_addr()?))
+        } else {
+            None
+        };
         let (mut connection, until) = if url.scheme() == "http" {
             (Connection::http1(stream).await?, Some(clock::now() + LIFETIME))
         } else {

@@ -60,6 +60,11 @@ async fn only_checks_that_opt_in_share_a_connection_until_it_expires() {
         }
         prober.0.connections.expire(clock::now() + pool::LIFETIME);
         assert_eq!(body(&prober, probe(&url, "keep-alive", true)).await.unwrap(), "4");
+        let mut post = probe(&url, "keep-alive", true);
+        if let Probe::Http { method, follow_redirects, .. } = &mut post {
+            (*method, *follow_redirects) = ("POST".to_owned(), false);
+        }
+        assert_eq!(body(&prober, post).await.unwrap(), "5");
         let verifying = probe(&format!("https://{address}/"), "keep-alive", false);
         assert_eq!(body(&prober, verifying).await, None, "an unverified connection is not borrowed");
         let nothing = Arc::new(MonitorConfig::new(&[], String::new().into()));
