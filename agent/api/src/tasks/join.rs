@@ -28,7 +28,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const CONFIGURED_FIRST: Duration = Duration::from_secs(6);
 /// Maximum number of remembered members.
 pub const PEERS_MAX: usize = 256;
-/// A longer list may lack a third of the members, though no server. Otherwise every join would sync every agent's disk.
+/// A longer list gains client agents only when it would grow by half. Otherwise every join would sync every agent's disk.
 const PEERS_COMPLETE: usize = 16;
 /// Up to this many remembered members are all asked at once.
 const REMEMBERED_FEW: usize = 8;
@@ -294,14 +294,16 @@ pub fn peers(members: &[Member], me: uuid::Uuid, stored: &[SocketAddr]) -> Optio
     if !peers.iter().any(|member| member.is_live()) {
         return None;
     }
-    peers.sort_by_cached_key(|member| (!member.is_server(), member.address));
-    peers.truncate(PEERS_MAX);
     let stored = BTreeSet::from_iter(stored);
-    let added: Vec<_> = peers.iter().filter(|member| !stored.contains(&member.address)).collect();
+    let addresses: BTreeSet<_> = peers.iter().map(|member| &member.address).collect();
     let tolerated = if stored.len() < PEERS_COMPLETE { 0 } else { stored.len() / 2 };
-    let has_removals = peers.len() - added.len() < stored.len();
-    let is_outdated = has_removals || added.len() > tolerated || added.iter().any(|member| member.is_server());
-    is_outdated.then(|| peers.iter().map(|member| member.address).collect())
+    let is_outdated = !stored.is_subset(&addresses)
+        || addresses.len().min(PEERS_MAX) > stored.len() + tolerated
+        || peers.iter().any(|member| !stored.contains(&member.address) && member.is_server());
+    is_outdated.then(|| {
+        peers.sort_by_cached_key(|member| (!member.is_server(), member.address));
+        peers.iter().take(PEERS_MAX).map(|member| member.address).collect()
+    })
 }
 
 /// Notes the agent's cluster, and drops what it has cached from another. Returns whether it had another one.
@@ -321,11 +323,11 @@ mod tests {
     use std::sync::Arc;
     use uuid::Uuid;
 
-    fn member(number: u8, role: &str) -> Member {
+    fn member(number: u16, role: &str) -> Member {
         Member {
             id: Uuid::from_u128(number.into()),
             name: number.to_string().into(),
-            address: ([10, 0, 0, number], 8301).into(),
+            address: ([10, 0, 0, 1], number).into(),
             status: MemberStatus::Alive,
             tags: Arc::new([("role".to_owned(), role.to_owned())].into()),
         }
@@ -334,16 +336,16 @@ mod tests {
     #[test]
     fn a_long_list_is_rewritten_for_servers_and_removals_but_not_for_each_join() {
         let (mut members, mut stored, mut lengths) = (Vec::new(), Vec::new(), Vec::new());
-        for number in 1..=100 {
+        for number in (1..=500).rev() {
             members.push(member(number, "node"));
             if let Some(list) = peers(&members, Uuid::nil(), &stored) {
                 lengths.push(list.len());
                 stored = list;
             }
         }
-        assert_eq!(lengths, Vec::from_iter((1..=16).chain([25, 38, 58, 88])));
-        assert_eq!(peers(&members[1..], Uuid::nil(), &stored).unwrap().len(), 99);
-        members.push(member(101, "consul"));
-        assert_eq!(peers(&members, Uuid::nil(), &stored).unwrap()[0], members[100].address);
+        assert_eq!(lengths, Vec::from_iter((1..=16).chain([25, 38, 58, 88, 133, 200])));
+        assert_eq!(peers(&members[1..], Uuid::nil(), &stored).unwrap().len(), PEERS_MAX);
+        members.push(member(501, "consul"));
+        assert_eq!(peers(&members, Uuid::nil(), &stored).unwrap()[0], members[500].address);
     }
 }
