@@ -33,14 +33,18 @@ async fn a_request_that_waited_for_the_leader_has_its_accessor() {
     })
     .await;
     let (join, body) = (format!("/v1/agent/join/{}", cluster.ip(2)), json!(1));
-    let (written, joined) = tokio::join!(
+    let policy = "/v1/acl/policy/11111111-3c3c-4c3c-8c3c-3c3c3c3c3c3c";
+    let (missing, written, joined) = tokio::join!(
+        ask(&cluster, &late, SECRET, "GET", policy, &body),
         ask(&cluster, &late, SECRET, "PUT", "/v1/kv/early", &body),
         ask(&cluster, &leader, SECRET, "PUT", &join, &body)
     );
-    assert_eq!((written.0, joined.0), (200, 200), "{written:?}");
+    assert_eq!((missing.0, written.0, joined.0), (404, 200, 200), "{missing:?} {written:?}");
     let text = log(&cluster);
-    let line = text.lines().find(|line| line.contains("/v1/kv/early")).expect("a line");
-    assert!(line.contains(token["AccessorID"].as_str().expect("an accessor")), "{line}");
+    for path in ["/v1/kv/early", policy] {
+        let line = text.lines().find(|line| line.contains(path)).expect("a line");
+        assert!(line.contains(token["AccessorID"].as_str().expect("an accessor")), "{line}");
+    }
 }
 
 #[tokio::test]
