@@ -49,6 +49,7 @@ impl Fetches {
     }
 
     pub(crate) fn note_lost(&mut self, scope: &Scope) {
+        self.lost.retain(|other| other != scope);
         self.lost.push_front(scope.clone());
         self.lost.truncate(LOST_MAX);
     }
