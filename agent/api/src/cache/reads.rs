@@ -91,10 +91,15 @@ fn permissions<H: Host>(host: &H, token: &str) -> Option<May> {
     caller.expires_ms.is_none_or(|expiry| host.unix_ms() < expiry).then(|| caller.may.clone())
 }
 
-/// Whether the result of a prepared query comes from one of these datacenters.
-fn is_from(result: &Reply, datacenters: &str) -> bool {
-    let result = serde_json::from_slice::<serde_json::Value>(&result.body);
-    result.is_ok_and(|result| datacenters.split(',').any(|name| result["Datacenter"] == name.trim()))
+/// Whether a cached response knows more than that of a server which is cut off: from its leader, or from the datacenter
+/// to which a prepared query has failed over.
+fn supersedes(cached: &Reply, reply: &Reply) -> bool {
+    let is_from = |datacenters: &str| {
+        let result = serde_json::from_slice::<serde_json::Value>(&cached.body);
+        result.is_ok_and(|result| datacenters.split(',').any(|name| result["Datacenter"] == name.trim()))
+    };
+    (ResponseMeta::of(reply).is_outdated() && cached.index() > reply.index())
+        || reply.header(MISSING).is_some_and(is_from)
 }
 
 /// A read that the cache may serve, or whose response updates the cache.
@@ -190,11 +195,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         if let Some(mut entries) = entries(self.host).filter(|_| needs_refresh) {
             entries.start_refresh(&self.key, self.host.now());
         }
-        let last = match reply.header(MISSING).filter(|_| self.limits.allows_cache()) {
-            Some(missing) => self.last().filter(|last| is_from(last, missing)),
-            None => meta.is_outdated().then(|| self.last()).flatten().filter(|last| last.index() > meta.index),
-        };
-        match last {
+        let is_cut_off = meta.is_outdated() || (reply.header(MISSING).is_some() && self.limits.allows_cache());
+        match is_cut_off.then(|| self.last()).flatten().filter(|last| supersedes(last, &reply)) {
             Some(last) => last,
             None if !self.limits.is_cached => reply,
             None if meta.is_outdated() => self.with_age(reply, meta.age, true),
@@ -217,13 +219,13 @@ impl<'a, H: Host> CacheableRead<'a, H> {
                     let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
                 }
                 // A failover without a result is definite only about the datacenters that responded.
-                let missing = reply.header(MISSING);
-                let may_still_hold = |missing| self.response().is_some_and(|(last, _)| is_from(&last, missing));
-                if meta.kind == ResponseKind::ServerError || missing.is_some_and(may_still_hold) {
+                let is_incomplete = reply.header(MISSING).is_some();
+                let may_still_hold = || self.response().is_some_and(|(last, _)| supersedes(&last, reply));
+                if meta.kind == ResponseKind::ServerError || (is_incomplete && may_still_hold()) {
                     return;
                 }
                 permissions(host, &request.secret)
-                    .filter(|_| missing.is_none())
+                    .filter(|_| !is_incomplete)
                     .and_then(|may| CachedResponse::new(&*self.whole(reply, &may)?, may, sent..=evaluated, host.now()))
             }
         };
@@ -327,5 +329,26 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         }
         let reply = reply.without(&CACHE_HEADERS);
         if self.limits.is_cached { reply.with("x-cache", "HIT").with("age", age.as_secs().to_string()) } else { reply }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_failover_yields_to_a_newer_result_and_to_one_from_the_missing_datacenter() {
+        let result = |datacenter: &str, index: &'static str| {
+            Reply::text(200, format!("{{\"Datacenter\": {datacenter:?}}}")).with("x-consul-index", index)
+        };
+        for (datacenter, index, age_ms, expected) in [
+            ("dc2", "1", "0", true),
+            ("dc1", "9", "0", false),
+            ("dc1", "9", "60000", true),
+            ("dc1", "1", "60000", false),
+        ] {
+            let reply = result("dc1", "5").with(MISSING, "dc3, dc2").with(LAST_CONTACT, age_ms);
+            assert_eq!(supersedes(&result(datacenter, index), &reply), expected, "{datacenter} {index} {age_ms}");
+        }
     }
 }
