@@ -1,7 +1,7 @@
 //! HTTP checks. The result is the status, with the part of the body that arrives soon.
 
 use super::connection::{Connection, Failure, HEADER_LIST_MAX};
-use super::pool::{LIFETIME, Target};
+use super::pool::{ClearGuard, LIFETIME, Target};
 use super::{Execution, failed, refusal};
 use crate::http::HEADERS_MAX;
 use crate::net::dial;
@@ -149,7 +149,13 @@ impl Execution<'_> {
     ) -> Option<Answered> {
         let take = |target| Some((self.shared.connections.take(&target, clock::now())?, target));
         let ((mut connection, until), target) = peers.iter().map(|peer| ask.target(url, *peer)).find_map(take)?;
-        let response = connection.send(request).await.ok()?;
+        let response = {
+            // If this run times out, the others may be dead too, and each would fail another run.
+            let mut guard = ClearGuard { pool: &self.shared.connections, target: Some(&target) };
+            let result = connection.send(request).await;
+            guard.target = None;
+            result.ok()?
+        };
         if response.status() == StatusCode::REQUEST_TIMEOUT {
             return None;
         }

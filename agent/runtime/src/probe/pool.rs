@@ -72,6 +72,20 @@ impl<T> Pool<T> {
     }
 }
 
+/// Clears a target when it is dropped, unless `target` was reset.
+pub(super) struct ClearGuard<'a, T> {
+    pub(super) pool: &'a Pool<T>,
+    pub(super) target: Option<&'a Target>,
+}
+
+impl<T> Drop for ClearGuard<'_, T> {
+    fn drop(&mut self) {
+        if let Some(target) = self.target {
+            self.pool.clear(target);
+        }
+    }
+}
+
 /// Whether no certificate of this chain expires while its sessions would be used.
 pub(super) fn outlasts_sessions(chain: &[CertificateDer<'_>], unix_ms: u64) -> bool {
     let until = unix_ms / 1000 + LIFETIME.as_secs();

@@ -93,3 +93,23 @@ async fn a_closed_connection_fails_no_check_but_a_stopped_service_does() {
     let outcome = run_with(&prober, probe(&url, "keep-alive", false)).await;
     assert!(matches!(&outcome, Outcome::Failed(text) if text.ends_with("connection refused")), "{outcome:?}");
 }
+
+#[tokio::test]
+async fn several_dead_connections_cause_one_timeout() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut check = probe(&format!("http://{}/", listener.local_addr().unwrap()), "keep-alive", false);
+    tokio::spawn(async move {
+        let mut dead = [listener.accept().await.unwrap().0, listener.accept().await.unwrap().0];
+        for stream in &mut dead {
+            respond(stream, OK).await;
+        }
+        count_connections(listener, None).await;
+    });
+    let (prober, patient) = (Prober::new(None, None), check.clone());
+    tokio::join!(body(&prober, patient.clone()), body(&prober, patient.clone()));
+    if let Probe::Http { timeout, .. } = &mut check {
+        *timeout = Duration::from_millis(100);
+    }
+    assert_eq!(body(&prober, check).await, None);
+    assert_eq!(body(&prober, patient).await.unwrap(), "1");
+}
