@@ -28,7 +28,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const CONFIGURED_FIRST: Duration = Duration::from_secs(6);
 /// Maximum number of remembered members.
 pub const PEERS_MAX: usize = 256;
-/// A longer list gains client agents only when it would grow by half. Otherwise every join would sync every agent's disk.
+/// A client agent extends a longer list only by a server, or by half. Otherwise every join would sync every agent's disk.
 const PEERS_COMPLETE: usize = 16;
 /// Up to this many remembered members are all asked at once.
 const REMEMBERED_FEW: usize = 8;
@@ -296,7 +296,8 @@ pub fn peers(members: &[Member], me: uuid::Uuid, stored: &[SocketAddr]) -> Optio
     }
     let stored = BTreeSet::from_iter(stored);
     let addresses: BTreeSet<_> = peers.iter().map(|member| &member.address).collect();
-    let tolerated = if stored.len() < PEERS_COMPLETE { 0 } else { stored.len() / 2 };
+    let is_server = members.iter().any(|member| member.id == me && member.is_server());
+    let tolerated = if is_server || stored.len() < PEERS_COMPLETE { 0 } else { stored.len() / 2 };
     let is_outdated = !stored.is_subset(&addresses)
         || addresses.len().min(PEERS_MAX) > stored.len() + tolerated
         || peers.iter().any(|member| !stored.contains(&member.address) && member.is_server());
@@ -347,5 +348,6 @@ mod tests {
         assert_eq!(peers(&members[1..], Uuid::nil(), &stored).unwrap().len(), PEERS_MAX);
         members.push(member(501, "consul"));
         assert_eq!(peers(&members, Uuid::nil(), &stored).unwrap()[0], members[500].address);
+        assert_eq!(peers(&members, members[500].id, &stored).unwrap().len(), PEERS_MAX, "a server adds all");
     }
 }
