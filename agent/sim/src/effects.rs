@@ -401,7 +401,8 @@ impl World {
     }
 
     fn publish_local(&mut self, node: usize, local: Arc<LocalView>) {
-        if let Some(peers) = join::peers(&local.members, self.nodes[node].id, &self.nodes[node].peers) {
+        let peers = join::peers(&local.members, self.nodes[node].id);
+        if !peers.is_empty() {
             self.nodes[node].peers = peers;
         }
         if let Some(process) = self.running(node) {

@@ -28,8 +28,6 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const CONFIGURED_FIRST: Duration = Duration::from_secs(6);
 /// Maximum number of remembered members.
 pub const PEERS_MAX: usize = 256;
-/// A client agent extends a longer list only by a server, or by half. Otherwise every join would sync every agent's disk.
-const PEERS_COMPLETE: usize = 16;
 /// Up to this many remembered members are all asked at once.
 const REMEMBERED_FEW: usize = 8;
 /// How many of a longer list are asked first, and how many if those know too few of the others.
@@ -286,25 +284,15 @@ impl<H: Host> Pool for Wan<'_, H> {
 }
 
 /// The addresses to remember for the next start: the servers, also failed ones, and then the other live members.
-/// `None` if the `stored` ones still serve.
-pub fn peers(members: &[Member], me: uuid::Uuid, stored: &[SocketAddr]) -> Option<Vec<SocketAddr>> {
+pub fn peers(members: &[Member], me: uuid::Uuid) -> Vec<SocketAddr> {
     let is_peer = |member: &&Member| member.is_live() || (member.status == MemberStatus::Dead && member.is_server());
     let mut peers: Vec<_> =
         members.iter().filter(|member| member.id != me && !member.is_foreign()).filter(is_peer).collect();
     if !peers.iter().any(|member| member.is_live()) {
-        return None;
+        return Vec::new();
     }
-    let stored = BTreeSet::from_iter(stored);
-    let addresses: BTreeSet<_> = peers.iter().map(|member| &member.address).collect();
-    let is_server = members.iter().any(|member| member.id == me && member.is_server());
-    let tolerated = if is_server || stored.len() < PEERS_COMPLETE { 0 } else { stored.len() / 2 };
-    let is_outdated = !stored.is_subset(&addresses)
-        || addresses.len().min(PEERS_MAX) > stored.len() + tolerated
-        || peers.iter().any(|member| !stored.contains(&member.address) && member.is_server());
-    is_outdated.then(|| {
-        peers.sort_by_cached_key(|member| (!member.is_server(), member.address));
-        peers.iter().take(PEERS_MAX).map(|member| member.address).collect()
-    })
+    peers.sort_by_cached_key(|member| (!member.is_server(), member.address));
+    peers.iter().take(PEERS_MAX).map(|member| member.address).collect()
 }
 
 /// Notes the agent's cluster, and drops what it has cached from another. Returns whether it had another one.
@@ -316,38 +304,4 @@ pub fn set_cluster<H: Host>(host: &H, lineage: Lineage) -> bool {
         host.speakers().invalidate(host.now());
     }
     has_changed
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::Arc;
-    use uuid::Uuid;
-
-    fn member(number: u16, role: &str) -> Member {
-        Member {
-            id: Uuid::from_u128(number.into()),
-            name: number.to_string().into(),
-            address: ([10, 0, 0, 1], number).into(),
-            status: MemberStatus::Alive,
-            tags: Arc::new([("role".to_owned(), role.to_owned())].into()),
-        }
-    }
-
-    #[test]
-    fn a_long_list_is_rewritten_for_servers_and_removals_but_not_for_each_join() {
-        let (mut members, mut stored, mut lengths) = (Vec::new(), Vec::new(), Vec::new());
-        for number in (1..=500).rev() {
-            members.push(member(number, "node"));
-            if let Some(list) = peers(&members, Uuid::nil(), &stored) {
-                lengths.push(list.len());
-                stored = list;
-            }
-        }
-        assert_eq!(lengths, Vec::from_iter((1..=16).chain([25, 38, 58, 88, 133, 200])));
-        assert_eq!(peers(&members[1..], Uuid::nil(), &stored).unwrap().len(), PEERS_MAX);
-        members.push(member(501, "consul"));
-        assert_eq!(peers(&members, Uuid::nil(), &stored).unwrap()[0], members[500].address);
-        assert_eq!(peers(&members, members[500].id, &stored).unwrap().len(), PEERS_MAX, "a server adds all");
-    }
 }

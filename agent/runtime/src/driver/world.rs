@@ -211,7 +211,8 @@ impl World {
 
     /// Stores the addresses of the members, for the next start.
     fn keep_peers(&mut self, local: &LocalView) {
-        if let Some(peers) = join::peers(&local.members, self.handle.facts.node_id, &self.peers) {
+        let peers = join::peers(&local.members, self.handle.facts.node_id);
+        if peers != self.peers && !peers.is_empty() {
             self.peers.clone_from(&peers);
             self.files.keep_cluster(Peers { lineage: self.dispatcher.state.servers().lineage(), addresses: peers });
         }

@@ -242,13 +242,13 @@ pub fn random_uuid() -> io::Result<Uuid> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    struct Scratch(PathBuf);
+    pub(crate) struct Scratch(pub(crate) PathBuf);
 
     impl Scratch {
-        fn new(name: &str) -> Self {
+        pub(crate) fn new(name: &str) -> Self {
             let path = std::env::temp_dir().join(format!("lictor-datadir-{}-{name}", std::process::id()));
             let _ = fs::remove_dir_all(&path);
             Self(path)

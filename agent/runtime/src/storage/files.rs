@@ -1,10 +1,12 @@
 //! The thread that stores local state on disk. All queued writes go into one transaction, and are acknowledged when it
 //! is synced.
 
-use super::peers::Peers;
+use super::peers::{Peers, Writer};
 use super::records::Records;
 use crate::driver::handle::Handle;
 use crate::driver::mailbox::Lane;
+use crate::os::clock;
+use lictor_base::time::Instant;
 use lictor_core::event::Event;
 use lictor_gossip::Member;
 use lictor_local::{RecordKey, Ticket, Write};
@@ -13,6 +15,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
 
 /// The thread's queue. It holds one record of each name, and a newer record replaces the one that waits: while a disk
 /// stalls, the queue is never longer than the number of services and checks.
@@ -51,16 +54,17 @@ impl Queue {
         self.filled.notify_one();
     }
 
-    /// Takes all queued writes, and waits while there are none. `None` at the end.
-    fn take(&self) -> Option<Waiting> {
+    /// Takes all queued writes, and waits while there are none, up to a deadline. `None` at the end.
+    fn take(&self, deadline: Option<Instant>) -> Option<Waiting> {
+        let limit = deadline.map_or(Duration::MAX, |deadline| deadline.since(clock::now()));
         let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut waiting = self
+        let (mut waiting, _) = self
             .filled
-            .wait_while(waiting, |waiting| waiting.is_empty() && !waiting.closed)
+            .wait_timeout_while(waiting, limit, |waiting| waiting.is_empty() && !waiting.closed)
             .unwrap_or_else(PoisonError::into_inner);
         let taken = Waiting { closed: waiting.closed, ..std::mem::take(&mut *waiting) };
         waiting.closed = taken.closed;
-        (!taken.is_empty()).then_some(taken)
+        (!taken.is_empty() || !taken.closed).then_some(taken)
     }
 }
 
@@ -81,7 +85,8 @@ impl Files {
         let queue = Arc::new(Queue::default());
         let own = Arc::clone(&queue);
         std::thread::Builder::new().name("files".to_owned()).spawn(move || {
-            while let Some(Waiting { writes, tickets, peers, wan_peers, closed: _ }) = own.take() {
+            let mut peers_file = Writer::default();
+            while let Some(Waiting { writes, tickets, peers, wan_peers, closed: _ }) = own.take(peers_file.due()) {
                 let failed = if writes.is_empty() { None } else { records.write(writes.values()).err() };
                 if let Some(cause) = &failed {
                     tracing::warn!("registrations and the status of checks are not written: {cause}");
@@ -90,9 +95,7 @@ impl Files {
                     let failed = failed.clone();
                     let _ = handle.mailbox.push(Lane::Disk, Event::Persisted { ticket, failed });
                 }
-                if let Some(peers) = peers
-                    && let Err(error) = peers.write(&dir)
-                {
+                if let Err(error) = peers_file.update(&dir, peers, clock::now()) {
                     tracing::warn!("peers are not remembered in {}: {error}", dir.display());
                 }
                 if let Some(Err(error)) = wan_peers.map(|peers| super::wan_peers::write(&dir, peers)) {
@@ -159,7 +162,7 @@ mod tests {
         queue.put(|waiting| waiting.add(Some(Ticket(1)), vec![put("b", 1), put("c", 2)]));
         queue.put(|waiting| waiting.add(Some(Ticket(2)), vec![gone("b")]));
         queue.put(|waiting| waiting.peers = Some(Peers::default()));
-        let taken = queue.take().expect("something waits");
+        let taken = queue.take(None).expect("something waits");
         assert_eq!(taken.writes.into_values().collect::<Vec<_>>(), [put("a", 255), gone("b"), put("c", 2)]);
         assert_eq!((taken.tickets, taken.peers), (vec![Ticket(1), Ticket(2)], Some(Peers::default())));
     }
@@ -167,10 +170,11 @@ mod tests {
     #[test]
     fn what_waits_at_the_end_is_still_taken() {
         let queue = Queue::default();
+        assert!(queue.take(Some(clock::now())).is_some(), "a deadline is not the end");
         queue.put(|waiting| waiting.add(None, vec![put("a", 1)]));
         queue.put(|waiting| waiting.closed = true);
-        assert!(queue.take().is_some());
-        assert!(queue.take().is_none());
-        assert!(queue.take().is_none());
+        assert!(queue.take(None).is_some());
+        assert!(queue.take(None).is_none());
+        assert!(queue.take(None).is_none());
     }
 }

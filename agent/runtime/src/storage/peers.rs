@@ -3,13 +3,18 @@
 
 use super::datadir::replace;
 use lictor_api::tasks::join::PEERS_MAX;
+use lictor_base::time::Instant;
 use lictor_gossip::Lineage;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 use std::{fs, io};
 
 const FILE: &str = "peers";
 const CLUSTER: &str = "cluster=";
+/// How long additions to a long list are collected. Otherwise every join would sync every agent's disk.
+const ADDITION_DELAY: Duration = Duration::from_secs(3);
+const LONG_LIST: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Peers {
@@ -41,10 +46,73 @@ impl Peers {
     }
 }
 
+/// Keeps the file up to date.
+#[derive(Debug, Default)]
+pub(super) struct Writer {
+    stored: Peers,
+    delayed: Option<(Peers, Instant)>,
+}
+
+impl Writer {
+    /// When [`Self::update`] has work without a new list.
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.delayed.as_ref().map(|(_, due)| *due)
+    }
+
+    pub(super) fn update(&mut self, dir: &Path, new: Option<Peers>, now: Instant) -> io::Result<()> {
+        if let Some(new) = new {
+            let Peers { lineage, addresses } = &self.stored;
+            let is_addition = new.lineage == *lineage && addresses.iter().all(|one| new.addresses.contains(one));
+            if !is_addition || addresses.len() < LONG_LIST {
+                return self.write(dir, new);
+            }
+            self.delayed = Some((new, self.due().unwrap_or(now + ADDITION_DELAY)));
+        }
+        match self.delayed.take_if(|(_, due)| now >= *due) {
+            // A leave may have emptied the file meanwhile.
+            Some((peers, _)) if !fs::metadata(dir.join(FILE)).is_ok_and(|file| file.len() == 0) => {
+                self.write(dir, peers)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn write(&mut self, dir: &Path, peers: Peers) -> io::Result<()> {
+        self.delayed = None;
+        peers.write(dir)?;
+        self.stored = peers;
+        Ok(())
+    }
+}
+
 pub(crate) fn addresses(dir: &Path) -> Vec<SocketAddr> {
     text(dir).lines().filter_map(|line| line.parse().ok()).take(PEERS_MAX).collect()
 }
 
 fn text(dir: &Path) -> String {
     String::from_utf8_lossy(&fs::read(dir.join(FILE)).unwrap_or_default()).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::datadir::DataDir;
+    use crate::storage::datadir::tests::Scratch;
+
+    #[test]
+    fn only_additions_to_a_long_list_are_delayed_and_undo_no_leave() {
+        let (dir, mut writer) = (Scratch::new("delayed"), Writer::default());
+        let list =
+            |length| Peers { lineage: None, addresses: (0..length).map(|port| ([10, 0, 0, 1], port).into()).collect() };
+        let mut stored_after = |(second, length): (u64, Option<u16>)| {
+            writer.update(&dir.0, length.map(list), Instant::BOOT + Duration::from_secs(second)).unwrap();
+            addresses(&dir.0).len()
+        };
+        let joins = [(0, Some(15)), (0, Some(16)), (0, Some(17)), (2, Some(18)), (3, None)];
+        assert_eq!(joins.map(&mut stored_after), [15, 16, 16, 16, 18]);
+        let removal = [(4, Some(19)), (4, Some(17)), (9, None), (9, Some(20))];
+        assert_eq!(removal.map(&mut stored_after), [18, 17, 17, 17]);
+        DataDir::keep_peers(&dir.0, &[]).unwrap();
+        assert_eq!(stored_after((20, None)), 0);
+    }
 }
