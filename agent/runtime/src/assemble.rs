@@ -63,8 +63,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::mpsc::Sender;
+use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender, channel, unbounded_channel};
@@ -96,6 +96,7 @@ pub struct Running {
 impl Running {
     /// Forgets the members that the next start would join.
     pub fn forget_peers(&self) {
+        *self.handle.has_forgotten_peers.lock().unwrap_or_else(PoisonError::into_inner) = true;
         if let Some(dir) = &self.data_dir
             && let Err(error) = DataDir::keep_peers(dir.path(), &[])
         {

@@ -54,6 +54,8 @@ pub struct Handle {
     pub(crate) stopping: watch::Sender<()>,
     /// Has a receiver for each write and each forwarded request that a stop waits for.
     pub(crate) in_flight: watch::Sender<()>,
+    /// Set by a leave without `rejoin_after_leave`. Held while a list of peers is written.
+    pub(crate) has_forgotten_peers: Mutex<bool>,
     tickets: AtomicU64,
     waiting: Mutex<Waiting>,
 }
@@ -82,6 +84,7 @@ impl Handle {
             applied: watch::Sender::new(0),
             stopping: watch::Sender::new(()),
             in_flight: watch::Sender::new(()),
+            has_forgotten_peers: Mutex::new(false),
             tickets: AtomicU64::new(1),
             waiting: Mutex::default(),
         }

@@ -95,6 +95,11 @@ impl Files {
                     let failed = failed.clone();
                     let _ = handle.mailbox.push(Lane::Disk, Event::Persisted { ticket, failed });
                 }
+                let has_forgotten = handle.has_forgotten_peers.lock().unwrap_or_else(PoisonError::into_inner);
+                if *has_forgotten {
+                    peers_file = Writer::default();
+                    continue;
+                }
                 if let Err(error) = peers_file.update(&dir, peers, clock::now()) {
                     tracing::warn!("peers are not remembered in {}: {error}", dir.display());
                 }

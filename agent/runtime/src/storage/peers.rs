@@ -62,19 +62,15 @@ impl Writer {
     pub(super) fn update(&mut self, dir: &Path, new: Option<Peers>, now: Instant) -> io::Result<()> {
         if let Some(new) = new {
             let Peers { lineage, addresses } = &self.stored;
-            let is_addition = new.lineage == *lineage && addresses.iter().all(|one| new.addresses.contains(one));
-            if !is_addition || addresses.len() < LONG_LIST {
+            // In a full list, an addition displaces another address.
+            let is_addition =
+                new.addresses.len() >= PEERS_MAX || addresses.iter().all(|one| new.addresses.contains(one));
+            if new.lineage != *lineage || !is_addition || addresses.len() < LONG_LIST {
                 return self.write(dir, new);
             }
             self.delayed = Some((new, self.due().unwrap_or(now + ADDITION_DELAY)));
         }
-        match self.delayed.take_if(|(_, due)| now >= *due) {
-            // A leave may have emptied the file meanwhile.
-            Some((peers, _)) if !fs::metadata(dir.join(FILE)).is_ok_and(|file| file.len() == 0) => {
-                self.write(dir, peers)
-            }
-            _ => Ok(()),
-        }
+        self.delayed.take_if(|(_, due)| now >= *due).map_or(Ok(()), |(peers, _)| self.write(dir, peers))
     }
 
     fn write(&mut self, dir: &Path, peers: Peers) -> io::Result<()> {
@@ -96,11 +92,10 @@ fn text(dir: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::datadir::DataDir;
     use crate::storage::datadir::tests::Scratch;
 
     #[test]
-    fn only_additions_to_a_long_list_are_delayed_and_undo_no_leave() {
+    fn only_additions_to_a_long_list_are_delayed() {
         let (dir, mut writer) = (Scratch::new("delayed"), Writer::default());
         let list =
             |length| Peers { lineage: None, addresses: (0..length).map(|port| ([10, 0, 0, 1], port).into()).collect() };
@@ -112,7 +107,5 @@ mod tests {
         assert_eq!(joins.map(&mut stored_after), [15, 16, 16, 16, 18]);
         let removal = [(4, Some(19)), (4, Some(17)), (9, None), (9, Some(20))];
         assert_eq!(removal.map(&mut stored_after), [18, 17, 17, 17]);
-        DataDir::keep_peers(&dir.0, &[]).unwrap();
-        assert_eq!(stored_after((20, None)), 0);
     }
 }
