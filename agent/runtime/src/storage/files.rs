@@ -3,7 +3,7 @@
 
 use super::peers::{Peers, Writer};
 use super::records::Records;
-use crate::driver::handle::Handle;
+use crate::driver::handle::{Handle, time_until};
 use crate::driver::mailbox::Lane;
 use crate::os::clock;
 use lictor_base::time::Instant;
@@ -56,7 +56,7 @@ impl Queue {
 
     /// Takes all queued writes, and waits while there are none, up to a deadline. `None` at the end.
     fn take(&self, deadline: Option<Instant>) -> Option<Waiting> {
-        let limit = deadline.map_or(Duration::MAX, |deadline| deadline.since(clock::now()));
+        let limit = deadline.map_or(Duration::MAX, time_until);
         let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut waiting, _) = self
             .filled
