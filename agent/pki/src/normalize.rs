@@ -61,7 +61,7 @@ impl<'a> Normalized<'a> {
         let fields = der::elements(original)?;
         let body = match fields.split_last()? {
             (last, others) if last.starts_with(&[EXTENSIONS]) => {
-                der::sequence(&[others, &[&extensions(last, role)?]].concat())
+                der::sequence(&[others, &[extensions(last, role)?.as_slice()]].concat())
             }
             _ if fields.len() == VERSION_1_FIELDS => der::sequence(&[&[VERSION_3], &fields[..]].concat()),
             _ => return None,
