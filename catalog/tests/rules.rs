@@ -227,18 +227,21 @@ fn a_replaced_service_moves_both_names_and_its_checks() {
 }
 
 #[test]
-fn the_list_of_services_moves_with_names_and_tags_only() {
+fn the_list_of_services_moves_with_every_change_of_an_instance() {
     let mut scene = Scene::default();
     scene.register(service("a", "web", "web", &["v1"]));
     let list = Query::Services { meta: vec![] };
     let mut ported = service("a", "web", "web", &["v1"]);
     ported.service.as_mut().expect("has one").port = 80;
+    let applied = scene.register(ported.clone());
+    assert!(applied.touched.watches.contains(&Watch::Services));
+    assert_eq!(scene.index(&list), 2);
     let applied = scene.register(ported);
     assert!(!applied.touched.watches.contains(&Watch::Services));
-    assert_eq!(scene.index(&list), 1);
+    assert_eq!(scene.index(&list), 2);
     let applied = scene.register(service("a", "web", "web", &["v2"]));
     assert!(applied.touched.watches.contains(&Watch::Services));
-    assert_eq!(scene.index(&list), 3);
+    assert_eq!(scene.index(&list), 4);
 }
 
 #[test]

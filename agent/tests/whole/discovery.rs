@@ -211,3 +211,43 @@ async fn the_down_policy_of_a_client_agent_decides_stale_reads_without_a_leader(
     until("a refusal", async || status(&secure, &strict).await.filter(|code| *code == 403)).await;
     assert_eq!(status(&secure, &lenient).await, Some(200));
 }
+
+/// APISIX watches the list of services, and reads the instances again when its index rises.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn watchers_of_the_list_of_services_hear_that_an_instance_has_moved() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(4, "client").await;
+    let rules = r#"service "web" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    let narrow = secure.token("gateway", rules).await;
+    let index = async |token: &str, options: &str| {
+        let request = secure.cluster.http.get(client.url(&format!("/v1/catalog/services?{options}")));
+        let response = request.header("x-consul-token", token).send().await.unwrap();
+        response.headers()["x-consul-index"].to_str().unwrap().parse::<u64>().unwrap()
+    };
+    let mut port = 8000;
+    for token in [&secure.root, &narrow] {
+        for options in ["", "stale", "cached", "node-meta=consul-network-segment:", "filter=ServiceName==web"] {
+            let mut register = async || {
+                port += 1;
+                secure
+                    .put(&client, &secure.root, "/v1/agent/service/register", json!({"Name": "web", "Port": port}))
+                    .await;
+                until("the new port", async || {
+                    let instances = secure.order("GET", "/v1/catalog/service/web", Value::Null).await;
+                    instances.contains(&format!(":{port}")).then_some(())
+                })
+                .await;
+            };
+            register().await;
+            let current = index(token, if options.starts_with(['s', 'c']) { "" } else { options }).await;
+            let waiting = format!("{options}&index={current}&wait=5m");
+            let moved = async {
+                // So that the query waits before the change.
+                index(token, &format!("{options}&index={current}&wait=200ms")).await;
+                register().await;
+            };
+            let (woken, ()) = tokio::join!(index(token, &waiting), moved);
+            assert!(woken > current, "{options}");
+        }
+    }
+}

@@ -377,7 +377,7 @@ impl Query {
     #[must_use]
     pub fn shows_what_it_watches(&self) -> bool {
         match self {
-            Self::Nodes { meta } | Self::Services { meta } | Self::HealthState { state: None, meta } => meta.is_empty(),
+            Self::Nodes { meta } | Self::HealthState { state: None, meta } => meta.is_empty(),
             Self::HealthService { name: _, native, tags, meta, passing } => {
                 !native && tags.is_empty() && meta.is_empty() && !passing
             }

@@ -15,7 +15,7 @@ pub(super) fn names(store: &Store, meta: &[(String, String)], may: &dyn Authoriz
         meta.is_empty() && store.nodes().all(|node| may.allows(Access::Read, Resource::Node, &node.name));
     let names = if sees_all_nodes { indexed_names(store, may) } else { scanned_names(store, meta, may) };
     let nodes = if meta.is_empty() { Index(0) } else { store.nodes.index };
-    (store.services.list_index.max(nodes), names)
+    (store.services.index.max(nodes), names)
 }
 
 /// From the index of tags, which does not know nodes.

@@ -480,7 +480,7 @@ pub enum Watch {
     Nodes,
     /// A node or anything on it.
     Node(Arc<str>),
-    /// The list of service names and tags.
+    /// Any instance's own row.
     Services,
     /// A service: its instances, their nodes, and the checks of both.
     Service(Arc<str>),

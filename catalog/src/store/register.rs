@@ -122,8 +122,8 @@ impl Store {
         let respelled = old.as_deref().is_some_and(|old| old.id != row.id);
         if relabelled {
             self.services.list_index = change.index;
-            change.touch(Watch::Services);
         }
+        change.touch(Watch::Services);
         self.note_service(&row, if old.is_none() { Turn::Came } else { Turn::Changed }, change);
         let row = Arc::new(row);
         self.health_changed(&row.node, &row.id, &row.name, change);
@@ -141,10 +141,6 @@ impl Store {
 
     /// An instance has come, changed or gone. Its roles in the mesh are given as the watches that they touch.
     fn change_mesh_role(&mut self, old: Option<Watch>, new: Option<Watch>, change: &mut Change) {
-        if old != new {
-            // The wildcards of gateways stand for other services now.
-            change.touch(Watch::Services);
-        }
         for watch in old.into_iter().chain(new) {
             if let Watch::Endpoints(served) = &watch {
                 self.update_address(served, change);

@@ -31,10 +31,18 @@ pub(crate) struct Services {
     mesh_watches: OrdMap<(Arc<str>, Watch), u32>,
     /// Last change of any instance's own row.
     pub(crate) index: Index,
-    /// Last time an instance came or went or changed its name or tags: the index of the list of services.
+    /// Last time an instance came or went or changed its name or tags. Only earlier releases read it, from snapshots.
     pub(crate) list_index: Index,
     /// Last time a service lost its last instance.
     pub(crate) extinct: Index,
+}
+
+impl super::Store {
+    /// The last change of any instance's own row.
+    #[doc(hidden)]
+    pub const fn instances_index(&self) -> Index {
+        self.services.index
+    }
 }
 
 impl Services {

@@ -5,13 +5,13 @@ use super::list::{self, EncodedList, ListRead};
 use super::retained::Retained;
 use super::{Key, is_news, needs_print};
 use crate::acl::May;
-use crate::call::Subject;
+use crate::call::{Form, Subject};
 use crate::http::wire::{self, Encoded};
 use bytes::Bytes;
 use lictor_base::time::Instant;
 use lictor_catalog::acl::Noting;
 use lictor_catalog::store::PartHistory;
-use lictor_catalog::{Index, Scope};
+use lictor_catalog::{Index, Query, Scope};
 use lictor_core::view::{LocalView, View};
 use std::hash::{BuildHasher as _, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -115,7 +115,11 @@ impl Evaluator {
         let filtered = noting.left_out();
         let encode = || shown.encode(encoding, &self.datacenter);
         let hashed = (watched && needs_print(key, filtered)).then(encode);
-        let print = hashed.as_ref().map(|encoded| self.hasher.hash_one(encoded));
+        // Gateways watch only the list of services, and read the instances again when it returns.
+        let lists_services =
+            matches!(subject, Subject::Catalog(Query::Services { .. })) || matches!(encoding.form, Form::Names { .. });
+        let instances = lists_services.then(|| view.store.instances_index());
+        let print = hashed.as_ref().map(|encoded| self.hasher.hash_one((encoded, instances)));
         let is_needed = is_needed(index, print);
         Outcome { index, filtered, print, encoded: hashed.or_else(|| is_needed.then(encode)) }
     }

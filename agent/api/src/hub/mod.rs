@@ -10,7 +10,8 @@
 //! reaches the hub before any request of its batch is answered. No answer is early either: a member keeps waiting while
 //! the index of its touched group is not above its own, or while the answer, after all options and filters, stays the
 //! same to the byte. But the hub skips states, so that holds only for members whose own index it has evaluated. A replaced
-//! store wakes every waiter, and so does an index from before the last restore.
+//! store wakes every waiter, and so does an index from before the last restore. The list of services counts as changed
+//! whenever an instance has.
 //!
 //! While the view is outdated, changes do not arrive here. The waiters for catalog queries are then woken every few
 //! seconds, so that they can move to another server (`dispatch/blocking.rs`).
