@@ -2,7 +2,7 @@
 
 use super::http::HttpCheck;
 use super::probe::{Outcome, Probe, Verdict};
-use super::protocol::{Database, InvalidProtocol, Pattern};
+use super::protocol::{Database, InvalidProtocol, Pattern, without_credentials};
 use super::script::ScriptCheck;
 use super::tcp::TcpCheck;
 use super::udp::UdpCheck;
@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const UNIX: &str = "unix://";
+pub(super) const UNIX: &str = "unix://";
 
 /// How a peer's certificate is verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -178,11 +178,11 @@ impl Kind {
             Self::Script(check) => Some(check.probe(timeout, output_max)),
             Self::Grpc { target, use_tls, tls } => {
                 let (address, service) = grpc_target(target);
-                let (address, service) = (address.to_owned(), service.to_owned());
-                Some(Probe::Grpc { address, service, tls: use_tls.then(|| tls.clone()), timeout })
+                let address = without_credentials(address);
+                Some(Probe::Grpc { address, service: service.to_owned(), tls: use_tls.then(|| tls.clone()), timeout })
             }
             Self::H2ping { target, use_tls, tls } => {
-                Some(Probe::H2ping { address: target.clone(), tls: use_tls.then(|| tls.clone()), timeout })
+                Some(Probe::H2ping { address: without_credentials(target), tls: use_tls.then(|| tls.clone()), timeout })
             }
             Self::Docker { container, args, .. } => {
                 Some(Probe::Docker { container: container.clone(), args: args.clone(), timeout, output_max })

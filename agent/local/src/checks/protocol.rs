@@ -7,6 +7,8 @@ use regex_lite::{Regex, RegexBuilder};
 pub const RESPONSE_MAX: usize = 64 << 10;
 /// Maximum size of a compiled pattern, in bytes. The time of a match grows with it.
 const PATTERN_MAX: usize = 16 << 10;
+/// Maximum length of a pattern, in bytes. Parsing takes about a hundred times as much memory.
+const PATTERN_TEXT_MAX: usize = 4 << 10;
 const QUOTE_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,6 +32,9 @@ pub struct Pattern(Regex);
 
 impl Pattern {
     pub fn new(pattern: &str) -> Result<Self, InvalidProtocol> {
+        if pattern.len() > PATTERN_TEXT_MAX {
+            return Err(InvalidProtocol::Pattern(format!("it is longer than {PATTERN_TEXT_MAX} bytes")));
+        }
         RegexBuilder::new(pattern)
             .size_limit(PATTERN_MAX)
             .build()
@@ -110,6 +115,25 @@ impl Database {
     pub fn judge(&self, response: &[u8]) -> Progress {
         if self.is_postgres { postgres(response) } else { redis(response) }
     }
+}
+
+/// The address that a check looks up and names in its output, which is published. Users try the connection strings of other
+/// programs, so everything that could be a credential becomes `***`. A usable address still leads to the same target.
+pub(super) fn without_credentials(address: &str) -> String {
+    let end = match Database::parse(address) {
+        // The check needs the user, and `parse` has refused a password.
+        Ok(Some(database)) if database.is_postgres => None,
+        Ok(None) if address.starts_with(super::kind::UNIX) => None,
+        Ok(None) | Err(_) if address.contains(['?', ';', '=']) => Some(address.len()),
+        _ => address.rfind('@'),
+    };
+    let Some(end) = end else { return address.to_owned() };
+    let is_scheme = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+    let start =
+        address.split_once("://").filter(|(scheme, _)| is_scheme(scheme)).map_or(0, |(scheme, _)| scheme.len() + 3);
+    // Without its password, an address that is refused for it must not become a usable one.
+    let hidden = if Database::parse(address) == Err(InvalidProtocol::Password) { "***:***" } else { "***" };
+    format!("{}{hidden}{}", &address[..start], &address[end..])
 }
 
 /// A `StartupMessage` of protocol 3.0.
@@ -207,5 +231,33 @@ mod tests {
         assert!(Pattern::new("^ok$").unwrap().matches(b"ok\r\n"));
         assert!(!Pattern::new("^ok$").unwrap().matches(b"not ok"));
         assert!(Pattern::new("(a{100}){100}").is_err());
+        // A class is small once it is compiled, however long its text.
+        let class = |length: usize| Pattern::new(&format!("[{}]", "a".repeat(length - 2)));
+        assert!(class(PATTERN_TEXT_MAX).is_ok());
+        assert!(class(PATTERN_TEXT_MAX + 1).unwrap_err().to_string().contains("longer than 4096 bytes"));
+    }
+
+    #[test]
+    fn connection_strings_lose_their_credentials() {
+        for (address, shown) in [
+            ("mysql://app:secret@db:3306/shop", "mysql://***@db:3306/shop"),
+            ("postgresql+asyncpg://app:se/c@ret@db", "postgresql+asyncpg://***@db"),
+            ("postgres://app:secret@db", "postgres://***:***@db"),
+            ("nats://secret@queue:4222", "nats://***@queue:4222"),
+            ("redis://secret=@cache", "redis://***@cache"),
+            ("app:secret@tcp(db:3306)/shop", "***@tcp(db:3306)/shop"),
+            ("app:se://cret@db:1", "***@db:1"),
+            ("mysql://db:3306/shop?password=se@cret", "mysql://***"),
+            ("jdbc:postgresql://db/shop?password=secret", "***"),
+            ("Server=db;Password=secret", "***"),
+        ] {
+            assert_eq!(without_credentials(address), shown);
+        }
+        for address in
+            ["db:5432", "[::1]:80", "db", "unix:///run/app@1.sock", "postgres://app@db/shop", "redis://cache"]
+        {
+            assert_eq!(without_credentials(address), address);
+        }
+        assert_eq!(Database::parse("redis://***@cache").unwrap().unwrap().address(), "cache:6379");
     }
 }

@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+/// In bytes. Parsing takes about a hundred times as much memory, before permissions are checked.
+const REGEX_LENGTH_MAX: usize = 64 << 10;
 /// Words in those errors of `regex_lite` that are also errors in RE2.
 const REGEX_ERRORS: [&str; 7] = [
     "look-around",
@@ -56,6 +58,9 @@ pub(super) fn check(document: &impl Serialize) -> Result<(), Invalid> {
 
 fn problem(key: &str, value: &Value) -> Option<String> {
     match key {
+        "PathRegex" | "Regex" if value.as_str()?.len() > REGEX_LENGTH_MAX => {
+            Some(format!("use at most {REGEX_LENGTH_MAX} bytes"))
+        }
         "PathRegex" | "Regex" => {
             regex_problem(value.as_str()?).map(|cause| format!("{value}: {cause}; use the syntax of RE2"))
         }
@@ -232,5 +237,13 @@ mod tests {
         for good in [header("a", "100%% %START_TIME(%s)% %REQ(b):5%"), json!({"Meta": {"Regex": "("}}), hosts("a")] {
             assert_eq!(check(&good), Ok(()), "{good}");
         }
+    }
+
+    #[test]
+    fn a_long_pattern_is_refused_without_being_parsed_or_quoted() {
+        let of_length = |length| check(&json!({"PathRegex": "a".repeat(length)}));
+        assert_eq!(of_length(REGEX_LENGTH_MAX), Ok(()));
+        let refusal = of_length(REGEX_LENGTH_MAX + 1).unwrap_err().0;
+        assert_eq!(refusal, "Envoy would reject PathRegex: use at most 65536 bytes");
     }
 }
