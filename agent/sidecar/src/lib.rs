@@ -95,13 +95,7 @@ impl Sidecar {
                 return Ok(0);
             }
             self.proxy.start();
-            let supervisor = Supervisor {
-                settings,
-                options: &self.proxy.options,
-                upstreams: &self.proxy.registry,
-                events: &mut events,
-                phase: &phase,
-            };
+            let supervisor = Supervisor { settings, proxy: &self.proxy, events: &mut events, phase: &phase };
             let code = match &settings.mesh {
                 Some(source) => {
                     let mesh = Mesh::new(agent, source, settings, &self.proxy, &is_reachable);

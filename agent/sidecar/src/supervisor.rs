@@ -3,7 +3,7 @@
 use crate::error::Error;
 use crate::options::Options;
 use crate::program::{Child, Program};
-use crate::proxy::{Registry, has_unwritten_data};
+use crate::proxy::{Proxy, Registry, has_undelivered_data};
 use crate::registration::Phase;
 use crate::settings::Settings;
 use lictor_base::backoff::Backoff;
@@ -24,7 +24,7 @@ const STABLE_RUN: Duration = Duration::from_secs(30);
 /// A program that exits within this time may have gone to the background.
 const DAEMON_EXIT: Duration = Duration::from_secs(2);
 const PORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
-const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const UPSTREAM_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The signals that the sidecar receives. The exit of its embedded agent and `-stop-signal` count as SIGTERM.
 pub(crate) struct Events<'a> {
@@ -70,6 +70,11 @@ impl<'a> Events<'a> {
         while !matches!(self.next().await, SIGTERM | SIGINT | SIGQUIT) {}
     }
 
+    /// Waits for SIGINT, which cuts a shutdown short.
+    async fn interrupt(&mut self) {
+        while self.next().await != SIGINT {}
+    }
+
     pub(crate) fn agent_failure(self) -> Option<String> {
         self.agent_failure
     }
@@ -88,8 +93,7 @@ enum Shutdown {
 
 pub(crate) struct Supervisor<'a, 'e> {
     pub(crate) settings: &'a Settings,
-    pub(crate) options: &'a Options,
-    pub(crate) upstreams: &'a Registry,
+    pub(crate) proxy: &'a Proxy,
     pub(crate) events: &'a mut Events<'e>,
     pub(crate) phase: &'a watch::Sender<Phase>,
 }
@@ -99,7 +103,7 @@ impl Supervisor<'_, '_> {
     pub(crate) async fn run(mut self, program: Option<&Program>) -> Result<u8, Error> {
         tokio::select! {
             biased;
-            () = wait_for_upstreams(self.options, self.upstreams) => {}
+            () = wait_for_upstreams(&self.proxy.options, &self.proxy.registry) => {}
             () = self.events.stop() => return Ok(0),
         }
         match program {
@@ -124,11 +128,13 @@ impl Supervisor<'_, '_> {
             }
             if code == 0 || shutdown != Shutdown::NotRequested || !self.settings.restart_on_failure {
                 self.phase.send_replace(Phase::Stopped);
-                let grace = match shutdown {
-                    Shutdown::Signalled(deadline) => deadline.since(clock::now()),
-                    _ => self.settings.grace,
+                let deadline = match shutdown {
+                    Shutdown::Signalled(deadline) => deadline,
+                    Shutdown::Killed => clock::now(),
+                    _ => clock::now() + self.settings.grace,
                 };
-                child.stop_group(grace).await;
+                child.stop_group(deadline.since(clock::now())).await;
+                self.deliver(deadline).await;
                 return Ok(code);
             }
             self.phase.send_replace(Phase::Restarting);
@@ -139,6 +145,8 @@ impl Supervisor<'_, '_> {
             tracing::warn!("the program exited with code {code}; restarting it in {delay:.1?}");
             child.stop_group(self.settings.grace).await;
             if timeout(delay, self.events.stop()).await.is_ok() {
+                self.phase.send_replace(Phase::Stopped);
+                self.deliver(clock::now() + self.settings.grace).await;
                 return Ok(code);
             }
         }
@@ -153,17 +161,20 @@ impl Supervisor<'_, '_> {
             tokio::select! {
                 code = child.wait() => {
                     let code = code?;
-                    return Ok((code, if has_quit && code == 128 + SIGQUIT as u8 { Shutdown::Killed } else { shutdown }));
+                    if has_quit && code == 128 + SIGQUIT as u8 && shutdown == Shutdown::NotRequested {
+                        shutdown = Shutdown::Signalled(clock::now() + self.settings.grace);
+                    }
+                    return Ok((code, shutdown));
                 }
                 signal = self.events.next() => match (shutdown, signal) {
                     (Shutdown::NotRequested, SIGTERM | SIGINT) => {
                         timer.set(sleep(self.begin_drain()));
-                        shutdown = Shutdown::Draining(self.options.stop_signal.unwrap_or(signal));
+                        shutdown = Shutdown::Draining(self.proxy.options.stop_signal.unwrap_or(signal));
                     }
                     (Shutdown::Draining(_), SIGINT) => timer.set(sleep(Duration::ZERO)),
                     // Some tools signal both a process and its group.
                     (Shutdown::Draining(_), SIGTERM) | (_, Signal::SIGTSTP) => {}
-                    (_, SIGTERM) => child.signal(self.options.stop_signal.unwrap_or(signal)),
+                    (_, SIGTERM) => child.signal(self.proxy.options.stop_signal.unwrap_or(signal)),
                     _ => {
                         has_quit |= signal == SIGQUIT;
                         child.signal(signal);
@@ -190,11 +201,12 @@ impl Supervisor<'_, '_> {
         self.phase.send_replace(Phase::Serving);
         self.events.stop().await;
         let drain = self.begin_drain();
+        let deadline = clock::now() + drain + self.settings.grace;
         let shutdown = async {
             sleep(drain).await;
             self.phase.send_replace(Phase::Stopped);
             // The program needs its upstreams to finish its requests.
-            if let Some(service) = self.settings.service.as_ref().filter(|_| !self.upstreams.load().is_empty()) {
+            if let Some(service) = self.settings.service.as_ref().filter(|_| !self.proxy.registry.load().is_empty()) {
                 let closed = async {
                     while service.is_serving().await {
                         sleep(PORT_POLL_INTERVAL).await;
@@ -202,11 +214,23 @@ impl Supervisor<'_, '_> {
                 };
                 let _ = timeout(self.settings.grace, closed).await;
             }
-            let _ = timeout(self.settings.drain, idle(self.upstreams)).await;
+            let _ = timeout(self.settings.drain, self.proxy.idle()).await;
         };
         tokio::select! {
-            () = shutdown => {}
-            () = async { while self.events.next().await != SIGINT {} } => {}
+            () = shutdown => self.deliver(deadline).await,
+            () = self.events.interrupt() => {}
+        }
+    }
+
+    /// Waits for the data that the program has written, since it has seen no error for it.
+    async fn deliver(&mut self, deadline: Instant) {
+        tokio::select! {
+            _ = timeout(deadline.since(clock::now()), self.proxy.delivered()) => {}
+            () = self.events.interrupt() => {}
+        }
+        if has_undelivered_data() {
+            let grace = format_duration(self.settings.grace);
+            tracing::warn!("exiting with data that is not delivered; its recipient may need more than -grace={grace}");
         }
     }
 
@@ -229,24 +253,13 @@ async fn wait_for_upstreams(options: &Options, upstreams: &Registry) {
             tracing::info!("waiting for an instance of {name:?}");
         }
         while !has_instance() && clock::now() < deadline {
-            sleep(IDLE_POLL_INTERVAL).await;
+            sleep(UPSTREAM_POLL_INTERVAL).await;
         }
         if !has_instance() {
             tracing::warn!(
                 "{name:?} has no instance after -wait-timeout={}; starting without it",
                 format_duration(options.wait_timeout)
             );
-        }
-    }
-}
-
-/// Waits until no request or connection is in progress.
-async fn idle(upstreams: &Registry) {
-    loop {
-        // First, since a finished response may not be written to its client yet.
-        sleep(IDLE_POLL_INTERVAL).await;
-        if upstreams.load().iter().all(|upstream| upstream.report().counters.active == 0) && !has_unwritten_data() {
-            return;
         }
     }
 }

@@ -1,13 +1,12 @@
 //! The body of a request or a response on its way through the proxy.
 
+use super::delivery::Undelivered;
 use super::idle::IdleTimer;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use http::{HeaderMap, Version};
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use std::pin::Pin;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -20,31 +19,21 @@ const BUFFER_TIMEOUT: Duration = Duration::from_millis(100);
 /// Smaller pieces are written at once.
 const COUNTED_MIN: usize = 4096;
 
-/// The number of pieces that hyper has taken, and not yet written.
-static UNWRITTEN: AtomicUsize = AtomicUsize::new(0);
-
-pub(crate) fn has_unwritten_data() -> bool {
-    UNWRITTEN.load(Relaxed) > 0
+/// A piece that hyper has taken, and not yet written.
+struct CountedPiece {
+    data: Bytes,
+    _undelivered: Undelivered,
 }
-
-struct CountedPiece(Bytes);
 
 impl CountedPiece {
     fn wrap(data: Bytes) -> Bytes {
-        UNWRITTEN.fetch_add(1, Relaxed);
-        Bytes::from_owner(Self(data))
+        Bytes::from_owner(Self { data, _undelivered: Undelivered::new() })
     }
 }
 
 impl AsRef<[u8]> for CountedPiece {
     fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-impl Drop for CountedPiece {
-    fn drop(&mut self) {
-        UNWRITTEN.fetch_sub(1, Relaxed);
+        &self.data
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod body;
 mod connection;
+mod delivery;
 mod endpoint;
 mod exchange;
 mod forward;
@@ -16,8 +17,8 @@ mod tests;
 mod threads;
 mod tls;
 
-pub(crate) use body::has_unwritten_data;
 pub(crate) use connection::serve as serve_http;
+pub(crate) use delivery::has_undelivered_data;
 pub(crate) use endpoint::Endpoint;
 pub(crate) use exchange::Awaited;
 pub(crate) use router::{Handling, HeaderChanges, Plan, Rejection, Retries, Router};

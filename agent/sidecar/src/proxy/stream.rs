@@ -1,5 +1,6 @@
 //! A connection with or without TLS.
 
+use super::delivery::Undelivered;
 use std::io::{self, ErrorKind, IoSlice};
 use std::mem::MaybeUninit;
 use std::pin::Pin;
@@ -18,6 +19,8 @@ pub(crate) struct Stream {
     pub(super) ignores_write_errors: bool,
     /// The system reports a reset or a timeout only once, and a write has seen it.
     was_reset: bool,
+    /// Set while a write waits for the peer to read.
+    blocked: Option<Undelivered>,
 }
 
 enum Transport {
@@ -28,7 +31,7 @@ enum Transport {
 
 impl Stream {
     const fn new(transport: Transport) -> Self {
-        Self { transport, resets_on_close: false, ignores_write_errors: false, was_reset: false }
+        Self { transport, resets_on_close: false, ignores_write_errors: false, was_reset: false, blocked: None }
     }
 
     pub(crate) const fn plain(stream: TcpStream) -> Self {
@@ -62,6 +65,7 @@ impl Stream {
     }
 
     fn written<T>(&mut self, result: Poll<io::Result<T>>, all: impl FnOnce() -> T) -> Poll<io::Result<T>> {
+        self.blocked = result.is_pending().then(Undelivered::new);
         let Poll::Ready(Err(error)) = &result else { return result };
         self.was_reset |= error.kind() != ErrorKind::BrokenPipe;
         let is_closed = matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
@@ -119,12 +123,16 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let result = self.writer().poll_flush(context);
+        // A plain socket has nothing to flush, even while a write waits.
+        let Transport::Tls(stream) = &mut self.transport else { return Poll::Ready(Ok(())) };
+        let result = Pin::new(&mut **stream).poll_flush(context);
         self.written(result, || ())
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.set_reset_on_close(false);
-        self.writer().poll_shutdown(context)
+        let result = self.writer().poll_shutdown(context);
+        self.blocked = result.is_pending().then(Undelivered::new);
+        result
     }
 }

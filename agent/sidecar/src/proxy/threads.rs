@@ -32,6 +32,10 @@ impl Workers {
         Ok(Arc::new(Self { threads, ..Self::default() }))
     }
 
+    pub(super) fn runtimes(&self) -> impl Iterator<Item = &Handle> {
+        self.threads.iter().map(|(runtime, _)| runtime)
+    }
+
     /// Serves a connection on the next thread in turn.
     pub(crate) fn spawn<F: Future<Output = ()> + Send + 'static>(
         &self,

@@ -271,3 +271,42 @@ async fn neither_a_full_log_nor_a_signal_suspends_the_sidecar_and_its_successor_
     assert_eq!(old.exit_code().await, 5);
     assert_eq!(states(&setup.cluster, &setup.agent, "", "web").await, ["passing"]);
 }
+
+/// A job that writes to its upstream and exits, and the port of that upstream's only instance.
+async fn job(setup: &Setup, flags: &str, script: &str) -> (Sidecar, tokio::net::TcpListener) {
+    let ip = setup.cluster.ip(9);
+    let collector = tokio::net::TcpSocket::new_v4().unwrap();
+    collector.set_recv_buffer_size(4096).unwrap();
+    collector.bind((ip, 0).into()).unwrap();
+    let collector = collector.listen(16).unwrap();
+    let port = collector.local_addr().unwrap().port();
+    let service = serde_json::json!({"Name": "web", "Address": ip, "Port": port}).to_string();
+    setup.cluster.put(&setup.agent, "/v1/agent/service/register", service).await.unwrap();
+    setup.web_becomes(&["passing"]).await;
+    let script = format!("exec 3>/dev/tcp/{ip}/9000; {script}; echo written");
+    let flags = format!("-upstream-bind={ip} -upstream=web:9000 -wait-for=web {flags}");
+    (setup.sidecar(&flags, &["bash", "-c", &script]), collector)
+}
+
+#[tokio::test]
+async fn what_a_program_wrote_is_delivered_after_its_exit_to_a_recipient_that_never_closes() {
+    let setup = Setup::new().await;
+    for (size, threads) in [(1, 1), (1, 3), (512 << 10, 1), (512 << 10, 3)] {
+        let flags = format!("-grace=1h -threads={threads}");
+        let (mut sidecar, collector) = job(&setup, &flags, &format!("head -c {size} /dev/zero >&3")).await;
+        sidecar.prints("written").await;
+        let (mut connection, _) = collector.accept().await.unwrap();
+        assert_eq!(tokio::io::copy(&mut connection, &mut tokio::io::sink()).await.unwrap(), size);
+        assert_eq!(sidecar.exit_code().await, 0);
+    }
+}
+
+#[tokio::test]
+async fn data_that_is_not_read_within_the_grace_period_is_reported_and_does_not_look_complete() {
+    let setup = Setup::new().await;
+    let (mut sidecar, collector) = job(&setup, "-grace=1s", "head -c 524288 /dev/zero >&3").await;
+    assert_eq!(sidecar.exit_code().await, 0);
+    assert!(sidecar.stderr().contains("data that is not delivered"), "{}", sidecar.stderr());
+    let (mut connection, _) = collector.accept().await.unwrap();
+    assert!(tokio::io::copy(&mut connection, &mut tokio::io::sink()).await.is_err());
+}
