@@ -8,6 +8,7 @@ use super::tree::{Json, Repeated};
 use serde::de::DeserializeSeed;
 use serde_json::{Map, Value};
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -233,7 +234,7 @@ pub(super) fn text(path: &Path) -> Option<String> {
 }
 
 /// Reads every file, in order: its name, and its settings or all its errors. A path that cannot be listed stands for
-/// itself.
+/// itself. A file that is named twice, as by an image's entry point and its command, applies once, at its last position.
 pub(crate) fn read_each(
     paths: &[PathBuf],
     forced: Option<Format>,
@@ -249,5 +250,9 @@ pub(crate) fn read_each(
             Err(error) => read_all.push((path.display().to_string(), Err(error))),
         }
     }
+    let mut names = HashSet::new();
+    read_all.reverse();
+    read_all.retain(|(name, _)| names.insert(PathBuf::from(name)));
+    read_all.reverse();
     read_all
 }

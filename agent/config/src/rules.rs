@@ -88,7 +88,8 @@ pub(crate) fn data_dir(
     dev: bool,
     warnings: &mut Vec<String>,
 ) -> Result<Option<PathBuf>, ConfigError> {
-    match settings.text("data_dir") {
+    let key = if settings.text("data_dir").is_some() || dev { "data_dir" } else { "default_data_dir" };
+    match settings.text(key) {
         Some(path) if dev => {
             warnings.push(format!("data_dir = {path:?} is not used: -dev keeps everything in memory"));
             Ok(None)
@@ -96,7 +97,7 @@ pub(crate) fn data_dir(
         None if dev => Ok(None),
         None => Err(ConfigError::NoDataDir),
         Some(path) if std::path::Path::new(path).is_file() => {
-            settings.refuse("data_dir", "is a file; give a directory, which is made where it is missing")
+            settings.refuse(key, "is a file; give a directory, which is made where it is missing")
         }
         Some(path) => Ok(Some(PathBuf::from(path))),
     }

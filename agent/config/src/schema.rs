@@ -210,8 +210,9 @@ const TABLE: &[Row] = rows! {
     "consul.raft.heartbeat_timeout" Duration Moot("1s") "Timing of elections; see `performance.raft_multiplier`.";
     "consul.raft.leader_lease_timeout" Duration Moot("500ms") "Timing of elections; see `performance.raft_multiplier`.";
     "consul.server.health_interval" Duration Moot("2s") "Interval between server health checks.";
-    "data_dir" Text Works("") "[Directory](operations.md#data-directory) for persistent state. Required, except with `-dev`.";
+    "data_dir" Text Works("") "[Directory](operations.md#data-directory) for persistent state. Required, except with `-dev` or `default_data_dir`.";
     "datacenter" Text Works("dc1") "Name of the datacenter: letters, digits, `-` and `_`.";
+    "default_data_dir" Text Works("") "The `data_dir` if no file or flag sets that. The package and the image set it to `/var/lib/lictor`.";
     "default_intention_policy" Text Works("") "`allow` or `deny`, for connections that no intention matches. By default `acl.default_policy` decides.";
     "default_query_time" Duration Works("5m") "Default `wait` of a blocking query.";
     "disable_anonymous_signature" Boolean Moot("false") "Anonymises the update check.";

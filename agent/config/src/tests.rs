@@ -512,6 +512,29 @@ fn enrolment_settings_of_the_other_role_are_ignored_with_a_warning() {
     }
 }
 
+#[test]
+fn any_data_dir_overrides_the_default_one() {
+    let data_dir = |texts: &[&str]| loaded(fragments(texts)).data_dir;
+    assert_eq!(data_dir(&["default_data_dir = \"/package\""]), Some("/package".into()));
+    assert_eq!(data_dir(&["data_dir = \"/own\"", "default_data_dir = \"/package\""]), Some("/own".into()));
+    let dev = loaded(AgentArgs { dev: true, ..fragments(&["default_data_dir = \"/package\""]) });
+    assert_eq!((dev.data_dir, dev.warnings), (None, Vec::new()));
+}
+
+#[test]
+fn a_file_that_is_named_twice_applies_once_at_its_last_position() {
+    let dir = std::env::temp_dir().join(format!("lictor-twice-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).expect("a folder for tests");
+    std::fs::write(dir.join("a.hcl"), "data_dir = \"/a\" retry_join = [\"a\"] service { name = \"web\" }")
+        .expect("writable");
+    std::fs::write(dir.join("b.hcl"), "data_dir = \"/b\"").expect("writable");
+    let config = loaded(AgentArgs { paths: vec![dir.clone(), dir.join("./a.hcl")], ..AgentArgs::default() });
+    std::fs::remove_dir_all(&dir).expect("it is there");
+    assert_eq!(config.data_dir, Some("/a".into()));
+    assert_eq!(config.join.names(), ["a"]);
+    assert_eq!(config.warnings, Vec::<String>::new());
+}
+
 /// What an agent says of a file with this text.
 fn said_of(path: &PathBuf, text: &[u8]) -> String {
     std::fs::write(path, text).expect("a folder for tests");
