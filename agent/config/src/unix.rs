@@ -54,12 +54,23 @@ impl UnixSockets {
             Err(_) => Group::from_name(name)?.map(|group| group.gid).ok_or_else(|| unknown(name)),
         });
         if user.is_some() || group.is_some() {
-            chown(path, user.transpose()?, group.transpose()?)?;
+            chown(path, user.transpose()?, group.transpose()?).map_err(|error| self.explain(error.into()))?;
         }
         match self.mode {
             Some(mode) => std::fs::set_permissions(path, Permissions::from_mode(mode)),
             None => Ok(()),
         }
+    }
+
+    /// Adds the remedy to a refused change of the owner.
+    fn explain(&self, error: io::Error) -> io::Error {
+        let remedy = match (&self.user, &self.group) {
+            _ if error.kind() != io::ErrorKind::PermissionDenied => return error,
+            (None, Some(group)) => format!("add the agent's user to the group {group:?}"),
+            (_, None) => "only root can give it to another user".to_owned(),
+            (_, Some(group)) => format!("name only the agent's own user, and add it to the group {group:?}"),
+        };
+        io::Error::new(error.kind(), format!("unix_sockets: the socket's owner cannot be changed; {remedy}"))
     }
 }
 

@@ -29,6 +29,8 @@ pub enum BindError {
         "HTTP cannot listen on unix socket {path}: {cause}; remove the file if it is not in use, or choose another addresses.http"
     )]
     Unix { path: PathBuf, cause: io::Error },
+    #[error("HTTP cannot listen on unix socket {path}: {cause}")]
+    UnixOwner { path: PathBuf, cause: io::Error },
 }
 
 /// All sockets of an agent.
@@ -56,7 +58,7 @@ impl Sockets {
                 }
                 HttpAddr::Unix(path) => {
                     http_unix.push(unix(path)?);
-                    let refused = |cause| BindError::Unix { path: path.clone(), cause };
+                    let refused = |cause| BindError::UnixOwner { path: path.clone(), cause };
                     config.unix_sockets.apply(path).map_err(refused)?;
                 }
             }
