@@ -1,8 +1,9 @@
 //! `validate`: reads the configuration as the agent would, but starts nothing.
 
 use super::verb::{Failure, Output, World};
-use super::{host, watches};
+use super::{agent, argv, host, watches};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use lictor_base::cause::cause;
 use lictor_config::flags::switch;
 use lictor_config::{self as config, AgentArgs, Format, Host, Sources};
 use lictor_runtime::preflight;
@@ -11,6 +12,12 @@ use std::path::PathBuf;
 pub(crate) fn arguments(command: Command) -> Command {
     command.args_override_self(true).args([
         switch("quiet", "Say nothing when all is well"),
+        Arg::new("pid")
+            .long("pid")
+            .value_name("PID")
+            .help("Instead of paths, check that this running agent could start again with its files and flags (Linux)")
+            .value_parser(value_parser!(u32))
+            .conflicts_with_all(["paths", "config-format"]),
         Arg::new("config-format").long("config-format").value_name("FORMAT").help("Read all files as hcl or as json"),
         Arg::new("paths")
             .value_name("PATH")
@@ -21,6 +28,10 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
+    let quiet = matches.get_one::<bool>("quiet") == Some(&true);
+    if let Some(&pid) = matches.get_one("pid") {
+        return check_agent(pid).map(|()| valid(quiet));
+    }
     let paths: Vec<PathBuf> = matches.get_many("paths").into_iter().flatten().cloned().collect();
     if paths.is_empty() {
         return Err(Failure::Usage("Must specify at least one config file or directory".to_owned()));
@@ -33,7 +44,29 @@ pub(crate) fn run(matches: &ArgMatches, _: &World) -> Result<Output, Failure> {
         None => None,
     };
     let args = AgentArgs { paths, format, ..AgentArgs::default() };
-    check(&args, &host::gather(), matches.get_one::<bool>("quiet") == Some(&true))
+    check(&args, &host::gather(), quiet)
+}
+
+/// Here the machine counts too: a missing file or address is an error.
+fn check_agent(pid: u32) -> Result<(), Failure> {
+    let (_, resolved) = agent::load(arguments_of(pid)?).map_err(invalid)?;
+    watches::read(&resolved).map_err(invalid)?;
+    preflight::check(&resolved).map_err(invalid)
+}
+
+/// The arguments of a running agent. This process changes to the agent's directory, to which their paths are relative.
+fn arguments_of(pid: u32) -> Result<AgentArgs, Failure> {
+    let unreadable =
+        |error| Failure::Refused(format!("-pid={pid}: cannot read the process in /proc: {}", cause(&error)));
+    let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).map_err(unreadable)?;
+    // Only the agent's user may follow this link, and only with the agent's capabilities. Absolute paths do not need it.
+    let _ = std::env::set_current_dir(format!("/proc/{pid}/cwd"));
+    let root = super::root(|name| name == "agent");
+    let argv = argv::normalise(&root, line.split_terminator('\0').skip(1).map(str::to_owned));
+    let matches = super::parse(&root, &argv).ok();
+    let matches = matches.as_ref().and_then(|matches| matches.subcommand_matches("agent"));
+    let matches = matches.ok_or_else(|| Failure::Refused(format!("-pid={pid}: the process is not `lictor agent`")))?;
+    Ok(config::flags::read(matches)?)
 }
 
 fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, Failure> {
@@ -43,8 +76,11 @@ fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, Failure> 
     if let Some(problem) = sources.as_ref().and_then(|(sources, _)| sources.mesh_bootstrap().problems.first()) {
         return Err(invalid(problem));
     }
-    let output = if quiet { Output::default() } else { Output::line("Configuration is valid!") };
-    Ok(Output { stderr, ..output })
+    Ok(Output { stderr, ..valid(quiet) })
+}
+
+fn valid(quiet: bool) -> Output {
+    if quiet { Output::default() } else { Output::line("Configuration is valid!") }
 }
 
 fn invalid(cause: impl std::fmt::Display) -> Failure {

@@ -131,3 +131,22 @@ async fn changed_files_are_read_without_being_asked() {
     write(&dir.join("web.hcl"), r#"service { name = "web" port = 8080 }"#);
     until("the new port", async || (port(&cluster, &agent, "web").await == 8080).then_some(())).await;
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn validate_judges_the_files_of_a_running_agent_with_its_flags_on_this_machine() {
+    let cluster = Cluster::new();
+    // Without the agent's flags, this file lacks a data directory.
+    let (agent, dir) = agent(&cluster, &[("web.hcl", r#"service { name = "web" }"#)], &[]).await;
+    let validate = |pid: u32| lictor(None, &["validate", &format!("-pid={pid}")]);
+    assert_eq!(validate(agent.pid()), (0, "Configuration is valid!\n".to_owned(), String::new()));
+    for (text, cause) in
+        [(r#"service { name = "db" prot = 1 }"#, "service.prot"), (r#"ca_file = "/missing""#, "/missing")]
+    {
+        write(&dir.join("bad.hcl"), text);
+        let (code, _, error) = validate(agent.pid());
+        assert!(code == 1 && error.contains(cause), "{error}");
+    }
+    let (code, _, error) = validate(std::process::id());
+    assert!(code == 1 && error.contains("is not `lictor agent`"), "{error}");
+}
