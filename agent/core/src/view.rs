@@ -65,6 +65,13 @@ impl View {
         self.leader.as_ref().filter(|_| !self.leading && self.is_outdated(now)).map(|leader| leader.rpc)
     }
 
+    /// The last index that this server's log is known to have. Only a leader tracks it beyond what is applied.
+    #[doc(hidden)]
+    pub fn last_index(&self, me: Uuid) -> Index {
+        let own = self.servers.iter().find(|server| server.id == me);
+        own.map_or(self.applied, |own| own.last_index.max(self.applied))
+    }
+
     /// Whether this server leads with a full or stalled disk. Nothing else makes a leader unhealthy.
     #[doc(hidden)]
     pub fn leads_read_only(&self) -> bool {

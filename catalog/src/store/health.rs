@@ -62,6 +62,13 @@ impl Store {
         self.retention.pools.values().map(|pool| pool.retained().len()).sum()
     }
 
+    /// The number of services whose instances are all critical, also through their nodes or by maintenance.
+    #[doc(hidden)]
+    pub fn unavailable_count(&self) -> usize {
+        let is_critical = |instance: &Arc<Service>| self.status_of(instance) == Status::Critical;
+        self.services.names().keys().filter(|name| self.services.of_name(name).all(is_critical)).count()
+    }
+
     /// The command that is due at this log time.
     #[must_use]
     pub fn retention_expiry(&self, now_ms: u64) -> Option<HealthCommand> {

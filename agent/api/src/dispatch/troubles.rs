@@ -10,17 +10,19 @@ use crate::call::{Call, Reply};
 use crate::conditions::{self, Active, Conditions, is_public, no_leader};
 use crate::forward::{servers, status};
 use crate::host::{Host, sleep, unless};
-use crate::http;
 use crate::http::answer::Freshness;
 use crate::http::meta::{KNOWN_LEADER, ResponseMeta};
 use crate::http::route::Route;
 use crate::http::wire::{self, WireTrouble};
-use lictor_catalog::Authorizer as _;
+use crate::http::{self, Context};
 use lictor_catalog::acl::{Access, Noting, Resource};
 use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_catalog::{AllowAll, Authorizer, Query, Rows};
+use lictor_core::view::LocalView;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use uuid::Uuid;
 
 pub const PATH: &str = "/v1/health/troubles";
 /// The header of a response that says what it lacks. Agents of earlier releases do not send it.
@@ -60,7 +62,7 @@ pub(super) async fn complete<H: Host>(
         // This agent's own conditions first: they may be why it knows no leader.
         known = of_this_agent(host, &active, &seen);
         known.extend(leaderless(host, meta, &active, &may));
-        announced = of_members(host, &seen);
+        announced = of_members(&host.local(), host.facts().node_id, &seen);
     }
     let blind_spots = blind_spots(meta, &who, &may, seen.left_out());
 
@@ -78,6 +80,18 @@ pub(super) async fn complete<H: Host>(
     };
     let troubles = [merge(known, stored, announced), blind_spots].concat();
     (reply.body(wire::shown(&troubles, http::pretty(host.facts(), call))), route)
+}
+
+/// The list that the leader would give to a token that may read everything. `active`: its own conditions.
+#[doc(hidden)]
+pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
+    let Context { view, local, facts, .. } = context;
+    let known = active.iter().map(|active| WireTrouble::of_agent(&facts.node_name, &active.condition)).collect();
+    let stored = match Query::Troubles.run(&view.store, &AllowAll) {
+        (_, Rows::Troubles(troubles)) => troubles.iter().map(WireTrouble::from).collect(),
+        _ => Vec::new(),
+    };
+    merge(known, stored, of_members(local, facts.node_id, &AllowAll))
 }
 
 /// The sources are in the order of their precision. A condition that several have is taken from the first.
@@ -144,12 +158,8 @@ fn of_this_agent<H: Host>(host: &H, active: &[Active], may: &Noting<'_>) -> Vec<
 }
 
 /// The conditions that other agents announce by gossip, because they may be unable to write to the catalog.
-fn of_members<H: Host>(host: &H, may: &Noting<'_>) -> Vec<WireTrouble> {
-    let local = host.local();
-    let others = local
-        .members
-        .iter()
-        .filter(|member| member.id != host.facts().node_id && member.is_live() && !member.is_foreign());
+fn of_members(local: &LocalView, me: Uuid, may: &dyn Authorizer) -> Vec<WireTrouble> {
+    let others = local.members.iter().filter(|member| member.id != me && member.is_live() && !member.is_foreign());
     let announced = others.flat_map(|member| conditions::of_member(member).map(move |one| (&member.name, one)));
     let visible = announced.filter(|(node, _)| may.node_read(node));
     visible.map(|(node, condition)| WireTrouble::of_agent(node, &condition)).collect()

@@ -17,7 +17,7 @@ use crate::rpc::client::Client;
 use crate::storage::datadir;
 use crate::storage::tokens::Kept;
 use crate::telemetry::audit::Audit;
-use crate::telemetry::meter::Event;
+use crate::telemetry::meter::{Event, Meter};
 use crate::telemetry::monitor::Monitor;
 use crate::telemetry::throttle::throttled;
 use bytes::Bytes;
@@ -451,18 +451,26 @@ impl Host for Dispatcher {
 
     async fn survey(&self, survey: Survey, call: &Call, view: &View) -> Reply {
         let local = self.handle.local.load_full();
-        let (facts, meter) = (&*self.handle.facts, &self.handle.meter);
+        let facts = &*self.handle.facts;
         let context =
             Context { view, local: &local, facts, now: clock::now(), unix_ms: clock::unix_ms(), speaker: &ANYONE };
         match survey {
-            Survey::Metrics { prometheus: true } => Reply::empty(200)
-                .with("content-type", "text/plain; version=0.0.4; charset=utf-8")
-                .body(wire::prometheus(&meter.total(&context), &self.handle.telemetry.load())),
-            Survey::Metrics { prometheus: false } => wire::reply(
-                &context,
-                call,
-                &wire::Metrics::of(&meter.interval(&context), &self.handle.telemetry.load()),
-            ),
+            Survey::Metrics { prometheus } => {
+                let handle = Arc::clone(&self.handle);
+                let report = if prometheus { Meter::total } else { Meter::interval };
+                // A leader's gauges take a while when much of a large catalog fails.
+                let report =
+                    tokio::task::spawn_blocking(move || handle.survey(|context| report(&handle.meter, context)));
+                let Ok(report) = report.await else { return Reply::text(500, "the metrics cannot be collected") };
+                let telemetry = self.handle.telemetry.load();
+                if prometheus {
+                    Reply::empty(200)
+                        .with("content-type", "text/plain; version=0.0.4; charset=utf-8")
+                        .body(wire::prometheus(&report, &telemetry))
+                } else {
+                    wire::reply(&context, call, &wire::Metrics::of(&report, &telemetry))
+                }
+            }
             Survey::Servers(report) => autopilot::report(&context, call, report),
             Survey::Host => {
                 // Files of /proc are usually quick, but that is not guaranteed.

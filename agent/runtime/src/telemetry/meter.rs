@@ -1,8 +1,9 @@
 //! Counts events where they happen, in atomics without a lock, and reports them in intervals of ten seconds.
 //!
-//! Every metric is named in `EVENTS`, `rows` or `Meter::gauges`. What the agent counts itself arrives as [`Counts`].
+//! Every metric is named in `EVENTS`, `rows`, `Meter::gauges` or the module `cluster`. What the agent counts itself arrives as [`Counts`].
 
 use super::clients::Clients;
+use super::cluster;
 use super::recorder::{Buckets, Recorder};
 use crate::os::{clock, machine};
 use crate::tls::Tls;
@@ -389,6 +390,7 @@ impl Meter {
             let Tally { healthy, failure_tolerance } = Tally::of(&view.servers);
             gauges.push(Row::new("autopilot.healthy", f64::from(u8::from(healthy))));
             gauges.push(Row::new("autopilot.failure_tolerance", failure_tolerance as f64));
+            gauges.extend(cluster::gauges(context, &active).into_iter().map(datacenter));
         }
         if facts.config.server {
             let usage = Usage::from(&view.store);
@@ -401,11 +403,11 @@ impl Meter {
             let billable = usage.billable_service_instances as f64;
             gauges.push(datacenter(Row::new("state.billable_service_instances", billable)));
             let sizes = view.store.sizes();
-            let own = view.servers.iter().find(|server| server.id == facts.node_id);
             gauges.extend([
                 Row::new("server.isLeader", f64::from(u8::from(view.leading))),
                 Row::new("raft.peers", view.servers.len() as f64),
                 Row::new("raft.applied_index", view.applied.0 as f64),
+                Row::new("raft.last_index", view.last_index(facts.node_id).0 as f64),
                 datacenter(Row::new("state.nodes", sizes.nodes as f64)),
                 datacenter(Row::new("state.services", sizes.services as f64)),
                 datacenter(Row::new("state.service_instances", sizes.instances as f64)),
@@ -417,7 +419,6 @@ impl Meter {
                 datacenter(Row::new("lictor.state.sessions", sizes.sessions as f64)),
                 datacenter(Row::new("lictor.state.prepared_queries", sizes.prepared as f64)),
             ]);
-            gauges.extend(own.map(|own| Row::new("raft.last_index", own.last_index.0 as f64)));
         }
         gauges
     }

@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod clients;
+mod cluster;
 pub mod console;
 pub mod figures;
 pub mod log;

@@ -90,8 +90,7 @@ fn raft(context: &Context<'_>) -> BTreeMap<&'static str, String> {
     let voters = view.servers.iter().filter(|server| server.voter).count();
     // Committed entries are applied at once, so both have the same index.
     let applied = view.applied.0.to_string();
-    let own = view.servers.iter().find(|server| server.id == context.facts.node_id);
-    let last = own.map_or(view.applied, |own| own.last_index.max(view.applied));
+    let last = view.last_index(context.facts.node_id);
     let peers = view.servers.iter().filter(|server| server.voter && server.id != context.facts.node_id).count();
     section([
         ("applied_index", applied.clone()),
