@@ -443,6 +443,7 @@ fn start_tasks(
 ) {
     tasks.spawn(meter::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
+    tasks.spawn(manager::ready_without_join());
     for task in Task::all(config) {
         let (host, tls) = (Arc::clone(dispatcher), Arc::clone(tls));
         match task {

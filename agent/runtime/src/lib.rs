@@ -66,6 +66,7 @@ pub fn run(config: Resolved, sources: Box<dyn Configured>) -> ExitCode {
         Ok(started) => started,
         Err(problem) => return refuse(&problem),
     };
+    let addresses = config.addresses.clone();
     let code = runtime.block_on(async {
         // From here on, a SIGHUP during the start causes a reload after it.
         let commands = listen(&[SIGHUP, SIGUSR1])?;
@@ -82,7 +83,11 @@ pub fn run(config: Resolved, sources: Box<dyn Configured>) -> ExitCode {
         Ok(until_the_end(agent, commands, stops).await)
     });
     runtime.shutdown_timeout(STOP_TIMEOUT);
-    code.unwrap_or_else(|problem: String| refuse(&problem))
+    code.unwrap_or_else(|problem: String| {
+        let code = refuse(&problem);
+        manager::start_failed(|| net::address::lacks_any(&addresses));
+        code
+    })
 }
 
 fn listen(signals: &[Signal]) -> Result<Signals, String> {

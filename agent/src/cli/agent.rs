@@ -5,10 +5,10 @@ use super::verb::{Failure, Output};
 use super::watches::{self, Watches};
 use clap::ArgMatches;
 use lictor_config::entries::MeshBootstrap;
-use lictor_config::{AgentArgs, ConfigError, Resolved, Sources, flags};
+use lictor_config::{AgentArgs, ConfigError, Host, Resolved, Sources, flags};
 use lictor_core::order::Reloaded;
 use lictor_runtime::http::local::LocalApi;
-use lictor_runtime::os::signals;
+use lictor_runtime::os::{manager, signals};
 use lictor_runtime::reload::Configured;
 use lictor_runtime::telemetry::console;
 use std::process::ExitCode;
@@ -17,10 +17,24 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     if let Err(error) = signals::survive_harmless() {
         return Output::complaint(format!("==> signals cannot be handled: {error}"), 1).print();
     }
-    let loaded = flags::read(matches).and_then(load).map_err(Failure::from);
-    match loaded.and_then(|(sources, resolved)| Ok((follow(sources, &resolved)?, resolved))) {
-        Ok((sources, resolved)) => lictor_runtime::run(resolved, sources),
-        Err(problem) => Output::complaint(format!("==> {problem}"), 1).print(),
+    let refuse = |problem: Failure| Output::complaint(format!("==> {problem}"), 1).print();
+    let args = match flags::read(matches) {
+        Ok(args) => args,
+        Err(error) => return refuse(error.into()),
+    };
+    match load(args.clone()) {
+        Ok((sources, resolved)) => match follow(sources, &resolved) {
+            Ok(sources) => lictor_runtime::run(resolved, sources),
+            Err(problem) => refuse(problem),
+        },
+        Err(error) => {
+            let has_several_addresses =
+                matches!(&error, ConfigError::NoAddress { candidates, .. } if candidates.len() > 1);
+            let code = refuse(error.into());
+            // What is valid on another machine may become valid here with the next address.
+            manager::start_failed(|| !has_several_addresses && lictor_config::load(&args, &Host::any()).is_ok());
+            code
+        }
     }
 }
 

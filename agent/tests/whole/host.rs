@@ -106,13 +106,14 @@ async fn the_agent_may_open_more_files_than_the_programs_that_it_starts() {
 }
 
 #[tokio::test]
-async fn the_service_manager_is_told_when_the_agent_is_ready_and_that_it_lives() {
+async fn the_service_manager_is_told_that_an_agent_is_ready_and_lives_although_it_reaches_no_member() {
     let cluster = Cluster::new();
     let path = std::env::temp_dir().join(format!("lictor-manager-{}", std::process::id()));
     let manager = UnixDatagram::bind(&path).unwrap();
     let ip = cluster.ip(1);
     let mut agent = tokio::process::Command::new(LICTOR)
-        .args(["agent", "-dev", &format!("-bind={ip}"), &format!("-client={ip}")])
+        .args(["agent", &format!("-bind={ip}"), &format!("-client={ip}"), &format!("-retry-join={}", cluster.ip(2))])
+        .arg(format!("-data-dir={}", cluster.dir.join("data").display()))
         .env("NOTIFY_SOCKET", &path)
         .env("WATCHDOG_USEC", "300000")
         .stdout(Stdio::null())
@@ -126,12 +127,32 @@ async fn the_service_manager_is_told_when_the_agent_is_ready_and_that_it_lives()
             return;
         }
     };
-    heard("READY=1").await;
+    tokio::time::timeout(std::time::Duration::from_secs(60), heard("READY=1")).await.unwrap();
     heard("WATCHDOG=1").await;
     heard("WATCHDOG=1").await;
     kill(Pid::from_raw(agent.id().unwrap().cast_signed()), Signal::SIGTERM).unwrap();
     heard("STOPPING=1").await;
     agent.wait().await.unwrap();
+    std::fs::remove_file(path).unwrap();
+}
+
+#[tokio::test]
+async fn only_a_start_that_lacks_an_address_is_reported_to_the_service_manager_as_such() {
+    let cluster = Cluster::new();
+    let path = std::env::temp_dir().join(format!("lictor-failed-start-{}", std::process::id()));
+    let manager = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
+    manager.set_nonblocking(true).unwrap();
+    let start = async |flag: &str| {
+        let mut agent = tokio::process::Command::new(LICTOR);
+        agent.args(["agent", "-dev", &format!("-client={}", cluster.ip(1)), flag]).env("NOTIFY_SOCKET", &path);
+        assert_eq!(agent.output().await.unwrap().status.code(), Some(1), "{flag}");
+    };
+    let messages = || std::iter::from_fn(|| manager.recv(&mut [0; 256]).ok()).count();
+    start("-hcl=misspelt = true").await;
+    assert_eq!(messages(), 0);
+    // 198.51.100.0/24 is reserved for documentation.
+    tokio::join!(start("-bind=198.51.100.1"), start(r#"-bind={{ GetInterfaceIP "absent0" }}"#));
+    assert_eq!(messages(), 2);
     std::fs::remove_file(path).unwrap();
 }
 

@@ -5,8 +5,8 @@ use super::{dial, join};
 use crate::os::clock;
 use crate::reload::Configured;
 use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_config::Resolved;
 use lictor_config::facts::Facts;
+use lictor_config::{Addresses, HttpAddr, Resolved};
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
@@ -75,6 +75,18 @@ pub(crate) fn own(config: &Resolved) -> Vec<IpAddr> {
 pub(crate) fn lost(own: &[IpAddr]) -> Option<Condition> {
     let address = own.iter().find(|address| is_missing(**address))?;
     Some(Condition::new(ConditionKind::AddressLost, format!("this machine no longer has the address {address}")))
+}
+
+/// Whether the machine lacks an address that the agent should listen on.
+pub(crate) fn lacks_any(addresses: &Addresses) -> bool {
+    let mut listeners = vec![addresses.serf_lan, addresses.server_rpc];
+    listeners.extend(addresses.https.iter().chain(&addresses.dns));
+    for listener in &addresses.http {
+        if let HttpAddr::Tcp(address) = listener {
+            listeners.push(*address);
+        }
+    }
+    listeners.iter().any(|listener| is_missing(listener.ip()))
 }
 
 fn is_missing(address: IpAddr) -> bool {

@@ -5,17 +5,28 @@ use crate::driver::handle::Handle;
 use lictor_api::call::Act;
 use lictor_core::effect::Answer;
 use sd_notify::NotifyState;
+use std::ffi::OsString;
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 /// The manager's environment variables. Child processes must not inherit them, or they report in the agent's name.
 pub const VARIABLES: &[&str] = &["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
 
+/// How long an agent that serves waits for its first join before it reports that it is ready.
+const JOIN_WAIT: Duration = Duration::from_secs(5);
+/// With this delay, restarts stay below the start limit of `dist/lictor.service`.
+const MISSING_ADDRESS_DELAY: Duration = Duration::from_secs(5);
+
+fn socket_name() -> Option<OsString> {
+    std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty())
+}
+
 /// As `sd_notify::notify`, which does not know abstract socket names.
 fn notify(states: &[NotifyState<'_>]) -> io::Result<()> {
-    let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return Ok(()) };
+    let Some(name) = socket_name() else { return Ok(()) };
     let address = match name.as_encoded_bytes() {
         #[cfg(target_os = "linux")]
         [b'@', name @ ..] => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)?,
@@ -37,17 +48,33 @@ fn tell(states: &[NotifyState<'_>]) {
 /// Whether the service manager was told that the agent is ready.
 static READY: AtomicBool = AtomicBool::new(false);
 
-/// The agent has joined the cluster, or has none to join.
+/// The agent serves. Only the first call has an effect.
 pub fn ready() {
-    READY.store(true, Relaxed);
-    tell(&[NotifyState::Ready]);
+    if !READY.swap(true, Relaxed) {
+        tell(&[NotifyState::Ready]);
+    }
+}
+
+/// Reports that the agent is ready even if it reaches no member: it answers from its cache, and the boot must go on.
+pub(crate) async fn ready_without_join() {
+    tokio::time::sleep(JOIN_WAIT).await;
+    ready();
+}
+
+/// Called before a failed start exits. An address can come minutes after the boot, so if one is missing, this delays the exit
+/// enough for the service manager never to give up.
+#[doc(hidden)]
+pub fn start_failed(lacks_address: impl FnOnce() -> bool) {
+    if socket_name().is_some() && lacks_address() {
+        tell(&[NotifyState::Status("this machine lacks an address that the configuration names")]);
+        std::thread::sleep(MISSING_ADDRESS_DELAY);
+    }
 }
 
 /// The configuration was read again.
 pub fn reloaded() {
-    // An agent that has not joined yet is not ready either.
     if READY.load(Relaxed) {
-        ready();
+        tell(&[NotifyState::Ready]);
     }
 }
 

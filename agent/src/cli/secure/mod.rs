@@ -36,7 +36,7 @@ fn addresses(matches: &ArgMatches) -> Result<Vec<Address>, Failure> {
 /// The command that starts an agent with this configuration.
 fn start_command(config_dir: &Path) -> String {
     if config_dir == Path::new(PACKAGE_CONFIG_DIR) {
-        return "systemctl enable --now --no-block lictor".to_owned();
+        return "systemctl enable --now lictor".to_owned();
     }
     format!("lictor agent -config-dir={} -data-dir=PATH", config_dir.display())
 }
