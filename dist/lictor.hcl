@@ -1,7 +1,8 @@
 # The agent of this machine. All .hcl and .json files of this directory are read, in alphabetical order; later ones win.
 # "lictor validate /etc/lictor.d" says what is wrong and where; "systemctl reload lictor" applies most changes.
 
-data_dir = "/var/lib/lictor"
+# Applies unless any file or flag sets data_dir.
+default_data_dir = "/var/lib/lictor"
 
 # Members of the cluster; one that answers is enough. The first servers name each other.
 #retry_join = ["10.0.0.11", "10.0.0.12", "10.0.0.13"]
