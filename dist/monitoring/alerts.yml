@@ -1,38 +1,95 @@
 # Alerts for Prometheus. They need `disable_hostname = true` in the agents' telemetry.
+# Each holds for one cluster: the targets with the same labels job, namespace, cluster and datacenter, as far as they have those.
 groups:
   - name: lictor
     rules:
+      # `up` of the targets that have been servers or agents. These rules read their own results, so that they remember a target
+      # for as long as Prometheus tries to scrape it.
+      - record: lictor:server:up
+        expr: up and on (job, instance) (consul_server_isLeader or last_over_time(lictor:server:up[1h]))
+      - record: lictor:agent:up
+        expr: up and on (job, instance) (consul_members_servers or last_over_time(lictor:agent:up[15m]))
+      # Servers that have vanished from service discovery, as pods do, count for an hour.
+      - record: lictor:cluster:leaders
+        expr: |
+          sum by (job, namespace, cluster, datacenter) (consul_server_isLeader)
+          or 0 * max by (job, namespace, cluster, datacenter) (lictor:server:up)
+          or 0 * max by (job, namespace, cluster, datacenter) (last_over_time(consul_server_isLeader[1h]))
+
       - alert: LictorNoLeader
-        expr: (sum(consul_server_isLeader) or vector(0)) != 1
+        expr: lictor:cluster:leaders == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The cluster has no leader, or several servers claim to lead. Nothing can be written.
+          summary: No server that Prometheus reaches is the leader. Without one, nothing can be written.
+      - alert: LictorServiceUnavailable
+        expr: max by (job, namespace, cluster, datacenter) (consul_lictor_services_unavailable) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Services without a healthy instance: {{ $value }}. `lictor health` lists them, and `lictor troubles` the causes.'
+
+      - alert: LictorSeveralLeaders
+        expr: lictor:cluster:leaders > 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Several clusters have the same labels, so one can lose its leader unnoticed. Give each its own label `cluster`.
+      - alert: LictorNoMetrics
+        expr: absent(consul_server_isLeader)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Prometheus has no metrics of any server. Check its token, and `telemetry` on the servers.
+      - alert: LictorTargetDown
+        expr: lictor:agent:up == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Prometheus cannot scrape {{ $labels.instance }}.'
+      - alert: LictorMemberFailed
+        expr: max by (job, namespace, cluster, datacenter) (consul_lictor_members{status="failed"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Failed members: {{ $value }}. `lictor members -status=failed` lists them, and `lictor force-leave` removes one that is gone.'
+      - alert: LictorTrouble
+        expr: max by (job, namespace, cluster, datacenter, kind) (consul_lictor_troubles{status="critical"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Critical troubles of the kind {{ $labels.kind }}: {{ $value }}. `lictor troubles` lists them.'
       - alert: LictorNoServerToSpare
-        expr: max(consul_autopilot_failure_tolerance) == 0 and max(consul_raft_peers) >= 3
+        expr: |
+          max by (job, namespace, cluster, datacenter) (consul_autopilot_failure_tolerance) == 0
+          and max by (job, namespace, cluster, datacenter) (consul_raft_peers) >= 3
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: If one more server fails, nothing can be written.
       - alert: LictorServerUnhealthy
-        expr: min(consul_autopilot_healthy) == 0
+        expr: min by (job, namespace, cluster, datacenter) (consul_autopilot_healthy) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: A server is unhealthy. `lictor operator autopilot state` names it.
       - alert: LictorElections
-        expr: sum(increase(consul_raft_state_leader[15m])) > 2
+        expr: sum by (job, namespace, cluster, datacenter) (increase(consul_raft_state_leader[15m])) > 2.5
         labels: { severity: warning }
         annotations:
           summary: Leaders change again and again. Look for slow disks and networks.
       - alert: LictorSlowWrites
-        expr: histogram_quantile(0.99, sum by (le) (rate(consul_lictor_commit_seconds_bucket[5m]))) > 0.25
+        expr: |
+          histogram_quantile(0.99,
+            sum by (job, namespace, cluster, datacenter, le) (rate(consul_lictor_commit_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: One write in a hundred takes longer than 250 ms.
       - alert: LictorSlowPropagation
-        expr: histogram_quantile(0.99, sum by (le) (rate(consul_lictor_propagation_catalog_seconds_bucket[5m]))) > 2.5
+        expr: |
+          histogram_quantile(0.99,
+            sum by (job, namespace, cluster, datacenter, le) (rate(consul_lictor_propagation_catalog_seconds_bucket[5m]))) > 2.5
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -1,0 +1,214 @@
+# promtool test rules dist/monitoring/alerts_test.yml
+# Each case has a healthy cluster beside the one with the fault. Samples are a minute apart.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: clusters that differ in any one label have their own leaders
+    interval: 1m
+    input_series:
+      - { series: 'consul_server_isLeader{job="a", instance="1", datacenter="dc1"}', values: 1x20 }
+      - { series: 'consul_server_isLeader{job="a", instance="2", datacenter="dc2"}', values: 1x9 0x10 }
+      - { series: 'consul_server_isLeader{job="b", instance="3", datacenter="dc2"}', values: 1x20 }
+      - { series: 'consul_server_isLeader{job="a", instance="4", datacenter="dc2", cluster="staging"}', values: 1x20 }
+      - { series: 'consul_server_isLeader{job="a", instance="5", datacenter="dc2", namespace="test"}', values: 1x20 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 9m, exp_samples: [] }
+    alert_rule_test:
+      - alertname: LictorNoLeader
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, datacenter: dc2 }
+            exp_annotations: &no_leader
+              summary: No server that Prometheus reaches is the leader. Without one, nothing can be written.
+
+  - name: a change of the leader does not page
+    interval: 1m
+    input_series:
+      - { series: 'consul_server_isLeader{cluster="a", instance="1"}', values: 1x4 0x10 }
+      - { series: 'consul_server_isLeader{cluster="a", instance="2"}', values: 0x5 1x9 }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[15m])', eval_time: 14m, exp_samples: [] }
+
+  - name: a cluster whose servers are all down pages for as long as they are targets, and other programs do not
+    interval: 1m
+    input_series:
+      - { series: 'up{job="lictor", cluster="a", instance="1"}', values: 1x200 }
+      - { series: 'consul_server_isLeader{job="lictor", cluster="a", instance="1"}', values: 1x200 }
+      - { series: 'consul_members_servers{job="lictor", cluster="a", instance="1"}', values: 1x200 }
+      - { series: 'up{job="lictor", cluster="b", instance="2"}', values: 1x4 0x180 stale }
+      - { series: 'consul_server_isLeader{job="lictor", cluster="b", instance="2"}', values: 1x4 stale }
+      - { series: 'consul_members_servers{job="lictor", cluster="b", instance="2"}', values: 1x4 stale }
+      - { series: 'up{job="other", instance="3"}', values: 0x200 }
+    alert_rule_test:
+      - alertname: LictorNoLeader
+        eval_time: 3h
+        exp_alerts:
+          - { exp_labels: { severity: critical, job: lictor, cluster: b }, exp_annotations: *no_leader }
+      - alertname: LictorTargetDown
+        eval_time: 3h
+        exp_alerts:
+          - exp_labels: { severity: warning, job: lictor, cluster: b, instance: "2" }
+            exp_annotations: { summary: Prometheus cannot scrape 2. }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 195m, exp_samples: [] }
+
+  - name: servers that vanish from service discovery page for an hour
+    interval: 1m
+    input_series:
+      - { series: 'consul_server_isLeader{cluster="a", instance="1"}', values: 1x80 }
+      - { series: 'consul_server_isLeader{cluster="b", instance="2"}', values: 1x4 stale }
+    alert_rule_test:
+      - alertname: LictorNoLeader
+        eval_time: 50m
+        exp_alerts:
+          - { exp_labels: { severity: critical, cluster: b }, exp_annotations: *no_leader }
+      - { alertname: LictorNoLeader, eval_time: 70m, exp_alerts: [] }
+
+  - name: clusters without labels of their own are reported, and do not page
+    interval: 1m
+    input_series:
+      - { series: 'consul_server_isLeader{job="lictor", instance="1"}', values: 1x10 }
+      - { series: 'consul_server_isLeader{job="lictor", instance="2"}', values: 1x10 }
+    alert_rule_test:
+      - { alertname: LictorNoLeader, eval_time: 10m, exp_alerts: [] }
+      - alertname: LictorSeveralLeaders
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: lictor }
+            exp_annotations:
+              summary: Several clusters have the same labels, so one can lose its leader unnoticed. Give each its own label `cluster`.
+
+  - name: gauges with a host name are reported as missing
+    interval: 1m
+    input_series:
+      - { series: 'consul_host1_server_isLeader{job="lictor", instance="1"}', values: 1x10 }
+    alert_rule_test:
+      - alertname: LictorNoMetrics
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: Prometheus has no metrics of any server. Check its token, and `telemetry` on the servers.
+
+  - name: a dead machine with the only instance of a service is reported across a change of the leader
+    interval: 1m
+    input_series:
+      - { series: 'consul_lictor_services_unavailable{cluster="a", instance="1"}', values: 0x20 }
+      - { series: 'consul_lictor_members{cluster="a", instance="1", status="failed"}', values: 0x20 }
+      - { series: 'consul_lictor_members{cluster="a", instance="1", status="left"}', values: 3x20 }
+      - { series: 'consul_lictor_troubles{cluster="a", instance="1", kind="service", status="warning"}', values: 2x20 }
+      - { series: 'consul_lictor_services_unavailable{cluster="b", instance="2"}', values: 1x15 stale }
+      - { series: 'consul_lictor_services_unavailable{cluster="b", instance="3"}', values: _x16 1x4 }
+      - { series: 'consul_lictor_members{cluster="b", instance="2", status="failed"}', values: 1x15 stale }
+      - { series: 'consul_lictor_members{cluster="b", instance="3", status="failed"}', values: _x16 1x4 }
+      - { series: 'consul_lictor_troubles{cluster="b", instance="2", kind="node", status="critical"}', values: 1x15 stale }
+      - { series: 'consul_lictor_troubles{cluster="b", instance="3", kind="node", status="critical"}', values: _x16 1x4 }
+    alert_rule_test:
+      - alertname: LictorServiceUnavailable
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: b }
+            exp_annotations:
+              summary: 'Services without a healthy instance: 1. `lictor health` lists them, and `lictor troubles` the causes.'
+      - alertname: LictorMemberFailed
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: b }
+            exp_annotations:
+              summary: 'Failed members: 1. `lictor members -status=failed` lists them, and `lictor force-leave` removes one that is gone.'
+      - alertname: LictorTrouble
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: b, kind: node }
+            exp_annotations: { summary: 'Critical troubles of the kind node: 1. `lictor troubles` lists them.' }
+
+  - name: a lost server is not hidden by a healthy cluster, and a single server has none to spare by design
+    interval: 1m
+    input_series:
+      - { series: 'consul_autopilot_failure_tolerance{cluster="healthy"}', values: 1x10 }
+      - { series: 'consul_autopilot_healthy{cluster="healthy"}', values: 1x10 }
+      - { series: 'consul_raft_peers{cluster="healthy"}', values: 3x10 }
+      - { series: 'consul_autopilot_failure_tolerance{cluster="single"}', values: 0x10 }
+      - { series: 'consul_raft_peers{cluster="single"}', values: 1x10 }
+      - { series: 'consul_autopilot_failure_tolerance{cluster="degraded"}', values: 0x10 }
+      - { series: 'consul_autopilot_healthy{cluster="degraded"}', values: 0x10 }
+      - { series: 'consul_raft_peers{cluster="degraded"}', values: 3x10 }
+    alert_rule_test:
+      - alertname: LictorNoServerToSpare
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: degraded }
+            exp_annotations: { summary: 'If one more server fails, nothing can be written.' }
+      - alertname: LictorServerUnhealthy
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: degraded }
+            exp_annotations: { summary: A server is unhealthy. `lictor operator autopilot state` names it. }
+
+  - name: elections of different clusters do not add up
+    interval: 1m
+    input_series:
+      - { series: 'consul_raft_state_leader{cluster="a", instance="1"}', values: 0x9 1x4 2x5 }
+      - { series: 'consul_raft_state_leader{cluster="b", instance="2"}', values: 0x9 1x10 }
+      - { series: 'consul_raft_state_leader{cluster="c", instance="3"}', values: 0x9 1x4 2x5 }
+      - { series: 'consul_raft_state_leader{cluster="c", instance="4"}', values: 0x12 1x7 }
+    alert_rule_test:
+      - alertname: LictorElections
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: c }
+            exp_annotations: { summary: Leaders change again and again. Look for slow disks and networks. }
+
+  - name: a slow cluster is not hidden by a busy one
+    interval: 1m
+    input_series:
+      - { series: 'consul_lictor_commit_seconds_bucket{cluster="busy", le="0.25"}', values: 0+100000x20 }
+      - { series: 'consul_lictor_commit_seconds_bucket{cluster="busy", le="1"}', values: 0+100000x20 }
+      - { series: 'consul_lictor_commit_seconds_bucket{cluster="busy", le="+Inf"}', values: 0+100000x20 }
+      - { series: 'consul_lictor_commit_seconds_bucket{cluster="slow", le="0.25"}', values: 0+50x20 }
+      - { series: 'consul_lictor_commit_seconds_bucket{cluster="slow", le="1"}', values: 0+100x20 }
+      - { series: 'consul_lictor_commit_seconds_bucket{cluster="slow", le="+Inf"}', values: 0+100x20 }
+      - { series: 'consul_lictor_propagation_catalog_seconds_bucket{cluster="busy", le="2.5"}', values: 0+100000x20 }
+      - { series: 'consul_lictor_propagation_catalog_seconds_bucket{cluster="busy", le="10"}', values: 0+100000x20 }
+      - { series: 'consul_lictor_propagation_catalog_seconds_bucket{cluster="busy", le="+Inf"}', values: 0+100000x20 }
+      - { series: 'consul_lictor_propagation_catalog_seconds_bucket{cluster="slow", le="2.5"}', values: 0+50x20 }
+      - { series: 'consul_lictor_propagation_catalog_seconds_bucket{cluster="slow", le="10"}', values: 0+100x20 }
+      - { series: 'consul_lictor_propagation_catalog_seconds_bucket{cluster="slow", le="+Inf"}', values: 0+100x20 }
+    alert_rule_test:
+      - alertname: LictorSlowWrites
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: slow }
+            exp_annotations: { summary: One write in a hundred takes longer than 250 ms. }
+      - alertname: LictorSlowPropagation
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: slow }
+            exp_annotations:
+              summary: Failed instances stay in DNS for seconds. Agents do not reach the servers, or these are overloaded.
+
+  - name: lasting problems of an agent name it
+    interval: 1m
+    input_series:
+      - { series: 'consul_memberlist_health_score{instance="well"}', values: 0x17 8x2 }
+      - { series: 'consul_lictor_conditions_active{instance="well"}', values: 0x17 1x2 }
+      - { series: 'consul_lictor_checks_flapping{instance="well"}', values: 0x17 1x2 }
+      - { series: 'consul_memberlist_health_score{instance="web1"}', values: 8x20 }
+      - { series: 'consul_lictor_conditions_active{instance="web1"}', values: 1x20 }
+      - { series: 'consul_lictor_checks_flapping{instance="web1"}', values: 1x20 }
+    alert_rule_test:
+      - alertname: LictorAgentCutOff
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: web1 }
+            exp_annotations: { summary: 'web1 is cut off from other members, or overloaded.' }
+      - alertname: LictorAgentCondition
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: web1 }
+            exp_annotations: { summary: web1 has found a problem with itself. `lictor doctor` there names the cause. }
+      - alertname: LictorCheckFlapping
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: web1 }
+            exp_annotations: { summary: On web1 the status of checks keeps changing. `lictor check history` shows when. }
