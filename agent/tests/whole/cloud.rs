@@ -20,8 +20,10 @@ fn is_isolated() -> bool {
     }
     let isolated = || {
         let mut command = std::process::Command::new("unshare");
-        let script = r#"ip address add 127.9.9.9/8 dev lo && ip link set lo up && exec "$@""#;
-        command.args(["--map-root-user", "--net", "sh", "-c", script, "sh"]).env(MARK, "1");
+        // The entry point would read the configuration of an installed package.
+        let script = r#"{ [ ! -d /etc/lictor.d ] || mount -t tmpfs none /etc/lictor.d; } &&
+            ip address add 127.9.9.9/8 dev lo && ip link set lo up && exec "$@""#;
+        command.args(["--map-root-user", "--net", "--mount", "sh", "-c", script, "sh"]).env(MARK, "1");
         command
     };
     if !isolated().arg("true").output().is_ok_and(|output| output.status.success()) {
@@ -268,12 +270,16 @@ async fn the_entry_point_reads_the_variables_of_consuls_image() {
         return;
     }
     let cluster = Cluster::new();
+    let mounted = cluster.dir.join("config");
+    fs::create_dir(&mounted).unwrap();
+    write(&mounted.join("agent.hcl"), r#"node_name = "overridden" datacenter = "mounted""#);
     let entry_point = |interface: &str| {
         let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/entrypoint"));
         let programs = Path::new(LICTOR).parent().unwrap().display();
         command.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap())).env("TMPDIR", &cluster.dir);
         command.envs([("CONSUL_BIND_INTERFACE", interface), ("CONSUL_CLIENT_INTERFACE", interface)]);
         command.env("CONSUL_LOCAL_CONFIG", r#"{"server": true, "bootstrap": true, "node_name": "local"}"#);
+        command.env("CONSUL_CONFIG_DIR", &mounted);
         command
     };
     assert!(entry_point("absent0").arg("version").output().await.unwrap().status.success());
@@ -286,5 +292,6 @@ async fn the_entry_point_reads_the_variables_of_consuls_image() {
         let url = format!("http://{ip}:8500/v1/agent/members");
         let members = until("the agent", async || cluster.http.get(&url).send().await.ok()?.text().await.ok()).await;
         assert!(members.contains(r#""Name":"local""#) && members.contains(&format!(r#""Addr":"{ip}""#)), "{members}");
+        assert!(members.contains(r#""dc":"mounted""#), "{members}");
     }
 }
