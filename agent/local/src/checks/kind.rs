@@ -177,6 +177,8 @@ impl Kind {
             Self::Udp(check) => Some(check.probe(timeout)),
             Self::Script(check) => Some(check.probe(timeout, output_max)),
             Self::Grpc { target, use_tls, tls } => {
+                // The slash that begins the service could also be part of a password.
+                let target = if target.contains('@') { &without_credentials(target) } else { target };
                 let (address, service) = grpc_target(target);
                 let address = without_credentials(address);
                 Some(Probe::Grpc { address, service: service.to_owned(), tls: use_tls.then(|| tls.clone()), timeout })
@@ -341,5 +343,15 @@ mod tests {
         assert_eq!(http.header["X-A"], ["1", "2"]);
         assert_eq!(http.header["Host"], ["b"]);
         assert!(http.tls.skip_verify);
+    }
+
+    #[test]
+    fn no_probe_gets_the_password_in_its_address() {
+        for field in ["TCP", "UDP", "GRPC", "H2PING"] {
+            for address in ["mysql://app:sword/fish@db:3306", "app:sword/fish@db:1", "Server=db;Password=sword"] {
+                let probe = kind(&json!({field: address})).probe(Duration::ZERO, 0).unwrap();
+                assert!(!format!("{probe:?}").contains("sword"), "{probe:?}");
+            }
+        }
     }
 }
