@@ -14,7 +14,8 @@ groups:
         expr: |
           sum by (job, namespace, cluster, datacenter) (consul_server_isLeader)
           or 0 * max by (job, namespace, cluster, datacenter) (lictor:server:up)
-          or 0 * max by (job, namespace, cluster, datacenter) (last_over_time(consul_server_isLeader[1h]))
+          or 0 * max by (job, namespace, cluster, datacenter) (
+            last_over_time(consul_server_isLeader[1h]) unless on (instance) consul_server_isLeader)
 
       - alert: LictorNoLeader
         expr: lictor:cluster:leaders == 0

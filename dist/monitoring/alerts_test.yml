@@ -64,6 +64,14 @@ tests:
           - { exp_labels: { severity: critical, cluster: b }, exp_annotations: *no_leader }
       - { alertname: LictorNoLeader, eval_time: 70m, exp_alerts: [] }
 
+  - name: a new label does not page
+    interval: 1m
+    input_series:
+      - { series: 'consul_server_isLeader{instance="1"}', values: 1x4 stale }
+      - { series: 'consul_server_isLeader{instance="1", cluster="a"}', values: _x5 1x10 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 10m, exp_samples: [] }
+
   - name: clusters without labels of their own are reported, and do not page
     interval: 1m
     input_series:

@@ -62,13 +62,13 @@ async fn the_leader_counts_troubles_checks_and_members_for_a_token_that_reads_on
     };
     shows(&["lictor.members{alive} 4", "lictor.health.checks{passing} 4", "lictor.services.unavailable{} 0"]).await;
 
-    for (name, status) in [("web", "passing"), ("db", "critical"), ("cache", "warning")] {
+    for (name, status) in [("web", "passing"), ("db", "critical"), ("cache", "warning"), ("old", "passing")] {
         let service = json!({"Name": name, "Check": {"TTL": "1h", "Status": status}});
         secure.put(&client, &secure.root, "/v1/agent/service/register", service).await;
     }
-    secure.put(&client, &secure.root, "/v1/agent/service/maintenance/db?enable=true", Value::Null).await;
+    secure.put(&client, &secure.root, "/v1/agent/service/maintenance/old?enable=true", Value::Null).await;
     shows(&[
-        "lictor.health.checks{passing} 5",
+        "lictor.health.checks{passing} 6",
         "lictor.health.checks{warning} 1",
         "lictor.health.checks{critical} 1",
         "lictor.health.checks{maintenance} 1",

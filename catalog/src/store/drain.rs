@@ -5,6 +5,7 @@ use super::{Refusal, Store};
 use crate::command::Register;
 use crate::model::{Check, Node, NodeName, Service, ServiceName, Status};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 impl Store {
     /// Writes the maintenance check, unless a service that loses an instance by it would keep too few.
@@ -49,8 +50,14 @@ impl Store {
 
     /// The worst status among the checks of an instance and of its node.
     pub(crate) fn status_of(&self, instance: &Service) -> Status {
+        self.checks_affecting(instance).map(|check| check.status).max().unwrap_or(Status::Passing)
+    }
+
+    /// The checks of an instance and of its node.
+    pub(super) fn checks_affecting(&self, instance: &Service) -> impl Iterator<Item = &Arc<Check>> {
         let node = instance.node.folded();
-        let checks = [self.checks.of_instance(&node, ""), self.checks.of_instance(&node, &instance.id.folded())];
-        checks.into_iter().flatten().map(|check| check.status).max().unwrap_or(Status::Passing)
+        [self.checks.of_instance(&node, ""), self.checks.of_instance(&node, &instance.id.folded())]
+            .into_iter()
+            .flatten()
     }
 }

@@ -62,11 +62,17 @@ impl Store {
         self.retention.pools.values().map(|pool| pool.retained().len()).sum()
     }
 
-    /// The number of services whose instances are all critical, also through their nodes or by maintenance.
+    /// The number of services whose instances are all critical, also through their nodes. One that is wholly in maintenance
+    /// is not counted, since that is intended.
     #[doc(hidden)]
     pub fn unavailable_count(&self) -> usize {
         let is_critical = |instance: &Arc<Service>| self.status_of(instance) == Status::Critical;
-        self.services.names().keys().filter(|name| self.services.of_name(name).all(is_critical)).count()
+        let is_in_maintenance =
+            |instance: &Arc<Service>| self.checks_affecting(instance).any(|check| check.id.is_maintenance());
+        let is_unavailable = |name: &&Arc<str>| {
+            self.services.of_name(name).all(is_critical) && !self.services.of_name(name).all(is_in_maintenance)
+        };
+        self.services.names().keys().filter(is_unavailable).count()
     }
 
     /// The command that is due at this log time.
