@@ -167,6 +167,7 @@ pub(crate) async fn start(
     let (grpc, facts) = grpc::Listeners::bind(config, options.grpc().clone()).with_facts(facts);
     let (endings, ended) = unbounded_channel();
 
+    manager::loading();
     let remembered = config.data_dir.as_deref().map(Peers::read).unwrap_or_default();
     let server = config.server.then(|| start_role(config, data_dir.as_ref(), node_id, rng.split()));
     let (role, log) = server.transpose()?.unzip();

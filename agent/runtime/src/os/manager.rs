@@ -48,6 +48,11 @@ fn tell(states: &[NotifyState<'_>]) {
 /// Whether the service manager was told that the agent is ready.
 static READY: AtomicBool = AtomicBool::new(false);
 
+/// The agent waits for nothing but its own data, which may take longer to load than a start is given.
+pub(crate) fn loading() {
+    tell(&[NotifyState::ExtendTimeoutUsec(u32::MAX)]);
+}
+
 /// The agent serves. Only the first call has an effect.
 pub fn ready() {
     if !READY.swap(true, Relaxed) {
