@@ -67,3 +67,25 @@ start_etcd() {
   etcd --data-dir etcd --unsafe-no-fsync --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
     --listen-peer-urls http://127.0.0.1:2380 >etcd.log 2>&1 &
 }
+
+# debian: installs a minimal Debian with systemd in $tools/debian, once. It has no procps, on which the package must not rely.
+debian() {
+  [[ ! -d $tools/debian ]] || return 0
+  mkdir -p "$tools"
+  rm -rf "$tools/debian.partial"
+  debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,sudo,curl,bind9-dnsutils,iproute2,python3,adduser \
+    bookworm "$tools/debian.partial" >"$tools/debootstrap.log" || fail "debootstrap: see $tools/debootstrap.log"
+  mv "$tools/debian.partial" "$tools/debian"
+}
+
+# block PAGE HEADING: prints the first fenced block below that heading of the manual.
+block() {
+  awk -v heading="$2" '/^#+ / && substr($0, index($0, " ") + 1) == heading { found = 1 }
+    found && /^```/ { if (inside) exit; inside = 1; next } inside' "$(dirname "${BASH_SOURCE[0]}")/../docs/$1" | grep .
+}
+
+# expect WHAT COMMAND...: runs a command once, and fails if it does.
+expect() {
+  "${@:2}" >expect.log 2>&1 || fail "$1: $(tail -n 5 expect.log)"
+  echo "ok: $1"
+}
