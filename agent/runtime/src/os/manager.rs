@@ -72,6 +72,10 @@ pub(crate) async fn ready_without_join() {
 pub fn start_failed(lacks_address: impl FnOnce() -> bool) {
     if socket_name().is_some() && lacks_address() {
         tell(&[NotifyState::Status("this machine lacks an address that the configuration names")]);
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the delay itself is the purpose, and the process has nothing else to do"
+        )]
         std::thread::sleep(MISSING_ADDRESS_DELAY);
     }
 }
