@@ -54,3 +54,48 @@ pub struct ReplicaReport {
     pub(crate) digest_time_ms: Option<u64>,
     pub(crate) digest: Option<Digest>,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lictor_catalog::{Command, Entry};
+
+    /// Entries as earlier releases stored them, one on each line.
+    const LOG: [&str; 8] = [
+        include_str!("../../../catalog/tests/entries.1.hex"),
+        include_str!("../../../catalog/tests/entries.2.hex"),
+        include_str!("../../../catalog/tests/entries.3.hex"),
+        include_str!("../../../catalog/tests/entries.4.hex"),
+        include_str!("../../../catalog/tests/entries.6.hex"),
+        include_str!("../../../catalog/tests/entries.9.hex"),
+        include_str!("../../../catalog/tests/entries.13.hex"),
+        include_str!("../../../catalog/tests/entries.10.hex"),
+    ];
+
+    fn decode(line: &str) -> Entry {
+        let byte = |at| u8::from_str_radix(&line[at..at + 2], 16).expect("two digits");
+        Entry::decode(&Vec::from_iter((0..line.len()).step_by(2).map(byte))).expect("a released entry")
+    }
+
+    /// Combines the digests after each entry of that log, in a cluster that begins at this level.
+    fn checksum_of_digests(level: u32) -> u32 {
+        let first = Entry { time_ms: 0, id: 0, command: Command::FeatureLevel(level) };
+        let entries = LOG.iter().flat_map(|file| file.lines()).map(decode);
+        let mut store = Store::default();
+        let mut checksum = 0;
+        for (index, entry) in (1..).zip(std::iter::once(first).chain(entries)) {
+            store.apply(Index(index), &entry);
+            checksum = crc32c::crc32c_append(checksum, &Digest::of(&store).hash.to_le_bytes());
+        }
+        checksum
+    }
+
+    #[test]
+    fn the_digests_of_a_log_change_only_with_their_version() {
+        assert_eq!(
+            (DIGEST_VERSION, [1, 13].map(checksum_of_digests)),
+            (1, [4_012_737_915, 3_329_974_013]),
+            "upgraded servers would take themselves for diverged and exit: undo the change, or raise DIGEST_VERSION"
+        );
+    }
+}
