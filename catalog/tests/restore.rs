@@ -302,3 +302,17 @@ fn only_the_state_after_a_restore_has_format_9_and_its_backup_does_not() {
     assert!(backup.chunks().next().expect("a prologue")[8] < 9);
     assert_eq!(at_level(10).take_over(1, &backup), Outcome::Done);
 }
+
+#[test]
+fn a_backup_states_the_level_that_its_content_needs() {
+    for level in 1..=lictor_catalog::command::FEATURE_LEVEL {
+        let mut server = at_level(level);
+        server.set("a", "1");
+        let backup = server.store.to_backup();
+        assert_eq!(backup.feature_level(), level.min(6));
+        assert!(backup.to_backup() == backup);
+        let mut oldest = at_level(backup.feature_level());
+        assert_eq!(oldest.take_over(1, &backup), Outcome::Done);
+        assert_eq!(oldest.read("a").1.as_deref(), Some("1"));
+    }
+}

@@ -121,7 +121,7 @@ pub fn pack(view: &View, out: impl Write) -> io::Result<()> {
 
 /// As [`pack`], with the name of the view's datacenter.
 pub fn write(view: &View, datacenter: Option<String>, out: impl Write) -> io::Result<()> {
-    let store = view.store.without_staging();
+    let store = view.store.to_backup();
     // A tar states the size of a file before its content. Encoding twice costs time; buffering it all would cost
     // memory.
     let size = store.chunks().map(|chunk| chunk.len() as u64).sum();

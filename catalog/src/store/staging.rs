@@ -67,6 +67,8 @@ pub(crate) fn level_of(tables: &[Bytes]) -> u32 {
 }
 
 /// Segments change nothing in the catalog, so a backup does not need their level, nor that of a table it never used.
+///
+/// This decides what a committed entry does, so its results for released levels never change.
 const fn needed_level(store: &Store) -> u32 {
     match store.feature_level {
         PROVIDER_LEVEL if store.mesh.provider_index.0 > 0 => PROVIDER_LEVEL,
@@ -84,6 +86,13 @@ impl Store {
     #[must_use]
     pub fn without_staging(&self) -> Self {
         Self { staging: None, bridge: None, restore_index: Index(0), ..self.clone() }
+    }
+
+    /// As [`Self::without_staging`], with the lowest feature level that its content needs. Each release derives that level by
+    /// its own rules, so only a backup that states it has the same effect in all of them.
+    #[doc(hidden)]
+    pub fn to_backup(&self) -> Self {
+        Self { feature_level: needed_level(self), ..self.without_staging() }
     }
 
     /// Whether a backup of this store can be restored.

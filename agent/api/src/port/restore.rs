@@ -86,7 +86,8 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: Option<&str>, tok
 #[doc(hidden)]
 pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, by: By<'_>) -> Result<u64, Reply> {
     apply(host, RestoreCommand::Begin { id }, by).await?;
-    let mut tables = store.tables().peekable();
+    // The backup may be one of a release that did not state the level.
+    let mut tables = store.to_backup().tables().peekable();
     let mut number = 0;
     while tables.peek().is_some() {
         let mut bytes = 0;
