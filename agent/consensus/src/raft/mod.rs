@@ -100,6 +100,7 @@ impl Engine for Raft {
         }
         let waited = self.awaits_votes();
         self.tick_without_repeated_heartbeats();
+        self.forget_silent_leader();
         self.adapt_candidacy(waited);
         self.elect_alone();
         self.leave_joint();
@@ -279,6 +280,14 @@ impl Engine for Raft {
 }
 
 impl Raft {
+    /// A voter forgets its leader when it campaigns. A learner never campaigns, and would name a dead leader for ever.
+    fn forget_silent_leader(&mut self) {
+        let raft = &mut self.node.raft;
+        if raft.pass_election_timeout() && raft.prs().conf().learners().contains(&self.id) {
+            raft.leader_id = 0;
+        }
+    }
+
     fn leads(&self) -> Result<(), Refused> {
         let raft = &self.node.raft;
         if raft.state == StateRole::Leader {

@@ -102,9 +102,10 @@ impl Role {
             }
         }
         let situation = format!("{cluster} {} {lost:?} {others:?}", status.end);
+        let learners = status.members.learners.iter().filter(|learner| self.lives(learner));
         Ok(Prospect {
             given_up: lost.iter().map(name).collect(),
-            to_empty: others.into_iter().map(name).collect(),
+            to_empty: others.into_iter().chain(learners).map(name).collect(),
             index: status.last.0,
             leaves_paxos: status.algorithm == Algorithm::Paxos,
             confirm: format!("{:08x}", crc32c::crc32c(situation.as_bytes())),
