@@ -9,7 +9,7 @@
 //! batch would prevent that. Instead, the number of batches is copied to a file that is never synced, and so never ahead.
 
 use super::datadir::{self, has_content};
-use lictor_consensus::file::FileBackend;
+use lictor_consensus::file::{self, FileBackend};
 use lictor_consensus::store::{OpenError, Witness, open_database};
 use lictor_local::Write;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
@@ -62,9 +62,8 @@ impl Records {
         if path.exists() && !has_content(&path) && copied != Some(0) {
             return Err(damaged(&path, "it is empty".to_owned()));
         }
-        if !path.exists() {
-            // So that an interrupted first start is not taken for damage. If it fails, so does the database.
-            let _ = datadir::replace(&path.with_extension("commits"), &encode_copy(0));
+        if !has_content(&path) {
+            create(&path)?;
         }
         let open = open(&path)?;
         let all = read_all(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
@@ -112,6 +111,16 @@ impl Records {
             }
         }
     }
+}
+
+/// Creates the file under a temporary name, so that an interrupted first start leaves nothing that looks damaged.
+fn create(path: &Path) -> Result<(), Unreadable> {
+    let unfinished = path.with_extension("unfinished");
+    // If either of these fails, so does the database, which reports why.
+    let _ = std::fs::remove_file(&unfinished);
+    let _ = datadir::replace(&path.with_extension("commits"), &encode_copy(0));
+    drop(open(&unfinished)?);
+    file::rename(&unfinished, path).map_err(Unreadable::Open)
 }
 
 fn open(path: &Path) -> Result<(Database, Witness), Unreadable> {
@@ -243,5 +252,14 @@ mod tests {
             assert!(refused.contains("damaged") && refused.contains("move the file away"), "{refused}");
             assert_eq!(fs::read(&scratch.0).unwrap(), bytes);
         }
+    }
+
+    #[test]
+    fn an_interrupted_creation_is_repeated() {
+        let scratch = Scratch::new("interrupted");
+        let unfinished = scratch.0.with_extension("unfinished");
+        fs::write(&unfinished, [0; 4096]).unwrap();
+        let (records, found) = Records::open(scratch.0.clone()).unwrap();
+        assert!(records.is_unwritten() && found.is_empty() && !unfinished.exists());
     }
 }
