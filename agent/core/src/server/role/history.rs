@@ -2,7 +2,7 @@
 
 use super::Role;
 use crate::server::tags::ServerTags;
-use lictor_gossip::MemberStatus;
+use lictor_gossip::{Member, MemberStatus};
 
 /// What a server without a cluster knows of an earlier one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,17 +45,16 @@ impl Role {
             History::Log => {
                 "move the directory raft and the file peers out of its data directory, and restart it".to_owned()
             }
-            History::Peers if self.config.expect == 1 => {
-                "stop it, remove the file peers from its data directory, and start it again".to_owned()
-            }
-            History::Peers => {
-                let mut failed = self.members.iter().filter(|member| member.status == MemberStatus::Dead);
-                let server = failed.find(|member| ServerTags::of(member).is_some_and(|tags| tags.cluster.is_some()))?;
-                format!("run `lictor force-leave` for the failed server {}", server.name)
-            }
+            History::Peers if self.config.expect > 1 && !self.members.iter().any(is_failed_server) => return None,
+            History::Peers => "stop it, remove the file peers from its data directory, and start it again".to_owned(),
         };
         Some(format!(
             "this server has lost its log, and waits to be added by its cluster; to create an empty cluster instead, {remedy}"
         ))
     }
+}
+
+/// Whether a member has failed with the log of a cluster.
+fn is_failed_server(member: &Member) -> bool {
+    member.status == MemberStatus::Dead && ServerTags::of(member).is_some_and(|tags| tags.cluster.is_some())
 }
