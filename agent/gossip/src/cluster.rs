@@ -24,6 +24,8 @@ pub(super) struct OwnCluster {
     pub(super) remembered: Vec<SocketAddr>,
     /// Some addresses of `retry_join` have not responded yet, and may lead to the right cluster.
     pub(super) awaits_join: bool,
+    /// `retry_join` has been tried since this start, and with it the remembered members.
+    pub(super) has_tried_join: bool,
 }
 
 impl Gossip {

@@ -183,6 +183,7 @@ impl Gossip {
         } else {
             let Ticket { kind, reached, found_itself, failures, .. } = ticket;
             self.cluster.awaits_join &= kind != JoinKind::Configured || !failures.is_empty();
+            self.cluster.has_tried_join |= kind == JoinKind::Configured;
             self.out.push(match reached {
                 0 if !found_itself => Output::JoinFailed { ticket: number, failures },
                 _ => Output::Joined { ticket: number, reached },

@@ -315,6 +315,30 @@ fn two_clusters_stay_apart_and_every_agent_returns() {
 }
 
 #[test]
+fn a_client_agent_stays_with_its_servers_when_the_one_in_retry_join_has_founded_another_cluster() {
+    each_seed(2, |algorithm, seed| {
+        let Network { mut world, context, .. } = Network::new(algorithm, seed, 1, 1);
+        let (first, client) = (0, 3);
+        world.crash(first, true);
+        world.wipe(first);
+        world.net.partition(&[&[first], &[1, 2, client]]);
+        world.nodes[first].expect = 1;
+        world.hosts.insert(NAMES[0].to_owned(), vec![world.nodes[first].gossip_address()]);
+        world.start(first);
+        world.run(INTERVAL);
+        assert!(world.process(first).is_some_and(|process| process.view.leading), "{context}");
+        world.net.heal();
+        world.crash(client, false);
+        world.start(client);
+        world.run(3 * INTERVAL);
+        let read = world.get(client, "owner", Mode::Default);
+        world.run(SECOND);
+        let ended = &world.history[read].ended;
+        assert!(matches!(ended, Some((_, Ended::Found { value: Some(_), .. }))), "{context}: {ended:?}");
+    });
+}
+
+#[test]
 fn without_servers_dns_answers_and_agents_try_once_in_each_interval() {
     let clients = setting("LICTOR_AGENTS", 20) as usize;
     let mut network = Network::new(Algorithm::Raft, 1, 1, clients);

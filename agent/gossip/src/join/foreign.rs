@@ -68,6 +68,11 @@ impl Gossip {
         let may_return = ticket.failures.iter().filter(|(to, error)| !is_foreign(error) && was_own(to)).count();
         ticket.failures.iter().find_map(|(to, error)| {
             let JoinError::Refused(JoinRefused::Cluster { theirs, servers }) = error else { return None };
+            // A server that has lost its disk may have founded another cluster, while this one still has its other servers.
+            let may_have_servers = self.has_servers() || !self.cluster.has_tried_join;
+            if ticket.kind == JoinKind::Configured && was_own(to) && may_have_servers {
+                return None;
+            }
             // During an outage, one reused address in the list is no reason to change.
             let listed = servers.iter().filter(|server| ticket.failures.iter().any(|(to, _)| to == *server)).count();
             let is_meant =
