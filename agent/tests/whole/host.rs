@@ -183,3 +183,20 @@ async fn child_processes_do_not_inherit_the_variables_of_the_service_manager() {
         assert_eq!(present, [true, false, false], "{child}");
     }
 }
+
+#[tokio::test]
+async fn a_leave_forgets_the_members_only_without_rejoin_after_leave() {
+    let cluster = Cluster::new();
+    let server = cluster.agent(1, "server", &["-server", "-bootstrap-expect=1"]);
+    cluster.leader(std::slice::from_ref(&server)).await;
+    for (host, rejoins) in [(2, false), (3, true)] {
+        let mut client = cluster.agent(host, &format!("client{host}"), &[&format!("-rejoin={rejoins}")]);
+        let join = format!("/v1/agent/join/{}", server.ip);
+        until("the join", async || (cluster.put(&client, &join, "").await.ok()?.0 == 200).then_some(())).await;
+        let peers = client.dir.join("peers");
+        let is_remembered = || std::fs::read_to_string(&peers).is_ok_and(|text| text.contains(&server.ip.to_string()));
+        until("the server in the file", async || is_remembered().then_some(())).await;
+        client.stop().await;
+        assert_eq!(is_remembered(), rejoins);
+    }
+}
