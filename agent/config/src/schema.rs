@@ -169,7 +169,7 @@ const TABLE: &[Row] = rows! {
     "auto_encrypt.ip_san" Texts Works("") "IP addresses for the agent's certificate.";
     "auto_encrypt.tls" Boolean Works("false") "A client agent gets its certificate from servers.";
     "auto_reload_config" Boolean Works("false") "Reloads when a configuration file or a TLS file changes.";
-    "autopilot.cleanup_dead_servers" Boolean Works("true") "A new server replaces a failed one, and reaped servers are removed.";
+    "autopilot.cleanup_dead_servers" Boolean Works("true") "[Removes failed servers](operations.md#remove-a-server), and lets new ones replace them.";
     "autopilot.disable_upgrade_migration" Boolean Moot("false") "Upgrade migration (Consul Enterprise). Shown only.";
     "autopilot.last_contact_threshold" Duration Works("200ms") "A server without leader contact for this long is unhealthy.";
     "autopilot.max_trailing_logs" Number Works("250") "A server that is this many log entries behind is unhealthy.";

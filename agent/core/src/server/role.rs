@@ -646,7 +646,10 @@ impl Role {
             let rules = replica.store().autopilot();
             let progress = Progress { committed: status.committed, matched: &status.progress, rules };
             let datacenter = &self.config.datacenter;
+            let voters = status.members.voters.iter().map(|voter| voter.engine);
+            self.electorate.set_responsive(voters.filter(|engine| replica.hears(*engine, now)).collect());
             let wish = self.electorate.wish(now, &status.members, &self.members, cluster, datacenter, &progress);
+            soon |= self.electorate.has_failed_voter();
             if let Some(wish) = wish {
                 soon = true;
                 match replica.change(&wish) {

@@ -292,7 +292,7 @@ impl Polls {
         if let Some(wish) = &wish {
             let goes = |m: &Member| m.status == MemberStatus::Left || m.tags.contains_key("leaving");
             let unknown = current.voters.iter().any(|voter| gossip.iter().all(|member| member.id != voter.node));
-            assert!(wish.voters.len() >= current.voters.len() || unknown || gossip.iter().any(goes));
+            assert!(wish.voters.len() >= current.voters.len().min(3) || unknown || gossip.iter().any(goes));
         }
         wish
     }
@@ -334,6 +334,41 @@ fn a_failed_voter_stays_until_somebody_takes_its_place() {
     polls.caught_up(14);
     polls.wish(1, &learning, &gossip);
     assert_eq!(polls.wish(20, &learning, &gossip), Some(servers(&[(1, 11), (2, 12), (4, 14)], &[])));
+}
+
+/// Five voters, of which the last two have failed.
+fn two_of_five_failed() -> (Members, Vec<Member>) {
+    let status = |node| if node > 3 { MemberStatus::Dead } else { ALIVE };
+    let pairs: Vec<(u64, u64)> = (1..=5).map(|node| (node, node + 10)).collect();
+    (servers(&pairs, &[]), pairs.iter().map(|&(node, engine)| server(node, engine, status(node))).collect())
+}
+
+#[test]
+fn failed_voters_are_removed_after_a_while_as_far_as_the_rules_allow() {
+    let (five, gossip) = two_of_five_failed();
+    for (rules, remaining) in [
+        (Autopilot::default(), Some(3)),
+        (Autopilot { min_quorum: 4, ..Autopilot::default() }, Some(4)),
+        (Autopilot { min_quorum: 5, ..Autopilot::default() }, None),
+        (Autopilot { cleanup_dead_servers: false, ..Autopilot::default() }, None),
+    ] {
+        let mut polls = Polls { rules, ..Polls::default() };
+        assert_eq!([polls.wish(0, &five, &gossip), polls.wish(14, &five, &gossip)], [None, None]);
+        assert_eq!(polls.wish(15, &five, &gossip).map(|wish| wish.voters.len()), remaining);
+    }
+}
+
+#[test]
+fn a_voter_that_returns_in_time_or_still_responds_to_its_leader_stays() {
+    let (five, mut gossip) = two_of_five_failed();
+    let mut polls = Polls::default();
+    polls.electorate.set_responsive([EngineId(15)].into());
+    assert_eq!(polls.wish(0, &five, &gossip), None);
+    gossip[3].status = ALIVE;
+    assert_eq!(polls.wish(14, &five, &gossip), None);
+    gossip[3].status = MemberStatus::Dead;
+    assert_eq!(polls.wish(15, &five, &gossip), None, "its second failure counts from now");
+    assert_eq!(polls.wish(30, &five, &gossip), Some(servers(&[(1, 11), (2, 12), (3, 13), (5, 15)], &[])));
 }
 
 #[test]

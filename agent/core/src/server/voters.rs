@@ -2,9 +2,10 @@
 //! replicated themselves ([`Autopilot`]).
 //!
 //! A new server becomes a learner, and a voter once it has caught up and has been healthy for a while. A voter that
-//! leaves or left is removed. One that failed stays until a healthy server takes its place, or until gossip has not
-//! known it for as long as a failed member is kept, so that a failure alone never reduces the number of votes. No voter
-//! is removed if the living ones would not be a majority without it. A wiped server comes back with a new engine id and
+//! leaves or left is removed. One that failed is removed after a while if three voters remain, since with fewer the next
+//! restart would cost the quorum. Otherwise it stays until a healthy server takes its place, or until gossip has not
+//! known it for as long as a failed member is kept. No voter is removed if the living ones would not be a majority
+//! without it. A removed server that returns is added again. A wiped server comes back with a new engine id and
 //! is a new server; its old id is removed when it is promoted.
 
 use super::tags::ServerTags;
@@ -18,6 +19,11 @@ use uuid::Uuid;
 
 /// How long a learner may be gone before it is removed; if it comes back, it begins anew.
 const LEARNER_GONE_AFTER: Duration = Duration::from_secs(60);
+
+/// How long a voter must have failed before it is removed: longer than a restart takes.
+const VOTER_GONE_AFTER: Duration = Duration::from_secs(15);
+/// Failures alone never leave fewer voters.
+const VOTERS_MIN: usize = 3;
 
 /// What this leader has noticed about the servers, and since when. Not replicated.
 #[derive(Debug)]
@@ -33,6 +39,10 @@ pub struct Electorate {
     known: BTreeSet<EngineId>,
     /// Voters that gossip does not know at all.
     unknown_since: BTreeMap<EngineId, Instant>,
+    /// Voters whose node is not alive, while there are voters to spare.
+    failed_since: BTreeMap<EngineId, Instant>,
+    /// Voters that have responded to this leader lately, whatever gossip says of them.
+    responsive: BTreeSet<EngineId>,
 }
 
 /// Whether the living voters are a majority of all.
@@ -59,7 +69,18 @@ impl Electorate {
             gone_since: BTreeMap::new(),
             known: BTreeSet::new(),
             unknown_since: BTreeMap::new(),
+            failed_since: BTreeMap::new(),
+            responsive: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn set_responsive(&mut self, voters: BTreeSet<EngineId>) {
+        self.responsive = voters;
+    }
+
+    /// Whether the passing of time alone may remove a voter soon.
+    pub(super) fn has_failed_voter(&self) -> bool {
+        !self.failed_since.is_empty()
     }
 
     /// The configuration to change to, if it differs from `current`. One step at a time.
@@ -97,9 +118,10 @@ impl Electorate {
         let mut wish = current.clone();
         self.watch_learners(now, current, progress, alive);
         self.watch_unknown(now, current, gossip);
+        self.watch_failed(now, current, gossip, rules);
 
-        // Removes voters that left, and forgotten ones as far as the rules allow, if a majority of the remaining voters
-        // is alive.
+        // Removes voters that left, and forgotten and failed ones as far as the rules allow, if a majority of the
+        // remaining voters is alive.
         let forgotten = |voter: &Voter| {
             let since = self.unknown_since.get(&voter.engine);
             since.is_some_and(|since| self.known.contains(&voter.engine) || now.since(*since) >= self.reap_after)
@@ -111,6 +133,7 @@ impl Electorate {
             spare -= usize::from(goes);
             !goes
         });
+        self.remove_failed(now, &mut stay, rules);
         if keeps_quorum(stay.iter().filter(|voter| alive(voter)).count(), stay.len()) {
             wish.voters = stay;
         }
@@ -161,6 +184,26 @@ impl Electorate {
             .collect();
     }
 
+    fn watch_failed(&mut self, now: Instant, current: &Members, gossip: &[Member], rules: &Autopilot) {
+        let can_shrink = rules.cleanup_dead_servers && current.voters.len() > voters_min(rules);
+        let has_failed = |voter: &&Voter| {
+            voter.node != self.me
+                && !self.responsive.contains(&voter.engine)
+                && !gossip.iter().any(|member| member.id == voter.node && member.is_live())
+        };
+        let failed = current.voters.iter().filter(|voter| can_shrink && has_failed(voter));
+        self.failed_since =
+            failed.map(|voter| (voter.engine, self.failed_since.get(&voter.engine).copied().unwrap_or(now))).collect();
+    }
+
+    fn remove_failed(&self, now: Instant, voters: &mut Vec<Voter>, rules: &Autopilot) {
+        for (engine, since) in &self.failed_since {
+            if now.since(*since) >= VOTER_GONE_AFTER && voters.len() > voters_min(rules) {
+                voters.retain(|voter| voter.engine != *engine);
+            }
+        }
+    }
+
     /// Promotes one learner. It replaces a voter that is gone, if there is one and the rules allow it.
     fn promote(
         &self,
@@ -187,6 +230,10 @@ impl Electorate {
         wish.voters.push(learner);
         Some(wish)
     }
+}
+
+fn voters_min(rules: &Autopilot) -> usize {
+    VOTERS_MIN.max(rules.min_quorum as usize)
 }
 
 /// New servers start as learners.

@@ -272,3 +272,59 @@ fn a_majority_that_lived_out_of_sight_goes_on_serving() {
     world.put(rest[0], "k", "v");
     assert!(world.run_until(10 * SECOND, |world| matches!(world.history[number].ended, Some((_, Ended::Acked(true))))));
 }
+
+fn await_voters(world: &mut World, count: usize, seed: u64) {
+    let reached = world.run_until(90 * SECOND, |world| voters(world) == count);
+    assert!(reached, "seed {seed}: {} voters instead of {count}", voters(world));
+}
+
+#[test]
+fn old_servers_can_be_shut_down_once_new_ones_vote() {
+    replay::each(3, "leave", |seed| {
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 1));
+        for _ in 0..3 {
+            world.add(true);
+        }
+        await_voters(&mut world, 6, seed);
+        for old in 0..3 {
+            world.crash(old, true);
+            await_voters(&mut world, 5 - old, seed);
+        }
+        assert!(first_acked(&mut world, 3, 10 * SECOND).is_some(), "seed {seed}");
+    });
+}
+
+#[test]
+fn voters_that_were_removed_in_a_partition_vote_again_after_it_and_three_always_stay() {
+    replay::each(3, "leave", |seed| {
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 5, 0));
+        world.net.partition(&[&[0, 1], &[2, 3, 4]]);
+        await_voters(&mut world, 3, seed);
+        world.crash(4, true);
+        world.run(60 * SECOND);
+        assert_eq!(voters(&world), 3, "seed {seed}");
+        assert!(first_acked(&mut world, 2, 10 * SECOND).is_some(), "seed {seed}");
+        world.start(4);
+        world.net.heal();
+        await_voters(&mut world, 5, seed);
+        world.crash(2, true);
+        world.crash(3, true);
+        assert!(first_acked(&mut world, 0, 20 * SECOND).is_some(), "seed {seed}");
+    });
+}
+
+#[test]
+fn a_learner_notices_that_its_leader_is_gone() {
+    replay::each(3, "leave", |seed| {
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, 0));
+        let learner = world.add(true);
+        let follows = |world: &World| world.process(learner).is_some_and(|process| process.view.caught_up);
+        assert!(world.run_until(30 * SECOND, follows), "seed {seed}");
+        let leader = world.leader().expect("it leads");
+        world.crash(leader, true);
+        world.crash((leader + 1) % 3, true);
+        world.run(20 * SECOND);
+        let refusal = text(&ask(&mut world, learner, Method::Get, "/v1/operator/raft/recover"));
+        assert!(refusal.contains("this server is no voter"), "seed {seed}: {refusal}");
+    });
+}
