@@ -61,13 +61,15 @@ impl<'a> Normalized<'a> {
         let fields = der::elements(original)?;
         let body = match fields.split_last()? {
             (last, others) if last.starts_with(&[EXTENSIONS]) => {
-                der::sequence(&[others, &[extensions(last, role)?.as_slice()]].concat())
+                der::sequence(&[others, &[&extensions(last, role)?]].concat())
             }
             _ if fields.len() == VERSION_1_FIELDS => der::sequence(&[&[VERSION_3], &fields[..]].concat()),
             _ => return None,
         };
-        (body != original)
-            .then(|| Self { der: der::sequence(&[&body, algorithm, signature]).into(), bodies: Some((body, original)) })
+        (body != original).then(|| Self {
+            der: der::sequence(&[body.as_slice(), algorithm, signature]).into(),
+            bodies: Some((body, original)),
+        })
     }
 }
 
