@@ -23,8 +23,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No server that Prometheus reaches is the leader. Without one, nothing can be written.
+      # Only a leader has the gauges of the datacenter. Their last values bridge an election, so that no alert begins anew.
       - alert: LictorServiceUnavailable
-        expr: max by (job, namespace, cluster, datacenter) (consul_lictor_services_unavailable) > 0
+        expr: |
+          (max by (job, namespace, cluster, datacenter) (consul_lictor_services_unavailable)
+            or max by (job, namespace, cluster, datacenter) (last_over_time(consul_lictor_services_unavailable[3m]))) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -49,13 +52,17 @@ groups:
         annotations:
           summary: 'Prometheus cannot scrape {{ $labels.instance }}.'
       - alert: LictorMemberFailed
-        expr: max by (job, namespace, cluster, datacenter) (consul_lictor_members{status="failed"}) > 0
+        expr: |
+          (max by (job, namespace, cluster, datacenter) (consul_lictor_members{status="failed"})
+            or max by (job, namespace, cluster, datacenter) (last_over_time(consul_lictor_members{status="failed"}[3m]))) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'Failed members: {{ $value }}. `lictor members -status=failed` lists them, and `lictor force-leave` removes one that is gone.'
       - alert: LictorTrouble
-        expr: max by (job, namespace, cluster, datacenter, kind) (consul_lictor_troubles{status="critical"}) > 0
+        expr: |
+          (max by (job, namespace, cluster, datacenter, kind) (consul_lictor_troubles{status="critical"})
+            or max by (job, namespace, cluster, datacenter, kind) (last_over_time(consul_lictor_troubles{status="critical"}[3m]))) > 0
         for: 15m
         labels: { severity: warning }
         annotations:

@@ -105,11 +105,11 @@ tests:
       - { series: 'consul_lictor_members{cluster="a", instance="1", status="failed"}', values: 0x20 }
       - { series: 'consul_lictor_members{cluster="a", instance="1", status="left"}', values: 3x20 }
       - { series: 'consul_lictor_troubles{cluster="a", instance="1", kind="service", status="warning"}', values: 2x20 }
-      - { series: 'consul_lictor_services_unavailable{cluster="b", instance="2"}', values: 1x15 stale }
+      - { series: 'consul_lictor_services_unavailable{cluster="b", instance="2"}', values: 1x13 stale }
       - { series: 'consul_lictor_services_unavailable{cluster="b", instance="3"}', values: _x16 1x4 }
-      - { series: 'consul_lictor_members{cluster="b", instance="2", status="failed"}', values: 1x15 stale }
+      - { series: 'consul_lictor_members{cluster="b", instance="2", status="failed"}', values: 1x13 stale }
       - { series: 'consul_lictor_members{cluster="b", instance="3", status="failed"}', values: _x16 1x4 }
-      - { series: 'consul_lictor_troubles{cluster="b", instance="2", kind="node", status="critical"}', values: 1x15 stale }
+      - { series: 'consul_lictor_troubles{cluster="b", instance="2", kind="node", status="critical"}', values: 1x13 stale }
       - { series: 'consul_lictor_troubles{cluster="b", instance="3", kind="node", status="critical"}', values: _x16 1x4 }
     alert_rule_test:
       - alertname: LictorServiceUnavailable
