@@ -95,15 +95,17 @@ impl Sidecar {
                 return Ok(0);
             }
             self.proxy.start();
-            let supervisor = Supervisor { settings, proxy: &self.proxy, events: &mut events, phase: &phase };
-            let code = match &settings.mesh {
-                Some(source) => {
-                    let mesh = Mesh::new(agent, source, settings, &self.proxy, &is_reachable);
-                    self.supervise_in_mesh(agent, supervisor, mesh).await
-                }
+            let mut supervisor =
+                Supervisor { settings, proxy: &self.proxy, events: &mut events, phase: &phase, deadline: None };
+            // It outlives the supervision, since its listeners may hold data.
+            let mut mesh =
+                settings.mesh.as_ref().map(|source| Mesh::new(agent, source, settings, &self.proxy, &is_reachable));
+            let code = match &mut mesh {
+                Some(mesh) => self.supervise_in_mesh(agent, &mut supervisor, mesh).await,
                 None => supervisor.run(self.program.as_ref()).await,
             };
             phase.send_replace(Phase::Stopped);
+            supervisor.deliver().await;
             code
         };
         let maintenance = async {
@@ -127,8 +129,8 @@ impl Sidecar {
     async fn supervise_in_mesh(
         &self,
         agent: &impl Agent,
-        supervisor: Supervisor<'_, '_>,
-        mut mesh: Mesh<'_>,
+        supervisor: &mut Supervisor<'_, '_>,
+        mesh: &mut Mesh<'_>,
     ) -> Result<u8, Error> {
         tokio::select! {
             started = mesh.start(agent) => started?,

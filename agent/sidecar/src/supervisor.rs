@@ -96,11 +96,13 @@ pub(crate) struct Supervisor<'a, 'e> {
     pub(crate) proxy: &'a Proxy,
     pub(crate) events: &'a mut Events<'e>,
     pub(crate) phase: &'a watch::Sender<Phase>,
+    /// The end of the grace period, once the program has ended.
+    pub(crate) deadline: Option<Instant>,
 }
 
 impl Supervisor<'_, '_> {
     /// Returns the exit code.
-    pub(crate) async fn run(mut self, program: Option<&Program>) -> Result<u8, Error> {
+    pub(crate) async fn run(&mut self, program: Option<&Program>) -> Result<u8, Error> {
         tokio::select! {
             biased;
             () = wait_for_upstreams(&self.proxy.options, &self.proxy.registry) => {}
@@ -134,7 +136,7 @@ impl Supervisor<'_, '_> {
                     _ => clock::now() + self.settings.grace,
                 };
                 child.stop_group(deadline.since(clock::now())).await;
-                self.deliver(deadline).await;
+                self.deadline = Some(deadline);
                 return Ok(code);
             }
             self.phase.send_replace(Phase::Restarting);
@@ -145,8 +147,7 @@ impl Supervisor<'_, '_> {
             tracing::warn!("the program exited with code {code}; restarting it in {delay:.1?}");
             child.stop_group(self.settings.grace).await;
             if timeout(delay, self.events.stop()).await.is_ok() {
-                self.phase.send_replace(Phase::Stopped);
-                self.deliver(clock::now() + self.settings.grace).await;
+                self.deadline = Some(clock::now() + self.settings.grace);
                 return Ok(code);
             }
         }
@@ -217,13 +218,14 @@ impl Supervisor<'_, '_> {
             let _ = timeout(self.settings.drain, self.proxy.idle()).await;
         };
         tokio::select! {
-            () = shutdown => self.deliver(deadline).await,
+            () = shutdown => self.deadline = Some(deadline),
             () = self.events.interrupt() => {}
         }
     }
 
     /// Waits for the data that the program has written, since it has seen no error for it.
-    async fn deliver(&mut self, deadline: Instant) {
+    pub(crate) async fn deliver(self) {
+        let Some(deadline) = self.deadline else { return };
         tokio::select! {
             _ = timeout(deadline.since(clock::now()), self.proxy.delivered()) => {}
             () = self.events.interrupt() => {}
