@@ -280,10 +280,10 @@ impl Engine for Raft {
 }
 
 impl Raft {
-    /// A voter forgets its leader when it campaigns. A learner never campaigns, and would name a dead leader for ever.
+    /// A voter forgets its leader when it campaigns. A server without a vote never campaigns, and would name a dead leader for ever.
     fn forget_silent_leader(&mut self) {
         let raft = &mut self.node.raft;
-        if raft.pass_election_timeout() && raft.prs().conf().learners().contains(&self.id) {
+        if raft.pass_election_timeout() && !raft.promotable() {
             raft.leader_id = 0;
         }
     }

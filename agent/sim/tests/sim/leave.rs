@@ -326,5 +326,8 @@ fn a_learner_notices_that_its_leader_is_gone() {
         world.run(20 * SECOND);
         let refusal = text(&ask(&mut world, learner, Method::Get, "/v1/operator/raft/recover"));
         assert!(refusal.contains("this server is no voter"), "seed {seed}: {refusal}");
+        let shown = text(&ask(&mut world, (leader + 2) % 3, Method::Get, "/v1/operator/raft/recover"));
+        let address = world.nodes[learner].gossip_address().ip();
+        assert!(shown.contains(&format!("({address})")), "seed {seed}: {shown}");
     });
 }

@@ -19,7 +19,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::{Entry, Store};
 use lictor_consensus::store::Integrity;
 use lictor_consensus::{Algorithm, LogEnd, Member as Voter, Members, Write};
-use lictor_gossip::MemberStatus;
+use lictor_gossip::{Member, MemberStatus};
 use std::time::Duration;
 
 /// How long a server must have been without a leader before it reports that, or can count as given up.
@@ -74,9 +74,10 @@ impl Role {
             return Err(CannotRecover::HasLeader);
         }
         let voters = &status.members.voters;
+        let describe = |member: &Member| format!("{} ({})", member.name, member.address.ip());
         let name = |voter: &Voter| {
             let member = self.members.iter().find(|member| member.id == voter.node);
-            member.map_or_else(|| voter.node.to_string(), |member| format!("{} ({})", member.name, member.address.ip()))
+            member.map_or_else(|| voter.node.to_string(), describe)
         };
         if !status.members.is_voter(self.engine) {
             return Err(CannotRecover::NotAVoter(voters.iter().map(name).collect::<Vec<_>>().join(", ")));
@@ -102,10 +103,15 @@ impl Role {
             }
         }
         let situation = format!("{cluster} {} {lost:?} {others:?}", status.end);
-        let learners = status.members.learners.iter().filter(|learner| self.lives(learner));
+        // Learners have a log of this cluster too, as do voters that were removed while they were down.
+        let non_voters = self.members.iter().filter(|member| {
+            member.status == MemberStatus::Alive
+                && ServerTags::of(member).is_some_and(|tags| tags.cluster == Some(cluster))
+                && voters.iter().all(|voter| voter.node != member.id)
+        });
         Ok(Prospect {
             given_up: lost.iter().map(name).collect(),
-            to_empty: others.into_iter().chain(learners).map(name).collect(),
+            to_empty: others.into_iter().map(name).chain(non_voters.map(describe)).collect(),
             index: status.last.0,
             leaves_paxos: status.algorithm == Algorithm::Paxos,
             confirm: format!("{:08x}", crc32c::crc32c(situation.as_bytes())),
