@@ -647,7 +647,9 @@ impl Role {
             let progress = Progress { committed: status.committed, matched: &status.progress, rules };
             let datacenter = &self.config.datacenter;
             let voters = status.members.voters.iter().map(|voter| voter.engine);
-            self.electorate.set_responsive(voters.filter(|engine| replica.hears(*engine, now)).collect());
+            // Below this level, a voter that is down holds the level back so that its release can still start.
+            let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
+            self.electorate.set_exempt(voters.filter(|engine| holds_level || replica.hears(*engine, now)).collect());
             let wish = self.electorate.wish(now, &status.members, &self.members, cluster, datacenter, &progress);
             soon |= self.electorate.has_failed_voter();
             if let Some(wish) = wish {

@@ -362,7 +362,7 @@ fn failed_voters_are_removed_after_a_while_as_far_as_the_rules_allow() {
 fn a_voter_that_returns_in_time_or_still_responds_to_its_leader_stays() {
     let (five, mut gossip) = two_of_five_failed();
     let mut polls = Polls::default();
-    polls.electorate.set_responsive([EngineId(15)].into());
+    polls.electorate.set_exempt([EngineId(15)].into());
     assert_eq!(polls.wish(0, &five, &gossip), None);
     gossip[3].status = ALIVE;
     assert_eq!(polls.wish(14, &five, &gossip), None);

@@ -41,8 +41,8 @@ pub struct Electorate {
     unknown_since: BTreeMap<EngineId, Instant>,
     /// Voters whose node is not alive, while there are voters to spare.
     failed_since: BTreeMap<EngineId, Instant>,
-    /// Voters that have responded to this leader lately, whatever gossip says of them.
-    responsive: BTreeSet<EngineId>,
+    /// Voters that are not removed as failed, whatever gossip says of them.
+    exempt: BTreeSet<EngineId>,
 }
 
 /// Whether the living voters are a majority of all.
@@ -70,12 +70,12 @@ impl Electorate {
             known: BTreeSet::new(),
             unknown_since: BTreeMap::new(),
             failed_since: BTreeMap::new(),
-            responsive: BTreeSet::new(),
+            exempt: BTreeSet::new(),
         }
     }
 
-    pub(super) fn set_responsive(&mut self, voters: BTreeSet<EngineId>) {
-        self.responsive = voters;
+    pub(super) fn set_exempt(&mut self, voters: BTreeSet<EngineId>) {
+        self.exempt = voters;
     }
 
     /// Whether the passing of time alone may remove a voter soon.
@@ -188,7 +188,7 @@ impl Electorate {
         let can_shrink = rules.cleanup_dead_servers && current.voters.len() > voters_min(rules);
         let has_failed = |voter: &&Voter| {
             voter.node != self.me
-                && !self.responsive.contains(&voter.engine)
+                && !self.exempt.contains(&voter.engine)
                 && !gossip.iter().any(|member| member.id == voter.node && member.is_live())
         };
         let failed = current.voters.iter().filter(|voter| can_shrink && has_failed(voter));
