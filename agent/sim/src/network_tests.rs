@@ -318,7 +318,8 @@ fn two_clusters_stay_apart_and_every_agent_returns() {
 fn a_client_agent_stays_with_its_servers_when_the_one_in_retry_join_has_founded_another_cluster() {
     each_seed(2, |algorithm, seed| {
         let Network { mut world, context, .. } = Network::new(algorithm, seed, 1, 1);
-        let (first, client) = (0, 3);
+        let first = 0;
+        let client = 3;
         world.crash(first, true);
         world.wipe(first);
         world.net.partition(&[&[first], &[1, 2, client]]);
