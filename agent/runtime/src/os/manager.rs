@@ -17,6 +17,8 @@ pub const VARIABLES: &[&str] = &["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID
 
 /// How long an agent that serves waits for its first join before it reports that it is ready.
 const JOIN_WAIT: Duration = Duration::from_secs(5);
+/// How long an agent loads its data before it asks for more time.
+const SLOW_LOAD: Duration = Duration::from_secs(15);
 /// With this delay, restarts stay below the start limit of `dist/lictor.service`.
 const MISSING_ADDRESS_DELAY: Duration = Duration::from_secs(5);
 
@@ -50,7 +52,12 @@ static READY: AtomicBool = AtomicBool::new(false);
 
 /// The agent waits for nothing but its own data, which may take longer to load than a start is given.
 pub(crate) fn loading() {
-    tell(&[NotifyState::ExtendTimeoutUsec(u32::MAX)]);
+    tokio::spawn(async {
+        tokio::time::sleep(SLOW_LOAD).await;
+        if !READY.load(Relaxed) {
+            tell(&[NotifyState::ExtendTimeoutUsec(u32::MAX)]);
+        }
+    });
 }
 
 /// The agent serves. Only the first call has an effect.
