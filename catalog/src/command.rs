@@ -24,8 +24,8 @@ use uuid::Uuid;
 /// level 6 the spelling of tokens, and imported catalogs; level 7 log stores with segments; level 8 the conditions of
 /// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter;
 /// level 11 the index of a restore; level 12 old dependencies that make room for new ones; level 13 minimums of instances, monitors,
-/// session checks, Vault and the bridge to Consul.
-pub const FEATURE_LEVEL: u32 = 13;
+/// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster.
+pub const FEATURE_LEVEL: u32 = 14;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
@@ -61,6 +61,9 @@ pub const HEALTH_LEVEL: u32 = 13;
 pub const PROVIDER_LEVEL: u32 = 13;
 /// The feature level of [`Command::Bridge`].
 const BRIDGE_LEVEL: u32 = 13;
+/// The feature level of [`RestoreCommand::CommitAsSuccessor`].
+#[doc(hidden)]
+pub const SUCCESSOR_LEVEL: u32 = 14;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -170,6 +173,7 @@ impl Command {
             }
             // The catalog in a backup comes with the level of the cluster that it was taken from.
             Self::Restore(RestoreCommand::Stage { number: 0, rows, .. }) => return crate::store::level_of(rows),
+            Self::Restore(RestoreCommand::CommitAsSuccessor { .. }) => return SUCCESSOR_LEVEL,
             Self::Acl(AclCommand::Create(AclRow::SpelledToken(..)) | AclCommand::Update(AclRow::SpelledToken(..))) => {
                 return SPELLING_LEVEL;
             }
@@ -551,6 +555,15 @@ pub enum RestoreCommand {
     Abort {
         /// The restore.
         id: u64,
+    },
+    /// As [`Self::Commit`], for a backup of another cluster, whose client agents may then follow.
+    CommitAsSuccessor {
+        /// The restore.
+        id: u64,
+        /// How many [`Self::Stage`] there were.
+        count: u64,
+        /// The ID of that cluster or, if the backup has none, the node IDs of its servers.
+        predecessors: Vec<Uuid>,
     },
 }
 

@@ -1,5 +1,6 @@
 //! What a request can ask the agent itself to do.
 
+use crate::upgrade::UpgradeOrder;
 use lictor_catalog::model::{CheckId, Secret};
 use lictor_config::AgentToken;
 use lictor_gossip::{Announcement, KeyOrder};
@@ -63,4 +64,6 @@ pub enum Act {
     Rejoin(Vec<SocketAddr>),
     /// Replaces the services that being critical does not deregister.
     Protect(Vec<lictor_catalog::model::ServiceId>),
+    /// On a server: shows, holds or finishes an upgrade.
+    Upgrade(UpgradeOrder),
 }

@@ -12,7 +12,7 @@ use crate::effect::{Answer, Effect, Ending, Holder, Ticket};
 use crate::event::Event;
 use crate::order::CannotRecover;
 use crate::server::role::Role;
-use crate::server::tags::{Own, OwnServer};
+use crate::server::tags::{ClusterTags, Own, OwnServer};
 use crate::server::trust::GossipTrust;
 use crate::unserved::Unserved;
 use crate::view::LocalView;
@@ -62,7 +62,7 @@ pub struct Agent {
     /// RPC addresses of the living servers.
     servers: BTreeSet<SocketAddr>,
     /// What the current tags say about this server.
-    tagged: Option<OwnServer>,
+    tagged: Option<(OwnServer, ClusterTags)>,
     /// This server has caught up and knows a leader.
     serves: bool,
     local_changed: bool,
@@ -98,13 +98,11 @@ impl Agent {
     #[must_use]
     pub fn new(parts: Parts) -> Self {
         let Parts { facts, mut gossip, mut role, owned } = parts;
-        if !facts.config.join.names().is_empty() {
-            gossip.await_join();
-        }
+        gossip.set_retry_join(&facts.config.join.names());
         if let Some(role) = &mut role {
             role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
         }
-        let tagged = role.as_ref().map(Role::tags);
+        let tagged = role.as_ref().map(|role| (role.tags(), role.cluster_tags()));
         let members: Arc<[Member]> = gossip.members().into();
         Self {
             shown: Arc::clone(&facts.config.debug),
@@ -281,6 +279,10 @@ impl Agent {
                 Some(role) => role.remove_server(ticket, node, now, effects),
                 None => effects.push(not_here(ticket)),
             },
+            Act::Upgrade(order) => match &mut self.role {
+                Some(role) => role.upgrade(ticket, order, now, effects),
+                None => effects.push(not_here(ticket)),
+            },
             Act::Recover(confirm) => match (&mut self.role, confirm) {
                 (Some(role), Some(confirm)) => role.recover(ticket, &confirm, effects),
                 (Some(role), None) => {
@@ -346,7 +348,7 @@ impl Agent {
             }
             let serves = role.serves();
             let given_up = role.given_up(now);
-            let tags = Some(role.tags());
+            let tags = Some((role.tags(), role.cluster_tags()));
             if self.tagged != tags {
                 self.tagged = tags;
                 self.retag(now);
@@ -432,6 +434,7 @@ impl Agent {
                     effects.push(Effect::KeepKeys(keys));
                 }
                 Output::Gone => self.gone(effects),
+                Output::History(history) => effects.push(Effect::KeepHistory(history)),
                 Output::Cluster { lineage, former } => {
                     if let Some(former) = former {
                         tracing::warn!("this agent has changed from cluster {former} to cluster {lineage}");
@@ -575,6 +578,7 @@ impl Agent {
 #[must_use]
 pub fn own_tags(facts: &Facts, role: Option<&Role>) -> BTreeMap<String, String> {
     let mut tags = Own { id: facts.node_id, datacenter: &facts.config.datacenter, server: role.map(Role::tags) }.tags();
+    tags.extend(role.into_iter().flat_map(|role| role.cluster_tags().pairs()));
     if facts.config.acl.enabled {
         tags.insert("acls".to_owned(), "1".to_owned());
     }

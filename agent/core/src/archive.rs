@@ -45,9 +45,17 @@ pub struct Meta {
 pub struct Manifest {
     #[serde(flatten)]
     pub meta: Meta,
-    /// Consul and earlier releases name none.
+    #[serde(flatten)]
+    pub source: Source,
+}
+
+/// Where a backup was saved. Consul and earlier releases do not say.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Source {
     #[serde(rename = "Datacenter", skip_serializing_if = "Option::is_none")]
     pub datacenter: Option<String>,
+    #[serde(rename = "Cluster", skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<Uuid>,
 }
 
 /// The servers at the time of the backup. For information only: a restore does not change the servers.
@@ -116,16 +124,16 @@ pub enum Unfit {
 /// # Errors
 /// Errors of `out`.
 pub fn pack(view: &View, out: impl Write) -> io::Result<()> {
-    write(view, None, out)
+    write(view, Source::default(), out)
 }
 
-/// As [`pack`], with the name of the view's datacenter.
-pub fn write(view: &View, datacenter: Option<String>, out: impl Write) -> io::Result<()> {
+/// As [`pack`], with the view's datacenter and cluster.
+pub fn write(view: &View, source: Source, out: impl Write) -> io::Result<()> {
     let store = view.store.to_backup();
     // A tar states the size of a file before its content. Encoding twice costs time; buffering it all would cost
     // memory.
     let size = store.chunks().map(|chunk| chunk.len() as u64).sum();
-    let meta = serde_json::to_vec(&Manifest { meta: meta(view, size), datacenter })?;
+    let meta = serde_json::to_vec(&Manifest { meta: meta(view, size), source })?;
     let mut tar = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
     let meta_sum = append(&mut tar, META, meta.len() as u64, meta.as_slice())?;
     let state_sum = append(&mut tar, STATE, size, Chunks { chunks: store.chunks(), chunk: Vec::new(), read: 0 })?;

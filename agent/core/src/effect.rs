@@ -4,6 +4,7 @@
 use crate::order::{CannotOperate, CannotRecover, Prospect, Reloaded};
 use crate::report::ReplicaReport;
 use crate::unserved::Unserved;
+use crate::upgrade::UpgradeStatus;
 use crate::view::{LocalView, View, WanView};
 use bytes::Bytes;
 use lictor_catalog::model::{Condition, NodeName};
@@ -11,7 +12,7 @@ use lictor_catalog::{Command, Index, Outcome, Store, Touched};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::store::State;
 use lictor_consensus::{EngineId, Envelope, Write};
-use lictor_gossip::{Key, Lineage, NotFired, UserEvent};
+use lictor_gossip::{ClusterHistory, Key, Lineage, NotFired, UserEvent};
 use lictor_local::checks::{Probe, Run};
 use lictor_local::{Credential, Refused, SyncTicket, Ticket as PersistTicket, Write as Record};
 use std::net::SocketAddr;
@@ -90,6 +91,10 @@ pub enum Effect {
     Cluster(Uuid),
     /// This agent is in this cluster from now on, as a server or as a client agent.
     Lineage(Lineage),
+    /// Keep this for the next start. It precedes a change of the cluster.
+    KeepHistory(ClusterHistory),
+    /// Keep the feature level that is held for the next start, before anything else is done.
+    KeepHold(Option<u32>),
     Store(Job),
     /// A state that is no longer needed. Dropping it takes long, so that is done on another thread.
     Retire(Store),
@@ -202,6 +207,7 @@ pub enum Answer {
     Recovery(Result<Prospect, CannotRecover>),
     /// A write was proposed, but this server cannot store it. Its outcome is unknown.
     DiskFailed,
+    Upgrade(Box<UpgradeStatus>),
 }
 
 /// What a member said to an order about the keys of gossip.

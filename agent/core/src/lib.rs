@@ -26,5 +26,6 @@ pub mod owned;
 pub mod report;
 pub mod server;
 pub mod unserved;
+pub mod upgrade;
 pub mod view;
 pub mod wan;

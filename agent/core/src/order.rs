@@ -32,6 +32,10 @@ pub enum CannotOperate {
     Late,
     #[error("{ORDERS_MAX} such orders are under way already; try again later")]
     TooMany,
+    #[error("server {server} is not known to support feature level {level}: upgrade and start it, or remove it")]
+    NotUpgraded { server: String, level: u32 },
+    #[error("this server holds the upgrade, but not all others have confirmed that: run the command again")]
+    HoldUnconfirmed,
 }
 
 /// What reading the configuration again has led to.

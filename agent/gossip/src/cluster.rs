@@ -5,8 +5,9 @@
 
 use super::core::Gossip;
 use super::exchange::Errand;
+use super::history::ClusterHistory;
 use super::identity::Identity;
-use super::lineage::{CLUSTER_TAG, LINEAGE_TAG, Lineage};
+use super::lineage::{CLUSTER_TAG, LINEAGE_TAG, Lineage, PREDECESSORS_TAG};
 use super::member::is_server;
 use super::output::Output;
 use super::table::{Life, Table};
@@ -26,20 +27,44 @@ pub(super) struct OwnCluster {
     pub(super) awaits_join: bool,
     /// `retry_join` has been tried since this start, and with it the remembered members.
     pub(super) has_tried_join: bool,
+    pub(super) history: ClusterHistory,
 }
 
 impl Gossip {
     /// Takes what the last run has stored, before the first join. A server's log has precedence.
     #[doc(hidden)]
-    pub fn remember(&mut self, now: Instant, lineage: Option<Lineage>, members: Vec<SocketAddr>) {
+    pub fn remember(
+        &mut self,
+        now: Instant,
+        lineage: Option<Lineage>,
+        members: Vec<SocketAddr>,
+        history: ClusterHistory,
+    ) {
         self.cluster.remembered = members;
+        self.cluster.history = history;
         self.adopt(now, lineage);
     }
 
-    /// Keeps other clusters from taking this agent in before it has tried its own `retry_join`.
+    /// Follows [`Self::remember`]. Other clusters cannot take this agent in before it has tried these names.
     #[doc(hidden)]
-    pub const fn await_join(&mut self) {
-        self.cluster.awaits_join = true;
+    pub fn set_retry_join(&mut self, names: &[String]) {
+        self.cluster.awaits_join = !names.is_empty();
+        self.cluster.history.set_retry_join(names);
+        self.out.push(Output::History(self.cluster.history.clone()));
+    }
+
+    /// Notes a client agent's servers after a change of the members.
+    pub(super) fn update_history(&mut self) {
+        if !is_server(&self.card.tags) && self.has_servers() && self.cluster.history.update(self.table.members()) {
+            self.out.push(Output::History(self.cluster.history.clone()));
+        }
+    }
+
+    /// The clusters whose backups were restored into this one, as its live servers say.
+    pub(super) fn predecessors(&self) -> Vec<Lineage> {
+        let others = self.table.members().filter(|member| member.is_live()).map(|member| &member.tags);
+        let list = std::iter::once(&self.card.tags).chain(others).find_map(|tags| tags.get(PREDECESSORS_TAG));
+        list.into_iter().flat_map(|list| list.split(',')).filter_map(Lineage::parse).collect()
     }
 
     /// Whether this agent is with the live servers of another cluster than that.
@@ -162,6 +187,9 @@ impl Gossip {
 
     /// Leaves this cluster for another, and forgets all its members.
     pub(super) fn change_cluster(&mut self, now: Instant, lineage: Lineage) {
+        let lost = self.cluster.lineage.filter(|_| !self.has_servers());
+        self.cluster.history.leave(lost);
+        self.out.push(Output::History(self.cluster.history.clone()));
         self.announce_leave();
         for who in std::mem::take(&mut self.probed) {
             self.dismiss(now, who);

@@ -267,6 +267,9 @@ impl Gossip {
 
     /// The outputs since the last call, in order.
     pub fn outputs(&mut self) -> Vec<Output> {
+        if self.out.contains(&Output::Changed) {
+            self.update_history();
+        }
         std::mem::take(&mut self.out)
     }
 

@@ -172,7 +172,7 @@ impl Inquiry {
     /// # Errors
     /// Why the member would refuse a join.
     pub fn read(&self, response: &[u8]) -> Result<(), JoinError> {
-        match Gossip::read_reply(&self.seal, 1, response)? {
+        match Gossip::read_reply(&self.seal, 1, response)?.0 {
             Reply::Refused(JoinRefused::NotMe) => Ok(()),
             Reply::Refused(why) => Err(why.into()),
             _ => Err(JoinError::Unreadable),

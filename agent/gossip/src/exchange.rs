@@ -3,6 +3,7 @@
 
 use super::core::{Gossip, Phase};
 use super::identity::{Identity, WireState};
+use super::lineage::Lineage;
 use super::merge::SLICE;
 use super::output::{DialError, JoinError, Output};
 use super::seal::{Kind, Seal, Unopened};
@@ -89,6 +90,10 @@ impl Gossip {
             Ok(bytes) => Self::read_reply(&self.seal, number, &bytes),
             Err(error) => Err(JoinError::Dial(error)),
         };
+        if let (Errand::Join { ticket, to, .. }, Ok((_, predecessors))) = (&errand, &reply) {
+            self.note_predecessors(*ticket, *to, predecessors);
+        }
+        let reply = reply.map(|(reply, _)| reply);
         match errand {
             Errand::Join { ticket, to, tries } => self.join_answered(now, ticket, to, tries, reply),
             Errand::Sync { target, with, again } => match reply {
@@ -110,16 +115,17 @@ impl Gossip {
         self.flush(now);
     }
 
-    pub(super) fn read_reply(seal: &Seal, number: u64, bytes: &[u8]) -> Result<Reply, JoinError> {
+    /// The reply, and the predecessors of the sender's cluster if that is not this agent's.
+    pub(super) fn read_reply(seal: &Seal, number: u64, bytes: &[u8]) -> Result<(Reply, Vec<Lineage>), JoinError> {
         match seal.open(Kind::Answer, bytes) {
             Err(Unopened::Version(theirs)) => {
                 return Err(JoinError::Refused(JoinRefused::Version { theirs, ours: super::seal::VERSION }));
             }
             Ok(payload) => {
-                if let Some(payload) =
-                    wire::read::<Numbered<Reply>>(&payload).filter(|payload| payload.number == number)
+                if let Some((reply, predecessors)) = wire::read_with_trailer::<Reply, _>(&payload)
+                    && reply.number == number
                 {
-                    return Ok(payload.content);
+                    return Ok((reply.content, predecessors.unwrap_or_default()));
                 }
             }
             Err(_) => {}
@@ -146,7 +152,7 @@ impl Gossip {
         };
         let is_unauthenticated = self.seal.is_unauthenticated(Kind::Request, body);
         let (number, reply) = match opened {
-            Ok(payload) => match wire::read_request(&payload) {
+            Ok(payload) => match wire::read_with_trailer(&payload) {
                 Some((Numbered { number, content: Ask::Keys { .. } }, _)) if is_unauthenticated => {
                     (number, Reply::Refused(JoinRefused::NeedsKey))
                 }
@@ -170,7 +176,12 @@ impl Gossip {
         }
         self.flush(now);
         let close = if is_unauthenticated { Seal::close } else { Seal::close_sealed };
-        Bytes::from(close(&mut self.seal, Kind::Answer, &wire::write(&Numbered { number, content: reply })))
+        let is_foreign = matches!(reply, Reply::Refused(JoinRefused::Cluster { .. }));
+        let mut payload = wire::write(&Numbered { number, content: reply });
+        if is_foreign {
+            payload.extend(wire::write(&self.predecessors()));
+        }
+        Bytes::from(close(&mut self.seal, Kind::Answer, &payload))
     }
 
     fn answer(&mut self, now: Instant, ask: Ask, origin: Option<Origin>) -> Reply {

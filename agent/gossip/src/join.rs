@@ -35,6 +35,8 @@ pub(super) struct Ticket {
     found_servers: bool,
     reached: usize,
     failures: Vec<(SocketAddr, JoinError)>,
+    /// Addresses in a cluster that was restored from a backup of this agent's.
+    successors: Vec<SocketAddr>,
     /// Addresses whose refusal for the name has been reported: once per ticket.
     told: Vec<SocketAddr>,
 }

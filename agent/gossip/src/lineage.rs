@@ -9,9 +9,11 @@ use uuid::Uuid;
 pub(crate) const CLUSTER_TAG: &str = "cluster";
 /// The tag of all other members of a cluster.
 pub(crate) const LINEAGE_TAG: &str = "lineage";
+/// The tag of a restored cluster's servers: the lineages of the backups, separated by commas.
+pub const PREDECESSORS_TAG: &str = "predecessors";
 const TEXT_LENGTH: usize = 18;
 
-/// The first half of a cluster ID, which neither a recovery nor a restore changes.
+/// The first half of a cluster ID, which a recovery keeps. A restore changes no ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage([u8; 8]);
 

@@ -1,5 +1,6 @@
 //! What membership asks of its host, and what it reports. Owns nothing.
 
+use super::history::ClusterHistory;
 use super::keyring::Key;
 use super::lineage::Lineage;
 use super::member::Member;
@@ -75,6 +76,8 @@ pub enum Output {
         lineage: Lineage,
         former: Option<Lineage>,
     },
+    /// For the next start. It precedes a change of the cluster.
+    History(ClusterHistory),
 }
 
 /// A change of another member. A member is reported only once its tags are known.

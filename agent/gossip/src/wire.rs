@@ -7,6 +7,7 @@ use super::lineage::{CLUSTER_TAG, Lineage};
 use super::user_event::UserEvent;
 use lictor_catalog::Coordinate;
 use lictor_catalog::model::NodeName;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -251,8 +252,11 @@ pub fn read<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok()
 }
 
-pub(crate) fn read_request(bytes: &[u8]) -> Option<(Numbered<Ask>, Option<Origin>)> {
-    postcard::take_from_bytes(bytes).ok().map(|(request, rest)| (request, read(rest)))
+/// A request or a reply, and what follows it. Earlier releases neither send nor read that.
+pub(crate) fn read_with_trailer<T: DeserializeOwned, U: DeserializeOwned>(
+    bytes: &[u8],
+) -> Option<(Numbered<T>, Option<U>)> {
+    postcard::take_from_bytes(bytes).ok().map(|(message, rest)| (message, read(rest)))
 }
 
 /// Appends an item that [`write`] wrote; false when it does not fit below `size_max`.

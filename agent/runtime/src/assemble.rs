@@ -24,6 +24,7 @@ use crate::os::{clock, manager};
 use crate::storage::datadir::{self, DataDir};
 use crate::storage::disk::{self, Reopen};
 use crate::storage::files::Files;
+use crate::storage::hold;
 use crate::storage::peers::Peers;
 use crate::storage::records::Records;
 use crate::storage::tokens::Kept as KeptTokens;
@@ -177,7 +178,7 @@ pub(crate) async fn start(
     let owned = Owned::start_with(owned_settings(config, node_id), Some(ports), kept, rng.split(), now);
     let keys = (keys, options.gossip_plaintext());
     let mut gossip = gossip_value(config, keys.clone(), &facts, role.as_ref(), (starts, rng.split(), now))?;
-    gossip.remember(now, remembered.lineage, remembered.addresses.clone());
+    gossip.remember(now, remembered.lineage, remembered.addresses.clone(), remembered.history.clone());
     let (cluster, engine) = (role.as_ref().and_then(Role::cluster), role.as_ref().map(|role| role.tags().engine));
     let mut agent = Agent::new(Parts { facts: Arc::clone(&facts), gossip, role, owned });
     let state = state(options.clone(), &wan_config);
@@ -243,6 +244,7 @@ fn start_role(
     let mut role =
         Role::start(role_config(config, node), &log.found, log.store, rng, now).map_err(|error| error.to_string())?;
     role.set_integrity(log.integrity, now);
+    role.set_hold(data_dir.and_then(|dir| hold::read(dir.path())));
     role.set_history(match () {
         () if log.has_orphans => History::Log,
         () if has_peers => History::Peers,
@@ -445,6 +447,7 @@ fn start_tasks(
     tasks.spawn(meter::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(manager::ready_without_join());
+    dispatcher.state.servers().history().clone_from(&remembered.history);
     for task in Task::all(config) {
         let (host, tls) = (Arc::clone(dispatcher), Arc::clone(tls));
         match task {

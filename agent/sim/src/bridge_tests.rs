@@ -94,8 +94,12 @@ impl Move {
                 }
                 "/v1/snapshot" => {
                     let mut archive = Vec::new();
-                    lictor_core::archive::write(&self.consul.process(leader).unwrap().view, None, &mut archive)
-                        .unwrap();
+                    lictor_core::archive::write(
+                        &self.consul.process(leader).unwrap().view,
+                        Default::default(),
+                        &mut archive,
+                    )
+                    .unwrap();
                     replies.push((Reply::json(archive), slot));
                 }
                 // Both worlds have the same addresses.

@@ -25,7 +25,7 @@ use lictor_core::effect::{Effect, Ending, Job, ServerClaim, Ticket};
 use lictor_core::event::{Event, Lane, WanEvent};
 use lictor_core::report::Digest;
 use lictor_core::view::{LocalView, View};
-use lictor_gossip::{DialError, Lineage};
+use lictor_gossip::{ClusterHistory, DialError, Lineage};
 use lictor_local::{Credential, SyncTicket, Ticket as RecordTicket, Write as Record};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -81,6 +81,8 @@ impl World {
                 }
             }
             Effect::Lineage(lineage) => self.set_cluster(node, lineage),
+            Effect::KeepHistory(history) => self.keep_history(node, history),
+            Effect::KeepHold(level) => self.nodes[node].hold = level,
             Effect::Store(job) => {
                 job.writes.iter().for_each(|write| self.logs.write(node, write));
                 self.store(node, job);
@@ -415,6 +417,13 @@ impl World {
                 self.leadership_changed(node);
             }
         }
+    }
+
+    fn keep_history(&mut self, node: usize, history: ClusterHistory) {
+        if let Some(process) = self.running(node) {
+            process.desk.state.servers().history().clone_from(&history);
+        }
+        self.nodes[node].history = history;
     }
 
     pub(super) fn set_cluster(&mut self, node: usize, lineage: Lineage) {

@@ -112,9 +112,10 @@ impl World {
     /// Restores a backup through this agent, and returns whether that has succeeded.
     #[doc(hidden)]
     pub fn restore_backup(&mut self, node: usize, backup: Store) -> bool {
-        let restore =
-            async move |desk: Arc<Desk>| restore::restore(&*desk, &backup, None, &Token::Management.secret()).await;
-        matches!(self.result(node, 60 * SECOND, restore), Some(Ok(())))
+        let restore = async move |desk: Arc<Desk>| {
+            restore::restore(&*desk, &backup, &restore::Origin::default(), &Token::Management.secret()).await
+        };
+        matches!(self.result(node, 60 * SECOND, restore), Some(Ok(_)))
     }
 
     fn result<T: Send + 'static, F: Future<Output = T> + Send + 'static>(

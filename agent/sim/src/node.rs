@@ -24,7 +24,7 @@ use lictor_core::owned::{Owned, Settings};
 use lictor_core::server::reconcile::VERSION_META;
 use lictor_core::server::role::{History, Role, RoleConfig};
 use lictor_core::view::{CONSUL_LEVEL, LocalView, View};
-use lictor_gossip::{Gossip, GossipConfig, Identity, Lineage};
+use lictor_gossip::{ClusterHistory, Gossip, GossipConfig, Identity, Lineage};
 use lictor_local::{LocalOptions, SyncOptions};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -90,6 +90,10 @@ pub struct Node {
     pub(super) reconnect_timeout: Duration,
     /// The cluster of `peers`.
     pub(super) lineage: Option<Lineage>,
+    /// Stored with `peers`.
+    pub(super) history: ClusterHistory,
+    /// The feature level that it holds.
+    pub(super) hold: Option<u32>,
     /// Names in `World::hosts`, and addresses. `None`: the addresses of the other servers at its start.
     pub(super) retry_join: Option<Vec<String>>,
     /// When it has looked these up.
@@ -183,6 +187,7 @@ impl Node {
             if self.bug != Some(Bug::LossIgnored) {
                 role.set_integrity(log.integrity(), now);
             }
+            role.set_hold(self.hold);
             role.set_history(if self.peers.is_empty() { History::None } else { History::Peers });
             (Some(role), Some(bug::storage(self.bug, log)))
         } else {
@@ -201,7 +206,11 @@ impl Node {
         };
         let mut gossip = Gossip::new(config, me, facts.node_name.clone(), tags, rng.split(), now)
             .map_err(|error| error.to_string())?;
-        gossip.remember(now, self.lineage.filter(|_| !self.peers.is_empty()), self.peers.clone());
+        if self.peers.is_empty() {
+            self.history = ClusterHistory::default();
+        }
+        let lineage = self.lineage.filter(|_| !self.peers.is_empty());
+        gossip.remember(now, lineage, self.peers.clone(), self.history.clone());
         let hello = Hello {
             version: VERSION,
             datacenter: facts.config.datacenter.clone(),

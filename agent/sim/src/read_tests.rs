@@ -75,7 +75,7 @@ impl World {
     fn restore(&mut self, backup: lictor_catalog::Store) {
         let token = Token::Management.secret();
         self.finish(self.leader().unwrap(), async move |desk| {
-            port::restore::restore(&*desk, &backup, None, &token).await
+            port::restore::restore(&*desk, &backup, &port::restore::Origin::default(), &token).await
         })
         .unwrap();
     }

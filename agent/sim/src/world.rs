@@ -440,6 +440,7 @@ impl World {
         node.records.clear();
         node.peers.clear();
         node.wan_peers.clear();
+        node.hold = None;
         node.cache_file = Arc::default();
         (node.id, node.starts) = (id, 0);
     }
@@ -549,6 +550,8 @@ pub(super) fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng
         primary: 0,
         wan_peers: Vec::new(),
         lineage: None,
+        history: lictor_gossip::ClusterHistory::default(),
+        hold: None,
         date_error_ms: drift % 200,
         reconnect_timeout: std::time::Duration::from_secs(72 * 3600),
         retry_join: None,
@@ -621,5 +624,7 @@ pub(super) const fn kind(effect: &Effect) -> u64 {
         Effect::Report { .. } => 23,
         Effect::Digest(_) => 24,
         Effect::Lineage(_) => 25,
+        Effect::KeepHistory(_) => 26,
+        Effect::KeepHold(_) => 27,
     }
 }

@@ -235,6 +235,30 @@ const VERBS: &[Verb] = &[
                 ],
             ),
             Verb::Group(
+                "upgrade",
+                "Decides how long the servers can be rolled back",
+                &[
+                    Verb::Leaf(
+                        "finish",
+                        "Raises the feature level now",
+                        operator::upgrade::finish_arguments,
+                        operator::upgrade::finish,
+                    ),
+                    Verb::Leaf(
+                        "hold",
+                        "Keeps the feature level from rising by itself",
+                        operator::upgrade::hold_arguments,
+                        operator::upgrade::hold,
+                    ),
+                    Verb::Leaf(
+                        "status",
+                        "Shows the feature level, and which releases can still run",
+                        operator::upgrade::status_arguments,
+                        operator::upgrade::status,
+                    ),
+                ],
+            ),
+            Verb::Group(
                 "usage",
                 "Reports the size of the catalog",
                 &[Verb::Leaf(

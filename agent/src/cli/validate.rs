@@ -15,7 +15,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         Arg::new("pid")
             .long("pid")
             .value_name("PID")
-            .help("Instead of paths, check that this running agent could start again with its files and flags (Linux)")
+            .help("Instead of paths, check the files and flags of this running agent (Linux)")
             .value_parser(value_parser!(u32))
             .conflicts_with_all(["paths", "config-format"]),
         Arg::new("config-format").long("config-format").value_name("FORMAT").help("Read all files as hcl or as json"),

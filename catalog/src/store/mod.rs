@@ -86,6 +86,8 @@ pub struct Store {
     restored: Option<u64>,
     /// Above every index from before the last restore, and below those of later changes.
     restore_index: Index,
+    /// The clusters whose backups were restored here, the latest first.
+    predecessors: Vec<Uuid>,
     staging: Option<Arc<Staging>>,
     /// What a partial store holds; `None` for the whole catalog.
     scope: Option<Scope>,

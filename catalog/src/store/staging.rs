@@ -12,12 +12,13 @@ use super::tables::TABLES;
 use super::{Damaged, Refusal, Store};
 use crate::command::{
     CONDITIONS_LEVEL, HEALTH_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, PROVIDER_LEVEL, REPLICATION_LEVEL, RESTORE_INDEX_LEVEL,
-    RestoreCommand, SEGMENTS_LEVEL,
+    RestoreCommand, SEGMENTS_LEVEL, SUCCESSOR_LEVEL,
 };
 use crate::model::Index;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use uuid::Uuid;
 
 /// Log time after which a restore without progress counts as abandoned.
 const ABANDONED_MS: u64 = 60 * 1000;
@@ -25,6 +26,9 @@ const ABANDONED_MS: u64 = 60 * 1000;
 /// How far indexes skip when a backup is ahead of this log. Its cluster went on writing after the backup, and clients
 /// bring those indexes along.
 const FOREIGN_INDEX_GAP: u64 = 10_000_000;
+
+/// All of them must fit into a tag of gossip.
+const PREDECESSORS_MAX: usize = 8;
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Staging {
@@ -71,12 +75,12 @@ pub(crate) fn level_of(tables: &[Bytes]) -> u32 {
 /// This decides what a committed entry does, so its results for released levels never change.
 const fn needed_level(store: &Store) -> u32 {
     match store.feature_level {
-        PROVIDER_LEVEL if store.mesh.provider_index.0 > 0 => PROVIDER_LEVEL,
-        HEALTH_LEVEL if store.retention.index.0 > 0 || store.has_had_monitors() => HEALTH_LEVEL,
-        REPLICATION_LEVEL..=HEALTH_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
-        MESH_LEVEL..=HEALTH_LEVEL if store.mesh.is_used() => MESH_LEVEL,
-        SEGMENTS_LEVEL..=HEALTH_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
-        MESH_LEVEL..=HEALTH_LEVEL => CONDITIONS_LEVEL,
+        PROVIDER_LEVEL..=SUCCESSOR_LEVEL if store.mesh.provider_index.0 > 0 => PROVIDER_LEVEL,
+        HEALTH_LEVEL..=SUCCESSOR_LEVEL if store.retention.index.0 > 0 || store.has_had_monitors() => HEALTH_LEVEL,
+        REPLICATION_LEVEL..=SUCCESSOR_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
+        MESH_LEVEL..=SUCCESSOR_LEVEL if store.mesh.is_used() => MESH_LEVEL,
+        SEGMENTS_LEVEL..=SUCCESSOR_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
+        MESH_LEVEL..=SUCCESSOR_LEVEL => CONDITIONS_LEVEL,
         level => level,
     }
 }
@@ -85,7 +89,13 @@ impl Store {
     /// This store without the state of restores and of a move: what a backup holds.
     #[must_use]
     pub fn without_staging(&self) -> Self {
-        Self { staging: None, bridge: None, restore_index: Index(0), ..self.clone() }
+        Self { staging: None, bridge: None, restore_index: Index(0), predecessors: Vec::new(), ..self.clone() }
+    }
+
+    /// What [`RestoreCommand::CommitAsSuccessor`] has named, the latest first.
+    #[doc(hidden)]
+    pub fn predecessors(&self) -> &[Uuid] {
+        &self.predecessors
     }
 
     /// As [`Self::without_staging`], with the lowest feature level that its content needs. Each release derives that level by
@@ -113,9 +123,9 @@ impl Store {
                 Ok(())
             }
             RestoreCommand::Stage { id, number, rows } => self.stage(*id, *number, rows),
-            RestoreCommand::Commit { id, .. } if self.restored == Some(*id) => Ok(()),
-            RestoreCommand::Commit { id, count } => {
-                self.take_staged(*id, *count).map(|store| self.replace(store, *id, change))
+            RestoreCommand::Commit { id, count } => self.commit(*id, *count, &[], change),
+            RestoreCommand::CommitAsSuccessor { id, count, predecessors } => {
+                self.commit(*id, *count, predecessors, change)
             }
             RestoreCommand::Abort { id } => {
                 self.staging.take_if(|staging| staging.progress.id == *id);
@@ -137,6 +147,17 @@ impl Store {
             self.staging = None;
             Refusal::Unsound(damaged)
         })
+    }
+
+    fn commit(&mut self, id: u64, count: u64, predecessors: &[Uuid], change: &mut Change) -> Result<(), Refusal> {
+        if self.restored == Some(id) {
+            return Ok(());
+        }
+        let store = self.take_staged(id, count)?;
+        self.replace(store, id, change);
+        let earlier = self.predecessors.iter().filter(|earlier| !predecessors.contains(earlier));
+        self.predecessors = predecessors.iter().chain(earlier).take(PREDECESSORS_MAX).copied().collect();
+        Ok(())
     }
 
     pub(super) fn take_staged(&mut self, id: u64, count: u64) -> Result<Self, Refusal> {

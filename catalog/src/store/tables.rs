@@ -401,6 +401,16 @@ pub(super) static TABLES: &[Table] = &[
             store.bridge = live.bridge.clone().filter(|bridge| !bridge.connection.reveal().is_empty())
         }),
     },
+    Table {
+        number: 35,
+        name: "Predecessor",
+        format: 13,
+        header: &[],
+        len: |store| store.predecessors.len(),
+        encode: |store| sequence(store.predecessors.clone().into_iter()),
+        decode: |store, rows| each(rows, |cluster| store.predecessors.push(cluster)),
+        on_restore: Some(|store, live| store.predecessors.clone_from(&live.predecessors)),
+    },
 ];
 
 /// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.

@@ -313,6 +313,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &Act, caller: &Speaker, permission: Pe
         | Act::TransferLeadership(_)
         | Act::RemoveServer(_)
         | Act::Recover(_)
+        | Act::Upgrade(_)
         | Act::SetToken { .. }
         | Act::Resync
         | Act::Protect(_)

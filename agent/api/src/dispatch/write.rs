@@ -50,6 +50,7 @@ pub fn acted(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
         Answer::Transferred => Reply::json(r#"{"Success":true}"#),
         Answer::CannotOperate(why) => Reply::text(500, why.to_string()),
         Answer::Recovery(Ok(prospect)) => answer::recovery(&prospect, pretty),
+        Answer::Upgrade(status) => Reply::json(http::wire::shown(&status, pretty)),
         Answer::Recovery(Err(why)) => Reply::text(409, why.to_string()),
         Answer::UnknownMember(name) => Reply::text(500, format!("agent: No node found with name '{name}'")),
         Answer::Keys { listed, holders } => keyring::told(&holders, listed, facts, call),

@@ -2,6 +2,9 @@
 
 use super::{Context, options, wire};
 use crate::call::{Act, Call, Method, Plan, Reply};
+use lictor_catalog::command::SUCCESSOR_LEVEL;
+use lictor_core::server::tags::ServerTags;
+use lictor_core::upgrade::UpgradeOrder;
 use lictor_core::view::Server;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -97,4 +100,19 @@ pub fn recover(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
         _ => return Err(Reply::text(400, "Missing ?confirm with the code that GET shows")),
     };
     Ok(Plan::Act(Act::Recover(confirm)))
+}
+
+/// Shows, holds or finishes an upgrade. The leader does that, unless its release does not know these routes.
+pub(super) fn upgrade(context: &Context<'_>, call: &Call, order: UpgradeOrder) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    let mut servers = context.local.members.iter().filter(|member| member.is_live()).filter_map(ServerTags::of);
+    let leader = context.view.leader.as_ref().and_then(|leader| servers.find(|server| server.rpc == leader.rpc));
+    match leader {
+        _ if context.view.leading => Ok(Plan::Act(Act::Upgrade(order))),
+        Some(leader) if leader.level < SUCCESSOR_LEVEL && order == UpgradeOrder::Finish => {
+            Err(Reply::text(500, format!("the leader at {} runs an earlier release: upgrade it first", leader.rpc)))
+        }
+        Some(leader) if leader.level < SUCCESSOR_LEVEL => Ok(Plan::Act(Act::Upgrade(order))),
+        _ => Ok(Plan::Leader),
+    }
 }

@@ -1,5 +1,6 @@
 //! Commands and transactions that the catalog refused, in Consul's words.
 
+use lictor_catalog::command::SUCCESSOR_LEVEL;
 use lictor_catalog::model::ServiceName;
 use lictor_catalog::store::AclRefusal;
 use lictor_catalog::{AclKey, Refusal, TxnFault, TxnThing};
@@ -44,6 +45,10 @@ pub fn text(refusal: &Refusal) -> String {
             "another restore came in between, or this one took too long; nothing was changed, try again".to_owned()
         }
         Refusal::Unsound(damaged) => format!("{damaged}; nothing was changed"),
+        Refusal::Level { needed: needed @ SUCCESSOR_LEVEL.., cluster } => format!(
+            "this needs feature level {needed}, and the cluster is at {cluster}: upgrade all its servers, and then run \
+             `lictor operator upgrade finish`; nothing was changed"
+        ),
         Refusal::Level { needed, cluster } => format!(
             "this needs feature level {needed}, and the cluster is at {cluster}: upgrade all its servers first; nothing was changed"
         ),

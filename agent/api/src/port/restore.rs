@@ -8,8 +8,13 @@ use crate::forward::{current, given_up, outcome_unknown};
 use crate::host::Host;
 use crate::http::refusal;
 use crate::wan::shared::FOREIGN_ID;
+use lictor_catalog::command::SUCCESSOR_LEVEL;
 use lictor_catalog::model::Token;
-use lictor_catalog::{Command, Outcome, RestoreCommand, Store};
+use lictor_catalog::{Command, Outcome, Refusal, RestoreCommand, Store};
+use lictor_core::archive::{Meta, Source};
+use lictor_core::server::offered_level;
+use lictor_core::unserved::Unserved;
+use lictor_gossip::Lineage;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,9 +26,11 @@ const STEP: usize = 1 << 20;
 /// How long the response waits for the leader to create the configured tokens again. Other tokens never return.
 const TOKENS_TIMEOUT: Duration = Duration::from_secs(1);
 const TOKENS_POLL: Duration = Duration::from_millis(20);
+const NO_SUCCESSOR: &str = "the snapshot is of another cluster, whose client agents may not follow by themselves: to let \
+                            them, upgrade all servers, run `lictor operator upgrade finish`, and restore again";
 
 /// What an operator should know about a restore of `store`, which was saved in the datacenter `origin`. Call it beforehand.
-pub async fn warnings<H: Host>(host: &H, store: &Store, origin: Option<&str>, token: &str) -> Vec<String> {
+async fn warnings<H: Host>(host: &H, store: &Store, origin: Option<&str>, token: &str) -> Vec<String> {
     let own = &host.facts().config.datacenter;
     let origin = origin.filter(|origin| origin != own).map(|origin| {
         format!(
@@ -62,16 +69,55 @@ async fn returning_tokens<H: Host>(host: &H, store: &Store, token: &str) -> Opti
     Some(if common.is_empty() { Vec::new() } else { returning })
 }
 
-/// Restores `store` with the permissions of `token`. The error is the response to the client.
-pub async fn restore<H: Host>(host: &H, store: &Store, origin: Option<&str>, token: &str) -> Result<(), Reply> {
+/// Where a backup comes from.
+#[derive(Debug, Default)]
+pub struct Origin {
+    source: Source,
+    /// The node IDs of its servers, which stand for the cluster if the backup names none.
+    servers: Vec<Uuid>,
+}
+
+impl Origin {
+    #[must_use]
+    pub fn new(source: Source, meta: &Meta) -> Self {
+        let servers = meta.configuration.servers.iter().map(|server| server.id).filter(|id| !id.is_nil());
+        Self { source, servers: servers.collect() }
+    }
+
+    /// Empty for a backup of this cluster.
+    fn predecessors<H: Host>(&self, host: &H) -> Vec<Uuid> {
+        let own = host.state().and_then(|state| state.servers().lineage());
+        match self.source.cluster {
+            Some(cluster) if own == Some(Lineage::of(cluster)) => Vec::new(),
+            Some(cluster) => vec![cluster],
+            None => self.servers.clone(),
+        }
+    }
+}
+
+/// Restores `store` with the permissions of `token`, and returns what an operator should know about it. The error is the
+/// response to the client.
+pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Result<Vec<String>, Reply> {
     let own = &host.facts().config.datacenter;
+    let datacenter = origin.source.datacenter.as_deref();
+    let mut warnings = Box::pin(warnings(host, store, datacenter, token)).await;
     // An older snapshot names no datacenter, but that of a secondary names its primary.
     let is_foreign =
-        origin.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
+        datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
     let (id, by) = (host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 }, By::Token(token));
-    let commit =
-        async { apply(host, RestoreCommand::Commit { id, count: stage(host, id, store, by).await? }, by).await };
-    if let Err(reply) = commit.await {
+    // No agent can follow into another datacenter.
+    let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
+    let steps = async {
+        let count = stage(host, id, store, by).await?;
+        if !predecessors.is_empty() {
+            if commit_as_successor(host, RestoreCommand::CommitAsSuccessor { id, count, predecessors }, by).await? {
+                return Ok(());
+            }
+            warnings.extend(origin.source.cluster.map(|_| NO_SUCCESSOR.to_owned()));
+        }
+        apply(host, RestoreCommand::Commit { id, count }, by).await
+    };
+    if let Err(reply) = steps.await {
         // If this fails too, the staged rows are removed after a timeout.
         submit(host, Command::Restore(RestoreCommand::Abort { id }), by, || {}).await;
         return Err(reply);
@@ -79,7 +125,19 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: Option<&str>, tok
     if host.speakers().enabled() {
         await_tokens(host, token).await;
     }
-    Ok(())
+    Ok(warnings)
+}
+
+/// Returns false, with nothing changed, if the cluster has not reached the feature level.
+async fn commit_as_successor<H: Host>(host: &H, command: RestoreCommand, by: By<'_>) -> Result<bool, Reply> {
+    // A server of an earlier release could not read the request.
+    if offered_level(&host.local().members, &host.facts().config.datacenter) < Some(SUCCESSOR_LEVEL) {
+        return Ok(false);
+    }
+    match step(host, &Command::Restore(command), by).await {
+        Ok(Some(Outcome::Refused(Refusal::Level { needed: SUCCESSOR_LEVEL, .. }))) => Ok(false),
+        result => applied(result).map(|()| true),
+    }
 }
 
 /// Sends the rows of a restore through the log, and returns the number of steps.
@@ -106,7 +164,11 @@ pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, by: By<'_>) -> Res
 
 /// Repeats a step until it has certainly been applied.
 async fn apply<H: Host>(host: &H, command: RestoreCommand, by: By<'_>) -> Result<(), Reply> {
-    match step(host, &Command::Restore(command), by).await {
+    applied(step(host, &Command::Restore(command), by).await)
+}
+
+fn applied(result: Result<Option<Outcome>, Unserved>) -> Result<(), Reply> {
+    match result {
         Ok(Some(Outcome::Refused(refusal))) => Err(Reply::text(500, refusal::text(&refusal))),
         Ok(Some(_done)) => Ok(()),
         Ok(None) => Err(outcome_unknown()),

@@ -3,7 +3,7 @@
 //! Servers name their leader with each response. It is only a hint: any server still forwards what it cannot serve.
 
 use lictor_base::time::Instant;
-use lictor_gossip::{Lineage, Member};
+use lictor_gossip::{ClusterHistory, Lineage, Member};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -19,6 +19,7 @@ const SILENCE_MAX: Duration = Duration::from_millis(300);
 #[derive(Debug, Default)]
 pub struct KnownServers {
     state: Mutex<State>,
+    history: Mutex<ClusterHistory>,
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +58,11 @@ impl KnownServers {
     pub(crate) fn set_lineage(&self, lineage: Lineage) -> bool {
         let former = std::mem::replace(&mut *self.lock(), State { lineage: Some(lineage), ..State::default() });
         former.lineage.is_some_and(|former| former != lineage)
+    }
+
+    /// What gossip has last reported of earlier servers and clusters.
+    pub fn history(&self) -> MutexGuard<'_, ClusterHistory> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether requests go to servers that gossip lists as failed.

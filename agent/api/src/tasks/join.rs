@@ -171,6 +171,21 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
         2 * self.missing().len() < self.remembered.len()
     }
 
+    /// Where a client agent has last had servers.
+    fn last_servers(&self) -> Vec<SocketAddr> {
+        self.host.state().map(|state| state.servers().history().server_addresses().collect()).unwrap_or_default()
+    }
+
+    /// Finds servers that were rebuilt and restored, however this agent had joined.
+    async fn try_last_servers(&self) {
+        let servers = self.last_servers();
+        if !servers.is_empty()
+            && let Err(problem) = request(self.host, Act::Rejoin(servers)).await
+        {
+            tracing::debug!(target: LOG, "the last servers were not joined: {problem}");
+        }
+    }
+
     /// Each member responds with its whole list, so few are asked at first.
     async fn try_remembered(&self) {
         for sample in REMEMBERED_SAMPLES {
@@ -194,8 +209,8 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
 
     fn needs_attempt(&self) -> bool {
         let has_left = |member: &Member| member.id == self.host.facts().node_id && !member.is_live();
-        let is_needed =
-            !self.is_confirmed || !self.remembered.is_empty() || (!self.names.is_empty() && self.lacks_servers());
+        let has_addresses = || !self.names.is_empty() || !self.last_servers().is_empty();
+        let is_needed = !self.is_confirmed || !self.remembered.is_empty() || (self.lacks_servers() && has_addresses());
         is_needed && !self.host.local().members.iter().any(has_left)
     }
 
@@ -217,6 +232,9 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
             unless(sleep(host, if may_change { CONFIGURED_FIRST } else { Duration::ZERO }), configured).await;
             if host.facts().config.server || self.lacks_servers() {
                 self.try_remembered().await;
+            }
+            if self.lacks_servers() {
+                self.try_last_servers().await;
             }
         })
         .await;
@@ -295,11 +313,12 @@ pub fn peers(members: &[Member], me: uuid::Uuid) -> Vec<SocketAddr> {
     peers.iter().take(PEERS_MAX).map(|member| member.address).collect()
 }
 
-/// Notes the agent's cluster, and drops what it has cached from another. Returns whether it had another one.
+/// Notes the agent's cluster, and drops what it has cached from one that it has left. Returns whether it had another one.
 pub fn set_cluster<H: Host>(host: &H, lineage: Lineage) -> bool {
     let Some(state) = host.state() else { return false };
     let has_changed = state.servers().set_lineage(lineage);
-    state.cache().lock().set_cluster(lineage, has_changed);
+    let history = state.servers().history().clone();
+    state.cache().lock().set_cluster(lineage, has_changed, &history);
     if has_changed {
         host.speakers().invalidate(host.now());
     }

@@ -10,6 +10,7 @@ pub mod operate;
 pub mod recovery;
 mod sessions;
 mod strangers;
+pub(super) mod upgrade;
 
 pub use history::History;
 
@@ -17,14 +18,14 @@ use super::claims::Claims;
 use super::reconcile::Reconciler;
 use super::replica::{Diverging, Peer, Replica};
 use super::reports::Reports;
-use super::tags::{OwnServer, ServerTags};
+use super::tags::{ClusterTags, OwnServer, ServerTags};
 use super::verifier::Verifier;
 use super::voters::{Electorate, Progress, keeps_quorum};
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::unserved::Unserved;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::command::{FEATURE_LEVEL, SEGMENTS_LEVEL};
+use lictor_catalog::command::SEGMENTS_LEVEL;
 use lictor_catalog::model::ServerState;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Autopilot, Command, Index, Outcome, Refusal, Store};
@@ -148,6 +149,7 @@ pub struct Role {
     expiring: Index,
     was_settled: bool,
     orders: Vec<operate::Order>,
+    upgrade: upgrade::Upgrade,
     recovering: Option<recovery::Recovering>,
     /// When there was last a leader, since this process started.
     followed: Option<Instant>,
@@ -201,6 +203,7 @@ impl Role {
             expiring: Index(0),
             was_settled: false,
             orders: Vec::new(),
+            upgrade: upgrade::Upgrade::default(),
             recovering: None,
             followed: None,
             leaderless: None,
@@ -222,6 +225,11 @@ impl Role {
             leaving: self.leaving,
             log_end: self.log_end(),
         }
+    }
+
+    pub(crate) fn cluster_tags(&self) -> ClusterTags {
+        let predecessors = self.replica.as_ref().map(|replica| replica.store().predecessors().to_vec());
+        ClusterTags { hold: self.hold(), predecessors: predecessors.unwrap_or_default() }
     }
 
     #[must_use]
@@ -440,6 +448,7 @@ impl Role {
         replica.finish(now, effects)?;
         self.verify(now, effects)?;
         self.mind_leader(now);
+        self.store_hold(effects);
         if !self.orders.is_empty() {
             self.carry_out_orders(now, effects);
             if let Some(replica) = &mut self.replica {
@@ -585,6 +594,7 @@ impl Role {
 
     /// What the leader writes in this pass, the most urgent first.
     fn wishes(&mut self, now: Instant) -> Vec<Command> {
+        let level = self.level_wish(now);
         let Some(replica) = &self.replica else { return Vec::new() };
         let store = replica.store();
         let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
@@ -595,8 +605,6 @@ impl Role {
             if store.feature_level() >= 2 { clock().into_iter().collect() } else { Vec::new() };
         commands.extend(self.reconciler.wish(now, &self.members, store, self.config.me, self.config.reap_after));
         if self.reconciler.is_finished() {
-            let level = level_wish(&self.members, store, &self.config.datacenter, || self.has_absent_peer())
-                .filter(|_| !self.has_unconfirmed_peer());
             commands.extend(level.map(Command::FeatureLevel));
             commands.extend(autopilot_wish(store, &self.config.autopilot));
             if level.is_some_and(|level| level >= 2) {
@@ -689,19 +697,4 @@ fn autopilot_wish(store: &Store, configured: &Autopilot) -> Option<Command> {
 fn clock_wish(store: &Store, log_ms: u64, unix_ms: u64) -> Option<Command> {
     let zero_ms = unix_ms.saturating_sub(log_ms);
     (store.clock().abs_diff(zero_ms) > CLOCK_OFF_MAX_MS).then_some(Command::Clock(zero_ms))
-}
-
-/// The feature level rises once every living server supports it. Segments also wait for the others, since no earlier release
-/// can open them: stopping the last server for its upgrade must not end the way back.
-pub(super) fn level_wish(
-    members: &[Member],
-    store: &Store,
-    datacenter: &str,
-    has_absent_peer: impl Fn() -> bool,
-) -> Option<u32> {
-    let mut level = super::offered_level(members, datacenter)?.min(FEATURE_LEVEL);
-    if store.feature_level() < SEGMENTS_LEVEL && has_absent_peer() {
-        level = level.min(SEGMENTS_LEVEL - 1);
-    }
-    (level > store.feature_level()).then_some(level)
 }

@@ -1,12 +1,15 @@
-//! The tags of servers in gossip: Consul's, and seven of lictor's (`engine`, `cluster`, `expect`, `level`, and at times
-//! `consensus`, `leaving` and `log_end`).
+//! The tags of servers in gossip: Consul's, and lictor's (`engine`, `cluster`, `expect`, `level`, and at times
+//! `consensus`, `leaving`, `log_end`, `hold` and `predecessors`).
 
 use crate::view::{CONSUL_LEVEL, VERSION};
 use lictor_consensus::{Algorithm, EngineId, LogEnd};
-use lictor_gossip::Member;
+use lictor_gossip::{Lineage, Member, PREDECESSORS_TAG};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use uuid::Uuid;
+
+/// The feature level that the operator has held.
+pub(super) const HOLD_TAG: &str = "hold";
 
 /// A server, as its tags describe it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +57,21 @@ pub struct OwnServer {
     pub bootstrap: bool,
     pub leaving: bool,
     pub log_end: Option<LogEnd>,
+}
+
+/// What a server announces about its whole cluster.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ClusterTags {
+    pub(super) hold: Option<u32>,
+    pub(super) predecessors: Vec<Uuid>,
+}
+
+impl ClusterTags {
+    pub(crate) fn pairs(self) -> impl Iterator<Item = (String, String)> {
+        let lineages: Vec<_> = self.predecessors.iter().map(|cluster| Lineage::of(*cluster).to_string()).collect();
+        let predecessors = (!lineages.is_empty()).then(|| (PREDECESSORS_TAG.to_owned(), lineages.join(",")));
+        predecessors.into_iter().chain(self.hold.map(|level| (HOLD_TAG.to_owned(), level.to_string())))
+    }
 }
 
 impl Own<'_> {

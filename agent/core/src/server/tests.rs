@@ -3,7 +3,7 @@
 use super::claims::Claims;
 use super::lineage;
 use super::reconcile::Reconciler;
-use super::role::level_wish;
+use super::role::upgrade::undelayed_level;
 use super::trust::GossipTrust;
 use super::voters::{Electorate, Progress};
 use crate::effect::{Effect, ServerClaim};
@@ -82,7 +82,7 @@ fn the_level_of_segments_waits_for_a_server_that_is_down() {
     let mut upgraded = server(1, 11, MemberStatus::Alive);
     tag(&mut upgraded).insert("level".to_owned(), SEGMENTS_LEVEL.to_string());
     let members = [upgraded, server(2, 12, MemberStatus::Dead)];
-    let level = |absent| level_wish(&members, &Store::default(), "dc1", || absent);
+    let level = |absent| undelayed_level(&members, 0, "dc1", || absent);
     assert_eq!([level(true), level(false)], [Some(SEGMENTS_LEVEL - 1), Some(SEGMENTS_LEVEL)]);
 }
 

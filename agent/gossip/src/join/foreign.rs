@@ -55,29 +55,64 @@ impl Gossip {
         Some(Reply::Refused(JoinRefused::Cluster { theirs: ours, servers }))
     }
 
+    /// Takes what a member of another cluster has said about the backups that were restored there.
+    pub(crate) fn note_predecessors(&mut self, ticket: u64, from: SocketAddr, predecessors: &[Lineage]) {
+        let is_own = |cluster: &Lineage| self.cluster.lineage == Some(*cluster) || self.cluster.history.knows(*cluster);
+        if predecessors.iter().any(is_own) {
+            self.tickets.entry(ticket).and_modify(|open| open.successors.push(from));
+        }
+    }
+
     /// The cluster that a finished join leads to instead of this agent's own, and an address in it.
     pub(super) fn next_cluster(&self, ticket: &Ticket) -> Option<(SocketAddr, Lineage)> {
-        if self.card.has_log() || ticket.kind == JoinKind::Remembered || ticket.found_servers {
+        if self.card.has_log() || ticket.found_servers {
             return None;
         }
+        ticket.failures.iter().find_map(|(to, error)| {
+            let JoinError::Refused(JoinRefused::Cluster { theirs, servers }) = error else { return None };
+            let is_next = self.leads_to_successor(ticket, *to, servers) || self.is_meant(ticket, *to, servers);
+            (is_next && !servers.is_empty() && self.is_foreign(Some(*theirs))).then_some((*to, *theirs))
+        })
+    }
+
+    /// Whether this agent has lost its servers, and finds their restored cluster where it expects them.
+    fn leads_to_successor(&self, ticket: &Ticket, to: SocketAddr, servers: &[SocketAddr]) -> bool {
+        let own_servers = || self.cluster.history.server_addresses();
+        let is_expected = match ticket.kind {
+            JoinKind::Remembered => {
+                servers.contains(&to)
+                    && own_servers().any(|server| server == to)
+                    && own_servers().all(|server| ticket.has_failed_at(server))
+            }
+            JoinKind::Configured | JoinKind::Explicit => self.cluster.has_tried_join,
+        };
+        is_expected && ticket.successors.contains(&to) && !self.has_servers()
+    }
+
+    /// Whether the operator's addresses show that this agent belongs in the cluster of these servers.
+    fn is_meant(&self, ticket: &Ticket, to: SocketAddr, servers: &[SocketAddr]) -> bool {
         let was_own = |address: &SocketAddr| {
             let is_there = |member: &Member| member.address == *address && member.is_server();
             self.cluster.remembered.contains(address) || self.table.members().any(is_there)
         };
+        // A server that has lost its disk may have founded another cluster, while this one still has its other servers.
+        let may_be_former = was_own(&to) || self.cluster.history.had_server_at(to);
+        let may_have_servers = self.has_servers() || !self.cluster.has_tried_join;
+        match ticket.kind {
+            JoinKind::Remembered => return false,
+            JoinKind::Configured if may_be_former && may_have_servers => return false,
+            JoinKind::Configured | JoinKind::Explicit => {}
+        }
+        // During an outage, one reused address in the list is no reason to change.
         let is_foreign = |error: &JoinError| matches!(error, JoinError::Refused(JoinRefused::Cluster { .. }));
         let may_return = ticket.failures.iter().filter(|(to, error)| !is_foreign(error) && was_own(to)).count();
-        ticket.failures.iter().find_map(|(to, error)| {
-            let JoinError::Refused(JoinRefused::Cluster { theirs, servers }) = error else { return None };
-            // A server that has lost its disk may have founded another cluster, while this one still has its other servers.
-            let may_have_servers = self.has_servers() || !self.cluster.has_tried_join;
-            if ticket.kind == JoinKind::Configured && was_own(to) && may_have_servers {
-                return None;
-            }
-            // During an outage, one reused address in the list is no reason to change.
-            let listed = servers.iter().filter(|server| ticket.failures.iter().any(|(to, _)| to == *server)).count();
-            let is_meant =
-                !servers.is_empty() && (may_return == 0 || (listed > may_return && 2 * listed > servers.len()));
-            (is_meant && self.is_foreign(Some(*theirs))).then_some((*to, *theirs))
-        })
+        let listed = servers.iter().filter(|server| ticket.has_failed_at(**server)).count();
+        may_return == 0 || (listed > may_return && 2 * listed > servers.len())
+    }
+}
+
+impl Ticket {
+    fn has_failed_at(&self, address: SocketAddr) -> bool {
+        self.failures.iter().any(|(to, _)| *to == address)
     }
 }

@@ -33,8 +33,7 @@ pub struct Target<'a> {
 #[derive(Debug)]
 pub struct Snapshot {
     pub meta: Meta,
-    /// Where it was saved, if it says so.
-    pub datacenter: Option<String>,
+    pub source: archive::Source,
     pub store: Store,
     pub census: Vec<Count>,
     /// `None` if lictor wrote the snapshot.
@@ -69,7 +68,7 @@ enum Content {
 /// # Errors
 /// [`Error`].
 pub fn unpack(input: impl Read, target: Target<'_>) -> Result<Snapshot, Error> {
-    let (archive::Manifest { meta, datacenter }, content) = archive::read(input, |state| {
+    let (archive::Manifest { meta, source }, content) = archive::read(input, |state| {
         let mut head = Vec::new();
         (&mut *state).take(CONSUL_MAGIC.len() as u64).read_to_end(&mut head)?;
         let mut whole = head.as_slice().chain(state);
@@ -82,13 +81,13 @@ pub fn unpack(input: impl Read, target: Target<'_>) -> Result<Snapshot, Error> {
         Content::Lictor(restore) => {
             let archive::Backup { meta, store, census } = archive::Backup::new(meta, *restore)?;
             let census = census.rows().map(|(name, records, bytes)| Count { name, records, bytes }).collect();
-            Ok(Snapshot { meta, datacenter, store, census, report: None })
+            Ok(Snapshot { meta, source, store, census, report: None })
         }
         Content::Consul(state) => {
             let state = (*state)?;
             let census = state.census();
             let (store, report) = state.finish(Index(meta.index))?;
-            Ok(Snapshot { meta, datacenter, store, census, report: Some(report) })
+            Ok(Snapshot { meta, source, store, census, report: Some(report) })
         }
     }
 }

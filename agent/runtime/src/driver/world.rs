@@ -81,6 +81,12 @@ impl World {
             Effect::ConfirmServer(claim) => self.confirm_server(claim),
             Effect::Cluster(cluster) => self.client.introduce(|hello| hello.cluster = Some(cluster)),
             Effect::Lineage(lineage) => self.set_cluster(lineage),
+            Effect::KeepHistory(history) => {
+                *self.dispatcher.state.servers().history() = history;
+                // So that the next list is stored with it.
+                self.peers.clear();
+            }
+            Effect::KeepHold(level) => self.keep_hold(level),
             Effect::Store(job) => {
                 if let Some(disk) = &self.disk {
                     let _ = disk.send(job);
@@ -209,12 +215,22 @@ impl World {
         }
     }
 
+    fn keep_hold(&self, level: Option<u32>) {
+        if let Some(dir) = &self.handle.facts.config.data_dir
+            && let Err(error) = crate::storage::hold::write(dir, level)
+        {
+            tracing::error!("cannot persist the hold of the upgrade in {}: {error}", dir.display());
+        }
+    }
+
     /// Stores the addresses of the members, for the next start.
     fn keep_peers(&mut self, local: &LocalView) {
         let peers = join::peers(&local.members, self.handle.facts.node_id);
         if peers != self.peers && !peers.is_empty() {
             self.peers.clone_from(&peers);
-            self.files.keep_cluster(Peers { lineage: self.dispatcher.state.servers().lineage(), addresses: peers });
+            let servers = self.dispatcher.state.servers();
+            let history = servers.history().clone();
+            self.files.keep_cluster(Peers { lineage: servers.lineage(), addresses: peers, history });
         }
     }
 

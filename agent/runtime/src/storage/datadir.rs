@@ -141,7 +141,7 @@ impl DataDir {
     /// # Errors
     /// When the file cannot be written; the old one stays.
     pub fn keep_peers(path: &Path, peers: &[SocketAddr]) -> io::Result<()> {
-        Peers { lineage: None, addresses: peers.to_vec() }.write(path)
+        Peers::without_cluster(peers.to_vec()).write(path)
     }
 }
 

@@ -127,7 +127,7 @@ impl Files {
 
     /// Stores the gossip addresses of members.
     pub fn keep_peers(&self, peers: Vec<SocketAddr>) {
-        self.keep_cluster(Peers { lineage: None, addresses: peers });
+        self.keep_cluster(Peers::without_cluster(peers));
     }
 
     pub(crate) fn keep_cluster(&self, peers: Peers) {

@@ -3,6 +3,7 @@
 pub mod datadir;
 pub mod disk;
 pub mod files;
+pub(crate) mod hold;
 pub mod keyring;
 pub(crate) mod log_store;
 pub(crate) mod peers;

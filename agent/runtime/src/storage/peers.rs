@@ -1,10 +1,10 @@
 //! The file `peers`: the agent's cluster, and the gossip addresses of the members that were last alive, one on each line.
-//! Earlier releases write no line for the cluster, and skip it.
+//! A client agent's history follows. Earlier releases skip the lines that they do not know.
 
 use super::datadir::replace;
 use lictor_api::tasks::join::PEERS_MAX;
 use lictor_base::time::Instant;
-use lictor_gossip::Lineage;
+use lictor_gossip::{ClusterHistory, Lineage};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -20,9 +20,14 @@ const LONG_LIST: usize = 16;
 pub(crate) struct Peers {
     pub(crate) lineage: Option<Lineage>,
     pub(crate) addresses: Vec<SocketAddr>,
+    pub(crate) history: ClusterHistory,
 }
 
 impl Peers {
+    pub(crate) fn without_cluster(addresses: Vec<SocketAddr>) -> Self {
+        Self { addresses, ..Self::default() }
+    }
+
     /// If a damaged line may have named the cluster, the addresses could lead into any, and are left out.
     pub(crate) fn read(dir: &Path) -> Self {
         let text = text(dir);
@@ -35,13 +40,13 @@ impl Peers {
             );
             return Self::default();
         }
-        Self { lineage, addresses: addresses(dir) }
+        Self { lineage, addresses: addresses(dir), history: ClusterHistory::parse(&text) }
     }
 
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
         let header = self.lineage.map(|lineage| format!("{CLUSTER}{lineage}"));
-        let lines: Vec<_> =
-            header.into_iter().chain(self.addresses.iter().take(PEERS_MAX).map(SocketAddr::to_string)).collect();
+        let addresses = self.addresses.iter().take(PEERS_MAX).map(SocketAddr::to_string);
+        let lines: Vec<_> = header.into_iter().chain(addresses).chain(self.history.lines()).collect();
         replace(&dir.join(FILE), lines.join("\n").as_bytes())
     }
 }
@@ -61,11 +66,11 @@ impl Writer {
 
     pub(super) fn update(&mut self, dir: &Path, new: Option<Peers>, now: Instant) -> io::Result<()> {
         if let Some(new) = new {
-            let Peers { lineage, addresses } = &self.stored;
+            let Peers { lineage, addresses, history } = &self.stored;
             // In a full list, an addition displaces another address.
             let is_addition =
                 new.addresses.len() >= PEERS_MAX || addresses.iter().all(|one| new.addresses.contains(one));
-            if new.lineage != *lineage || !is_addition || addresses.len() < LONG_LIST {
+            if new.lineage != *lineage || new.history != *history || !is_addition || addresses.len() < LONG_LIST {
                 return self.write(dir, new);
             }
             self.delayed = Some((new, self.due().unwrap_or(now + ADDITION_DELAY)));
@@ -97,8 +102,7 @@ mod tests {
     #[test]
     fn only_additions_to_a_long_list_are_delayed() {
         let (dir, mut writer) = (Scratch::new("delayed"), Writer::default());
-        let list =
-            |length| Peers { lineage: None, addresses: (0..length).map(|port| ([10, 0, 0, 1], port).into()).collect() };
+        let list = |length| Peers::without_cluster((0..length).map(|port| ([10, 0, 0, 1], port).into()).collect());
         let mut stored_after = |(second, length): (u64, Option<u16>)| {
             writer.update(&dir.0, length.map(list), Instant::BOOT + Duration::from_secs(second)).unwrap();
             addresses(&dir.0).len()

@@ -23,7 +23,9 @@ pub(super) fn restore(storm: &mut Storm) -> bool {
         storm.note(format!("server {node} restores the state at index {}", backup.index()));
     }
     let token = Token::Management.secret();
-    storm.world.spawn_own(node, async move |desk| restore::restore(&*desk, &backup, None, &token).await);
+    storm.world.spawn_own(node, async move |desk| {
+        restore::restore(&*desk, &backup, &restore::Origin::default(), &token).await
+    });
     true
 }
 

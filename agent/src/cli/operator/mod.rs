@@ -3,4 +3,5 @@
 pub(crate) mod autopilot;
 pub(crate) mod raft;
 pub(crate) mod replication;
+pub(crate) mod upgrade;
 pub(crate) mod usage;

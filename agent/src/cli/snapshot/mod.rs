@@ -233,7 +233,7 @@ fn pretty(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> Strin
             &mut kv.iter().map(|(name, (count, bytes))| (name.clone(), *count, *bytes)),
         );
     }
-    if let Some(datacenter) = &backup.datacenter {
+    if let Some(datacenter) = &backup.source.datacenter {
         text += &format!("\n Datacenter   {}\n", datacenter.escape_default());
     }
     if let Some(report) = backup.report.as_ref().filter(|report| !report.notes.is_empty()) {

@@ -4,6 +4,7 @@ use crate::rpc::views::{History, Stamp};
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_core::server::lineage;
+use lictor_gossip::Lineage;
 use std::time::Duration;
 
 /// A lower index that a leader confirms this long after a higher one was seen means that the servers' disks were rolled
@@ -64,6 +65,12 @@ impl Position {
     /// Whether a response is from the cluster that earlier ones were from.
     pub(crate) fn is_same_cluster(&self, stamp: &Stamp) -> bool {
         self.history.zip(stamp.history).is_some_and(|(ours, theirs)| ours.cluster == theirs.cluster)
+    }
+
+    /// Whether a response is from a cluster that was bootstrapped anew.
+    pub(super) fn is_other_lineage(&self, stamp: &Stamp) -> bool {
+        let histories = self.history.zip(stamp.history);
+        histories.is_some_and(|(ours, theirs)| Lineage::of(ours.cluster) != Lineage::of(theirs.cluster))
     }
 
     /// Moves to the state of a response if that is newer.

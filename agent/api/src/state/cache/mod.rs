@@ -33,7 +33,7 @@ use lictor_catalog::store::Scope;
 use lictor_catalog::{Index, Store};
 use lictor_config::DnsConfig;
 use lictor_dns::Near;
-use lictor_gossip::Lineage;
+use lictor_gossip::{ClusterHistory, Lineage};
 use remote::{RemoteKey, RemoteView};
 use responses::{CachedResponse, ReadKey, Refreshes};
 use std::collections::BTreeSet;
@@ -163,6 +163,10 @@ impl Entries {
     /// known view of their scope, with its age at the time of the request.
     pub(crate) fn admit(&mut self, update: Update, rows: Store, now: Instant) -> Option<CachedRows> {
         let Update { request, stamp, token_expires_ms, content } = update;
+        // Rebuilt servers know no token until the backup is restored.
+        if content == Content::UnknownToken && self.position.is_other_lineage(&stamp) {
+            return None;
+        }
         let confirmed = Confirmation::new(Instant(request), stamp.age);
         let relation = self.position.advance(&stamp, Instant(request), now);
         if relation == Relation::Successor {
@@ -238,9 +242,11 @@ impl Entries {
         }
     }
 
-    /// Drops the rows of another cluster, also those that an earlier run has saved.
-    pub(crate) fn set_cluster(&mut self, lineage: Lineage, has_changed: bool) {
-        if has_changed || self.position.history.is_some_and(|history| Lineage::of(history.cluster) != lineage) {
+    /// Drops the rows of another cluster, also those that an earlier run has saved. Those of a cluster that has lost its
+    /// servers stay until new servers respond with theirs.
+    pub(crate) fn set_cluster(&mut self, lineage: Lineage, has_changed: bool, history: &ClusterHistory) {
+        let cached = self.position.history.map(|cached| Lineage::of(cached.cluster));
+        if cached.map_or(has_changed, |cached| cached != lineage && !history.has_lost(cached)) {
             self.position = Position::default();
             self.invalidate();
         }

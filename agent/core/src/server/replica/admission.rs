@@ -39,7 +39,9 @@ impl Replica {
     pub fn write(&mut self, ticket: Ticket, command: Command, now: Instant) {
         let changes_entries = matches!(
             command,
-            Command::Mesh(_) | Command::Replication(_) | Command::Restore(RestoreCommand::Commit { .. })
+            Command::Mesh(_)
+                | Command::Replication(_)
+                | Command::Restore(RestoreCommand::Commit { .. } | RestoreCommand::CommitAsSuccessor { .. })
         );
         if !changes_entries {
             self.admit(ticket, command, now);

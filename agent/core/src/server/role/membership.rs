@@ -26,6 +26,7 @@ impl Role {
         self.next_pass = now;
         self.next_poll = now;
         self.tell_replica();
+        self.watch_upgrade(now);
     }
 
     /// Takes effect with the next list of members.

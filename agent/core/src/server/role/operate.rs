@@ -1,4 +1,4 @@
-//! Orders of an operator to the leader: to hand leadership over, or to remove a server from the configuration. An order
+//! Orders of an operator to the leader: to hand leadership over, to remove a server, or to finish an upgrade. An order
 //! is answered when it is done, was refused, or has timed out.
 //!
 //! A voter is never removed if the living ones would not be a majority without it. The leader never removes itself: it
@@ -9,7 +9,10 @@ use crate::effect::{Answer, Effect, Ticket};
 use crate::order::{CannotOperate, ORDERS_MAX, TIMEOUT};
 use crate::server::voters::keeps_quorum;
 use crate::unserved::Unserved;
+use crate::upgrade::UpgradeOrder;
 use lictor_base::time::Instant;
+use lictor_catalog::Command;
+use lictor_catalog::command::FEATURE_LEVEL;
 use lictor_consensus::{EngineId, Refused};
 use std::time::Duration;
 use uuid::Uuid;
@@ -32,6 +35,10 @@ enum Want {
     Transfer(Option<EngineId>),
     /// All log stores that the configuration has of this node.
     Remove(Uuid),
+    /// That the other servers store this one's hold. Any server takes this order.
+    Hold,
+    /// The highest feature level.
+    Finish,
 }
 
 impl Role {
@@ -68,6 +75,30 @@ impl Role {
             None
         };
         self.order(ticket, Want::Remove(node), refused, now, effects);
+    }
+
+    pub(crate) fn upgrade(&mut self, ticket: Ticket, order: UpgradeOrder, now: Instant, effects: &mut Vec<Effect>) {
+        let Some(replica) = self.replica.as_ref().filter(|replica| replica.serves()) else {
+            return effects.push(super::no_leader(ticket));
+        };
+        match order {
+            UpgradeOrder::Status => effects.push(Effect::Answer { ticket, answer: self.upgrade_answer(now) }),
+            UpgradeOrder::Hold => {
+                self.begin_hold();
+                self.order(ticket, Want::Hold, None, now, effects);
+            }
+            UpgradeOrder::Finish if !replica.settled() => effects.push(super::no_leader(ticket)),
+            UpgradeOrder::Finish => {
+                let level = FEATURE_LEVEL;
+                let behind = self.server_levels().into_iter().find(|server| server.level < Some(level));
+                let refused = behind.map(|server| CannotOperate::NotUpgraded { server: server.name, level });
+                self.order(ticket, Want::Finish, refused.filter(|_| self.feature_level() < level), now, effects);
+            }
+        }
+    }
+
+    fn upgrade_answer(&mut self, now: Instant) -> Answer {
+        Answer::Upgrade(Box::new(self.upgrade_status(now)))
     }
 
     fn order(
@@ -107,6 +138,10 @@ impl Role {
             // The call is repeated at the new leader, unless the server may have been removed already.
             Want::Remove(_) if !status.leading && order.proposed => return Some(Answer::Unknown),
             Want::Remove(_) if !status.leading => return Some(Answer::Unserved(Unserved::NoLeader)),
+            Want::Hold if self.is_hold_shared() => return Some(self.upgrade_answer(now)),
+            Want::Hold if now >= order.deadline => return Some(Answer::CannotOperate(CannotOperate::HoldUnconfirmed)),
+            Want::Finish if self.feature_level() >= FEATURE_LEVEL => return Some(self.upgrade_answer(now)),
+            Want::Finish if !status.leading => return Some(Answer::Unserved(Unserved::NoLeader)),
             _ if now >= order.deadline => return Some(Answer::CannotOperate(CannotOperate::Late)),
             _ => {}
         }
@@ -120,6 +155,7 @@ impl Role {
         let offered = match order.want {
             Want::Transfer(Some(heir)) => Some(heir),
             Want::Remove(node) if node != self.config.me => None,
+            Want::Hold | Want::Finish => None,
             Want::Transfer(None) | Want::Remove(_) => self.heir(now),
         };
         let Some(replica) = &mut self.replica else { return };
@@ -136,6 +172,10 @@ impl Role {
                 Err(Refused::Unchanged | Refused::ChangePending | Refused::Busy) => {}
                 Err(refused) => tracing::debug!("a server is not removed now: {refused}"),
             }
+        } else if matches!(order.want, Want::Finish)
+            && replica.propose(Command::FeatureLevel(FEATURE_LEVEL), now).is_ok()
+        {
+            order.next_try = order.deadline;
         }
     }
 }

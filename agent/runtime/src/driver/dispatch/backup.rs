@@ -159,16 +159,16 @@ impl Dispatcher {
             let (datacenter, http) = (Some(facts.config.datacenter.as_str()), &facts.config.http_config);
             snapshot::unpack(input, Target { datacenter, session_ttl_exact: http.session_ttl_exact })
         };
-        let Snapshot { store, report, datacenter, .. } = match pieces::read(body, ARCHIVE_MAX, unpack).await {
+        let Snapshot { store, report, source, meta, .. } = match pieces::read(body, ARCHIVE_MAX, unpack).await {
             Ok(Ok(snapshot)) => snapshot,
             Ok(Err(unfit)) => return Reply::text(500, format!("{unfit}; nothing was changed")),
             Err(lost) => return Reply::text(500, lost.to_string()),
         };
         let token = self.speakers.secret_for(token);
-        let warning = Box::pin(restore::warnings(self, &store, datacenter.as_deref(), &token)).await.join("; ");
-        if let Err(reply) = restore::restore(self, &store, datacenter.as_deref(), &token).await {
-            return reply;
-        }
+        let warning = match restore::restore(self, &store, &restore::Origin::new(source, &meta), &token).await {
+            Ok(warnings) => warnings.join("; "),
+            Err(reply) => return reply,
+        };
         tracing::info!(index = %store.index(), "a snapshot was restored");
         for note in report.iter().flat_map(|report| &report.notes) {
             tracing::warn!("{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
@@ -192,6 +192,7 @@ fn saved(host: &Dispatcher, view: Arc<View>, consistency: Consistency) -> (Saved
     let freshness = Freshness::of(&view, clock::now());
     let (known_leader, last_contact_ms) = (freshness.known_leader, freshness.age_ms(consistency));
     let saved = Saved { index: view.applied, known_leader, last_contact_ms };
-    let datacenter = Some(host.facts().config.datacenter.clone());
-    (saved, Pieces::written(move |writer| archive::write(&view, datacenter, writer)))
+    let source =
+        archive::Source { datacenter: Some(host.facts().config.datacenter.clone()), cluster: host.client.cluster() };
+    (saved, Pieces::written(move |writer| archive::write(&view, source, writer)))
 }

@@ -1,0 +1,160 @@
+//! When the feature level rises. A rise ends the way back to earlier releases, so it waits for a day or for the operator.
+//!
+//! Neither that wait nor a hold can be in the log, which earlier releases must still read. Each server measures the time
+//! since its own start. A hold spreads by a tag, each server stores it, and it ends only when the level has risen.
+
+use super::Role;
+use crate::effect::Effect;
+use crate::server::offered_level;
+use crate::server::tags::{HOLD_TAG, ServerTags};
+use crate::upgrade::{ServerLevel, UpgradeStatus, releases_that_support};
+use lictor_base::time::Instant;
+use lictor_catalog::command::{FEATURE_LEVEL, SEGMENTS_LEVEL};
+use lictor_gossip::Member;
+use std::time::Duration;
+
+/// Levels up to this one rise without a delay, as their releases have raised them.
+const UNDELAYED_LEVEL_MAX: u32 = 13;
+const DELAY: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Debug, Default)]
+pub(super) struct Upgrade {
+    /// The level that is held.
+    hold: Option<u32>,
+    /// What the data directory says of that.
+    stored_hold: Option<u32>,
+    /// A delayed level that every server supports, and since when.
+    offer: Option<(u32, Instant)>,
+}
+
+impl Role {
+    /// Takes the hold that the last run has stored, before the first turn.
+    #[doc(hidden)]
+    pub const fn set_hold(&mut self, level: Option<u32>) {
+        self.upgrade.hold = level;
+        self.upgrade.stored_hold = level;
+    }
+
+    pub(crate) const fn hold(&self) -> Option<u32> {
+        self.upgrade.stored_hold
+    }
+
+    pub(super) fn feature_level(&self) -> u32 {
+        self.replica.as_ref().map_or(0, |replica| replica.store().feature_level())
+    }
+
+    /// The level above which a rise is delayed, unless this release has none.
+    fn level_to_hold(&self) -> Option<u32> {
+        Some(self.feature_level().max(UNDELAYED_LEVEL_MAX)).filter(|level| *level < FEATURE_LEVEL)
+    }
+
+    pub(super) fn begin_hold(&mut self) {
+        self.upgrade.hold = self.level_to_hold();
+    }
+
+    /// Whether every live server that could raise the level has stored this one's hold.
+    pub(super) fn is_hold_shared(&self) -> bool {
+        let Some(hold) = self.upgrade.hold else { return true };
+        let can_raise = |member: &&Member| ServerTags::of(member).is_some_and(|tags| tags.level > hold);
+        let mut servers = self.members.iter().filter(|member| member.is_live()).filter(can_raise);
+        servers.all(|server| hold_of(server) == Some(hold))
+    }
+
+    /// Ends a hold whose level has risen, and stores a changed one.
+    pub(super) fn store_hold(&mut self, effects: &mut Vec<Effect>) {
+        let level = self.feature_level();
+        let Upgrade { hold, stored_hold, .. } = &mut self.upgrade;
+        hold.take_if(|held| level > *held);
+        if std::mem::replace(stored_hold, *hold) != *hold {
+            effects.push(Effect::KeepHold(*hold));
+        }
+    }
+
+    /// Notes what the other servers hold and support.
+    pub(super) fn watch_upgrade(&mut self, now: Instant) {
+        let Some(current) = self.level_to_hold() else {
+            self.upgrade.offer = None;
+            return;
+        };
+        if self.members.iter().any(|member| member.is_server() && hold_of(member) == Some(current)) {
+            self.begin_hold();
+        }
+        let common = self.server_levels().iter().map(|server| server.level).min().flatten();
+        let offered = common.map(|level| level.min(FEATURE_LEVEL)).filter(|level| *level > current);
+        if offered != self.upgrade.offer.map(|(level, _)| level) {
+            self.upgrade.offer = offered.map(|level| (level, now));
+        }
+    }
+
+    /// The voters and learners, and the live servers that are about to be added.
+    pub(super) fn server_levels(&self) -> Vec<ServerLevel> {
+        let peers = self.replica.iter().flat_map(|replica| replica.status().members.all()).map(|peer| peer.node);
+        let live = self.members.iter().filter(|member| member.is_live() && member.is_server());
+        let mut ids: Vec<_> = peers.chain(live.map(|member| member.id)).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        let server = |id| {
+            let member = self.members.iter().find(|member| member.id == id);
+            ServerLevel {
+                id,
+                name: member.map_or_else(|| id.to_string(), |member| member.name.to_string()),
+                alive: member.is_some_and(Member::is_live),
+                level: member.and_then(ServerTags::of).map(|tags| tags.level),
+            }
+        };
+        let mut servers: Vec<_> = ids.into_iter().map(server).collect();
+        servers.sort_by(|one, other| one.name.cmp(&other.name));
+        servers
+    }
+
+    /// The delayed level that will be reached, and when. A new cluster has no way back to keep.
+    fn next_rise(&self) -> Option<(u32, Instant)> {
+        let (level, since) = self.upgrade.offer?;
+        match self.feature_level() {
+            0 => Some((level, since)),
+            current if current >= level || self.upgrade.hold.is_some() => None,
+            _ => Some((level, since + DELAY)),
+        }
+    }
+
+    /// The level that the leader raises the cluster to now.
+    pub(super) fn level_wish(&mut self, now: Instant) -> Option<u32> {
+        self.watch_upgrade(now);
+        if let Some((level, _)) = self.next_rise().filter(|(_, due)| now >= *due) {
+            return Some(level);
+        }
+        undelayed_level(&self.members, self.feature_level(), &self.config.datacenter, || self.has_absent_peer())
+            .filter(|_| !self.has_unconfirmed_peer())
+    }
+
+    pub(super) fn upgrade_status(&mut self, now: Instant) -> UpgradeStatus {
+        self.watch_upgrade(now);
+        UpgradeStatus {
+            feature_level: self.feature_level(),
+            supported_level: FEATURE_LEVEL,
+            earlier_releases: releases_that_support(self.feature_level()),
+            held: self.upgrade.hold.is_some(),
+            rises_in_seconds: self.next_rise().map(|(_, due)| due.since(now).as_secs()),
+            servers: self.server_levels(),
+        }
+    }
+}
+
+fn hold_of(server: &Member) -> Option<u32> {
+    server.tags.get(HOLD_TAG)?.parse().ok()
+}
+
+/// These levels rise once every living server supports them. Segments also wait for the others, since no earlier release
+/// can open them: stopping the last server for its upgrade must not end the way back.
+pub(in crate::server) fn undelayed_level(
+    members: &[Member],
+    current: u32,
+    datacenter: &str,
+    has_absent_peer: impl Fn() -> bool,
+) -> Option<u32> {
+    let mut level = offered_level(members, datacenter)?.min(UNDELAYED_LEVEL_MAX);
+    if current < SEGMENTS_LEVEL && has_absent_peer() {
+        level = level.min(SEGMENTS_LEVEL - 1);
+    }
+    (level > current).then_some(level)
+}

@@ -1,0 +1,54 @@
+//! The state of an upgrade, as operators see and change it.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The releases before this one, and the highest feature level of each.
+const EARLIER_RELEASES: [(&str, u32); 4] = [("93c3a3f", 1), ("3a70198", 4), ("2df3f55", 10), ("985e917", 13)];
+
+/// What an operator asks of a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpgradeOrder {
+    Status,
+    /// Keeps the feature level until [`Self::Finish`].
+    Hold,
+    /// On the leader: raises the feature level now.
+    Finish,
+}
+
+/// The feature levels of a cluster and its servers.
+#[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct UpgradeStatus {
+    pub feature_level: u32,
+    /// The highest level that the responding server supports.
+    pub supported_level: u32,
+    /// The earlier releases that support the cluster's level, to which a server can be rolled back.
+    pub earlier_releases: Vec<String>,
+    /// Whether the level stays until the upgrade is finished by hand.
+    pub held: bool,
+    /// When the level rises by itself; null if it does not.
+    pub rises_in_seconds: Option<u64>,
+    pub servers: Vec<ServerLevel>,
+}
+
+/// A server, and the highest feature level that it supports.
+#[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct ServerLevel {
+    #[serde(rename = "ID")]
+    pub id: Uuid,
+    /// Its ID, if gossip does not know it.
+    pub name: String,
+    pub alive: bool,
+    /// Null if it is not known.
+    pub level: Option<u32>,
+}
+
+pub(crate) fn releases_that_support(level: u32) -> Vec<String> {
+    let releases = EARLIER_RELEASES.iter().filter(|(_, highest)| *highest >= level);
+    releases.map(|(name, _)| (*name).to_owned()).collect()
+}

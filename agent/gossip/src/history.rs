@@ -1,0 +1,128 @@
+//! What a client agent remembers of its servers. It decides whether a join that reaches another cluster is followed.
+
+use super::lineage::Lineage;
+use super::member::{Member, MemberStatus};
+use std::net::SocketAddr;
+use uuid::Uuid;
+
+const SERVERS_MAX: usize = 16;
+const FORMER_ADDRESSES_MAX: usize = 32;
+const LOST_CLUSTERS_MAX: usize = 4;
+
+/// See the module documentation. The host stores it between starts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterHistory {
+    /// The addresses and node IDs of the servers, when one of them was last alive.
+    servers: Vec<(SocketAddr, Uuid)>,
+    /// Addresses that servers have had before, the latest first.
+    former_addresses: Vec<SocketAddr>,
+    /// The checksum of `retry_join` during that time.
+    retry_join: u32,
+    /// The clusters that the agent has left without a live server, the latest first.
+    lost_clusters: Vec<Lineage>,
+}
+
+impl ClusterHistory {
+    /// Reads what [`Self::lines`] has written, and skips all other lines.
+    #[must_use]
+    pub fn parse(text: &str) -> Self {
+        let values = |key: &'static str| text.lines().filter_map(move |line| line.strip_prefix(key));
+        let server = |value: &str| {
+            let (address, id) = value.split_once(' ')?;
+            Some((address.parse().ok()?, id.parse().ok()?))
+        };
+        let former_addresses = values("former=").filter_map(|address| address.parse().ok());
+        Self {
+            servers: values("server=").filter_map(server).take(SERVERS_MAX).collect(),
+            former_addresses: former_addresses.take(FORMER_ADDRESSES_MAX).collect(),
+            retry_join: values("retry_join=").find_map(|checksum| checksum.parse().ok()).unwrap_or_default(),
+            lost_clusters: values("lost=").filter_map(Lineage::parse).take(LOST_CLUSTERS_MAX).collect(),
+        }
+    }
+
+    /// Lines of the form `key=value`.
+    pub fn lines(&self) -> impl Iterator<Item = String> {
+        let servers = self.servers.iter().map(|(address, id)| format!("server={address} {id}"));
+        let retry_join = (!self.servers.is_empty()).then(|| format!("retry_join={}", self.retry_join));
+        let former_addresses = self.former_addresses.iter().map(|address| format!("former={address}"));
+        let lost_clusters = self.lost_clusters.iter().map(|lineage| format!("lost={lineage}"));
+        servers.chain(retry_join).chain(former_addresses).chain(lost_clusters)
+    }
+
+    /// Where the agent has last had servers, and so where a restored cluster may appear.
+    pub fn server_addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.servers.iter().map(|(address, _)| *address)
+    }
+
+    /// Whether the agent has left this cluster because it had no live server.
+    #[must_use]
+    pub fn has_lost(&self, cluster: Lineage) -> bool {
+        self.lost_clusters.contains(&cluster)
+    }
+
+    pub(crate) fn had_server_at(&self, address: SocketAddr) -> bool {
+        self.former_addresses.contains(&address) || self.server_addresses().any(|other| other == address)
+    }
+
+    /// Whether a predecessor is a lost cluster of this agent. An older backup names its servers instead of its cluster.
+    pub(crate) fn knows(&self, predecessor: Lineage) -> bool {
+        self.has_lost(predecessor) || self.servers.iter().any(|(_, id)| Lineage::of(*id) == predecessor)
+    }
+
+    /// A changed `retry_join` says where the operator wants the agent, whoever had those addresses before.
+    pub(crate) fn set_retry_join(&mut self, names: &[String]) {
+        let checksum = crc32c::crc32c(names.join("\n").as_bytes());
+        if std::mem::replace(&mut self.retry_join, checksum) != checksum {
+            self.former_addresses.clear();
+        }
+    }
+
+    /// Takes the members of a cluster that has a live server. Returns whether anything has changed.
+    pub(crate) fn update<'a>(&mut self, members: impl Iterator<Item = &'a Member>) -> bool {
+        let mut servers: Vec<_> =
+            members.filter(|member| member.status != MemberStatus::Left && member.is_server()).collect();
+        servers.sort_by_key(|server| !server.is_live());
+        let mut servers: Vec<_> = servers.iter().take(SERVERS_MAX).map(|server| (server.address, server.id)).collect();
+        servers.sort_unstable();
+        if servers == self.servers {
+            return false;
+        }
+        let is_former = |address: &SocketAddr| servers.iter().all(|(other, _)| other != address);
+        let addresses = self.server_addresses().chain(self.former_addresses.iter().copied());
+        self.former_addresses = addresses.filter(is_former).take(FORMER_ADDRESSES_MAX).collect();
+        self.servers = servers;
+        true
+    }
+
+    /// The agent changes its cluster. `lost`: the old one, if that has no live server.
+    pub(crate) fn leave(&mut self, lost: Option<Lineage>) {
+        self.servers.clear();
+        self.former_addresses.clear();
+        match lost {
+            Some(lost) => self.lost_clusters.insert(0, lost),
+            None => self.lost_clusters.clear(),
+        }
+        self.lost_clusters.truncate(LOST_CLUSTERS_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_lines_never_change() {
+        let lines = [
+            "server=10.0.0.1:8301 0123abcd-0000-4fff-8000-000000000001",
+            "retry_join=7",
+            "former=[::1]:8301",
+            "lost=89abcdef-0000-4fff",
+        ];
+        let mut history = ClusterHistory::parse(&format!("10.0.0.9:8301\nserver=damaged\n{}", lines.join("\n")));
+        assert_eq!(history.lines().collect::<Vec<_>>(), lines);
+        let former = "[::1]:8301".parse().unwrap();
+        assert!(history.had_server_at(former));
+        history.set_retry_join(&["staging".to_owned()]);
+        assert!(!history.had_server_at(former));
+    }
+}

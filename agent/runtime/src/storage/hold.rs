@@ -1,0 +1,41 @@
+//! The file `upgrade-hold`: the feature level at which the operator has held an upgrade. Earlier releases ignore it.
+
+use super::datadir::replace;
+use lictor_catalog::command::FEATURE_LEVEL;
+use std::path::Path;
+use std::{fs, io};
+
+const FILE: &str = "upgrade-hold";
+
+/// A file that cannot be read still holds, since a rise cannot be undone.
+pub(crate) fn read(dir: &Path) -> Option<u32> {
+    match fs::read_to_string(dir.join(FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        text => Some(text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(FEATURE_LEVEL - 1)),
+    }
+}
+
+pub(crate) fn write(dir: &Path, level: Option<u32>) -> io::Result<()> {
+    match level {
+        Some(level) => replace(&dir.join(FILE), format!("{level}\n").as_bytes()),
+        None => fs::remove_file(dir.join(FILE)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::datadir::tests::Scratch;
+
+    #[test]
+    fn a_damaged_hold_still_holds() {
+        let dir = Scratch::new("hold");
+        write(&dir.0, Some(13)).unwrap();
+        assert_eq!(fs::read_to_string(dir.0.join(FILE)).unwrap(), "13\n");
+        assert_eq!(read(&dir.0), Some(13));
+        fs::write(dir.0.join(FILE), b"\xff").unwrap();
+        assert_eq!(read(&dir.0), Some(FEATURE_LEVEL - 1));
+        write(&dir.0, None).unwrap();
+        assert_eq!(read(&dir.0), None);
+    }
+}

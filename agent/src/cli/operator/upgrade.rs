@@ -1,0 +1,90 @@
+//! `operator upgrade`: the feature level, which decides whether servers can be rolled back.
+
+use crate::cli::format::{self, Format};
+use crate::cli::verb::{Failure, Output, World};
+use crate::cli::{client, table};
+use clap::{ArgMatches, Command};
+use lictor_base::time::format_duration;
+use lictor_core::upgrade::{ServerLevel, UpgradeStatus};
+use reqwest::Method;
+use std::time::Duration;
+
+const PATH: &str = "/v1/operator/upgrade";
+const EARLIER_RELEASE: &str = "An agent of an earlier release has responded; name an upgraded server with -http-addr";
+
+pub(crate) fn status_arguments(command: Command) -> Command {
+    client::server_options(command.arg(format::flag()))
+}
+
+pub(crate) fn hold_arguments(command: Command) -> Command {
+    status_arguments(command).after_help(
+        "The feature level rises 24 hours after all servers were upgraded, which ends the way back. This command\n\
+         postpones that until `lictor operator upgrade finish`.",
+    )
+}
+
+pub(crate) fn finish_arguments(command: Command) -> Command {
+    status_arguments(command).after_help("Afterwards, no server can be rolled back to an earlier release.")
+}
+
+pub(crate) fn status(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    request(matches, world, Method::GET, PATH, "Error reading the status of the upgrade")
+}
+
+pub(crate) fn hold(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    request(matches, world, Method::PUT, &format!("{PATH}/hold"), "Error holding the upgrade")
+}
+
+pub(crate) fn finish(matches: &ArgMatches, world: &World) -> Result<Output, Failure> {
+    request(matches, world, Method::PUT, &format!("{PATH}/finish"), "Error finishing the upgrade")
+}
+
+fn request(
+    matches: &ArgMatches,
+    world: &World,
+    method: Method,
+    path: &str,
+    doing: &'static str,
+) -> Result<Output, Failure> {
+    let format = Format::read(matches)?;
+    let client = world.client(matches)?;
+    let body = client
+        .expect(method, path, &[], Vec::new())
+        .map_err(|error| Failure::doing(if error.is_not_found() { EARLIER_RELEASE } else { doing })(error))?;
+    let status = client.parse(&body).map_err(Failure::doing(doing))?;
+    Ok(match format {
+        Format::Json => format::json(&status),
+        Format::Pretty => Output::table(show(&status, world.bold)),
+    })
+}
+
+fn show(status: &UpgradeStatus, bold: bool) -> String {
+    let rollback = match status.earlier_releases.join(", ") {
+        releases if releases.is_empty() => "no earlier release can run".to_owned(),
+        releases => format!("servers can still run {releases}"),
+    };
+    let row = |server: &ServerLevel| {
+        let level = server.level.map_or_else(|| "unknown".to_owned(), |level| level.to_string());
+        vec![server.name.clone(), if server.alive { "alive" } else { "failed" }.to_owned(), level]
+    };
+    let rows: Vec<_> = status.servers.iter().map(row).collect();
+    format!(
+        "Feature level: {}\nRollback:      {rollback}\nUpgrade:       {}\n\n{}",
+        status.feature_level,
+        progress(status),
+        table::render(&["Server", "Status", "Highest Level"], &rows, bold)
+    )
+}
+
+fn progress(status: &UpgradeStatus) -> String {
+    let next = status.supported_level;
+    match status.rises_in_seconds {
+        _ if status.feature_level >= next => "finished, so there is nothing to hold".to_owned(),
+        _ if status.held => format!("held; `lictor operator upgrade finish` raises the level to {next}"),
+        Some(seconds) => format!(
+            "the level rises to {next} in {}, or by `lictor operator upgrade finish`",
+            format_duration(Duration::from_secs(seconds))
+        ),
+        None => format!("waits until every server supports level {next}"),
+    }
+}
