@@ -16,13 +16,14 @@ use lictor_base::backoff::Backoff;
 use lictor_catalog::command::REPLICATION_LEVEL;
 use lictor_catalog::model::Token;
 use lictor_catalog::replication::{Intermediate, ReplicationCommand, Roots, SharedChange, SharedRows, SharedVersion};
-use lictor_catalog::{Authority, Command, Outcome, Store};
+use lictor_catalog::{Authority, Command, Index, Outcome, Store};
 use lictor_core::effect::Answer;
 use lictor_gossip::Lineage;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
 /// How often a server that does not replicate checks whether it should.
@@ -172,7 +173,9 @@ async fn copy<H: Host>(
         start(host, federation, &primary, version, is_related).await?;
         let history = |version: SharedVersion| (version.cluster, version.restore);
         // Without a version, a copy was interrupted, or this datacenter has had another primary.
-        if is_related == Some(true) && known.map_or(is_first, |known| history(known) != history(version)) {
+        let is_resumed = known == Some(incomplete(version));
+        let is_other_history = known.map_or(is_first, |known| history(known) != history(version));
+        if is_related == Some(true) && is_other_history && !is_resumed {
             note_returned_tokens(host, federation, &changes);
         }
         changes = primary.changes_since(&host.view().store.shared_rows());
@@ -271,7 +274,14 @@ async fn start<H: Host>(
     Ok(())
 }
 
-/// Writes changes in batches. Between them the copy has no version, so that another leader would ask for all rows.
+/// The version between the batches of a copy. No primary has it, so another leader gets all rows, but it still names the
+/// cluster and the restore that were accepted.
+fn incomplete(version: SharedVersion) -> SharedVersion {
+    let lineage = version.cluster.as_u64_pair().0;
+    SharedVersion { cluster: Uuid::from_u64_pair(lineage, 0), restore: version.restore, index: Index(0) }
+}
+
+/// Writes changes in batches. The first copy has no version until it is complete.
 async fn apply<H: Host>(
     host: &H,
     restore: Option<u64>,
@@ -282,8 +292,10 @@ async fn apply<H: Host>(
     let (mut changes, mut size) = (Vec::new(), 0);
     for change in all {
         if size >= BATCH {
-            let (base, changes) = (base.take(), std::mem::take(&mut changes));
-            write(host, ReplicationCommand::Apply { restore, base, version: None, changes }).await?;
+            let reached = base.map(|_| incomplete(version));
+            let changes = std::mem::take(&mut changes);
+            write(host, ReplicationCommand::Apply { restore, base, version: reached, changes }).await?;
+            base = reached;
             size = 0;
         }
         size += rpc::encode(&change).len();

@@ -307,3 +307,33 @@ fn the_backup_of_a_secondary_does_not_make_the_same_primary() {
     let later = accessor(all.tokens[1]);
     assert!(all.stores(1).all(|store| store.acl().token(later).is_some()));
 }
+
+#[test]
+fn a_copy_that_is_interrupted_long_after_a_foreign_restore_is_resumed() {
+    let mut all = Federation::with_services(1, 2);
+    all.create_token(0);
+    all.settle();
+    let backup = all.stores(1).max_by_key(|store| store.index()).expect("a server").without_staging();
+    assert!(all.world.restore_backup(all.client(0), backup));
+    all.settle();
+    all.world.run(10 * SECOND);
+
+    all.must(0, Put, "/v1/config", &json!({"Kind": "service-defaults", "Name": "old"}));
+    all.settle();
+    all.cut_off(1);
+    for number in 0..12 {
+        let rules = format!("# {}", "x".repeat(300_000));
+        all.must(0, Put, "/v1/acl/policy", &json!({"Name": format!("large-{number}"), "Rules": rules}));
+    }
+    all.repair();
+    let is_incomplete = |world: &World, node| {
+        let copy = world.process(node).and_then(|process| process.view.store.replication());
+        copy.is_some_and(|copy| copy.version.is_none_or(|version| version.index.0 == 0))
+    };
+    let servers = all.servers(1);
+    assert!(all.world.run_until(120 * SECOND, |world| servers.iter().any(|node| is_incomplete(world, *node))));
+    servers.iter().for_each(|server| all.world.crash(*server, false));
+    all.must(0, Delete, "/v1/config/service-defaults/old", &Value::Null);
+    all.repair();
+    all.settle();
+}
