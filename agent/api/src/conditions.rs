@@ -197,9 +197,9 @@ pub(crate) fn accessors<'a>(all: impl ExactSizeIterator<Item = &'a uuid::Uuid>) 
     Vec::from_iter(all.take(LISTED_MAX).map(ToString::to_string).chain(more)).join(", ")
 }
 
-/// The condition of a cluster without a leader. `failed`: the servers that gossip lists as failed.
-pub(crate) fn no_leader<'a>(failed: impl Iterator<Item = &'a str>) -> Condition {
-    let failed: Vec<&str> = failed.collect();
+/// The condition of a cluster without a leader. `failed`: the servers that are missing.
+pub(crate) fn no_leader(failed: impl Iterator<Item = String>) -> Condition {
+    let failed: Vec<_> = failed.collect();
     let detail = match failed.is_empty() {
         true => "this agent knows no leader, and no failed server".to_owned(),
         false => format!("nothing can be written; failed servers: {}", failed.join(", ")),

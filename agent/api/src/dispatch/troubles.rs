@@ -139,7 +139,7 @@ fn leaderless<H: Host>(host: &H, response: Option<ResponseMeta>, active: &[Activ
     if has_leader || active.iter().any(|active| active.kind == ConditionKind::NoCluster) {
         return None;
     }
-    let condition = no_leader(status::failed_servers(&host.local()).filter(|server| may.node_read(server)));
+    let condition = no_leader(status::failed_servers(host).into_iter().filter(|server| may.node_read(server)));
     let since = known.map(|active| since(host, active)).unwrap_or_default();
     Some(WireTrouble { kind: WireTrouble::CLUSTER.to_owned(), since, ..WireTrouble::of_agent("", &condition) })
 }

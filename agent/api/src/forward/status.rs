@@ -4,7 +4,6 @@ use crate::host::Host;
 use crate::http::answer::Freshness;
 use crate::rpc::status::{Digest, ServerStatus};
 use lictor_catalog::command::CONDITIONS_LEVEL;
-use lictor_core::view::LocalView;
 use lictor_gossip::MemberStatus;
 
 /// This server's status, for the agent on `node`.
@@ -19,8 +18,12 @@ pub(crate) fn of<H: Host>(host: &H, node: Option<&str>) -> ServerStatus {
     }
 }
 
-/// The names of the servers that gossip lists as failed.
-pub(crate) fn failed_servers(local: &LocalView) -> impl Iterator<Item = &str> {
+/// The names of the servers that gossip lists as failed, and of the voters that it does not know.
+pub(crate) fn failed_servers<H: Host>(host: &H) -> Vec<String> {
+    let (local, view) = (host.local(), host.view());
     let failed = local.members.iter().filter(|member| member.status == MemberStatus::Dead && member.is_server());
-    failed.map(|member| member.name.as_str())
+    let voters = view.servers.iter().filter(|server| server.voter);
+    let unknown = voters.filter(|voter| local.members.iter().all(|member| member.id != voter.id));
+    let name = |id| view.store.node_by_id(id).map_or_else(|| id.to_string(), |node| node.name.to_string());
+    failed.map(|member| member.name.to_string()).chain(unknown.map(|voter| name(voter.id))).collect()
 }

@@ -310,7 +310,7 @@ async fn examine_servers<H: Host>(host: &H) -> (Vec<Condition>, Option<Digest>) 
     let all_told = config.server || !responses.iter().any(|response| matches!(response, Ok(None)));
     let deciding = if config.server { &statuses[..1] } else { &statuses };
     if has_cluster && all_told && !deciding.is_empty() && !deciding.iter().any(|status| status.has_leader) {
-        found.push(no_leader(status::failed_servers(&host.local())));
+        found.push(no_leader(status::failed_servers(host).into_iter()));
     }
     // A server counts itself, so that one wrong peer is no majority.
     let ahead_ms: Vec<_> = others.map(|(_, ahead_ms)| *ahead_ms).chain(config.server.then_some(0)).collect();
