@@ -164,13 +164,8 @@ impl Electorate {
                     matched.0 > 0 && reach >= progress.committed.0
                 })
         };
-        let since = |of: &BTreeMap<EngineId, Instant>, learner: &Voter| {
-            (learner.engine, of.get(&learner.engine).copied().unwrap_or(now))
-        };
-        let gone = current.learners.iter().filter(|learner| !alive(learner));
-        self.gone_since = gone.map(|learner| since(&self.gone_since, learner)).collect();
-        self.well_since =
-            current.learners.iter().filter(well).map(|learner| since(&self.well_since, learner)).collect();
+        track(&mut self.gone_since, current.learners.iter().filter(|learner| !alive(learner)), now);
+        track(&mut self.well_since, current.learners.iter().filter(well), now);
     }
 
     fn watch_unknown(&mut self, now: Instant, current: &Members, gossip: &[Member]) {
@@ -178,10 +173,7 @@ impl Electorate {
             current.voters.iter().partition(|voter| gossip.iter().any(|member| member.id == voter.node));
         self.known.extend(known.into_iter().map(|voter| voter.engine));
         self.known.retain(|engine| current.is_voter(*engine));
-        self.unknown_since = unknown
-            .into_iter()
-            .map(|voter| (voter.engine, self.unknown_since.get(&voter.engine).copied().unwrap_or(now)))
-            .collect();
+        track(&mut self.unknown_since, unknown.into_iter(), now);
     }
 
     fn watch_failed(&mut self, now: Instant, current: &Members, gossip: &[Member], rules: &Autopilot) {
@@ -192,8 +184,7 @@ impl Electorate {
                 && !gossip.iter().any(|member| member.id == voter.node && member.is_live())
         };
         let failed = current.voters.iter().filter(|voter| can_shrink && has_failed(voter));
-        self.failed_since =
-            failed.map(|voter| (voter.engine, self.failed_since.get(&voter.engine).copied().unwrap_or(now))).collect();
+        track(&mut self.failed_since, failed, now);
     }
 
     fn remove_failed(&self, now: Instant, voters: &mut Vec<Voter>, rules: &Autopilot) {
@@ -230,6 +221,11 @@ impl Electorate {
         wish.voters.push(learner);
         Some(wish)
     }
+}
+
+/// Leaves exactly these servers in `since`, each with the time from which it has been there.
+fn track<'a>(since: &mut BTreeMap<EngineId, Instant>, servers: impl Iterator<Item = &'a Voter>, now: Instant) {
+    *since = servers.map(|server| (server.engine, since.get(&server.engine).copied().unwrap_or(now))).collect();
 }
 
 fn voters_min(rules: &Autopilot) -> usize {
