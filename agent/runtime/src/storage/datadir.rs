@@ -18,7 +18,7 @@
 
 use super::peers::Peers;
 use crate::os::clock;
-use lictor_consensus::file::FileBackend;
+use lictor_consensus::file::{self, FileBackend};
 use lictor_consensus::store::{OpenError, stored_node};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
@@ -223,6 +223,18 @@ pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> 
     file.sync_all()?;
     drop(file);
     fs::rename(fresh, path)
+}
+
+/// Lets `create` make a database under a temporary name, so that an interrupted first start leaves nothing that looks damaged.
+pub(super) fn create_database<T>(
+    path: &Path,
+    create: impl FnOnce(FileBackend, &Path) -> Result<T, OpenError>,
+) -> Result<(), OpenError> {
+    let unfinished = path.with_extension("unfinished");
+    // An earlier start may have left it. If it cannot be removed, creating the database reports why.
+    let _ = fs::remove_file(&unfinished);
+    drop(create(FileBackend::open(&unfinished)?, &unfinished)?);
+    file::rename(&unfinished, path)
 }
 
 /// Randomness from the operating system.

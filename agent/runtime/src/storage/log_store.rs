@@ -71,16 +71,10 @@ fn fresh_engine() -> Result<EngineId, String> {
     Ok(EngineId(u64::from_le_bytes(bytes).max(1)))
 }
 
-/// Opens the log store. A new one is created under a temporary name and renamed once it is complete, so that an
-/// interrupted first start leaves nothing that looks like a damaged log.
 fn open_store(path: &Path, identity: StoreIdentity, joins: bool) -> Result<(LogStore, Recovered), OpenError> {
     if !datadir::has_content(path) {
         set_remains_aside(path, joins)?;
-        let unfinished = path.with_extension("unfinished");
-        // An earlier start may have left an unfinished file. If it cannot be removed, creating the log reports why.
-        let _ = std::fs::remove_file(&unfinished);
-        drop(LogStore::open(FileBackend::open(&unfinished)?, &unfinished, identity, STORE_CACHE)?);
-        file::rename(&unfinished, path)?;
+        datadir::create_database(path, |file, path| LogStore::open(file, path, identity, STORE_CACHE))?;
     }
     let (log, found) = open_log(FileBackend::open(path)?, options(path), path, identity, STORE_CACHE)?;
     if log.integrity() == Integrity::Shortened {

@@ -9,7 +9,7 @@
 //! batch would prevent that. Instead, the number of batches is copied to a file that is never synced, and so never ahead.
 
 use super::datadir::{self, has_content};
-use lictor_consensus::file::{self, FileBackend};
+use lictor_consensus::file::FileBackend;
 use lictor_consensus::store::{OpenError, Witness, open_database};
 use lictor_local::Write;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
@@ -113,14 +113,10 @@ impl Records {
     }
 }
 
-/// Creates the file under a temporary name, so that an interrupted first start leaves nothing that looks damaged.
 fn create(path: &Path) -> Result<(), Unreadable> {
-    let unfinished = path.with_extension("unfinished");
-    // If either of these fails, so does the database, which reports why.
-    let _ = std::fs::remove_file(&unfinished);
+    // If this fails, so does the database, which reports why.
     let _ = datadir::replace(&path.with_extension("commits"), &encode_copy(0));
-    drop(open(&unfinished)?);
-    file::rename(&unfinished, path).map_err(Unreadable::Open)
+    datadir::create_database(path, |file, path| open_database(file, path, CACHE_BYTES)).map_err(Unreadable::Open)
 }
 
 fn open(path: &Path) -> Result<(Database, Witness), Unreadable> {
