@@ -8,11 +8,27 @@ use lictor_api::dispatch::troubles;
 use lictor_api::http::Context;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::metrics::Row;
-use lictor_catalog::{AllowAll, Query, Rows, Status, Store};
+use lictor_catalog::{AllowAll, Index, Query, Rows, Status, Store};
 use lictor_gossip::{Member, MemberStatus};
+use std::sync::{Mutex, PoisonError};
 
-/// `active`: the leader's own conditions.
-pub(super) fn gauges(context: &Context<'_>, active: &[Active]) -> Vec<Row<f64>> {
+/// The gauges, computed once for each state, since finding all troubles visits every failing check.
+#[derive(Debug, Default)]
+pub(super) struct Gauges(Mutex<Option<(Version, Vec<Row<f64>>)>>);
+
+/// The index of the catalog, the version of the local view, and the leader's own conditions.
+type Version = (Index, u64, Vec<Active>);
+
+impl Gauges {
+    pub(super) fn read(&self, context: &Context<'_>, active: &[Active]) -> Vec<Row<f64>> {
+        let version = (context.view.applied, context.local.version, active.to_vec());
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.take_if(|(known, _)| *known != version);
+        cached.get_or_insert_with(|| (version, compute(context, active))).1.clone()
+    }
+}
+
+fn compute(context: &Context<'_>, active: &[Active]) -> Vec<Row<f64>> {
     let store = &context.view.store;
     let mut gauges = vec![Row::new("lictor.services.unavailable", store.unavailable_count() as f64)];
     gauges.extend(trouble_gauges(&troubles::at_leader(context, active)));

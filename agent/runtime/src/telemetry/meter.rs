@@ -184,6 +184,7 @@ pub struct Meter {
     /// Who asks DNS.
     pub clients: Clients,
     kept: Mutex<Kept>,
+    cluster: cluster::Gauges,
     /// The agent's certificates, once they are read.
     pub tls: OnceLock<Arc<Tls>>,
     pub(crate) state: OnceLock<Arc<lictor_api::state::State>>,
@@ -207,6 +208,7 @@ impl Default for Meter {
                 unsent: none(),
                 ..Kept::default()
             }),
+            cluster: cluster::Gauges::default(),
             tls: OnceLock::new(),
             state: OnceLock::new(),
         }
@@ -390,7 +392,7 @@ impl Meter {
             let Tally { healthy, failure_tolerance } = Tally::of(&view.servers);
             gauges.push(Row::new("autopilot.healthy", f64::from(u8::from(healthy))));
             gauges.push(Row::new("autopilot.failure_tolerance", failure_tolerance as f64));
-            gauges.extend(cluster::gauges(context, &active).into_iter().map(datacenter));
+            gauges.extend(self.cluster.read(context, &active).into_iter().map(datacenter));
         }
         if facts.config.server {
             let usage = Usage::from(&view.store);
