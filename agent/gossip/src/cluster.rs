@@ -166,6 +166,11 @@ impl Gossip {
         let decided = self.table.cards.values().filter(|card| card.has_log() || !is_server(&card.tags));
         for card in decided.cloned().collect::<Vec<_>>() {
             self.classify(now, &card);
+            // It has not left, and may follow. A leader would delete its node from a restored catalog.
+            if self.table.foreign.contains_key(&card.id) {
+                self.table.entries.entry(card.id).and_modify(|entry| entry.pruned = true);
+                self.touched.insert(card.id);
+            }
         }
     }
 

@@ -77,16 +77,17 @@ impl Gossip {
 
     /// Whether this agent has lost its servers, and finds their restored cluster where it expects them.
     fn leads_to_successor(&self, ticket: &Ticket, to: SocketAddr, servers: &[SocketAddr]) -> bool {
-        let own_servers = || self.cluster.history.server_addresses();
+        let history = &self.cluster.history;
+        // A copy for staging may get the address of one failed server. A replacement has most of its servers there.
+        let is_reused = history.had_server_at(to) && 2 * ticket.count_failed(servers) <= servers.len();
         let is_expected = match ticket.kind {
             JoinKind::Remembered => {
-                servers.contains(&to)
-                    && own_servers().any(|server| server == to)
-                    && own_servers().all(|server| ticket.has_failed_at(server))
+                history.server_addresses().any(|server| server == to)
+                    && history.server_addresses().all(|server| ticket.has_failed_at(server))
             }
             JoinKind::Configured | JoinKind::Explicit => self.cluster.has_tried_join,
         };
-        is_expected && ticket.successors.contains(&to) && !self.has_servers()
+        is_expected && !is_reused && ticket.successors.contains(&to) && !self.has_servers()
     }
 
     /// Whether the operator's addresses show that this agent belongs in the cluster of these servers.
@@ -106,7 +107,7 @@ impl Gossip {
         // During an outage, one reused address in the list is no reason to change.
         let is_foreign = |error: &JoinError| matches!(error, JoinError::Refused(JoinRefused::Cluster { .. }));
         let may_return = ticket.failures.iter().filter(|(to, error)| !is_foreign(error) && was_own(to)).count();
-        let listed = servers.iter().filter(|server| ticket.has_failed_at(**server)).count();
+        let listed = ticket.count_failed(servers);
         may_return == 0 || (listed > may_return && 2 * listed > servers.len())
     }
 }
@@ -114,5 +115,9 @@ impl Gossip {
 impl Ticket {
     fn has_failed_at(&self, address: SocketAddr) -> bool {
         self.failures.iter().any(|(to, _)| *to == address)
+    }
+
+    fn count_failed(&self, addresses: &[SocketAddr]) -> usize {
+        addresses.iter().filter(|address| self.has_failed_at(**address)).count()
     }
 }

@@ -84,6 +84,16 @@ fn servers_that_have_all_lost_their_logs_stay_together() {
 }
 
 #[test]
+fn a_server_that_bootstraps_another_cluster_does_not_list_the_old_members_as_left() {
+    let mut world = two_clusters();
+    make_server(&mut world, 1, None);
+    world.run(5);
+    make_server(&mut world, 1, Some(3));
+    assert_clusters(&mut world, &[&[1], &[2, 3]]);
+    assert_eq!([world.status(1, 2), world.status(1, 3)], [None, None]);
+}
+
+#[test]
 fn members_that_an_earlier_release_passes_on_are_ignored_and_reported() {
     let mut world = two_clusters();
     let now = world.now;
