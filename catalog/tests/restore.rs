@@ -316,3 +316,27 @@ fn a_backup_states_the_level_that_its_content_needs() {
         assert_eq!(oldest.read("a").1.as_deref(), Some("1"));
     }
 }
+
+#[test]
+fn a_successor_keeps_its_predecessors_out_of_backups_and_across_restores() {
+    let [first, second] = [1, 2].map(Uuid::from_u128);
+    let mut server = at_level(14);
+    for (id, predecessor) in [(1, first), (2, second), (3, first)] {
+        server.step(RestoreCommand::Begin { id });
+        server.stage(id, 0, Store::default().tables().next().expect("a header"));
+        let commit = RestoreCommand::CommitAsSuccessor { id, count: 1, predecessors: vec![predecessor] };
+        assert_eq!(Command::Restore(commit.clone()).level(), 14);
+        assert_eq!(server.step(commit), Outcome::Done);
+    }
+    let backup = server.store.to_backup();
+    assert_eq!((backup.predecessors(), backup.feature_level()), (&[][..], 6));
+    assert_eq!(server.take_over(4, &backup), Outcome::Done);
+    assert_eq!(server.store.predecessors(), [first, second]);
+
+    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let bytes: Vec<u8> = server.store.chunks().flatten().collect();
+    assert!(Restore::whole(&bytes).expect("sound") == server.store);
+    let commit = RestoreCommand::CommitAsSuccessor { id: 5, count: 1, predecessors: vec![first] };
+    let entry = Entry { time_ms: 0, id: 0, command: Command::Restore(commit) }.encode();
+    assert_eq!([hex(&bytes), hex(&entry)].join("\n"), include_str!("successor.13.hex").trim());
+}

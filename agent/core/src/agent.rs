@@ -423,7 +423,7 @@ impl Agent {
                 Output::Conflict { name, first, second } => {
                     tracing::warn!("{name:?} is the name of two live members, at {first} and {second}: rename one");
                 }
-                Output::Clone { id, holder, joiner } => self.duplicate_id(id, holder, joiner),
+                Output::Clone { id, holder, joiner } => self.duplicate_id(id, holder, joiner, effects),
                 Output::Keys { ticket, listed, told } => {
                     let answer =
                         Answer::Keys { listed, holders: told.into_iter().map(|one| self.holder(one)).collect() };
@@ -468,12 +468,14 @@ impl Agent {
 
     /// Another live member has this agent's ID. Anyone with the gossip key can say so, which must not stop a server that
     /// verifies its peers: they send their messages to one confirmed address.
-    fn duplicate_id(&mut self, id: Uuid, holder: SocketAddr, joiner: SocketAddr) {
+    fn duplicate_id(&mut self, id: Uuid, holder: SocketAddr, joiner: SocketAddr, effects: &mut Vec<Effect>) {
         let problem = format!(
             "node id {id} is alive at {holder} and this agent has it too, at {joiner}: its data directory is a \
              copy of a living one; empty it, or stop the other agent"
         );
         if self.role.as_ref().is_none_or(Role::trusts_gossip) {
+            // Restarted by a supervisor, it would replace the original at that one's next restart, with an outdated log.
+            effects.extend(self.role.as_ref().is_some_and(Role::is_returning).then_some(Effect::MarkDuplicate(holder)));
             self.ending = Some(Ending::Fatal(problem));
         } else if self.duplicate.replace(holder) != Some(holder) {
             tracing::error!("{problem}; if you do not know that agent, replace the gossip key");

@@ -95,6 +95,8 @@ pub enum Effect {
     KeepHistory(ClusterHistory),
     /// Keep the feature level that is held for the next start, before anything else is done.
     KeepHold(Option<u32>),
+    /// This server's data directory is a copy of that of the live server at this address, and must not be started again.
+    MarkDuplicate(SocketAddr),
     Store(Job),
     /// A state that is no longer needed. Dropping it takes long, so that is done on another thread.
     Retire(Store),

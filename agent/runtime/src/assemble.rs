@@ -24,11 +24,10 @@ use crate::os::{clock, manager};
 use crate::storage::datadir::{self, DataDir};
 use crate::storage::disk::{self, Reopen};
 use crate::storage::files::Files;
-use crate::storage::hold;
 use crate::storage::peers::Peers;
 use crate::storage::records::Records;
 use crate::storage::tokens::Kept as KeptTokens;
-use crate::storage::{keyring, log_store as storage, takeover};
+use crate::storage::{duplicate, hold, keyring, log_store as storage, takeover};
 use crate::telemetry::audit::Audit;
 use crate::telemetry::log::SetLevel;
 use crate::telemetry::monitor::Monitor;
@@ -238,6 +237,7 @@ fn start_role(
     node: Uuid,
     rng: Rng,
 ) -> Result<(Role, Box<dyn Storage>), String> {
+    data_dir.map_or(Ok(()), |dir| duplicate::check(dir.path())).map_err(|error| error.to_string())?;
     let has_peers = data_dir.is_some_and(|dir| !dir.peers().is_empty());
     let log = storage::open(data_dir, node, has_peers || !config.join.names().is_empty())?;
     let now = clock::now();

@@ -95,7 +95,7 @@ impl World {
             // The outcome arrives anyway, as it may from a real prober; the agent knows that the run was cancelled.
             Effect::StopProbe { run: _ } => {}
             // Storms have no keys.
-            Effect::Told { after: _ } | Effect::KeepKeys(_) => {}
+            Effect::Told { after: _ } | Effect::KeepKeys(_) | Effect::MarkDuplicate(_) => {}
             Effect::Retire(store) => drop(store),
             Effect::Persist { ticket, writes } => self.persist(node, ticket, writes),
             Effect::Publish { view, touched } => self.publish(node, view, touched),

@@ -118,7 +118,7 @@ impl World {
         matches!(self.result(node, 60 * SECOND, restore), Some(Ok(_)))
     }
 
-    fn result<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    pub(super) fn result<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &mut self,
         node: usize,
         timeout: u64,

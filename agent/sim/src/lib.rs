@@ -49,6 +49,8 @@ mod task;
 mod tls;
 mod trace;
 mod traffic;
+#[cfg(test)]
+mod upgrade_tests;
 mod watchers;
 mod world;
 

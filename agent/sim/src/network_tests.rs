@@ -5,9 +5,11 @@
 
 use crate::{Ended, Mode, SECOND, Setup, World, dns};
 use lictor_api::call::Method;
+use lictor_api::port::restore;
 use lictor_catalog::model::{ConditionKind, SERF_HEALTH};
 use lictor_catalog::{Status, Store};
 use lictor_consensus::Algorithm;
+use lictor_core::archive::{self, Meta, Source};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -17,7 +19,7 @@ use std::sync::{Arc, Mutex};
 const INTERVAL: u64 = 30 * SECOND;
 const NAMES: [&str; 2] = ["production", "staging"];
 type Fault = fn(&mut Network);
-const FAULTS: [(&str, Fault); 8] = [
+const FAULTS: [(&str, Fault); 9] = [
     ("a client agent moves", Network::move_client),
     ("a name and address are reused", Network::reuse_machine),
     ("two machines swap addresses", Network::swap_machines),
@@ -26,6 +28,7 @@ const FAULTS: [(&str, Fault); 8] = [
     ("the switch starts late", Network::delay_switch),
     ("two clusters are joined", Network::join_clusters),
     ("an address is reused in an outage", Network::reuse_in_outage),
+    ("production is restored into staging", Network::copy_to_staging),
 ];
 
 pub(super) fn setting(name: &str, default: u64) -> u64 {
@@ -281,6 +284,55 @@ impl Network {
         order(self, ends[1], format!("/v1/agent/force-leave/{}", self.world.nodes[ends[0]].name), false);
     }
 
+    /// Where a backup of this cluster says that it comes from. One of an earlier release names only the servers.
+    fn origin(&self, cluster: usize, is_named: bool) -> restore::Origin {
+        let servers = self.servers(cluster);
+        let cluster = self.world.process(servers[0]).and_then(|process| process.hello.cluster).filter(|_| is_named);
+        let mut meta = Meta::default();
+        let server = |node: &usize| archive::Server { id: self.world.nodes[*node].id, ..Default::default() };
+        meta.configuration.servers = servers.iter().map(server).collect();
+        restore::Origin::new(Source { datacenter: None, cluster }, &meta)
+    }
+
+    fn restore(&mut self, server: usize, backup: Store, origin: restore::Origin) {
+        let task = async move |desk: Arc<_>| restore::restore(&*desk, &backup, &origin, "").await;
+        let result = self.world.result(server, 60 * SECOND, task);
+        assert!(matches!(&result, Some(Ok(warnings)) if warnings.is_empty()), "{}: {result:?}", self.context);
+    }
+
+    /// Staging keeps its own rows, by which the invariants tell the clusters apart.
+    fn copy_to_staging(&mut self) {
+        let backup = self.store(1).expect("a leader").to_backup();
+        let is_named = self.below(2) == 0;
+        self.restore(self.servers(1)[0], backup, self.origin(0, is_named));
+        self.reuse_in_outage();
+    }
+
+    /// Replaces all servers by empty ones, and waits for their leader.
+    fn rebuild(&mut self, at_new_addresses: bool) {
+        let servers = self.servers(0);
+        servers.iter().for_each(|server| self.world.crash(*server, true));
+        self.run_up_to(40);
+        for server in &servers {
+            self.world.wipe(*server);
+            if at_new_addresses {
+                let subnet = 1 + self.below(250) as u8;
+                self.world.move_to(*server, Ipv4Addr::new(10, 1, subnet, *server as u8).into());
+            }
+        }
+        self.update_names();
+        servers.iter().for_each(|server| self.start(*server));
+        assert!(self.world.run_until(2 * INTERVAL, |world| world.leader().is_some()), "{}", self.context);
+        self.world.run(10 * SECOND);
+    }
+
+    fn assert_reads_owner(&mut self, node: usize) {
+        let read = self.world.get(node, "owner", Mode::Default);
+        self.world.run(SECOND);
+        let ended = &self.world.history[read].ended;
+        assert!(matches!(ended, Some((_, Ended::Found { value: Some(_), .. }))), "{}: {ended:?}", self.context);
+    }
+
     /// `retry_join` leads to one machine of the other cluster, and to nothing else.
     fn reuse_in_outage(&mut self) {
         let [server, other] = [self.any(&self.servers(0)), self.any(&self.machines(1))];
@@ -317,7 +369,8 @@ fn two_clusters_stay_apart_and_every_agent_returns() {
 #[test]
 fn a_client_agent_stays_with_its_servers_when_the_one_in_retry_join_has_founded_another_cluster() {
     each_seed(2, |algorithm, seed| {
-        let Network { mut world, context, .. } = Network::new(algorithm, seed, 1, 1);
+        let mut network = Network::new(algorithm, seed, 1, 1);
+        let world = &mut network.world;
         let first = 0;
         let client = 3;
         world.crash(first, true);
@@ -327,15 +380,50 @@ fn a_client_agent_stays_with_its_servers_when_the_one_in_retry_join_has_founded_
         world.hosts.insert(NAMES[0].to_owned(), vec![world.nodes[first].gossip_address()]);
         world.start(first);
         world.run(INTERVAL);
-        assert!(world.process(first).is_some_and(|process| process.view.leading), "{context}");
+        assert!(world.process(first).is_some_and(|process| process.view.leading), "{}", network.context);
+        if seed % 2 == 0 {
+            let target = format!("/v1/agent/force-leave/{}?prune", world.nodes[first].name);
+            world.call(1, Method::Put, &target, "");
+            world.run(5 * SECOND);
+        }
         world.net.heal();
         world.crash(client, false);
         world.start(client);
         world.run(3 * INTERVAL);
-        let read = world.get(client, "owner", Mode::Default);
-        world.run(SECOND);
-        let ended = &world.history[read].ended;
-        assert!(matches!(ended, Some((_, Ended::Found { value: Some(_), .. }))), "{context}: {ended:?}");
+        network.assert_reads_owner(client);
+    });
+}
+
+#[test]
+fn client_agents_follow_a_restored_cluster_however_they_have_joined() {
+    each_seed(4, |algorithm, seed| {
+        let mut network = Network::new(algorithm, seed, 1, 2);
+        let clients = [3, 4];
+        let at_new_addresses = seed % 2 == 0;
+        let old_addresses = network.world.hosts[NAMES[0]].clone();
+        // Without names, only the remembered addresses lead anywhere.
+        let names = if at_new_addresses { vec!["listed".to_owned()] } else { Vec::new() };
+        network.world.hosts.insert("listed".to_owned(), old_addresses.clone());
+        for client in clients {
+            network.world.crash(client, false);
+            network.world.nodes[client].retry_join = Some(names.clone());
+            network.world.start(client);
+        }
+        network.settle();
+        let backup = network.store(0).expect("a leader").to_backup();
+        let is_named = seed % 4 < 2;
+        // The second rebuild is from the same backup, which does not name the cluster that is lost then.
+        let origins = Vec::from_iter((0..1 + usize::from(is_named)).map(|_| network.origin(0, is_named)));
+        for origin in origins {
+            network.rebuild(at_new_addresses);
+            let added = network.world.nodes[0].gossip_address();
+            network.world.hosts.insert("listed".to_owned(), [&old_addresses[..], &[added]].concat());
+            network.world.crash(clients[0], false);
+            network.world.start(clients[0]);
+            network.restore(0, backup.clone(), origin);
+            network.world.run(2 * INTERVAL);
+            clients.into_iter().for_each(|client| network.assert_reads_owner(client));
+        }
     });
 }
 

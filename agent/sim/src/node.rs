@@ -94,6 +94,8 @@ pub struct Node {
     pub(super) history: ClusterHistory,
     /// The feature level that it holds.
     pub(super) hold: Option<u32>,
+    /// The feature level that it announces, if it stands for an earlier release.
+    pub(super) level: Option<u32>,
     /// Names in `World::hosts`, and addresses. `None`: the addresses of the other servers at its start.
     pub(super) retry_join: Option<Vec<String>>,
     /// When it has looked these up.
@@ -188,6 +190,7 @@ impl Node {
                 role.set_integrity(log.integrity(), now);
             }
             role.set_hold(self.hold);
+            role.announce_level(self.level);
             role.set_history(if self.peers.is_empty() { History::None } else { History::Peers });
             (Some(role), Some(bug::storage(self.bug, log)))
         } else {

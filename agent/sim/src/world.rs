@@ -552,6 +552,7 @@ pub(super) fn machine(setup: &Setup, at: usize, server: bool, expect: usize, rng
         lineage: None,
         history: lictor_gossip::ClusterHistory::default(),
         hold: None,
+        level: None,
         date_error_ms: drift % 200,
         reconnect_timeout: std::time::Duration::from_secs(72 * 3600),
         retry_join: None,
@@ -626,5 +627,6 @@ pub(super) const fn kind(effect: &Effect) -> u64 {
         Effect::Lineage(_) => 25,
         Effect::KeepHistory(_) => 26,
         Effect::KeepHold(_) => 27,
+        Effect::MarkDuplicate(_) => 28,
     }
 }

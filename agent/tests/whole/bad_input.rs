@@ -137,6 +137,28 @@ async fn a_clone_of_a_living_agent_ends_and_names_both() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clone_of_a_server_does_not_take_its_place_at_a_restart() {
+    let cluster = Cluster::new();
+    let mut servers = cluster.three().await;
+    let original = &mut servers[2];
+    cluster.put(original, "/v1/kv/a", "1").await.unwrap();
+    original.stop().await;
+    copy(&original.dir, &cluster.dir.join("copy"));
+    original.start();
+    until("the original's return", async || {
+        cluster.get(original, "/v1/agent/ready").await.ok().filter(|(status, _)| *status == 200)
+    })
+    .await;
+    let mut copy = cluster.agent(4, "copy", &["-server", &format!("-retry-join={}", cluster.ip(1))]);
+    assert_eq!(copy.ended().await.code(), Some(1));
+
+    original.stop().await;
+    copy.start();
+    assert_eq!(copy.ended().await.code(), Some(1));
+    assert!(copy.log().contains(&format!("a copy of that of the server at {}", original.ip)), "{}", copy.log());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_taken_name_and_a_foreign_datacenter_do_not_join() {
     let cluster = Cluster::new();
     let server = cluster.agent(1, "server1", &["-server", "-bootstrap-expect=1"]);

@@ -18,7 +18,7 @@ use super::claims::Claims;
 use super::reconcile::Reconciler;
 use super::replica::{Diverging, Peer, Replica};
 use super::reports::Reports;
-use super::tags::{ClusterTags, OwnServer, ServerTags};
+use super::tags::{OwnServer, ServerTags};
 use super::verifier::Verifier;
 use super::voters::{Electorate, Progress, keeps_quorum};
 use crate::effect::{Answer, Effect, Job, Ticket};
@@ -227,11 +227,6 @@ impl Role {
         }
     }
 
-    pub(crate) fn cluster_tags(&self) -> ClusterTags {
-        let predecessors = self.replica.as_ref().map(|replica| replica.store().predecessors().to_vec());
-        ClusterTags { hold: self.hold(), predecessors: predecessors.unwrap_or_default() }
-    }
-
     #[must_use]
     pub const fn cluster(&self) -> Option<Uuid> {
         self.cluster
@@ -356,6 +351,11 @@ impl Role {
             (_, _, Some(replica)) => replica.stored(batch, effects),
             (_, _, None) => {}
         }
+    }
+
+    /// Whether this server has a log, but has not known a leader since its start.
+    pub(crate) const fn is_returning(&self) -> bool {
+        self.cluster.is_some() && self.followed.is_none()
     }
 
     /// Whether this server has caught up and knows a leader.

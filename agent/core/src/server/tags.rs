@@ -62,6 +62,7 @@ pub struct OwnServer {
 /// What a server announces about its whole cluster.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ClusterTags {
+    pub(super) level: Option<u32>,
     pub(super) hold: Option<u32>,
     pub(super) predecessors: Vec<Uuid>,
 }
@@ -70,7 +71,8 @@ impl ClusterTags {
     pub(crate) fn pairs(self) -> impl Iterator<Item = (String, String)> {
         let lineages: Vec<_> = self.predecessors.iter().map(|cluster| Lineage::of(*cluster).to_string()).collect();
         let predecessors = (!lineages.is_empty()).then(|| (PREDECESSORS_TAG.to_owned(), lineages.join(",")));
-        predecessors.into_iter().chain(self.hold.map(|level| (HOLD_TAG.to_owned(), level.to_string())))
+        let levels = [("level", self.level), (HOLD_TAG, self.hold)].into_iter();
+        levels.filter_map(|(tag, level)| Some((tag.to_owned(), level?.to_string()))).chain(predecessors)
     }
 }
 

@@ -11,8 +11,8 @@ use crate::os::{clock, task};
 use crate::probe::Prober;
 use crate::rpc::client::Client;
 use crate::storage::files::Files;
-use crate::storage::keyring;
 use crate::storage::peers::Peers;
+use crate::storage::{duplicate, hold, keyring};
 use crate::telemetry::meter::Event as Figure;
 use lictor_api::authorize::{self, By};
 use lictor_api::cache::rows;
@@ -29,7 +29,9 @@ use lictor_core::view::{LocalView, View};
 use lictor_gossip::{Key, Lineage};
 use lictor_local::checks::Probe;
 use lictor_local::{Credential, SyncTicket};
+use std::io;
 use std::net::{SocketAddr, UdpSocket};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
@@ -86,7 +88,8 @@ impl World {
                 // So that the next list is stored with it.
                 self.peers.clear();
             }
-            Effect::KeepHold(level) => self.keep_hold(level),
+            Effect::KeepHold(level) => self.persist("the hold of the upgrade", |dir| hold::write(dir, level)),
+            Effect::MarkDuplicate(holder) => self.persist("the mark of a copy", |dir| duplicate::mark(dir, holder)),
             Effect::Store(job) => {
                 if let Some(disk) = &self.disk {
                     let _ = disk.send(job);
@@ -215,11 +218,12 @@ impl World {
         }
     }
 
-    fn keep_hold(&self, level: Option<u32>) {
+    /// Writes a small file of the data directory at once.
+    fn persist(&self, what: &str, write: impl FnOnce(&Path) -> io::Result<()>) {
         if let Some(dir) = &self.handle.facts.config.data_dir
-            && let Err(error) = crate::storage::hold::write(dir, level)
+            && let Err(error) = write(dir)
         {
-            tracing::error!("cannot persist the hold of the upgrade in {}: {error}", dir.display());
+            tracing::error!("cannot persist {what} in {}: {error}", dir.display());
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub mod datadir;
 pub mod disk;
+pub(crate) mod duplicate;
 pub mod files;
 pub(crate) mod hold;
 pub mod keyring;

@@ -88,3 +88,26 @@ fn progress(status: &UpgradeStatus) -> String {
         None => format!("waits until every server supports level {next}"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_status_says_which_releases_can_run_and_what_happens_next() {
+        let status = json!({
+            "FeatureLevel": 13, "SupportedLevel": 14, "EarlierReleases": ["985e917"], "Held": false, "RisesInSeconds": 7200,
+            "Servers": [{"ID": uuid::Uuid::nil(), "Name": "server1", "Alive": true, "Level": 14}],
+        });
+        let expected = "\
+Feature level: 13
+Rollback:      servers can still run 985e917
+Upgrade:       the level rises to 14 in 2h0m0s, or by `lictor operator upgrade finish`
+
+Server   Status  Highest Level
+server1  alive   14
+";
+        assert_eq!(show(&serde_json::from_value(status).unwrap(), false), expected);
+    }
+}

@@ -388,3 +388,17 @@ fn only_a_view_that_is_sorted_by_distance_is_requested_again() {
         );
     }
 }
+
+#[test]
+fn the_views_of_a_lost_cluster_stay_until_new_servers_serve_the_token() {
+    let history = History { cluster: Uuid::from_u128(2 << 100), restore: None };
+    let rebuilt = Server { history, ..Server::new(&["x"], u64::MAX) };
+    let lost = ClusterHistory::parse(&format!("lost={}", Lineage::of(FIRST.cluster)));
+    for (past, stays) in [(ClusterHistory::default(), false), (lost, true)] {
+        let mut cache = watching(&Server::new(&["a", "b"], 10));
+        cache.set_cluster(Lineage::of(history.cluster), true, &past);
+        rebuilt.respond(&mut cache, 20, Content::UnknownToken, Store::default());
+        assert_eq!(summary(cache.last(&scope("web"), at(20))), stays.then_some((2, 10)));
+        assert_eq!(rebuilt.fetch(&mut cache, "web", 21), Some((1, 0)));
+    }
+}

@@ -6,7 +6,7 @@
 use super::Role;
 use crate::effect::Effect;
 use crate::server::offered_level;
-use crate::server::tags::{HOLD_TAG, ServerTags};
+use crate::server::tags::{ClusterTags, HOLD_TAG, ServerTags};
 use crate::upgrade::{ServerLevel, UpgradeStatus, releases_that_support};
 use lictor_base::time::Instant;
 use lictor_catalog::command::{FEATURE_LEVEL, SEGMENTS_LEVEL};
@@ -25,6 +25,8 @@ pub(super) struct Upgrade {
     stored_hold: Option<u32>,
     /// A delayed level that every server supports, and since when.
     offer: Option<(u32, Instant)>,
+    /// What this server announces instead of [`FEATURE_LEVEL`].
+    announced_level: Option<u32>,
 }
 
 impl Role {
@@ -35,8 +37,19 @@ impl Role {
         self.upgrade.stored_hold = level;
     }
 
-    pub(crate) const fn hold(&self) -> Option<u32> {
-        self.upgrade.stored_hold
+    /// For the simulator: announces the level of an earlier release.
+    #[doc(hidden)]
+    pub const fn announce_level(&mut self, level: Option<u32>) {
+        self.upgrade.announced_level = level;
+    }
+
+    pub(crate) fn cluster_tags(&self) -> ClusterTags {
+        let predecessors = self.replica.as_ref().map(|replica| replica.store().predecessors().to_vec());
+        ClusterTags {
+            level: self.upgrade.announced_level,
+            hold: self.upgrade.stored_hold,
+            predecessors: predecessors.unwrap_or_default(),
+        }
     }
 
     pub(super) fn feature_level(&self) -> u32 {
