@@ -23,7 +23,6 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
-use uuid::Uuid;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
 /// How often a server that does not replicate checks whether it should.
@@ -36,6 +35,8 @@ const SKEW_MAX: u64 = 3600;
 const RETURNED_TIME: Duration = Duration::from_secs(24 * 3600);
 /// Size from which changes are split into several entries of the log, in bytes.
 const BATCH: usize = 1 << 20;
+/// The index of a copy between two batches. No shared row is written so early in a log, so no primary has this version.
+const INCOMPLETE: Index = Index(1);
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
@@ -172,10 +173,8 @@ async fn copy<H: Host>(
         let is_related = is_related(&host.view().store, &changes, roots.as_ref());
         start(host, federation, &primary, version, is_related).await?;
         let history = |version: SharedVersion| (version.cluster, version.restore);
-        // Without a version, a copy was interrupted, or this datacenter has had another primary.
-        let is_resumed = known == Some(incomplete(version));
-        let is_other_history = known.map_or(is_first, |known| history(known) != history(version));
-        if is_related == Some(true) && is_other_history && !is_resumed {
+        // Without a version, the first copy was interrupted, or this datacenter has had another primary.
+        if is_related == Some(true) && known.map_or(is_first, |known| history(known) != history(version)) {
             note_returned_tokens(host, federation, &changes);
         }
         changes = primary.changes_since(&host.view().store.shared_rows());
@@ -274,14 +273,8 @@ async fn start<H: Host>(
     Ok(())
 }
 
-/// The version between the batches of a copy. No primary has it, so another leader gets all rows, but it still names the
-/// cluster and the restore that were accepted.
-fn incomplete(version: SharedVersion) -> SharedVersion {
-    let lineage = version.cluster.as_u64_pair().0;
-    SharedVersion { cluster: Uuid::from_u64_pair(lineage, 0), restore: version.restore, index: Index(0) }
-}
-
-/// Writes changes in batches. The first copy has no version until it is complete.
+/// Writes changes in batches. Between them another leader would get all rows, but still know which cluster and restore were
+/// accepted. The first copy has no version until it is complete.
 async fn apply<H: Host>(
     host: &H,
     restore: Option<u64>,
@@ -292,7 +285,7 @@ async fn apply<H: Host>(
     let (mut changes, mut size) = (Vec::new(), 0);
     for change in all {
         if size >= BATCH {
-            let reached = base.map(|_| incomplete(version));
+            let reached = base.map(|_| SharedVersion { index: INCOMPLETE, ..version });
             let changes = std::mem::take(&mut changes);
             write(host, ReplicationCommand::Apply { restore, base, version: reached, changes }).await?;
             base = reached;

@@ -328,7 +328,7 @@ fn a_copy_that_is_interrupted_long_after_a_foreign_restore_is_resumed() {
     all.repair();
     let is_incomplete = |world: &World, node| {
         let copy = world.process(node).and_then(|process| process.view.store.replication());
-        copy.is_some_and(|copy| copy.version.is_none_or(|version| version.index.0 == 0))
+        copy.is_some_and(|copy| copy.version.is_none_or(|version| version.index.0 == 1))
     };
     let servers = all.servers(1);
     assert!(all.world.run_until(120 * SECOND, |world| servers.iter().any(|node| is_incomplete(world, *node))));
