@@ -129,6 +129,9 @@ async fn open<H: Subscriber>(
     let sent = cache.lock().next_request(host.now());
     stream.send(vec![Request::Heartbeat { sent }]).await?;
     let (greeting, _) = unless(sleep(host, CONNECT_TIMEOUT), stream.receive()).await.ok_or(Failed::Lost)??;
+    if cache.lock().awaits_restore(&greeting, host.now()) {
+        return Err(Failed::Lost);
+    }
     Ok(Some(Connection { server, stream, cluster, age: greeting.stamp.age }))
 }
 

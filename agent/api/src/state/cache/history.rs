@@ -10,6 +10,8 @@ use std::time::Duration;
 /// A lower index that a leader confirms this long after a higher one was seen means that the servers' disks were rolled
 /// back. It exceeds the time for which a follower can take a deposed leader for the current one.
 const ROLLBACK_AFTER: Duration = Duration::from_secs(30);
+/// How long new servers may not know the token before the old rows are dropped. The agent may have been moved.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// When a leader last confirmed a state, in ns on this process's clock. Signed, as it may precede the machine's start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +57,8 @@ pub(crate) struct Position {
     pub(super) reached: Confirmation,
     /// The latest confirmation of any state.
     pub(super) confirmed: Confirmation,
+    /// When rebuilt servers first refused the token.
+    pub(super) rebuilt: Option<Instant>,
 }
 
 impl Position {
@@ -67,10 +71,13 @@ impl Position {
         self.history.zip(stamp.history).is_some_and(|(ours, theirs)| ours.cluster == theirs.cluster)
     }
 
-    /// Whether a response is from a cluster that was bootstrapped anew.
-    pub(super) fn is_other_lineage(&self, stamp: &Stamp) -> bool {
-        let histories = self.history.zip(stamp.history);
-        histories.is_some_and(|(ours, theirs)| Lineage::of(ours.cluster) != Lineage::of(theirs.cluster))
+    /// Whether a response is from a new cluster that has had no restore, and that has not lasted too long.
+    pub(super) fn awaits_restore(&mut self, stamp: &Stamp, now: Instant) -> bool {
+        let is_rebuilt = |(ours, theirs): (History, History)| {
+            Lineage::of(ours.cluster) != Lineage::of(theirs.cluster) && theirs.restore.is_none()
+        };
+        self.history.zip(stamp.history).is_some_and(is_rebuilt)
+            && now.since(*self.rebuilt.get_or_insert(now)) < RESTORE_TIMEOUT
     }
 
     /// Moves to the state of a response if that is newer.

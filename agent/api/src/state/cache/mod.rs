@@ -162,11 +162,10 @@ impl Entries {
     /// Applies a server's response, unless the cache has something newer. If the response has rows, returns the newest
     /// known view of their scope, with its age at the time of the request.
     pub(crate) fn admit(&mut self, update: Update, rows: Store, now: Instant) -> Option<CachedRows> {
-        let Update { request, stamp, token_expires_ms, content } = update;
-        // Rebuilt servers know no token until the backup is restored.
-        if content == Content::UnknownToken && self.position.is_other_lineage(&stamp) {
+        if self.awaits_restore(&update, now) {
             return None;
         }
+        let Update { request, stamp, token_expires_ms, content } = update;
         let confirmed = Confirmation::new(Instant(request), stamp.age);
         let relation = self.position.advance(&stamp, Instant(request), now);
         if relation == Relation::Successor {
@@ -225,6 +224,11 @@ impl Entries {
         let held = view.held(Instant(request));
         self.attach(scope, view);
         held
+    }
+
+    /// Whether a response is from rebuilt servers, which know no token until the backup is restored.
+    pub(crate) fn awaits_restore(&mut self, update: &Update, now: Instant) -> bool {
+        update.content == Content::UnknownToken && self.position.awaits_restore(&update.stamp, now)
     }
 
     /// Confirms the watched views that `covers` selects, by the time of their watch and their index.

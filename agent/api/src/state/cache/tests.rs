@@ -402,3 +402,17 @@ fn the_views_of_a_lost_cluster_stay_until_new_servers_serve_the_token() {
         assert_eq!(rebuilt.fetch(&mut cache, "web", 21), Some((1, 0)));
     }
 }
+
+#[test]
+fn an_unknown_token_drops_them_after_a_restore_or_an_hour() {
+    for (restore, second) in [(Some(7), 21), (None, 20 + 3600)] {
+        let mut cache = watching(&Server::new(&["a"], 10));
+        let mut rebuilt = Server::new(&[], u64::MAX);
+        rebuilt.history.cluster = Uuid::from_u128(2 << 100);
+        rebuilt.respond(&mut cache, 20, Content::UnknownToken, Store::default());
+        assert!(cache.last(&scope("web"), at(20)).is_some());
+        rebuilt.history.restore = restore;
+        rebuilt.respond(&mut cache, second, Content::UnknownToken, Store::default());
+        assert!(cache.last(&scope("web"), at(second)).is_none());
+    }
+}
