@@ -17,7 +17,9 @@ pub struct ClusterHistory {
     /// Addresses that servers have had before, the latest first.
     former_addresses: Vec<SocketAddr>,
     /// The checksum of `retry_join` during that time.
-    retry_join: u32,
+    retry_join: Option<u32>,
+    /// Its checksum in this run, which is not stored.
+    configured: u32,
     /// The clusters that the agent has left without a live server, the latest first.
     lost_clusters: Vec<Lineage>,
 }
@@ -35,7 +37,8 @@ impl ClusterHistory {
         Self {
             servers: values("server=").filter_map(server).take(SERVERS_MAX).collect(),
             former_addresses: former_addresses.take(FORMER_ADDRESSES_MAX).collect(),
-            retry_join: values("retry_join=").find_map(|checksum| checksum.parse().ok()).unwrap_or_default(),
+            retry_join: values("retry_join=").find_map(|checksum| checksum.parse().ok()),
+            configured: 0,
             lost_clusters: values("lost=").filter_map(Lineage::parse).take(LOST_CLUSTERS_MAX).collect(),
         }
     }
@@ -43,7 +46,7 @@ impl ClusterHistory {
     /// Lines of the form `key=value`.
     pub fn lines(&self) -> impl Iterator<Item = String> {
         let servers = self.servers.iter().map(|(address, id)| format!("server={address} {id}"));
-        let retry_join = (!self.servers.is_empty()).then(|| format!("retry_join={}", self.retry_join));
+        let retry_join = self.retry_join.map(|checksum| format!("retry_join={checksum}"));
         let former_addresses = self.former_addresses.iter().map(|address| format!("former={address}"));
         let lost_clusters = self.lost_clusters.iter().map(|lineage| format!("lost={lineage}"));
         servers.chain(retry_join).chain(former_addresses).chain(lost_clusters)
@@ -71,10 +74,15 @@ impl ClusterHistory {
 
     /// A changed `retry_join` says where the operator wants the agent, whoever had those addresses before.
     pub(crate) fn set_retry_join(&mut self, names: &[String]) {
-        let checksum = crc32c::crc32c(names.join("\n").as_bytes());
-        if std::mem::replace(&mut self.retry_join, checksum) != checksum {
+        self.configured = crc32c::crc32c(names.join("\n").as_bytes());
+        if self.is_retry_join_new() {
             self.former_addresses.clear();
         }
+    }
+
+    /// Whether `retry_join` has changed since the agent last had a live server.
+    pub(crate) fn is_retry_join_new(&self) -> bool {
+        self.retry_join.is_some_and(|earlier| earlier != self.configured)
     }
 
     /// Takes the members of a cluster that has a live server. Returns whether anything has changed.
@@ -84,7 +92,8 @@ impl ClusterHistory {
         servers.sort_by_key(|server| !server.is_live());
         let mut servers: Vec<_> = servers.iter().take(SERVERS_MAX).map(|server| (server.address, server.id)).collect();
         servers.sort_unstable();
-        if servers == self.servers {
+        let retry_join = self.retry_join.replace(self.configured);
+        if servers == self.servers && retry_join == self.retry_join {
             return false;
         }
         let is_former = |address: &SocketAddr| servers.iter().all(|(other, _)| other != address);

@@ -400,10 +400,9 @@ fn client_agents_follow_a_restored_cluster_however_they_have_joined() {
         let mut network = Network::new(algorithm, seed, 1, 2);
         let clients = [3, 4];
         let at_new_addresses = seed % 2 == 0;
-        let old_addresses = network.world.hosts[NAMES[0]].clone();
         // Without names, only the remembered addresses lead anywhere.
-        let names = if at_new_addresses { vec!["listed".to_owned()] } else { Vec::new() };
-        network.world.hosts.insert("listed".to_owned(), old_addresses.clone());
+        let old_addresses = network.world.hosts[NAMES[0]].iter().filter(|_| at_new_addresses);
+        let mut names: Vec<_> = old_addresses.map(ToString::to_string).collect();
         for client in clients {
             network.world.crash(client, false);
             network.world.nodes[client].retry_join = Some(names.clone());
@@ -416,14 +415,32 @@ fn client_agents_follow_a_restored_cluster_however_they_have_joined() {
         let origins = Vec::from_iter((0..1 + usize::from(is_named)).map(|_| network.origin(0, is_named)));
         for origin in origins {
             network.rebuild(at_new_addresses);
-            let added = network.world.nodes[0].gossip_address();
-            network.world.hosts.insert("listed".to_owned(), [&old_addresses[..], &[added]].concat());
-            network.world.crash(clients[0], false);
-            network.world.start(clients[0]);
+            names.extend(at_new_addresses.then(|| network.world.nodes[0].gossip_address().to_string()));
+            // Without a change of `retry_join`, one agent keeps running.
+            for client in clients.into_iter().skip(usize::from(!at_new_addresses)) {
+                network.world.crash(client, false);
+                network.world.nodes[client].retry_join = Some(names.clone());
+                network.world.start(client);
+            }
             network.restore(0, backup.clone(), origin);
             network.world.run(2 * INTERVAL);
             clients.into_iter().for_each(|client| network.assert_reads_owner(client));
         }
+    });
+}
+
+#[test]
+fn a_stale_entry_of_retry_join_leads_no_agent_into_a_copy_for_staging() {
+    each_seed(1, |algorithm, seed| {
+        let mut network = Network::new(algorithm, seed, 2, 2);
+        let client = 6;
+        let stale = network.world.hosts[NAMES[1]][0];
+        network.world.hosts.entry(NAMES[0].to_owned()).or_default().push(stale);
+        let backup = network.store(1).expect("a leader").to_backup();
+        network.restore(1, backup, network.origin(0, true));
+        network.servers(0).into_iter().for_each(|server| network.world.crash(server, true));
+        network.world.run(3 * INTERVAL);
+        assert_eq!(network.world.nodes[client].lineage, network.world.nodes[0].lineage, "{}", network.context);
     });
 }
 

@@ -78,16 +78,19 @@ impl Gossip {
     /// Whether this agent has lost its servers, and finds their restored cluster where it expects them.
     fn leads_to_successor(&self, ticket: &Ticket, to: SocketAddr, servers: &[SocketAddr]) -> bool {
         let history = &self.cluster.history;
+        let is_last_server = history.server_addresses().any(|server| server == to);
         // A copy for staging may get the address of one failed server. A replacement has most of its servers there.
-        let is_reused = history.had_server_at(to) && 2 * ticket.count_failed(servers) <= servers.len();
+        let has_majority = 2 * ticket.count_failed(servers) > servers.len();
         let is_expected = match ticket.kind {
             JoinKind::Remembered => {
-                history.server_addresses().any(|server| server == to)
-                    && history.server_addresses().all(|server| ticket.has_failed_at(server))
+                is_last_server && has_majority && history.server_addresses().all(|server| ticket.has_failed_at(server))
             }
-            JoinKind::Configured | JoinKind::Explicit => self.cluster.has_tried_join,
+            // The first attempt ends before the remembered members were asked.
+            _ if !self.cluster.has_tried_join => false,
+            _ if history.had_server_at(to) => is_last_server && has_majority,
+            _ => has_majority || history.is_retry_join_new(),
         };
-        is_expected && !is_reused && ticket.successors.contains(&to) && !self.has_servers()
+        is_expected && ticket.successors.contains(&to) && !self.has_servers()
     }
 
     /// Whether the operator's addresses show that this agent belongs in the cluster of these servers.
