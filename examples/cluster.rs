@@ -4,6 +4,8 @@
 //!
 //! With `LICTOR_CONSENSUS=paxos` in the environment, the servers run Paxos.
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use reqwest::Client;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
@@ -50,7 +52,8 @@ pub fn lictor() -> Result<PathBuf> {
 /// A network and a directory for the agents of one program. The directory is removed when this is dropped, except after
 /// a panic.
 pub struct Cluster {
-    program: PathBuf,
+    /// The program of commands, and of agents that are made from now on.
+    pub program: PathBuf,
     network: [u8; 3],
     dir: PathBuf,
     http: Client,
@@ -63,7 +66,10 @@ pub struct Agent {
     pub name: String,
     /// Its data directory. Its log is next to it.
     pub dir: PathBuf,
-    program: PathBuf,
+    /// The program of its next start.
+    pub program: PathBuf,
+    /// A command that replaces itself with its arguments, through which the program is started.
+    wrapper: Vec<String>,
     args: Vec<String>,
     child: Option<Child>,
 }
@@ -72,9 +78,13 @@ static NEXT: AtomicU32 = AtomicU32::new(0);
 
 impl Cluster {
     pub fn new() -> Result<Self> {
+        Self::of(lictor()?)
+    }
+
+    /// A cluster of another program than [`lictor`].
+    pub fn of(program: PathBuf) -> Result<Self> {
         // reqwest leaves the choice of the cryptography provider to the program. Setting it twice does no harm.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let program = lictor()?;
         let network =
             free_network().ok_or("no free network in 127.128.0.0/9; does this system have all of 127.0.0.0/8?")?;
         let [_, b, c] = network;
@@ -115,22 +125,15 @@ impl Cluster {
         self.agent_within(&[], host, name, args)
     }
 
-    fn describe(&self, host: u8, name: &str, args: &[String]) -> Agent {
+    /// The same, started through another program that execs it: `wrapper` comes before its command line.
+    pub fn agent_within(&self, wrapper: &[String], host: u8, name: &str, args: &[String]) -> Result<Agent> {
         let (ip, dir) = (self.ip(host), self.dir.join(name));
         let mut all = vec!["agent".to_owned(), format!("-node={name}"), format!("-bind={ip}"), format!("-client={ip}")];
         all.push(format!("-data-dir={}", dir.display()));
         all.extend(std::env::var("LICTOR_CONSENSUS").map(|name| format!("-hcl=consensus = {name:?}")));
         all.extend_from_slice(args);
-        Agent { ip, name: name.to_owned(), dir, program: self.program.clone(), args: all, child: None }
-    }
-
-    /// The same, started through another program that execs it: `wrapper` comes before its command line.
-    pub fn agent_within(&self, wrapper: &[String], host: u8, name: &str, args: &[String]) -> Result<Agent> {
-        let mut agent = self.describe(host, name, args);
-        if let Some((program, first)) = wrapper.split_first() {
-            let inner = std::mem::replace(&mut agent.program, program.into()).display().to_string();
-            agent.args = first.iter().cloned().chain([inner]).chain(std::mem::take(&mut agent.args)).collect();
-        }
+        let (program, wrapper) = (self.program.clone(), wrapper.to_vec());
+        let mut agent = Agent { ip, name: name.to_owned(), dir, program, wrapper, args: all, child: None };
         agent.start()?;
         Ok(agent)
     }
@@ -199,7 +202,10 @@ impl Agent {
     /// Starts the agent, with the existing content of its directory.
     pub fn start(&mut self) -> Result<()> {
         let log = File::options().append(true).create(true).open(self.log())?;
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(self.wrapper.first().map_or(self.program.as_path(), Path::new));
+        if let Some((_, words)) = self.wrapper.split_first() {
+            command.args(words).arg(&self.program);
+        }
         command.args(&self.args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().map_err(|error| format!("cannot start {}: {error}", self.program.display()))?;
         self.child = Some(child);
@@ -253,6 +259,18 @@ impl Agent {
         let status = self.child.as_mut()?.try_wait().ok()??;
         self.child = None;
         Some(status)
+    }
+
+    /// SIGSTOP and SIGCONT pause the agent, as if its machine was suspended.
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        let pid = self.pid().ok_or_else(|| format!("{} does not run", self.name))?;
+        Ok(kill(Pid::from_raw(i32::try_from(pid)?), signal)?)
+    }
+
+    /// SIGTERM: a client agent leaves the cluster, a server stays a member.
+    pub async fn stop(&mut self) -> Result<ExitStatus> {
+        self.signal(Signal::SIGTERM)?;
+        until(&format!("the end of {}", self.name), async || self.ended()).await
     }
 
     /// SIGKILL: the agent cannot say goodbye.

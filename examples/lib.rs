@@ -13,3 +13,4 @@
 //! Each is run by its name: `cargo run --example register`.
 
 pub mod cluster;
+pub mod production;
