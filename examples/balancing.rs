@@ -74,7 +74,7 @@ impl Proxy {
     }
 
     async fn haproxy(cluster: &Cluster, threads: u8) -> Result<Self> {
-        let (ip, path) = (cluster.ip(50 + threads), cluster.dir().join("haproxy.cfg"));
+        let (ip, path) = (cluster.ip(50 + threads), cluster.dir.join("haproxy.cfg"));
         let servers: String = (11..=13).map(|host| format!(" server s{host} {}:8080\n", cluster.ip(host))).collect();
         let config = format!(
             "global\n nbthread {threads}\n maxconn 1000\n\
@@ -168,7 +168,7 @@ async fn slow_share(cluster: &Cluster, agent: &Agent) -> Result<()> {
     let (mut ticks, mut requests) = (tokio::time::interval(Duration::from_millis(1)), tokio::task::JoinSet::new());
     for _ in 0..REQUESTS {
         ticks.tick().await;
-        let response = cluster.http().get(&url).send();
+        let response = cluster.http.get(&url).send();
         requests.spawn(async { response.await?.error_for_status()?.bytes().await });
     }
     for response in requests.join_all().await {

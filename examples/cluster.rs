@@ -1,6 +1,7 @@
-//! Agents as processes, for examples with their own cluster. They run the program `lictor` on addresses of 127.0.0.0/8,
-//! where the default ports are free, with data and logs in a temporary directory. Every process ends with the value
-//! that started it. This talks to agents over HTTP, like any client, and uses none of their internals.
+//! Agents as processes, for examples with their own cluster and for `agent/tests/whole`. They run the program `lictor`
+//! on addresses of 127.0.0.0/8, where the default ports are free, with data and logs in a temporary directory. Every
+//! process ends with the value that started it. This talks to agents over HTTP, like any client, and uses none of their
+//! internals.
 //!
 //! With `LICTOR_CONSENSUS=paxos` in the environment, the servers run Paxos.
 
@@ -54,9 +55,15 @@ pub fn lictor() -> Result<PathBuf> {
 pub struct Cluster {
     /// The program of commands, and of agents that are made from now on.
     pub program: PathBuf,
+    /// Their value of `consensus`; at first that of `LICTOR_CONSENSUS`.
+    pub consensus: Option<String>,
+    /// The directory of data and logs.
+    pub dir: PathBuf,
+    /// The HTTP client behind `get` and `put`, for requests that need more: headers, or other addresses.
+    pub http: Client,
     network: [u8; 3],
-    dir: PathBuf,
-    http: Client,
+    /// Keeps other programs off the network, also while no agent runs.
+    _claim: TcpListener,
     kept: AtomicBool,
 }
 
@@ -85,13 +92,14 @@ impl Cluster {
     pub fn of(program: PathBuf) -> Result<Self> {
         // reqwest leaves the choice of the cryptography provider to the program. Setting it twice does no harm.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let network =
+        let (network, claim) =
             free_network().ok_or("no free network in 127.128.0.0/9; does this system have all of 127.0.0.0/8?")?;
         let [_, b, c] = network;
         let dir = std::env::temp_dir().join(format!("lictor-{}-{b}-{c}", std::process::id()));
         fs::create_dir_all(&dir)?;
         let http = Client::builder().no_proxy().timeout(TIMEOUT).build()?;
-        Ok(Self { program, network, dir, http, kept: AtomicBool::new(false) })
+        let consensus = std::env::var("LICTOR_CONSENSUS").ok();
+        Ok(Self { program, consensus, dir, http, network, _claim: claim, kept: AtomicBool::new(false) })
     }
 
     pub fn ip(&self, host: u8) -> Ipv4Addr {
@@ -127,30 +135,25 @@ impl Cluster {
 
     /// The same, started through another program that execs it: `wrapper` comes before its command line.
     pub fn agent_within(&self, wrapper: &[String], host: u8, name: &str, args: &[String]) -> Result<Agent> {
+        let mut agent = self.describe(wrapper, host, name, args);
+        agent.start()?;
+        Ok(agent)
+    }
+
+    /// The same, not started yet.
+    pub fn describe(&self, wrapper: &[String], host: u8, name: &str, args: &[String]) -> Agent {
         let (ip, dir) = (self.ip(host), self.dir.join(name));
         let mut all = vec!["agent".to_owned(), format!("-node={name}"), format!("-bind={ip}"), format!("-client={ip}")];
         all.push(format!("-data-dir={}", dir.display()));
-        all.extend(std::env::var("LICTOR_CONSENSUS").map(|name| format!("-hcl=consensus = {name:?}")));
+        all.extend(self.consensus.iter().map(|name| format!("-hcl=consensus = {name:?}")));
         all.extend_from_slice(args);
         let (program, wrapper) = (self.program.clone(), wrapper.to_vec());
-        let mut agent = Agent { ip, name: name.to_owned(), dir, program, wrapper, args: all, child: None };
-        agent.start()?;
-        Ok(agent)
+        Agent { ip, name: name.to_owned(), dir, program, wrapper, args: all, child: None }
     }
 
     /// Keeps data and logs when this value is dropped, for example after an error.
     pub fn keep(&self) {
         self.kept.store(true, Ordering::Relaxed);
-    }
-
-    /// The directory of data and logs.
-    pub fn dir(&self) -> &Path {
-        &self.dir
-    }
-
-    /// The HTTP client behind `get` and `put`, for requests that need more: headers, or other addresses.
-    pub fn http(&self) -> &Client {
-        &self.http
     }
 
     /// The body of a successful answer.
@@ -170,17 +173,19 @@ impl Cluster {
 
     /// The index of the leader, once a running server names one that is running.
     pub async fn leader(&self, servers: &[Agent]) -> Result<usize> {
-        until("a leader", async || {
-            for asked in servers.iter().filter(|server| server.runs()) {
-                let Ok(leader) = self.get(asked, "/v1/status/leader").await else { continue };
-                let leads = |server: &Agent| server.runs() && leader.trim() == format!("\"{}:8300\"", server.ip);
-                if let Some(found) = servers.iter().position(leads) {
-                    return Some(found);
-                }
+        until("a leader", async || self.find_leader(&servers.iter().collect::<Vec<_>>()).await).await
+    }
+
+    /// The same without waiting.
+    pub async fn find_leader(&self, servers: &[&Agent]) -> Option<usize> {
+        for asked in servers.iter().filter(|server| server.runs()) {
+            let Ok(leader) = self.get(asked, "/v1/status/leader").await else { continue };
+            let leads = |server: &&Agent| server.runs() && leader.trim() == format!("\"{}:8300\"", server.ip);
+            if let Some(found) = servers.iter().position(leads) {
+                return Some(found);
             }
-            None
-        })
-        .await
+        }
+        None
     }
 }
 
@@ -201,6 +206,9 @@ impl Agent {
 
     /// Starts the agent, with the existing content of its directory.
     pub fn start(&mut self) -> Result<()> {
+        if self.runs() {
+            return Err(format!("{} runs already", self.name).into());
+        }
         let log = File::options().append(true).create(true).open(self.log())?;
         let mut command = Command::new(self.wrapper.first().map_or(self.program.as_path(), Path::new));
         if let Some((_, words)) = self.wrapper.split_first() {
@@ -210,6 +218,26 @@ impl Agent {
         let child = command.spawn().map_err(|error| format!("cannot start {}: {error}", self.program.display()))?;
         self.child = Some(child);
         Ok(())
+    }
+
+    /// Changes the address and the `retry_join` for the next start.
+    pub fn move_to(&mut self, ip: Ipv4Addr, join: &[Ipv4Addr]) {
+        self.args.retain(|arg| !arg.starts_with("-retry-join"));
+        self.args.extend(join.iter().map(|ip| format!("-retry-join={ip}")));
+        for flag in ["bind", "client"] {
+            self.replace_argument(&format!("-{flag}={}", self.ip), &format!("-{flag}={ip}"));
+        }
+        self.ip = ip;
+    }
+
+    /// Changes the name for the next start; the data directory stays.
+    pub fn rename(&mut self, name: &str) {
+        self.replace_argument(&format!("-node={}", self.name), &format!("-node={name}"));
+        name.clone_into(&mut self.name);
+    }
+
+    fn replace_argument(&mut self, old: &str, new: &str) {
+        self.args.iter_mut().filter(|arg| *arg == old).for_each(|arg| new.clone_into(arg));
     }
 
     pub fn runs(&self) -> bool {
@@ -288,9 +316,19 @@ impl Drop for Agent {
 }
 
 /// Asks repeatedly until there is an answer. After `TIMEOUT`, returns an error that names what is missing.
-pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> Result<T> {
+pub async fn until<T>(what: &str, ask: impl AsyncFnMut() -> Option<T>) -> Result<T> {
+    poll(what, Duration::from_millis(5), TIMEOUT, ask).await
+}
+
+/// As [`until`], with another pace and limit.
+pub async fn poll<T>(
+    what: &str,
+    every: Duration,
+    limit: Duration,
+    mut ask: impl AsyncFnMut() -> Option<T>,
+) -> Result<T> {
     let asked = async {
-        let mut beat = tokio::time::interval(Duration::from_millis(5));
+        let mut beat = tokio::time::interval(every);
         beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             beat.tick().await;
@@ -299,17 +337,22 @@ pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> Re
             }
         }
     };
-    match tokio::time::timeout(TIMEOUT, asked).await {
+    match tokio::time::timeout(limit, asked).await {
         Ok(found) => Ok(found),
-        Err(_) => Err(format!("no sign of {what} within {TIMEOUT:?}").into()),
+        Err(_) => Err(format!("no sign of {what} within {limit:?}").into()),
     }
 }
 
-/// A network 127.a.b.0/24 whose HTTP port is free; a different one for each call.
-fn free_network() -> Option<[u8; 3]> {
+/// A network 127.a.b.0/24 that nobody has claimed and whose HTTP port is free, and the claim to it.
+fn free_network() -> Option<([u8; 3], TcpListener)> {
     // Processes that run at the same time start at different places.
     let first = std::process::id().wrapping_mul(61);
     let place = || first.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % (127 * 250);
     let networks = std::iter::repeat_with(place).map(|place| [127, 128 + (place / 250) as u8, (place % 250) as u8]);
-    networks.take(100).find(|[a, b, c]| TcpListener::bind((Ipv4Addr::new(*a, *b, *c, 1), 8500)).is_ok())
+    networks.take(100).find_map(|[a, b, c]| {
+        let bind = |host, port| TcpListener::bind((Ipv4Addr::new(a, b, c, host), port)).ok();
+        let claim = bind(254, 8299)?;
+        // The agents of a program that was killed may still run.
+        bind(1, 8500).map(|_| ([a, b, c], claim))
+    })
 }

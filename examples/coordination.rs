@@ -373,7 +373,7 @@ impl Handover {
         let sequencer = sequencer.ok_or("the second holder did not come in")?;
         for (sequencer, expected) in [(&self.sequencer, 409), (&sequencer, 200)] {
             let url = clients[1].url(&format!("/v1/kv/handover/data?sequencer={sequencer}"));
-            let answer = cluster.http().put(url).send().await?;
+            let answer = cluster.http.put(url).send().await?;
             if answer.status() != expected {
                 return Err(format!("{} instead of {expected} for {sequencer}", answer.status()).into());
             }

@@ -65,7 +65,7 @@ impl SecureCluster {
     }
 
     fn agent(&self, host: u8, name: &str, dir: &str) -> Result<Agent> {
-        let config = format!("-config-dir={}", self.cluster.dir().join(dir).display());
+        let config = format!("-config-dir={}", self.cluster.dir.join(dir).display());
         self.cluster.agent(host, name, &[config, format!("-advertise-wan={}", self.cluster.ip(host + FAR))])
     }
 
@@ -135,7 +135,7 @@ impl SecureCluster {
             until("requests at the local instance", is_local).await?;
             let death = Instant::now() + Duration::from_secs(1);
             let mut workers = JoinSet::new();
-            (0..WORKERS).for_each(|_| _ = workers.spawn(load(self.cluster.http().clone(), entrance, death)));
+            (0..WORKERS).for_each(|_| _ = workers.spawn(load(self.cluster.http.clone(), entrance, death)));
             tokio::time::sleep_until(death.into()).await;
             drop(local);
             let results = workers.join_all().await;

@@ -94,7 +94,7 @@ fn loopback_bytes() -> Result<f64> {
 
 impl SecureCluster {
     fn agent(&self, network: &Cluster, host: u8, name: &str, dir: &str) -> Result<Agent> {
-        let config = format!("-config-dir={}", self.cluster.dir().join(dir).display());
+        let config = format!("-config-dir={}", self.cluster.dir.join(dir).display());
         // Real servers do not share their cores with all client agents.
         let nice = ["nice", if name.starts_with("server") { "-n0" } else { "-n19" }].map(str::to_owned);
         network.agent_within(&nice, host, name, &[config, "-hcl=limits { http_max_conns_per_client = 0 }".to_owned()])

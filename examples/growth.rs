@@ -109,7 +109,7 @@ impl Bench {
         let (begun, mut reads) = (Instant::now(), JoinSet::new());
         for number in 0..20 {
             let url = self.client.url(&format!("/v1/health/state/any?filter=Node!=x{number}"));
-            reads.spawn(read(self.cluster.http().clone(), url, 0, false));
+            reads.spawn(read(self.cluster.http.clone(), url, 0, false));
         }
         reads.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
         print!("20 different full reads at once: {:.1?}", begun.elapsed());
@@ -123,7 +123,7 @@ impl Bench {
     /// Prints the CPU time of both agents for a change and a write of an unrelated key, and how long that key's watcher
     /// waits. A second series, with `seen` after each change, shows how long changes take to arrive.
     async fn measure(&self, what: &str, mut seen: impl AsyncFnMut() -> Result<()>) -> Result<()> {
-        let (http, lock) = (self.cluster.http(), self.server.url("/v1/kv/lock"));
+        let (http, lock) = (&self.cluster.http, self.server.url("/v1/kv/lock"));
         let mut delays = Vec::new();
         for number in 0..self.changes {
             let begun = Instant::now();
@@ -151,7 +151,7 @@ impl Bench {
 
     /// Measures while a blocking query at the client agent follows this path.
     async fn watched(&self, path: &str, gzip: bool) -> Result<()> {
-        let (http, url) = (self.cluster.http().clone(), self.client.url(&format!("/v1/{path}")));
+        let (http, url) = (self.cluster.http.clone(), self.client.url(&format!("/v1/{path}")));
         let (sender, mut index) = watch::channel(read(http.clone(), url.clone(), 0, gzip).await?);
         let watcher = tokio::spawn(async move {
             loop {

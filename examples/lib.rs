@@ -8,7 +8,7 @@
 //! four are based.
 //!
 //! `three_servers`, `coordination`, `load`, `figures` and `watchers` start their own cluster of real agents, with
-//! [`cluster`].
+//! [`cluster`]; `drills` a secure one, with [`production`].
 //!
 //! Each is run by its name: `cargo run --example register`.
 

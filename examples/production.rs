@@ -16,7 +16,7 @@ impl Folder {
         let mut words = vec!["secure".to_owned(), "init".to_owned()];
         words.extend((1..=count).map(|host| format!("-server={}", cluster.ip(host))));
         run(cluster, &words)?;
-        let path = cluster.dir().join("secure");
+        let path = cluster.dir.join("secure");
         let root = std::fs::read_to_string(path.join("operator/management-token"))?.trim().to_owned();
         Ok(Self { path, root })
     }
@@ -24,7 +24,7 @@ impl Folder {
 
 /// The configuration directory of a client agent.
 pub fn config_dir(cluster: &Cluster, name: &str) -> PathBuf {
-    cluster.dir().join(format!("{name}.config"))
+    cluster.dir.join(format!("{name}.config"))
 }
 
 /// Invites a client agent, and returns its configuration directory.
@@ -38,7 +38,7 @@ pub fn invite(cluster: &Cluster, name: &str) -> Result<PathBuf> {
 }
 
 fn run(cluster: &Cluster, words: &[String]) -> Result<String> {
-    let output = Command::new(&cluster.program).args(words).current_dir(cluster.dir()).stdin(Stdio::null()).output()?;
+    let output = Command::new(&cluster.program).args(words).current_dir(&cluster.dir).stdin(Stdio::null()).output()?;
     if !output.status.success() {
         return Err(format!("lictor {}: {}", words.join(" "), String::from_utf8_lossy(&output.stderr)).into());
     }

@@ -18,13 +18,13 @@ impl SecureCluster {
     /// Call this after `secure init`.
     pub(crate) fn read_token(&mut self) -> Result<()> {
         self.token =
-            std::fs::read_to_string(self.cluster.dir().join("secure/operator/management-token"))?.trim().to_owned();
+            std::fs::read_to_string(self.cluster.dir.join("secure/operator/management-token"))?.trim().to_owned();
         Ok(())
     }
 
     /// Runs `lictor secure` in the cluster's directory, and returns its output.
     pub(crate) async fn secure(&self, args: impl IntoIterator<Item = String>) -> Result<String> {
-        let output = Command::new(lictor()?).arg("secure").args(args).current_dir(self.cluster.dir()).output().await?;
+        let output = Command::new(lictor()?).arg("secure").args(args).current_dir(&self.cluster.dir).output().await?;
         if !output.status.success() {
             return Err(String::from_utf8(output.stderr)?.into());
         }
@@ -41,7 +41,7 @@ impl SecureCluster {
     }
 
     pub(crate) async fn request(&self, agent: &Agent, method: Method, path: &str, body: &Value) -> Result<String> {
-        let request = self.cluster.http().request(method, agent.url(path)).bearer_auth(&self.token);
+        let request = self.cluster.http.request(method, agent.url(path)).bearer_auth(&self.token);
         let response = request.body(body.to_string()).send().await?;
         if response.status().is_success() { Ok(response.text().await?) } else { Err(response.text().await?.into()) }
     }

@@ -114,7 +114,7 @@ impl Waiting {
     /// Starts the queries, and returns when all of them wait.
     async fn start(cluster: &Cluster, server: &Agent, service: &str, count: usize) -> Result<Self> {
         let path = format!("/v1/health/service/{service}");
-        let response = cluster.http().get(server.url(&path)).send().await?;
+        let response = cluster.http.get(server.url(&path)).send().await?;
         let index = response.headers().get("x-consul-index").ok_or("no index")?.to_str()?.to_owned();
         let request: Arc<str> = format!("GET {path}?wait=10m&index={index} HTTP/1.1\r\nhost: lictor\r\n\r\n").into();
         let answered = Arc::new(AtomicUsize::new(0));

@@ -150,9 +150,6 @@ async fn drill(options: &Options, seed: u64, steps: &[Step]) -> Result<String> {
     let ended = site.all_run().err().map(|error| format!("\n  {error}")).unwrap_or_default();
     let cluster = &site.operator.cluster;
     cluster.keep();
-    Err(format!(
-        "in {place}: {violation}{ended}\n  operator.log and the agents' logs are in {}",
-        cluster.dir().display()
-    )
-    .into())
+    Err(format!("in {place}: {violation}{ended}\n  operator.log and the agents' logs are in {}", cluster.dir.display())
+        .into())
 }

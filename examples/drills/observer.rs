@@ -59,7 +59,7 @@ impl Observer {
             cached: Default::default(),
             written: Cell::default(),
         };
-        let (addresses, http) = ([web, api, cluster.ip(240)], cluster.http().clone());
+        let (addresses, http) = ([web, api, cluster.ip(240)], cluster.http.clone());
         Self { clients: [web, api].map(client), ledger: RefCell::default(), addresses, http, answers: Cell::new(0) }
     }
 

@@ -40,7 +40,7 @@ pub struct Peer {
 
 impl Operator {
     pub fn new(cluster: Cluster) -> Result<Self> {
-        let log = File::create(cluster.dir().join("operator.log"))?;
+        let log = File::create(cluster.dir.join("operator.log"))?;
         Ok(Self { folder: Folder::init(&cluster, 3)?, cluster, log })
     }
 
@@ -56,7 +56,7 @@ impl Operator {
     /// A command that may fail.
     pub async fn attempt(&self, agent: Option<&Agent>, words: &[&str]) -> Result<Outcome> {
         let mut command = Command::new(&self.cluster.program);
-        command.args(words).current_dir(self.cluster.dir()).env_clear().stdin(Stdio::null()).kill_on_drop(true);
+        command.args(words).current_dir(&self.cluster.dir).env_clear().stdin(Stdio::null()).kill_on_drop(true);
         if let Some(agent) = agent {
             command.env("CONSUL_HTTP_ADDR", agent.url("")).env("CONSUL_HTTP_TOKEN", &self.folder.root);
         }
@@ -85,12 +85,12 @@ impl Operator {
 
     /// For what is polled, since a request costs much less than a process.
     pub async fn get(&self, agent: &Agent, path: &str) -> Result<Value> {
-        self.send(self.cluster.http().get(agent.url(path))).await
+        self.send(self.cluster.http.get(agent.url(path))).await
     }
 
     pub async fn put(&self, agent: &Agent, path: &str, body: &Value) -> Result<Value> {
         self.note(&format!("{}: PUT {path} {body}", agent.name));
-        self.send(self.cluster.http().put(agent.url(path)).json(body)).await
+        self.send(self.cluster.http.put(agent.url(path)).json(body)).await
     }
 
     async fn send(&self, request: reqwest::RequestBuilder) -> Result<Value> {

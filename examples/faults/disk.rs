@@ -96,7 +96,7 @@ pub async fn full_disk(value_bytes: usize) -> Result<Told> {
         return Ok(Err("a full disk: skipped, as no mount namespace may be made".to_owned()));
     }
     let cluster = Cluster::new()?;
-    let dir = cluster.dir().join("small");
+    let dir = cluster.dir.join("small");
     fs::create_dir_all(&dir)?;
     let script = "mount -t tmpfs -o size=16m none \"$0\" && exec \"$@\"".to_owned();
     let mut wrapper = vec!["unshare".to_owned()];

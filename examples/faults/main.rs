@@ -115,7 +115,7 @@ async fn run(options: &Options, seed: u64) -> Result<()> {
     settle(&cluster, &servers).await.inspect_err(|_| cluster.keep())?;
     client::read_all(&load, &recorder).await;
     let history = recorder.history();
-    let path = cluster.dir().join(format!("history-{seed}.jsonl"));
+    let path = cluster.dir.join(format!("history-{seed}.jsonl"));
     if let Err(violation) = linear::check(&history) {
         cluster.keep();
         write(&path, &history)?;

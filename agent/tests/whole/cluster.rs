@@ -1,15 +1,15 @@
-//! Real agents with real sockets and disks. Each test gets its own network 127.a.b.0/24, in which default ports are
-//! free.
+//! Real agents with real sockets and disks: the harness of `examples/cluster.rs`, with panics in place of errors. Each
+//! test gets its own network 127.a.b.0/24, in which default ports are free.
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use lictor_examples::cluster as harness;
+use nix::sys::signal::Signal;
 use serde_json::Value;
-use std::fs::{self, File};
+use std::fs;
 use std::future::Future;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::net::Ipv4Addr;
+use std::ops::{Deref, DerefMut};
+use std::path::Path;
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -17,51 +17,38 @@ use tokio::net::TcpStream;
 pub const LICTOR: &str = env!("CARGO_BIN_EXE_lictor");
 
 /// The network and the directory of one test.
-pub struct Cluster {
-    prefix: [u8; 3],
-    pub dir: PathBuf,
-    pub http: reqwest::Client,
-    /// The value of `consensus` for agents that are made from now on; at first that of `LICTOR_CONSENSUS`.
-    pub consensus: Option<String>,
-}
+pub struct Cluster(harness::Cluster);
 
 /// One running agent; killed when dropped.
-pub struct Agent {
-    pub ip: Ipv4Addr,
-    pub dir: PathBuf,
-    pub name: String,
-    child: Option<Child>,
-    args: Vec<String>,
-    /// The program, after any command that runs it.
-    program: Vec<String>,
+pub struct Agent(harness::Agent);
+
+macro_rules! wraps {
+    ($name:ident) => {
+        impl Deref for $name {
+            type Target = harness::$name;
+
+            fn deref(&self) -> &Self::Target {
+                &self.0
+            }
+        }
+
+        impl DerefMut for $name {
+            fn deref_mut(&mut self) -> &mut Self::Target {
+                &mut self.0
+            }
+        }
+    };
 }
+wraps!(Cluster);
+wraps!(Agent);
 
 /// Maximum time for any expected state, even on a busy machine. Speed is measured by the simulator and by
 /// `examples/figures.rs`.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-static NEXT: AtomicU32 = AtomicU32::new(0);
-
 impl Cluster {
     pub fn new() -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        // Processes that test at the same time start at different places, and networks in use are skipped.
-        let prefix = loop {
-            let place = std::process::id().wrapping_mul(61).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 60_000;
-            let prefix = [127, 1 + (place / 250) as u8, (place % 250) as u8];
-            let probe = SocketAddr::from((Ipv4Addr::new(prefix[0], prefix[1], prefix[2], 250), 8500));
-            if TcpListener::bind(probe).is_ok() {
-                break prefix;
-            }
-        };
-        let dir = std::env::temp_dir().join(format!("lictor-test-{}-{}-{}", std::process::id(), prefix[1], prefix[2]));
-        fs::create_dir_all(&dir).expect("the temporary directory is writable");
-        let http = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(30)).build().expect("a client");
-        Self { prefix, dir, http, consensus: std::env::var("LICTOR_CONSENSUS").ok() }
-    }
-
-    pub fn ip(&self, host: u8) -> Ipv4Addr {
-        Ipv4Addr::new(self.prefix[0], self.prefix[1], self.prefix[2], host)
+        Self(harness::Cluster::of(LICTOR.into()).unwrap())
     }
 
     /// Starts an agent on `host` with these additional arguments. It keeps its directory when it is started again.
@@ -71,17 +58,9 @@ impl Cluster {
 
     /// As [`Cluster::agent`], through a command that replaces itself with its arguments.
     pub fn agent_within(&self, wrapper: &[&str], host: u8, name: &str, args: &[&str]) -> Agent {
-        let program = wrapper.iter().chain([&LICTOR]).map(|&word| word.to_owned()).collect();
-        let ip = self.ip(host);
-        let dir = self.dir.join(name);
-        let mut all: Vec<String> = ["agent", "-log-level=debug"].map(str::to_owned).to_vec();
-        all.push(format!("-bind={ip}"));
-        all.push(format!("-client={ip}"));
-        all.push(format!("-node={name}"));
-        all.push(format!("-data-dir={}", dir.display()));
-        all.extend(self.consensus.iter().map(|name| format!("-hcl=consensus = {name:?}")));
-        all.extend(args.iter().map(|&arg| arg.to_owned()));
-        let mut agent = Agent { ip, dir, name: name.to_owned(), child: None, args: all, program };
+        let owned = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
+        let args = [&["-log-level=debug"], args].concat();
+        let mut agent = Agent(self.describe(&owned(wrapper), host, name, &owned(&args)));
         agent.start();
         agent
     }
@@ -110,19 +89,8 @@ impl Cluster {
 
     /// The number of the leader, once it is a running server.
     pub async fn leader(&self, servers: &[Agent]) -> usize {
-        until("a leader", async || {
-            for server in servers.iter().filter(|server| server.runs()) {
-                let Ok(leader) = self.get(server, "/v1/status/leader").await else { continue };
-                let found = servers
-                    .iter()
-                    .position(|candidate| candidate.runs() && leader.1.trim() == format!("\"{}:8300\"", candidate.ip));
-                if found.is_some() {
-                    return found;
-                }
-            }
-            None
-        })
-        .await
+        let servers: Vec<&harness::Agent> = servers.iter().map(Deref::deref).collect();
+        until("a leader", async || self.find_leader(&servers).await).await
     }
 
     pub async fn get(&self, agent: &Agent, path: &str) -> reqwest::Result<(u16, String)> {
@@ -151,64 +119,21 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("logs are kept in {}", self.dir.display());
-        } else {
-            let _ = fs::remove_dir_all(&self.dir);
-        }
-    }
-}
-
 impl Agent {
-    pub fn url(&self, path: &str) -> String {
-        format!("http://{}:8500{path}", self.ip)
-    }
-
     pub fn pid(&self) -> u32 {
-        self.child.as_ref().expect("it runs").id()
-    }
-
-    pub fn runs(&self) -> bool {
-        self.child.is_some()
+        self.0.pid().expect("it runs")
     }
 
     /// Starts the agent, with the existing content of its directory.
     pub fn start(&mut self) {
-        assert!(self.child.is_none(), "{} runs already", self.name);
         fs::create_dir_all(&self.dir).expect("the test's directory is writable");
-        let log = File::options().append(true).create(true).open(self.log_path()).expect("a log file");
-        let child = Command::new(&self.program[0])
-            .args(&self.program[1..])
-            .args(&self.args)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a second handle"))
-            .stderr(log)
-            .spawn()
-            .expect("the binary starts");
-        self.child = Some(child);
+        self.0.start().unwrap();
     }
 
     /// Restarts the agent at another address.
     pub fn start_at(&mut self, ip: Ipv4Addr, join: &[Ipv4Addr]) {
-        let old = self.ip.to_string();
-        self.args.retain(|arg| !arg.starts_with("-retry-join"));
-        for arg in &mut self.args {
-            if *arg == format!("-bind={old}") || *arg == format!("-client={old}") {
-                *arg = arg.replace(&old, &ip.to_string());
-            }
-        }
-        self.args.extend(join.iter().map(|ip| format!("-retry-join={ip}")));
-        self.ip = ip;
+        self.move_to(ip, join);
         self.start();
-    }
-
-    /// Changes the name for the next start; the data directory stays.
-    pub fn rename(&mut self, name: &str) {
-        let old = format!("-node={}", self.name);
-        self.args.iter_mut().filter(|arg| **arg == old).for_each(|arg| *arg = format!("-node={name}"));
-        name.clone_into(&mut self.name);
     }
 
     /// SIGTERM: a client agent leaves the cluster, a server stays a member.
@@ -217,69 +142,39 @@ impl Agent {
         self.ended().await;
     }
 
-    /// SIGKILL: the agent cannot say goodbye.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.0.kill();
     }
 
-    /// SIGSTOP and SIGCONT pause the agent, as if its machine was suspended.
     pub fn signal(&self, signal: Signal) {
-        let pid = self.child.as_ref().expect("it runs").id();
-        kill(Pid::from_raw(i32::try_from(pid).unwrap()), signal).expect("a child of ours");
+        self.0.signal(signal).unwrap();
     }
 
     /// From now on, an allocation beyond this many bytes aborts the agent.
     #[cfg(target_os = "linux")]
     pub fn limit_memory(&self, bytes: u64) {
-        let pid = i32::try_from(self.child.as_ref().expect("it runs").id()).unwrap();
+        let pid = i32::try_from(self.pid()).unwrap();
         rlimit::prlimit(pid, rlimit::Resource::DATA, Some((bytes, bytes)), None).expect("a child of ours");
     }
 
     /// Waits until the agent stops by itself.
     pub async fn ended(&mut self) -> ExitStatus {
-        let child = self.child.as_mut().expect("it runs");
-        let status = until("its end", async || child.try_wait().expect("a child of ours")).await;
-        self.child = None;
-        status
-    }
-
-    fn log_path(&self) -> PathBuf {
-        self.dir.with_extension("log")
+        until("its end", async || self.0.ended()).await
     }
 
     pub fn log(&self) -> String {
-        fs::read_to_string(self.log_path()).unwrap_or_default()
-    }
-}
-
-impl Drop for Agent {
-    fn drop(&mut self) {
-        self.kill();
+        fs::read_to_string(self.0.log()).unwrap_or_default()
     }
 }
 
 /// Asks repeatedly until there is a result, and panics with a description after a timeout.
 #[track_caller]
-pub fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> impl Future<Output = T> {
+pub fn until<T>(what: &str, ask: impl AsyncFnMut() -> Option<T>) -> impl Future<Output = T> {
     let what = what.to_owned();
     let place = std::panic::Location::caller();
     async move {
-        let asked = async {
-            let mut beat = tokio::time::interval(Duration::from_millis(20));
-            loop {
-                beat.tick().await;
-                if let Some(found) = ask().await {
-                    return found;
-                }
-            }
-        };
-        match tokio::time::timeout(TIMEOUT, asked).await {
-            Ok(found) => found,
-            Err(_) => panic!("{place}: no sign of {what} within {TIMEOUT:?}"),
-        }
+        let found = harness::poll(&what, Duration::from_millis(20), TIMEOUT, ask).await;
+        found.unwrap_or_else(|error| panic!("{place}: {error}"))
     }
 }
 

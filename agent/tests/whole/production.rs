@@ -3,7 +3,8 @@
 //! Start with [`Secure::new`], add client agents with [`Secure::client`], and give each service its own
 //! [`Secure::service_token`].
 
-use crate::cluster::{Agent, Cluster, LICTOR, ask, lictor, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, ask, until, write};
+use lictor_examples::production::{self, Folder};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -22,22 +23,15 @@ impl Secure {
     /// Servers from one command, with their leader.
     pub async fn new(count: u8) -> Self {
         let cluster = Cluster::new();
-        let folder = cluster.dir.join("secure");
-        let place = format!("-folder={}", folder.display());
-        let addresses: Vec<String> = (1..=count).map(|host| format!("-server={}", cluster.ip(host))).collect();
-        let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
-        let init = [&["secure", "init", &place], &addresses[..]].concat();
-        let (code, _, told) = lictor(None, &init);
-        assert_eq!(code, 0, "{told}");
-        let (code, _, told) = lictor(None, &init);
-        assert!(code == 1 && told.contains("already exists"), "nothing is replaced: {told}");
+        let Folder { path: folder, root } = Folder::init(&cluster, count).unwrap();
+        let again = Folder::init(&cluster, count).err().expect("nothing is replaced").to_string();
+        assert!(again.contains("already exists"), "{again}");
         let start = |host| {
             let own = format!("-config-dir={}", folder.join(format!("server{host}")).display());
             cluster.agent(host, &format!("server{host}"), &[&own, "-hcl=limits { https_handshake_timeout = \"2s\" }"])
         };
         let servers: Vec<Agent> = (1..=count).map(start).collect();
         cluster.leader(&servers).await;
-        let root = std::fs::read_to_string(folder.join("operator/management-token")).unwrap().trim().to_owned();
         let secure = Self { cluster, folder, servers, root };
         secure.healthy().await;
         secure
@@ -67,7 +61,7 @@ impl Secure {
 
     /// The configuration directory of a client agent.
     pub fn config_dir(&self, name: &str) -> PathBuf {
-        self.cluster.dir.join(format!("{name}.config"))
+        production::config_dir(&self.cluster, name)
     }
 
     /// Writes a configuration file of a client agent, and reloads the agent.
@@ -89,14 +83,7 @@ impl Secure {
 
     /// The files of an agent that was invited under this name.
     pub fn invited(&self, name: &str) -> PathBuf {
-        let place = format!("-folder={}", self.folder.display());
-        let (code, line, told) = lictor(None, &["secure", "join-token", &format!("-node={name}"), &place]);
-        assert_eq!(code, 0, "{told}");
-        let own = self.config_dir(name);
-        let join: Vec<&str> = line.split_whitespace().skip(1).collect();
-        let (code, _, told) = lictor(None, &[&join[..], &[&format!("-folder={}", own.display())]].concat());
-        assert_eq!(code, 0, "{told}");
-        own
+        production::invite(&self.cluster, name).unwrap()
     }
 
     pub fn agent(&self, host: u8, name: &str, files: &Path, more: &[&str]) -> Agent {

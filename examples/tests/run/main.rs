@@ -57,7 +57,7 @@ async fn passing(cluster: &Cluster, agent: &Agent, service: &str, count: usize) 
     let mut index = "0".to_owned();
     until(&format!("{count} instances of {service}"), async || {
         let url = agent.url(&format!("/v1/health/service/{service}?passing&wait=10s&index={index}"));
-        let response = cluster.http().get(url).send().await.ok()?;
+        let response = cluster.http.get(url).send().await.ok()?;
         index = response.headers()["x-consul-index"].to_str().ok()?.to_owned();
         let found: Vec<Value> = response.json().await.ok()?;
         (found.len() == count).then_some(found)

@@ -244,7 +244,7 @@ async fn taken(cluster: &Cluster, crowd: &mut Crowd, count: usize) -> Vec<Value>
     let mut kills = 0;
     loop {
         let url = crowd.agent.url(&format!("/v1/kv/q/taken/?recurse&wait=10s&index={index}"));
-        let response = cluster.http().get(url).send().await.unwrap();
+        let response = cluster.http.get(url).send().await.unwrap();
         response.headers()["x-consul-index"].to_str().unwrap().clone_into(&mut index);
         if response.status() == 404 {
             continue;
