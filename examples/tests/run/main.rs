@@ -116,7 +116,7 @@ async fn sidecar_finds_its_upstream_and_leaves_on_sigterm() {
     let (_web, url) = sidecar(&agent, &["web", "api"]).await;
     passing(&cluster, &agent, "api", 1).await;
     passing(&cluster, &agent, "web", 1).await;
-    let answer = cluster.http().get(&url).send().await.unwrap().text().await.unwrap();
+    let answer = cluster.http.get(&url).send().await.unwrap().text().await.unwrap();
     check(&answer, &["web at 127.0.0.1:", ", through api at 127.0.0.1:"]);
 
     kill(Pid::from_raw(api.id().unwrap().cast_signed()), Signal::SIGTERM).unwrap();
@@ -126,7 +126,7 @@ async fn sidecar_finds_its_upstream_and_leaves_on_sigterm() {
     api.stdout.take().unwrap().read_to_string(&mut text).await.unwrap();
     check(&text, &["deregistered"]);
     passing(&cluster, &agent, "api", 0).await;
-    let answer = cluster.http().get(&url).send().await.unwrap();
+    let answer = cluster.http.get(&url).send().await.unwrap();
     assert_eq!(answer.status(), 502);
     check(&answer.text().await.unwrap(), &["api did not answer: "]);
     let nobody = example("srv_lookup", Some(&agent), &["api"]).stderr(Stdio::piped()).output().await.unwrap();
@@ -199,4 +199,10 @@ async fn figures_are_measured() {
     assert_eq!(lines.len(), 8, "{text}");
     assert!(lines[..6].iter().all(|line| line.contains(" median ")), "{text}");
     assert!(lines[6..].iter().all(|line| line.ends_with(" MiB")), "{text}");
+}
+
+#[tokio::test]
+async fn a_short_drill_passes() {
+    let text = output(example("drills", None, &["--steps", "rotate-key,rebuild,recover"]), 10).await;
+    check(&text, &["seed 1: rotate-key,rebuild,recover: passed", "1 of 1 drills passed"]);
 }
